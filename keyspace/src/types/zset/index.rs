@@ -9,6 +9,7 @@
 //! ```
 
 use crate::linear::{bucket_of, depth_of};
+use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 
 /// The number of a leaf, beginning with 1.
@@ -125,6 +126,13 @@ impl Index {
     /// Returns the bucket for a hash: its low bits, or one bit less if this bucket does not exist yet.
     fn index_of(&self, hash: u32) -> usize {
         bucket_of(hash as usize, self.bucket_count())
+    }
+
+    /// Prefetches the bucket for a hash.
+    pub fn prefetch(&self, hash: u32) {
+        if !self.buckets.is_empty() {
+            prefetch(self.bucket(self.index_of(hash)));
+        }
     }
 
     /// Returns the leaves that can contain a member with this hash.

@@ -1,5 +1,6 @@
 //! The leaves of a large sorted set: up to 64 members in order, with a separate array for each property.
 
+use crate::prefetch::prefetch;
 use crate::types::{allocated, grow_for};
 
 /// A leaf with more members is split.
@@ -60,6 +61,12 @@ impl Leaf {
     pub fn may_merge_with(&self, other: &Leaf) -> bool {
         self.len() + other.len() <= MAX_MEMBERS * 3 / 4
             && self.bytes.len() + other.bytes.len() <= MAX_BYTES / 2
+    }
+
+    /// Prefetches what [`Leaf::find`] reads first.
+    pub fn prefetch(&self) {
+        const PER_CACHE_LINE: usize = 64 / size_of::<u32>();
+        self.hashes.iter().step_by(PER_CACHE_LINE).for_each(|hash| prefetch(hash));
     }
 
     /// Returns the index of a member.

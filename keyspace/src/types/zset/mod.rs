@@ -236,6 +236,19 @@ impl ZSetValue {
         self.find(member).map(|(score, _)| score)
     }
 
+    /// Returns the scores of several members. This is faster than one call for each.
+    pub fn scores<'a>(&'a self, members: &'a [&'a [u8]]) -> impl Iterator<Item = Option<f64>> + 'a {
+        const PREFETCHED: usize = 16;
+        members.chunks(PREFETCHED).flat_map(|some| {
+            if let Repr::Tree(tree) = &self.repr {
+                let mut hashes = [0; PREFETCHED];
+                hashes.iter_mut().zip(some).for_each(|(hash, member)| *hash = short_hash(member));
+                tree.prefetch(&hashes[..some.len()]);
+            }
+            some.iter().map(|member| self.score(member))
+        })
+    }
+
     /// Returns the score of a member, and its location in a tree.
     fn find(&self, member: &[u8]) -> Option<(f64, Option<Spot>)> {
         match &self.repr {

@@ -107,6 +107,11 @@ fn check(zset: &ZSetValue, model: &Model, rng: &mut fastrand::Rng) {
         assert_eq!(zset.score(member), Some(*score));
     }
     assert_eq!(zset.rank(b"missing"), None);
+    let (mut members, mut scores): (Vec<&[u8]>, Vec<_>) =
+        ordered.iter().map(|(member, score)| (member.as_slice(), Some(*score))).unzip();
+    members.push(b"missing");
+    scores.push(None);
+    assert_eq!(zset.scores(&members).collect::<Vec<_>>(), scores);
     let mut scanned = BTreeMap::new();
     let mut cursor = 0;
     loop {

@@ -12,6 +12,7 @@
 
 use super::index::{Index, LeafId};
 use super::leaf::Leaf;
+use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 use std::ops::Range;
 
@@ -143,6 +144,14 @@ impl Tree {
 
     fn leaf_at(&self, place: Place) -> &Leaf {
         self.leaves.get(self.branches[place.branch].leaves[place.slot])
+    }
+
+    /// Prefetches what [`Tree::find`] reads for these hashes. The memory for all of them is loaded in parallel.
+    pub fn prefetch(&self, hashes: &[u32]) {
+        hashes.iter().for_each(|&hash| self.index.prefetch(hash));
+        let leaves = || hashes.iter().flat_map(|&hash| self.index.find(hash)).map(|id| self.leaves.get(id));
+        leaves().for_each(|leaf| prefetch(leaf));
+        leaves().for_each(Leaf::prefetch);
     }
 
     /// Returns the location of a member, if it exists.

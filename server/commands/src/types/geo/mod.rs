@@ -81,12 +81,12 @@ fn geodist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         1 => unit_meters(args)?,
         _ => return Err(ReplyError::SYNTAX),
     };
-    let place = |zset: &ZSetValue, member| zset.score(member).map(Point::from_score);
     let zset = cx.keys.typed::<ZSetValue>(key)?;
-    let places = zset.and_then(|zset| Some((place(&zset, from)?, place(&zset, to)?)));
-    match places {
-        Some((from, to)) => reply_distance(&mut cx.reply, from.distance(&to) / unit),
-        None => cx.reply.null(),
+    let members = [from, to];
+    let mut places = zset.iter().flat_map(|zset| zset.scores(&members)).flatten().map(Point::from_score);
+    match (places.next(), places.next()) {
+        (Some(from), Some(to)) => reply_distance(&mut cx.reply, from.distance(&to) / unit),
+        _ => cx.reply.null(),
     }
     Ok(())
 }
@@ -100,10 +100,10 @@ fn reply_each(
     let key = args.key()?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
-    reply.array(args.left());
-    for member in args.rest() {
-        show(reply, zset.as_ref().and_then(|zset| zset.score(member)).map(Point::from_score));
-    }
+    let members: Vec<&[u8]> = args.rest().collect();
+    let mut scores = zset.iter().flat_map(|zset| zset.scores(&members));
+    reply.array(members.len());
+    members.iter().for_each(|_| show(reply, scores.next().flatten().map(Point::from_score)));
     Ok(())
 }
 

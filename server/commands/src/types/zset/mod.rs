@@ -156,8 +156,10 @@ fn zmscore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
-    reply.array(args.left());
-    args.rest().for_each(|member| score_or_null(reply, zset.as_ref().and_then(|zset| zset.score(member))));
+    let members: Vec<&[u8]> = args.rest().collect();
+    let mut scores = zset.iter().flat_map(|zset| zset.scores(&members));
+    reply.array(members.len());
+    members.iter().for_each(|_| score_or_null(reply, scores.next().flatten()));
     Ok(())
 }
 
