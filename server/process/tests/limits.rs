@@ -224,6 +224,16 @@ fn nothing_expires_while_writes_are_paused() {
 }
 
 #[test]
+fn a_small_database_is_freed_when_flushall_replies() {
+    let mut node = Node::ours(&["enable-debug-command yes"]);
+    node.ask(&["DEBUG", "POPULATE", "5000", "key", "1000"]);
+    let before = info(&mut node, "used_memory");
+    assert_eq!(node.ask(&["FLUSHALL"]).text(), "OK");
+    let freed = before - info(&mut node, "used_memory");
+    assert!(freed > 5_000_000, "{freed} bytes were freed");
+}
+
+#[test]
 fn what_is_flushed_does_not_push_out_what_is_written_next() {
     let mut node = Node::ours(&["maxmemory-policy allkeys-lru", "enable-debug-command yes"]);
     let value = "x".repeat(1000);

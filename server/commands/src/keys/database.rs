@@ -9,12 +9,10 @@ pub fn dbsize(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Empties databases. Unless SYNC is given, a background thread frees the values.
+/// Empties databases. Unless SYNC is given, a background thread frees the values of large ones.
 fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> HandlerResult {
     let sync = args.flag("SYNC");
-    if !sync {
-        args.flag("ASYNC");
-    }
+    let in_background = !sync && args.flag("ASYNC");
     args.finish()?;
     cx.keys.effects.tracked.flush();
     for db in dbs {
@@ -23,7 +21,9 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
         let tables = cx.keys.take_all(db);
         let keys: usize = tables.iter().map(|table| table.len()).sum();
         cx.keys.effects.dirty += keys as u64;
-        if !sync {
+        if in_background {
+            node::data::lazyfree::drop_tables_in_background(tables);
+        } else if !sync {
             node::data::lazyfree::drop_tables(tables);
         }
     }

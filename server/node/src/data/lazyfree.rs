@@ -10,6 +10,8 @@ use std::sync::mpsc::{Sender, channel};
 
 /// Values with a larger free effort are freed in the background.
 const MAX_FOREGROUND_EFFORT: usize = 64;
+/// Databases with a larger free effort are freed in the background. Less takes about a millisecond.
+const MAX_DATABASE_EFFORT: usize = 10_000;
 
 /// A value or database to be freed.
 enum Garbage {
@@ -93,8 +95,19 @@ pub fn drop_object(object: SharedObject) {
     }
 }
 
-/// Frees the tables of a database in the background.
+/// Frees the tables of a database; those of a large one are freed in the background.
 pub fn drop_tables(tables: Vec<Table<Entry>>) {
+    let mut effort = 0;
+    let is_small = tables.iter().flat_map(Table::iter).all(|entry| {
+        effort += entry.object_arc().map_or(1, |object| object.free_effort());
+        effort <= MAX_DATABASE_EFFORT
+    });
+    if !is_small {
+        drop_tables_in_background(tables);
+    }
+}
+
+pub fn drop_tables_in_background(tables: Vec<Table<Entry>>) {
     if !tables.is_empty() {
         DATABASES.fetch_add(1, Ordering::Relaxed);
         send(Garbage::Tables(tables));
