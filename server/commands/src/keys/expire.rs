@@ -2,7 +2,6 @@
 
 use super::delete;
 use crate::common::prelude::*;
-use node::data::Loading;
 
 /// The conditions of EXPIRE and similar commands.
 #[derive(Default)]
@@ -72,7 +71,7 @@ fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: 
         return Ok(());
     }
     let db = cx.keys.db;
-    if at_ms <= cx.now_ms && !cx.batch.role_is_replica && cx.batch.loading == Loading::No {
+    if at_ms <= cx.now_ms && !cx.batch.role_is_replica && !cx.session.must_obey() {
         delete(cx, key);
         let word = node::data::lazyfree::deletion(cx.settings.lazyfree_expire);
         cx.keys.effects.rewrite(db, &[word, key]);

@@ -298,7 +298,7 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
                 cx.keys.changed(key, Classes::GENERIC, "persist");
             }
         }
-        Expiry::At(at_ms) if at_ms <= cx.now_ms && !cx.batch.role_is_replica => {
+        Expiry::At(at_ms) if at_ms <= cx.now_ms && !cx.batch.role_is_replica && !cx.session.must_obey() => {
             cx.keys.remove(key);
             let word = node::data::lazyfree::deletion(cx.settings.lazyfree_expire);
             cx.keys.effects.rewrite(db, &[word, key]);
