@@ -4,7 +4,7 @@ use super::transfer::{FileFault, MasterConn, MasterReader};
 use super::{LinkState, Replication};
 use crate::client::conn::MasterLink;
 use crate::client::large_arguments::LargeArguments;
-use crate::client::{Conn, Mail, Socket};
+use crate::client::{Conn, Exclusive, Mail, Socket};
 use crate::client::{Session, SessionFlags};
 use crate::config::bytes::bytes_of;
 use crate::config::strerror;
@@ -144,6 +144,12 @@ pub(super) fn fault(text: impl Into<String>) -> io::Error {
 }
 
 impl LinkAttempt<'_> {
+    /// Takes exclusive access. Fails if the master has changed, because then this attempt must not change anything.
+    pub(super) fn enter_exclusive(&self) -> io::Result<Exclusive<'_>> {
+        let exclusive = self.replication.data.gate.enter_exclusive();
+        self.replication.still_follows(self.generation).map(|()| exclusive)
+    }
+
     fn sync(&self, host: &str, port: u16) -> io::Result<()> {
         let was_linked = self.replication.ever_synced.load(Ordering::Relaxed);
         let doing = if was_linked { "Reconnecting" } else { "Connecting" };
@@ -302,8 +308,7 @@ impl LinkAttempt<'_> {
     /// it before they receive new data.
     fn rename_history(&self, replid: String) -> io::Result<()> {
         let replication = &self.replication;
-        let _exclusive = self.replication.data.gate.enter_exclusive();
-        replication.still_follows(self.generation)?;
+        let _exclusive = self.enter_exclusive()?;
         let data = &replication.data;
         if data.history.ids().replid != replid {
             log::notice(&format!("Master replication ID changed to {replid}"));

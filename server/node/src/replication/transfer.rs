@@ -224,13 +224,12 @@ impl LinkAttempt<'_> {
     /// `loading-process-events-interval-bytes`.
     fn load(&self, file: &Path, replid: String, offset: u64) -> io::Result<()> {
         let replication = self.replication;
-        replication.still_follows(self.generation)?;
-        log::notice("MASTER <-> REPLICA sync: Flushing old data");
         let settings = replication.data.settings();
         let is_small = settings.key_load_delay_micros == 0
             && file.metadata().is_ok_and(|found| found.len() <= settings.loading_interval_bytes);
         let is_exclusive = {
-            let exclusive = replication.data.gate.enter_exclusive();
+            let exclusive = self.enter_exclusive()?;
+            log::notice("MASTER <-> REPLICA sync: Flushing old data");
             replication.data.loading.set(Loading::Alone);
             // The AOF belongs to the old dataset and history.
             crate::disk::aof::switch_off(&replication.disk);
@@ -271,13 +270,14 @@ impl LinkAttempt<'_> {
         let is_served = replication.data.history.ids().replid == replid;
         let loading = if is_served { Loading::Beside } else { Loading::Alone };
         {
-            let _exclusive = replication.data.gate.enter_exclusive();
+            let _exclusive = self.enter_exclusive()?;
             replication.data.loading.set(loading);
         }
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
         let read = read_staged(replication, wire, &payload_end);
         let mut exclusive = replication.data.gate.enter_exclusive();
-        let result = match read {
+        // After a promotion, the old dataset may have new writes.
+        let result = match replication.still_follows(self.generation).and(read) {
             Ok((staged, loaded, leftover)) => {
                 crate::disk::aof::switch_off(&replication.disk);
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
