@@ -55,7 +55,8 @@ pub struct Aof {
     /// The AOF has no base yet. The running rewrite creates it.
     waits_for_base: AtomicBool,
     pub last_rewrite_failed: AtomicBool,
-    rewrite_failed_at_ms: AtomicI64,
+    /// The earliest time at which a failed rewrite is repeated, by the steady clock.
+    retry_at_ms: AtomicI64,
     pub rewrites: AtomicU64,
     /// The total size of the AOF after the last rewrite.
     pub base_bytes: AtomicU64,
@@ -82,8 +83,15 @@ impl Aof {
         self.rewrite.phase() == Some(Phase::InProgress)
     }
 
-    pub fn is_scheduled(&self) -> bool {
-        self.rewrite.phase() == Some(Phase::Scheduled)
+    /// Whether a rewrite will start later: after another snapshot, or because the AOF has no base after a failed one.
+    pub fn is_scheduled(&self, settings: &Settings) -> bool {
+        match self.rewrite.phase() {
+            Some(phase) => phase == Phase::Scheduled,
+            None => {
+                let lacks_base = settings.appendonly && self.durable_offset().is_none();
+                lacks_base && self.last_rewrite_failed.load(Ordering::Relaxed)
+            }
+        }
     }
 
     /// Whether the running rewrite creates the first base. The dataset is not in the AOF until then.

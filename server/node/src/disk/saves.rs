@@ -3,6 +3,7 @@
 use crate::config::{Settings, strerror};
 use crate::disk::Disk;
 use crate::disk::snapshot::Job;
+use crate::os::clock;
 use protocol::ReplyError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
@@ -120,18 +121,19 @@ pub fn start_scheduled_save(disk: &Arc<Disk>) {
 pub fn cron(disk: &Arc<Disk>, settings: &Settings, now_ms: i64) {
     /// The delay after a failed save.
     const RETRY_MS: i64 = 5_000;
-    crate::disk::aof::cron(disk, settings, now_ms);
+    crate::disk::aof::cron(disk, settings);
     let persistence = &disk.saves;
     let changes = disk.data.changes().saturating_sub(persistence.changes_at_save.load(Ordering::Relaxed));
     let since_ms = now_ms - persistence.last_save_ms.load(Ordering::Relaxed);
     let retried = persistence.last_try_ms.load(Ordering::Relaxed);
-    let may_try = persistence.last_bgsave_ok.load(Ordering::Relaxed) || now_ms - retried > RETRY_MS;
+    let may_try =
+        persistence.last_bgsave_ok.load(Ordering::Relaxed) || clock::steady_ms() - retried > RETRY_MS;
     let due =
         settings.save.iter().find(|save| changes >= save.changes.max(1) && since_ms > save.seconds * 1000);
     let may_try = may_try && !disk.data.loading.is_alone() && !disk.aof.is_rewriting();
     if let Some(save) = due.filter(|_| may_try) {
         crate::os::log::notice(&format!("{} changes in {} seconds. Saving...", save.changes, save.seconds));
-        persistence.last_try_ms.store(now_ms, Ordering::Relaxed);
+        persistence.last_try_ms.store(clock::steady_ms(), Ordering::Relaxed);
         start_save(disk);
     }
 }

@@ -64,6 +64,7 @@ pub struct Waiting {
     pub expects_fullresync: bool,
     /// Its address in the log file.
     pub label: String,
+    /// When it began to wait, by [`clock::steady_ms`].
     pub since_ms: i64,
 }
 
@@ -124,7 +125,7 @@ impl FullSyncs {
             log::notice("Delay next BGSAVE for diskless SYNC");
         }
         self.waiting.lock().push(replica);
-        self.start_if_due(replication, clock::now_ms());
+        self.start_if_due(replication);
         RequestOutcome::Waits
     }
 
@@ -135,7 +136,7 @@ impl FullSyncs {
 
     /// Starts a snapshot if a replica has waited long enough, or if enough replicas are waiting. Runs several times
     /// per second.
-    pub fn start_if_due(&self, replication: &Arc<Replication>, now_ms: i64) {
+    pub fn start_if_due(&self, replication: &Arc<Replication>) {
         let settings = replication.data.settings();
         let delay_ms = settings.repl_diskless_sync_delay_seconds as i64 * 1000;
         // 0 means that the number of replicas does not matter.
@@ -145,7 +146,7 @@ impl FullSyncs {
             let diskless = waiting.iter().filter(|replica| replica.kind.diskless);
             let is_enough = enough > 0 && diskless.count() >= enough;
             let is_due = |replica: &Waiting| {
-                !replica.kind.diskless || is_enough || now_ms - replica.since_ms >= delay_ms
+                !replica.kind.diskless || is_enough || clock::steady_ms() - replica.since_ms >= delay_ms
             };
             waiting.iter().any(is_due)
         };
@@ -215,7 +216,7 @@ pub fn run(replication: &Arc<Replication>) {
             .for_each(|client| replication.data.mailboxes.post_all(|| Mail::Kill { client }));
     }
     // Other replicas may have waited long enough meanwhile.
-    syncs.start_if_due(replication, clock::now_ms());
+    syncs.start_if_due(replication);
 }
 
 fn snapshot_format(kind: Kind) -> SnapshotFormat {

@@ -86,7 +86,7 @@ fn start_full_sync(
     let diskless = !needs_length && (functions_only || replication.data.settings().repl_diskless_sync);
     let kind = Kind { diskless, functions_only };
     let label = label(handshake, &conn.session.peer);
-    let (client, since_ms) = (conn.session.id, clock::now_ms());
+    let (client, since_ms) = (conn.session.id, clock::steady_ms());
     let waiting = Waiting { client, socket, kind, expects_fullresync, label, since_ms };
     if let RequestOutcome::Joined(offset) = replication.full_syncs.request(replication, waiting) {
         // The log may have dropped this offset if the other replicas are gone. Then this replica must

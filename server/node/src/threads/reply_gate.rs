@@ -38,9 +38,9 @@ impl Default for ReplyGate {
 }
 
 impl ReplyGate {
-    /// Whether the reply to a write that ends at `offset` must wait.
+    /// Whether the reply to a write that ends at `offset` must wait. `now_ms` reads the clock of the slack.
     #[inline]
-    pub fn holds(&self, offset: u64, now_ms: i64) -> bool {
+    pub fn holds(&self, offset: u64, now_ms: impl FnOnce() -> i64) -> bool {
         let open_up_to = self.open_up_to.load(Ordering::Acquire);
         offset > open_up_to && (offset - open_up_to > SLACK_BYTES || !self.has_slack(now_ms))
     }
@@ -51,8 +51,9 @@ impl ReplyGate {
         offset > self.open_up_to.load(Ordering::Acquire)
     }
 
-    fn has_slack(&self, now_ms: i64) -> bool {
-        now_ms.max(0).unsigned_abs() < self.slack_until_ms.load(Ordering::Relaxed)
+    fn has_slack(&self, now_ms: impl FnOnce() -> i64) -> bool {
+        let until_ms = self.slack_until_ms.load(Ordering::Relaxed);
+        until_ms > 0 && now_ms().max(0).unsigned_abs() < until_ms
     }
 
     /// Requests a notification when the gate is open up to `offset`. Returns false if it is open already.

@@ -648,7 +648,7 @@ impl IoThread {
                 self.feed_replicas(turn);
             }
         }
-        if turn.server.disk.replies.holds(shown_offset, turn.batch.now_ms) {
+        if turn.server.disk.replies.holds(shown_offset, node::os::clock::steady_ms) {
             conn.held_until = shown_offset;
             self.awaits_log |= shown_offset > conn.session.last_write_offset;
         }

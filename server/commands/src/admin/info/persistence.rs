@@ -33,7 +33,7 @@ pub fn persistence(text: &mut Text, cx: &Cx<'_>) {
     text.flag("aof_enabled", cx.settings.appendonly);
     let aof = &cx.server.disk.aof;
     text.flag("aof_rewrite_in_progress", aof.is_rewriting());
-    text.flag("aof_rewrite_scheduled", aof.is_scheduled());
+    text.flag("aof_rewrite_scheduled", aof.is_scheduled(cx.settings));
     let (took_s, copied_bytes) = progress.last(true);
     text.field("aof_last_rewrite_time_sec", took_s);
     text.field("aof_current_rewrite_time_sec", if aof.is_rewriting() { snapshot.seconds } else { -1 });

@@ -58,7 +58,7 @@ pub fn ask_for_rewrite(disk: &Arc<Disk>, later: bool) -> Rewrite {
             }
             Err(_) if !is_wanted => log::notice("Background AOF rewrite was ended: nobody needs it any more"),
             Err(error) => {
-                disk.aof.rewrite_failed_at_ms.store(clock::now_ms(), Ordering::Relaxed);
+                disk.aof.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
                 log::warning(&format!("Background AOF rewrite terminated with error: {}", strerror(&error)));
             }
         }
@@ -328,15 +328,14 @@ pub fn switch_off(disk: &Arc<Disk>) {
 
 /// Starts a rewrite if the AOF has grown by `auto-aof-rewrite-percentage`, or if `appendonly` is on, but
 /// there is no working AOF with a base. A failed rewrite or a full sync can be the reason.
-pub fn cron(disk: &Arc<Disk>, settings: &Settings, now_ms: i64) {
+pub fn cron(disk: &Arc<Disk>, settings: &Settings) {
     let is_rewriting = disk.aof.rewrite.phase().is_some();
     let lacks_base =
         !disk.aof.is_open() || disk.aof.waits_for_base.load(Ordering::Relaxed) || disk.aof.has_failed();
-    let failed_ms = disk.aof.rewrite_failed_at_ms.load(Ordering::Relaxed);
     if settings.appendonly
         && lacks_base
         && !is_rewriting
-        && now_ms - failed_ms > RETRY_MS
+        && clock::steady_ms() >= disk.aof.retry_at_ms.load(Ordering::Relaxed)
         && !disk.data.loading.is_alone()
     {
         start_rewrite(disk);

@@ -435,7 +435,7 @@ impl Core {
         let age = self.unsynced_since.map_or(Duration::ZERO, |since| since.elapsed());
         let left = MAX_UNSYNCED.saturating_sub(age);
         if disk.data.settings().appendfsync != AppendFsync::Always {
-            disk.replies.give_slack(clock::now_ms() + left.as_millis() as i64);
+            disk.replies.give_slack(clock::steady_ms() + left.as_millis() as i64);
         }
     }
 }
