@@ -72,7 +72,8 @@ fn perform<R>(
     if nonblocking || never_wait {
         return kernel::now(attempt);
     }
-    let result = wait(Kernel::io, deadline, |kernel, process| match attempt(kernel, process) {
+    let waits = |kernel: &Kernel, process| kernel.descriptor_io(process, fd);
+    let result = wait(waits, deadline, |kernel, process| match attempt(kernel, process) {
         Err(Errno::EAGAIN) => None,
         result => Some(result),
     });

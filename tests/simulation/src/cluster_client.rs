@@ -1,5 +1,6 @@
 //! A client of a cluster, which finds the server of each key.
 
+use crate::report;
 use crate::servers::Servers;
 use balas_tests::resp::{Client, Value};
 use fastrand::Rng;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a client tries another server before it gives up.
 const ATTEMPTS: usize = 8;
@@ -27,7 +28,7 @@ pub struct Answer {
     pub node: usize,
     /// The owner of the slot has sent the client there with ASK.
     pub is_after_ask: bool,
-    pub began: Instant,
+    pub began: Duration,
 }
 
 enum Redirect {
@@ -47,12 +48,16 @@ impl ClusterClient<'_> {
 
     /// Runs a command with one key, or a transaction. Follows MOVED and ASK. After an error, the commands may have run.
     pub fn run(&mut self, key: &str, commands: &[&[&str]]) -> io::Result<Answer> {
+        // Another server may know of a new master first.
+        if self.rng.u32(0..4) == 0 {
+            self.owners.remove(key);
+        }
         let mut asked = None;
         for _ in 0..ATTEMPTS {
             let owner = self.owners.get(key).copied();
-            let node = asked.or(owner).unwrap_or_else(|| self.rng.usize(0..self.servers.count()));
+            let node = asked.or(owner).unwrap_or_else(|| self.rng.usize(self.servers.all()));
             let is_after_ask = asked.take().is_some();
-            let began = Instant::now();
+            let began = report::elapsed();
             let replies = match self.connection(node) {
                 Ok(client) => send(client, commands, is_after_ask),
                 Err(_) => {
@@ -79,7 +84,7 @@ impl ClusterClient<'_> {
             }
         }
         let replies = vec![Value::Line(b'-', b"no server has run it".to_vec()); commands.len()];
-        Ok(Answer { replies, node: 0, is_after_ask: false, began: Instant::now() })
+        Ok(Answer { replies, node: 0, is_after_ask: false, began: report::elapsed() })
     }
 
     fn connection(&mut self, node: usize) -> io::Result<&mut Client> {

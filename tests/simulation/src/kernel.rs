@@ -5,12 +5,10 @@
 //! virtual: it advances a little with each call, and jumps to the next event when all threads wait.
 
 mod disk;
-mod output;
 mod poll;
 mod sockets;
 mod threads;
 
-pub use output::{note, violation};
 pub use sockets::Address;
 pub use threads::{
     NewThread, ThreadId, Wait, add_thread, begin, call, current, exit_thread, freeze_thread, now, wait,
@@ -39,10 +37,12 @@ pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1000 * MS;
 
 /// What differs between seeds, besides the faults.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Tuning {
     /// One in this many calls interrupts its thread.
     pub calls_per_interruption: u32,
+    /// Now and then, a thread gets no processor for up to this time.
+    pub longest_stall_ns: u64,
     /// The shortest and the longest time that a packet travels.
     pub latency_ns: (u64, u64),
     /// How many bytes may be on their way to one socket and in its buffer.
@@ -53,18 +53,47 @@ pub struct Tuning {
     pub sync_ns: (u64, u64),
 }
 
+/// What a firewall does with packets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Filter {
+    Drop,
+    /// The sender gets a TCP reset.
+    Reject,
+}
+
+/// Which system calls fail or hang.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Defect {
+    /// Writes to files store a part of their bytes, or fail.
+    FullDisk,
+    /// `fsync` fails. Later ones succeed, but do not store what this one has lost, as in Linux.
+    FailingSync,
+    /// `fsync` does not return.
+    StuckDisk,
+    /// No socket or file can be opened.
+    NoDescriptors,
+}
+
 pub struct Process {
     pub ip: Ipv4Addr,
     pub state: ProcessState,
     /// How far its wall clock is wrong.
     pub clock_offset_ns: i64,
-    /// The disk is full until then.
-    pub full_disk_until_ns: u64,
+    /// When each defect ends.
+    defects: BTreeMap<Defect, u64>,
     /// The process is stopped until then, as by SIGSTOP.
     pub stopped_until_ns: u64,
     /// Changes with each event that may interest a thread that waits for a file descriptor.
     io_version: u64,
     fds: Vec<Option<ObjectId>>,
+    /// The file descriptors of its real files.
+    pub files: BTreeSet<i32>,
+}
+
+impl Process {
+    pub fn open_files(&self) -> usize {
+        self.fds.iter().flatten().collect::<BTreeSet<_>>().len() + self.files.len()
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,12 +144,12 @@ pub struct Kernel {
     pub rng: fastrand::Rng,
     pub tuning: Tuning,
     pub processes: Vec<Process>,
-    /// What the servers have written to their standard outputs, with the time.
-    pub output: Vec<(u64, ProcessId, String)>,
     disk: Disk,
-    /// Pairs of hosts whose packets are lost in this direction.
-    cut: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
+    /// The rules of all firewalls, with the sender and the receiver of the packets.
+    filters: Vec<(Ipv4Addr, Ipv4Addr, Filter)>,
     threads: Vec<Thread>,
+    /// The threads that have not ended.
+    alive: Vec<ThreadId>,
     /// The thread that had the last turn, if that was its end.
     ending: Option<RealThread>,
     /// The threads of each `pthread_t`.
@@ -142,10 +171,10 @@ impl Kernel {
             rng: fastrand::Rng::with_seed(seed),
             tuning,
             processes: Vec::new(),
-            output: Vec::new(),
             disk: Disk::default(),
-            cut: BTreeSet::new(),
+            filters: Vec::new(),
             threads: Vec::new(),
+            alive: Vec::new(),
             ending: None,
             handles: BTreeMap::new(),
             objects: BTreeMap::new(),
@@ -162,10 +191,11 @@ impl Kernel {
             ip,
             state: ProcessState::Running,
             clock_offset_ns: 0,
-            full_disk_until_ns: 0,
+            defects: BTreeMap::new(),
             stopped_until_ns: 0,
             io_version: 0,
             fds: Vec::new(),
+            files: BTreeSet::new(),
         });
         self.processes.len() - 1
     }
@@ -173,6 +203,7 @@ impl Kernel {
     /// Ends a process: its threads never run again, and its sockets are closed.
     pub fn end_process(&mut self, process: ProcessId, state: ProcessState) {
         self.processes[process].state = state;
+        self.alive.retain(|&thread| self.threads[thread].process != process);
         for fd in 0..self.processes[process].fds.len() {
             let _ = self.close(process, FIRST_FD + fd as i32);
         }
@@ -185,14 +216,40 @@ impl Kernel {
         self.schedule(until, Event::Look);
     }
 
-    /// Loses all packets from one host to another one.
-    pub fn cut(&mut self, from: Ipv4Addr, to: Ipv4Addr) {
-        self.cut.insert((from, to));
+    /// The newest process of a host.
+    pub fn process_of(&self, ip: Ipv4Addr) -> Option<ProcessId> {
+        self.processes.iter().rposition(|process| process.ip == ip)
     }
 
-    /// Repairs all connections. Lost packets are sent again.
-    pub fn heal(&mut self) {
-        self.cut.clear();
+    pub fn add_defect(&mut self, process: ProcessId, defect: Defect, duration_ns: u64) {
+        self.processes[process].defects.insert(defect, self.now_ns + duration_ns);
+    }
+
+    /// Returns the first time from now on at which the process does not have a defect.
+    pub fn end_of_defect(&self, process: ProcessId, defect: Defect) -> u64 {
+        self.processes[process].defects.get(&defect).map_or(self.now_ns, |&end| end.max(self.now_ns))
+    }
+
+    /// Returns the error of a defect if the process has it now.
+    pub fn check_defect(&self, process: ProcessId, defect: Defect) -> Result<()> {
+        if self.end_of_defect(process, defect) == self.now_ns {
+            return Ok(());
+        }
+        Err(match defect {
+            Defect::FullDisk => Errno::ENOSPC,
+            Defect::FailingSync | Defect::StuckDisk => Errno::EIO,
+            Defect::NoDescriptors => Errno::EMFILE,
+        })
+    }
+
+    pub fn add_filter(&mut self, from: Ipv4Addr, to: Ipv4Addr, filter: Filter) {
+        self.filters.push((from, to, filter));
+    }
+
+    /// Removes a rule of a firewall. Lost packets are sent again.
+    pub fn remove_filter(&mut self, from: Ipv4Addr, to: Ipv4Addr, filter: Filter) {
+        let rule = self.filters.iter().position(|&rule| rule == (from, to, filter));
+        self.filters.remove(rule.expect("it was added"));
         let expects =
             |entry: &Entry| matches!(&entry.object, Object::Stream(stream) if stream.is_expecting());
         let expecting: Vec<ObjectId> =
@@ -260,6 +317,7 @@ impl Kernel {
 
     pub fn duplicate(&mut self, process: ProcessId, fd: i32) -> Result<i32> {
         let id = self.id(process, fd)?;
+        self.check_defect(process, Defect::NoDescriptors)?;
         Ok(self.open(id))
     }
 

@@ -5,25 +5,30 @@ mod real;
 mod report;
 mod kernel;
 mod calls;
-mod nodes;
 mod plan;
-mod schedule;
+mod hosts;
 mod servers;
-mod cache;
-mod registers;
-mod group;
+mod run;
 mod cluster_client;
+mod clients;
+mod schedule;
+mod at_rest;
+mod group;
 mod resharding;
 mod cluster;
 
+use at_rest::Resources;
 use clap::Parser;
+use hosts::namespace::{self, NamespaceHost};
+use hosts::simulated::{self, SimulatedHost};
 use kernel::Kernel;
 use nix::sys::signal::Signal;
 use nix::sys::wait::WaitStatus;
 use plan::{Kind, Plan};
 use report::Detail;
+use run::Run;
+use servers::{Servers, wait_for};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -48,7 +53,7 @@ struct Options {
     /// Skip the seeds of other kinds
     #[arg(long)]
     only: Option<Kind>,
-    /// Also fail if a cluster has lost an acknowledged write, although asynchronous replication allows this
+    /// Also fail if an acknowledged write is lost, although asynchronous replication allows this
     #[arg(long)]
     count_losses: bool,
     /// Print the plan, and what the servers log
@@ -57,11 +62,35 @@ struct Options {
     /// Find the faults without which this seed does not fail
     #[arg(long, value_name = "SEED")]
     shrink: Option<u64>,
+    /// Run real processes of this server in network namespaces instead. Repeat the option for mixed groups
+    #[arg(long, value_name = "PROGRAM")]
+    real: Vec<PathBuf>,
 }
 
 impl Options {
     fn plan(&self, seed: u64) -> Plan {
-        Plan { counts_losses: self.count_losses, ..Plan::new(seed) }
+        let mut plan = Plan::new(seed);
+        if self.count_losses {
+            plan.count_losses();
+        }
+        if !self.real.is_empty() {
+            plan.adapt_to_real_processes();
+        }
+        plan
+    }
+
+    /// The command line with the options that a seed needs to be repeated.
+    fn command(&self) -> String {
+        let losses = if self.count_losses { " --count-losses" } else { "" };
+        let real: String = self.real.iter().map(|program| format!(" --real {}", program.display())).collect();
+        format!("simulate{losses}{real}")
+    }
+
+    /// The folder for the files of all runs. Simulated disks are in memory: this is faster, and the number of an inode is
+    /// not used again there.
+    fn folder(&self) -> PathBuf {
+        let parent = if self.real.is_empty() { "/dev/shm".into() } else { std::env::temp_dir() };
+        parent.join(format!("balas-simulation-{:07}", std::process::id()))
     }
 }
 
@@ -83,43 +112,26 @@ fn prepare_environment() {
     panic!("this program cannot start itself again: {}", again.exec());
 }
 
-/// Copies the server's library, because each copy has its own static variables. The copies are kept for the next run.
-fn copy_library(copies: usize) -> std::io::Result<Vec<PathBuf>> {
-    let program = std::env::current_exe()?;
-    let beside = program.parent().expect("a file is in a folder");
-    let library = beside.join("deps/libbalas_simulated_node.so");
-    let changed = library.metadata()?.modified()?;
-    let folder = beside.join("simulated-nodes");
-    std::fs::create_dir_all(&folder)?;
-    let copy = |number| {
-        let copy = folder.join(format!("{number}.so"));
-        if copy.metadata().and_then(|file| file.modified()).is_ok_and(|copied| copied > changed) {
-            return Ok(copy);
-        }
-        let unfinished = folder.join(format!("{number}.{}", std::process::id()));
-        std::fs::copy(&library, &unfinished)?;
-        std::fs::rename(&unfinished, &copy)?;
-        Ok(copy)
-    };
-    (0..copies).map(copy).collect()
-}
-
 fn main() -> ExitCode {
-    prepare_environment();
     let options = Options::parse();
-    let folder = std::env::temp_dir().join(format!("balas-simulation-{:07}", std::process::id()));
-    let copies = copy_library(plan::MAX_STARTS).expect("space for copies");
-    nodes::load(&copies).expect("the library can be loaded");
+    if options.real.is_empty() {
+        prepare_environment();
+        simulated::load_library(plan::MAX_STARTS).expect("the library can be copied and loaded");
+    }
     let has_passed = match options.shrink {
-        Some(seed) => shrink(options.plan(seed), seed, &folder),
-        None => run_seeds(&options, &folder),
+        Some(seed) => shrink(&options, seed),
+        None => run_seeds(&options),
     };
-    let _ = std::fs::remove_dir_all(&folder);
+    let _ = std::fs::remove_dir_all(options.folder());
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+fn remove_files(options: &Options, seed: u64) {
+    let _ = std::fs::remove_dir_all(options.folder().join(seed.to_string()));
+}
+
 /// Runs the seeds that the options ask for. Returns whether all have passed.
-fn run_seeds(options: &Options, folder: &Path) -> bool {
+fn run_seeds(options: &Options) -> bool {
     let began = Instant::now();
     let first =
         options.seed.unwrap_or_else(|| UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64));
@@ -135,10 +147,12 @@ fn run_seeds(options: &Options, folder: &Path) -> bool {
     let mut wait_for_one = |running: &mut BTreeMap<i32, (u64, usize)>| {
         let (process, status) = wait_for_run();
         let (seed, _) = running.remove(&process).expect("there are no other processes");
+        remove_files(options, seed);
         if status != PASSED {
             failed += 1;
-            println!("seed {seed} has failed ({status:?}). All events: simulate --seed {seed} --logs");
-            println!("The faults that matter: simulate --shrink {seed}");
+            let command = options.command();
+            println!("seed {seed} has failed ({status:?}). All events: {command} --seed {seed} --logs");
+            println!("The faults that matter: {command} --shrink {seed}");
         }
     };
     for seed in first.. {
@@ -153,7 +167,7 @@ fn run_seeds(options: &Options, folder: &Path) -> bool {
             wait_for_one(&mut running);
         }
         let processor = (0..jobs).find(|job| !running.values().any(|(_, other)| other == job)).unwrap_or(0);
-        running.insert(start(&plan, seed, detail, processor, folder), (seed, processor));
+        running.insert(start(options, &plan, detail, processor), (seed, processor));
         count += 1;
     }
     while !running.is_empty() {
@@ -164,9 +178,11 @@ fn run_seeds(options: &Options, folder: &Path) -> bool {
 }
 
 /// Leaves out one fault after the other, as long as the run still fails. Then runs what is left, with all events.
-fn shrink(mut plan: Plan, seed: u64, folder: &Path) -> bool {
+fn shrink(options: &Options, seed: u64) -> bool {
+    let mut plan = options.plan(seed);
     let fails = |plan: &Plan, detail| {
-        start(plan, seed, detail, 0, folder);
+        remove_files(options, seed);
+        start(options, plan, detail, 0);
         wait_for_run().1 != PASSED
     };
     for number in (0..plan.faults.len()).rev() {
@@ -198,38 +214,59 @@ fn wait_for_run() -> (i32, End) {
     }
 }
 
-/// Starts a run in a process of its own.
-fn start(plan: &Plan, seed: u64, detail: Detail, processor: usize, folder: &Path) -> i32 {
-    match real::fork().expect("memory for another process") {
-        Some(process) => process,
-        None => {
-            report::set_detail(detail);
-            real::stay_on_processor(processor);
-            run(plan, seed, &folder.join(seed.to_string()))
-        }
-    }
-}
-
 /// No run takes so long. Without a limit, a thread that does not end would stop everything.
 const LONGEST_RUN_SECONDS: u32 = 600;
 
-fn run(plan: &Plan, seed: u64, folder: &Path) -> ! {
-    nix::unistd::alarm::set(LONGEST_RUN_SECONDS);
-    // An earlier run of the seed may have failed.
-    let _ = std::fs::remove_dir_all(folder);
-    let mut kernel = Kernel::new(seed, plan.tuning);
-    kernel.add_process(Ipv4Addr::new(10, 0, 1, 1));
-    kernel.print(kernel::CLIENTS, plan.to_string().as_bytes());
-    kernel::begin(kernel);
-    std::panic::set_hook(Box::new(|panic| kernel::violation(&panic.to_string())));
-    match plan.kind {
-        Kind::Group => group::run(plan, seed, folder),
-        Kind::Cluster => cluster::run(plan, seed, folder),
+/// Starts a run in a process of its own.
+fn start(options: &Options, plan: &Plan, detail: Detail, processor: usize) -> i32 {
+    let folder = options.folder().join(plan.seed.to_string());
+    if let Some(process) = real::fork().expect("memory for another process") {
+        return process;
     }
-    let _ = std::fs::remove_dir_all(folder);
-    kernel::now(|kernel, _| {
-        let summary = format!("{} changes of thread\n{}", kernel.switches, kernel.describe_threads());
-        kernel.print(kernel::CLIENTS, summary.as_bytes());
-        report::pass(&kernel.history())
-    })
+    nix::unistd::alarm::set(LONGEST_RUN_SECONDS);
+    std::panic::set_hook(Box::new(|panic| report::violation(&panic.to_string())));
+    if options.real.is_empty() {
+        real::stay_on_processor(processor);
+        simulate(plan, detail, &folder);
+    } else {
+        run_real_processes(plan, detail, &folder, &options.real);
+    }
+    report::pass()
+}
+
+fn simulate(plan: &Plan, detail: Detail, folder: &Path) {
+    let mut kernel = Kernel::new(plan.seed, plan.tuning);
+    kernel.add_process(report::CLIENTS_IP);
+    kernel::begin(kernel);
+    report::begin(detail);
+    run(plan, folder, |node, folder| {
+        Box::new(SimulatedHost { ip: hosts::ip(node), folder: folder.to_owned() })
+    });
+    // These figures differ if a seed does not give the same order of events twice.
+    report::note(&kernel::now(|kernel, _| {
+        format!("{} changes of thread\n{}", kernel.switches, kernel.describe_threads())
+    }));
+}
+
+fn run_real_processes(plan: &Plan, detail: Detail, folder: &Path, programs: &[PathBuf]) {
+    namespace::isolate_run();
+    report::begin(detail);
+    run(plan, folder, |node, _| {
+        let program = &programs[(plan.seed as usize + node) % programs.len()];
+        Box::new(NamespaceHost::new(hosts::ip(node), program.clone()))
+    });
+}
+
+/// Starts the servers, runs the plan, and checks all rules.
+fn run(plan: &Plan, folder: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn hosts::Host>) {
+    report::note(&plan.to_string());
+    let run = Run::new(plan, Servers::start(plan, folder, new_host));
+    let resources = |node| wait_for("a new server has clients", || Resources::read(&run, node));
+    let at_start: Vec<Resources> = run.servers.all().map(resources).collect();
+    let clients = match plan.kind {
+        Kind::Group => group::run(&run),
+        Kind::Cluster => cluster::run(&run),
+    };
+    clients.check(&run);
+    at_rest::check(&run, &at_start);
 }

@@ -1,83 +1,78 @@
-//! What happens in a run: the settings, the servers and the faults. All of it follows from the seed.
+//! What happens in a run: the servers and their settings, the clients, and the faults. All of it follows from the seed.
 
-use crate::kernel::{MS, Tuning};
+mod faults;
+
+pub use faults::{Cause, Fault};
+
+use crate::kernel::{Defect, MS, Tuning};
 use fastrand::Rng;
 use std::fmt;
+use std::time::Duration;
 
-/// Something that disturbs the servers.
-#[derive(Clone, Debug)]
-pub enum Fault {
-    /// This server becomes the master, and the others follow it.
-    Promote { node: usize },
-    /// This server follows another one, which may be a replica itself.
-    Follow { node: usize, master: usize },
-    /// A command keeps a thread of this server busy.
-    Busy { node: usize, ms: u64 },
-    /// The process stands still.
-    Stop { node: usize, ms: u64 },
-    /// Packets between two servers are lost, in one direction or both.
-    Cut { from: usize, to: usize, both: bool, ms: u64 },
-    /// `kill -9`, and a new start after a while. With a power failure, files lose what was not synced.
-    Kill { node: usize, ms: u64, power: bool },
-    /// The wall clock is set.
-    Clock { node: usize, ms: i64 },
-    /// All writes to files fail.
-    FullDisk { node: usize, ms: u64 },
-    /// The slot of this key moves to this master.
-    MoveSlot { key: &'static str, to: usize },
-    /// An administrator's command.
-    Command { node: usize, words: &'static [&'static str] },
-}
-
-/// Which writes may not get lost. This excludes some faults.
+/// What a run checks besides the rules that always hold. Each promise excludes some faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Promise {
-    /// Any write can get lost, but all servers have the same data at the end.
+    /// Any write can get lost.
     Nothing,
-    /// The masters stay the same, and their AOFs have all writes that they have acknowledged.
+    /// The masters stay the same and use `appendfsync always`. They keep all writes that they have acknowledged.
     Acknowledged,
+    /// The master stays the same and uses `appendfsync everysec`. A power failure loses the writes of two seconds.
+    AllButTwoSeconds,
     /// Writes are kept that WAIT has confirmed for all replicas. Each server can become the master.
     Confirmed,
+    /// Network and disks are fast. Replicas do not lag, and CLUSTER FAILOVER succeeds at once.
+    NoDelays,
 }
 
-impl Fault {
-    /// Whether the promise can be kept in spite of this fault.
-    fn allows(&self, promise: Promise) -> bool {
-        let evicts = |words: &[&str]| words.get(2) == Some(&"maxmemory");
-        let changes_aof = |words: &[&str]| words.get(2).is_some_and(|name| name.starts_with("append"));
-        match (promise, self) {
-            (Promise::Nothing, _) => true,
-            (_, Fault::Command { words, .. }) if evicts(words) => false,
-            (Promise::Acknowledged, Fault::Command { words, .. }) => !changes_aof(words),
-            (Promise::Acknowledged, Fault::Promote { .. } | Fault::Follow { .. }) => false,
-            (Promise::Confirmed, Fault::Kill { .. }) => false,
-            _ => true,
-        }
+/// What a client does. `clients/` has the details.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Work {
+    Push,
+    Pop,
+    Registers,
+    Transfers,
+    Watch,
+    Messages,
+    Cache,
+    ExpiringKeys,
+    LargeValues,
+    RandomCommands,
+    Leave,
+    Unblock,
+    MeasureDelays,
+    ReadReplica,
+    ReadSlowly,
+}
+
+impl Work {
+    /// The work that does not break the promise, and whose checks need no other promise.
+    fn choices(kind: Kind, promise: Promise) -> Vec<Work> {
+        use Work::*;
+        let mut all =
+            vec![Push, Transfers, Watch, Messages, Cache, ExpiringKeys, Leave, Unblock, MeasureDelays];
+        all.extend(match (kind, promise) {
+            (Kind::Group, Promise::Nothing) => &[LargeValues, RandomCommands, RandomCommands][..],
+            (Kind::Group, Promise::Acknowledged) => &[LargeValues, Registers, Registers, Pop, Pop],
+            (Kind::Group, Promise::NoDelays) => &[Registers, Pop, ReadReplica, ReadReplica, ReadSlowly],
+            (Kind::Cluster, Promise::Acknowledged) => &[Registers, Registers],
+            (Kind::Cluster, Promise::NoDelays) => &[Registers, MeasureDelays],
+            _ => &[Push],
+        });
+        all
     }
 }
-
-const COMMANDS: [&[&str]; 14] = [
-    &["BGSAVE"],
-    &["BGREWRITEAOF"],
-    &["CONFIG", "SET", "appendonly", "yes"],
-    &["CONFIG", "SET", "appendonly", "no"],
-    &["CONFIG", "SET", "appendfsync", "always"],
-    &["CONFIG", "SET", "appendfsync", "everysec"],
-    &["CONFIG", "SET", "repl-backlog-size", "16kb"],
-    &["CONFIG", "SET", "maxmemory", "20mb", "maxmemory-policy", "allkeys-lru"],
-    &["CONFIG", "SET", "maxmemory", "0"],
-    &["CLIENT", "KILL", "TYPE", "normal"],
-    &["CLIENT", "KILL", "TYPE", "replica"],
-    &["CLIENT", "KILL", "TYPE", "master"],
-    &["CLIENT", "PAUSE", "100", "WRITE"],
-    &["CLIENT", "PAUSE", "50", "ALL"],
-];
 
 /// A fault with the time at which it happens.
 #[derive(Clone, Debug)]
 pub struct Timed {
     pub at_ms: u64,
     pub fault: Fault,
+}
+
+impl Timed {
+    fn evicts_any_keys(&self) -> bool {
+        matches!(self.fault, Fault::Evict { all_keys: true, .. })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -87,15 +82,20 @@ pub enum Kind {
     Cluster,
 }
 
+/// The directives of a server.
+pub type Settings = std::collections::BTreeMap<&'static str, &'static str>;
+
 pub struct Plan {
+    pub seed: u64,
     pub kind: Kind,
     pub tuning: Tuning,
     pub promise: Promise,
-    /// A cluster that loses an acknowledged write fails, even if it has promised nothing.
-    pub counts_losses: bool,
-    /// The arguments of each server.
-    pub servers: Vec<Vec<String>>,
-    pub clients: usize,
+    /// The loss of an acknowledged write is an error, whatever the promise is.
+    counts_losses: bool,
+    pub servers: Vec<Settings>,
+    pub clients: Vec<Work>,
+    /// The longest time between two steps of a client.
+    pub pause_us: u64,
     pub duration_ms: u64,
     pub faults: Vec<Timed>,
 }
@@ -104,136 +104,220 @@ pub struct Plan {
 pub const MAX_STARTS: usize = 10;
 /// The masters of a cluster at the start. The other servers are replicas.
 pub const MASTERS: usize = 3;
-const MAX_NODES: usize = 4;
+const MAX_GROUP: usize = 4;
 
 impl Plan {
     pub fn new(seed: u64) -> Plan {
-        let mut rng = Rng::with_seed(seed);
-        let kind = if rng.u32(0..3) == 0 { Kind::Cluster } else { Kind::Group };
-        let nodes = match kind {
-            Kind::Group => rng.usize(1..=MAX_NODES),
-            Kind::Cluster => rng.usize(MASTERS + 1..=2 * MASTERS),
+        use Promise::*;
+        let rng = &mut Rng::with_seed(seed);
+        let kind = if rng.u32(0..4) == 0 { Kind::Cluster } else { Kind::Group };
+        let (nodes, promises) = match kind {
+            Kind::Group => (
+                rng.usize(1..=MAX_GROUP),
+                &[
+                    Nothing,
+                    Nothing,
+                    Nothing,
+                    Acknowledged,
+                    Acknowledged,
+                    Confirmed,
+                    AllButTwoSeconds,
+                    NoDelays,
+                ][..],
+            ),
+            Kind::Cluster => (
+                rng.usize(MASTERS + 1..=2 * MASTERS),
+                &[Nothing, Nothing, Nothing, Acknowledged, Acknowledged, NoDelays][..],
+            ),
         };
-        // A failover without an administrator takes seconds.
-        let longest_ms = if kind == Kind::Cluster { 4000 } else { 1000 };
-        let duration_ms = pick(&mut rng, &[100, 300, longest_ms]) + rng.u64(0..100);
-        let promise = match kind {
-            Kind::Group => pick(&mut rng, &[Promise::Nothing, Promise::Acknowledged, Promise::Confirmed]),
-            Kind::Cluster => pick(&mut rng, &[Promise::Nothing, Promise::Acknowledged]),
+        let promise = pick(rng, promises);
+        let duration_ms = match (kind, promise) {
+            (_, AllButTwoSeconds) => 5000,
+            // A failover without an administrator takes seconds.
+            (Kind::Cluster, _) => pick(rng, &[100, 300, 5000]),
+            (Kind::Group, _) => pick(rng, &[100, 300, 1000]),
         };
-        let (mut kills, mut last_ms) = (0, 0);
-        // Few kinds of faults, but many of them, find more than a few of each kind.
-        let kinds: Vec<u32> = (0..fault_kinds(kind)).filter(|_| rng.u32(0..3) == 0).collect();
-        let most = if kinds.is_empty() { 1 } else { pick(&mut rng, &[5, 20, 60]) };
-        let mut faults: Vec<Timed> = (0..rng.usize(0..most))
-            .map(|_| {
-                let kind = pick(&mut rng, &kinds);
-                // Half of the faults happen soon after another one, while the servers still react to it.
-                last_ms = if rng.bool() { last_ms + rng.u64(0..10) } else { rng.u64(0..duration_ms) };
-                Timed { at_ms: last_ms, fault: fault(&mut rng, nodes, kind) }
-            })
-            .filter(|timed| timed.fault.allows(promise))
-            .filter(|timed| {
-                kills += usize::from(matches!(timed.fault, Fault::Kill { .. }));
-                !matches!(timed.fault, Fault::Kill { .. }) || nodes + kills <= MAX_STARTS
-            })
-            .collect();
-        faults.sort_by_key(|timed| timed.at_ms);
-        let mut servers: Vec<Vec<String>> = (0..nodes).map(|_| settings(&mut rng)).collect();
-        if promise == Promise::Acknowledged {
-            let keepers = if kind == Kind::Cluster { nodes } else { 1 };
-            for server in &mut servers[..keepers] {
-                server.extend(["--appendonly", "yes", "--appendfsync", "always"].map(str::to_owned));
-            }
-        }
-        if kind == Kind::Cluster {
-            let timeout_ms = pick(&mut rng, &["300", "1000", "5000"]);
-            let no_failover = if promise == Promise::Acknowledged { "yes" } else { "no" };
-            let settings = [
-                ("--cluster-enabled", "yes"),
-                ("--cluster-node-timeout", timeout_ms),
-                ("--cluster-replica-no-failover", no_failover),
-            ];
-            for server in &mut servers {
-                server.extend(settings.iter().flat_map(|(name, value)| [*name, *value]).map(str::to_owned));
-            }
-        }
-        Plan {
+        let mut plan = Plan {
+            seed,
             kind,
-            tuning: tuning(&mut rng),
+            tuning: tuning(rng, promise),
             promise,
             counts_losses: false,
-            servers,
-            clients: rng.usize(1..8),
+            servers: servers(rng, kind, promise, nodes),
+            clients: clients(rng, kind, promise),
+            pause_us: duration_ms * pick(rng, &[5, 20, 50]),
             duration_ms,
-            faults,
+            faults: Vec::new(),
+        };
+        plan.add_faults(rng);
+        plan
+    }
+
+    fn add_faults(&mut self, rng: &mut Rng) {
+        // Without these, nothing would test the promise.
+        let essential = match (self.kind, self.promise) {
+            (_, Promise::AllButTwoSeconds) => vec![
+                Fault::Defect { node: 0, defect: Defect::StuckDisk, ms: rng.u64(0..4000) },
+                Fault::Restart { node: 0, cause: Cause::PowerFailure, ms: 1 },
+            ],
+            (Kind::Cluster, Promise::NoDelays) => vec![Fault::Promote { node: MASTERS }],
+            _ => Vec::new(),
+        };
+        self.faults
+            .extend(essential.into_iter().map(|fault| Timed { at_ms: rng.u64(0..self.duration_ms), fault }));
+        // Few sorts of faults, but many of them, find more than a few of each sort.
+        let sorts: Vec<u32> = (0..Fault::SORTS).filter(|_| rng.u32(0..3) == 0).collect();
+        let most = if sorts.is_empty() { 1 } else { pick(rng, &[5, 20, 60]) };
+        let mut at_ms = 0;
+        for _ in 0..rng.usize(0..most) {
+            // Half of the faults happen soon after another one, while the servers still react to it.
+            at_ms = if rng.bool() { at_ms + rng.u64(0..10) } else { rng.u64(0..self.duration_ms) };
+            let sort = pick(rng, &sorts);
+            let fault = Fault::random(rng, sort, self.kind, self.servers.len());
+            if self.can_add(&fault) {
+                self.faults.push(Timed { at_ms, fault });
+            }
+        }
+        self.faults.sort_by_key(|timed| timed.at_ms);
+    }
+
+    fn can_add(&self, fault: &Fault) -> bool {
+        let restarts = self.faults.iter().filter(|timed| matches!(timed.fault, Fault::Restart { .. }));
+        match fault {
+            Fault::Restart { .. } if self.servers.len() + restarts.count() == MAX_STARTS => false,
+            Fault::Evict { all_keys: true, .. } if self.clients.contains(&Work::Transfers) => false,
+            _ => fault.allows(self.promise),
         }
     }
+
+    /// Makes the loss of an acknowledged write an error, and leaves out what deletes keys on purpose.
+    pub fn count_losses(&mut self) {
+        self.counts_losses = true;
+        self.clients.retain(|&work| work != Work::RandomCommands);
+        self.faults.retain(|timed| !timed.evicts_any_keys());
+    }
+
+    /// Leaves out what only a simulation can do, and allows for the delays of a real machine.
+    pub fn adapt_to_real_processes(&mut self) {
+        self.faults.retain(|timed| !matches!(timed.fault, Fault::Clock { .. } | Fault::Defect { .. }));
+        self.tuning.latency_ns = (0, MS);
+        self.tuning.sync_ns = (0, 100 * MS);
+        self.tuning.longest_stall_ns = 20 * MS;
+    }
+
+    /// Whether the loss of an acknowledged write is an error.
+    pub fn keeps_all_writes(&self) -> bool {
+        self.counts_losses || matches!(self.promise, Promise::Acknowledged | Promise::NoDelays)
+    }
+
+    /// Whether FLUSHALL or eviction can delete the keys of all clients.
+    pub fn deletes_any_keys(&self) -> bool {
+        self.clients.contains(&Work::RandomCommands) || self.faults.iter().any(Timed::evicts_any_keys)
+    }
+
+    pub fn has_one_io_thread(&self, node: usize) -> bool {
+        self.servers[node]["io-threads"] == "1"
+    }
+
+    /// The longest wait for a reply that network, disks and all faults together can explain.
+    pub fn longest_delay(&self) -> Duration {
+        let Tuning { latency_ns, sync_ns, longest_stall_ns, .. } = self.tuning;
+        let faults_ms: u64 =
+            self.faults.iter().map(|timed| timed.fault.delay_ms(self.kind, self.promise)).sum();
+        // Many faults start a rewrite of the AOF, which syncs several files.
+        let syncs = 10 * (1 + self.faults.len() as u64);
+        let system_ns = 10 * latency_ns.1 + syncs * sync_ns.1 + 50 * longest_stall_ns;
+        // Timers run every 100 ms, and a failover needs several of them.
+        Duration::from_millis(500 + faults_ms) + Duration::from_nanos(system_ns)
+    }
 }
 
-fn tuning(rng: &mut Rng) -> Tuning {
-    let slowest = pick(rng, &[MS / 5, MS, 20 * MS]);
-    Tuning {
+fn tuning(rng: &mut Rng, promise: Promise) -> Tuning {
+    let tuning = Tuning {
         calls_per_interruption: pick(rng, &[2, 10, 50]),
-        latency_ns: (MS / 20, slowest),
+        longest_stall_ns: pick(rng, &[0, MS, 10 * MS]),
+        latency_ns: (MS / 20, pick(rng, &[MS / 5, MS, 20 * MS])),
         window_bytes: pick(rng, &[(2_000, 8_000), (60_000, 300_000), (2_000, 300_000)]),
         packet_bytes: pick(rng, &[100, 1500, 1 << 16]),
-        sync_ns: (MS / 20, pick(rng, &[MS / 10, 10 * MS, 3000 * MS])),
+        sync_ns: (MS / 20, pick(rng, &[MS / 10, MS, 10 * MS, 100 * MS])),
+    };
+    if promise != Promise::NoDelays {
+        return tuning;
+    }
+    Tuning {
+        latency_ns: (MS / 20, MS / 20),
+        window_bytes: (60_000, 60_000),
+        sync_ns: (MS / 20, MS),
+        ..tuning
     }
 }
 
-fn settings(rng: &mut Rng) -> Vec<String> {
-    let threads = rng.u32(1..=3).to_string();
-    let settings = [
-        ("io-threads", &*threads),
-        ("save", ""),
+/// Clients with the same work disturb each other most, so a run has few kinds of them.
+fn clients(rng: &mut Rng, kind: Kind, promise: Promise) -> Vec<Work> {
+    let choices = Work::choices(kind, promise);
+    let chosen: Vec<Work> = (0..rng.usize(1..5)).map(|_| pick(rng, &choices)).collect();
+    let others = (0..rng.usize(0..8)).map(|_| pick(rng, &chosen));
+    [Work::Push].into_iter().chain(others).collect()
+}
+
+fn servers(rng: &mut Rng, kind: Kind, promise: Promise, nodes: usize) -> Vec<Settings> {
+    let mut servers: Vec<Settings> = (0..nodes).map(|_| settings(rng, kind, promise)).collect();
+    let masters = if kind == Kind::Cluster { nodes } else { 1 };
+    for server in &mut servers[..masters] {
+        match promise {
+            Promise::Acknowledged => server.extend([("appendonly", "yes"), ("appendfsync", "always")]),
+            Promise::AllButTwoSeconds => server.extend([("appendonly", "yes"), ("appendfsync", "everysec")]),
+            _ => {}
+        }
+    }
+    if kind == Kind::Cluster {
+        let common = [
+            ("cluster-enabled", "yes"),
+            ("cluster-node-timeout", pick(rng, &["300", "1000", "5000"])),
+            ("cluster-replica-no-failover", if promise == Promise::Nothing { "no" } else { "yes" }),
+        ];
+        servers.iter_mut().for_each(|server| server.extend(common));
+    }
+    servers
+}
+
+fn settings(rng: &mut Rng, kind: Kind, promise: Promise) -> Settings {
+    Settings::from([
+        ("io-threads", pick(rng, &["1", "1", "2", "3"])),
         ("appendonly", pick(rng, &["yes", "no"])),
         ("appendfsync", pick(rng, &["always", "everysec", "no"])),
+        ("aof-use-rdb-preamble", pick(rng, &["yes", "yes", "no"])),
         ("repl-backlog-size", pick(rng, &["16kb", "1mb"])),
         ("repl-diskless-sync", pick(rng, &["yes", "no"])),
-        ("repl-diskless-sync-delay", "0"),
         ("repl-diskless-load", pick(rng, &["disabled", "swapdb", "on-empty-db"])),
-        ("hz", pick(rng, &["10", "100"])),
-        ("enable-debug-command", "yes"),
-    ];
-    settings.iter().flat_map(|(name, value)| [format!("--{name}"), (*value).to_owned()]).collect()
+        ("notify-keyspace-events", pick(rng, &["", "KEA"])),
+        // In long runs, frequent timers would take most of the time.
+        (
+            "hz",
+            pick(
+                rng,
+                if promise == Promise::AllButTwoSeconds || kind == Kind::Cluster {
+                    &["10"]
+                } else {
+                    &["10", "100"]
+                },
+            ),
+        ),
+    ])
 }
 
-/// The number of kinds that [`fault`] knows. Only the slots of a cluster can move.
-fn fault_kinds(kind: Kind) -> u32 {
-    if kind == Kind::Cluster { 12 } else { 10 }
-}
-
-fn fault(rng: &mut Rng, nodes: usize, kind: u32) -> Fault {
-    let (node, other) = (rng.usize(0..nodes), rng.usize(0..nodes));
-    let ms = pick(rng, &[3, 30, 300]) * rng.u64(1..10);
-    match kind {
-        0 => Fault::Promote { node },
-        1 if node != other => Fault::Follow { node, master: other },
-        2 | 3 => Fault::Busy { node, ms: ms.min(300) },
-        4 => Fault::Stop { node, ms },
-        5 if node != other => Fault::Cut { from: node, to: other, both: rng.bool(), ms },
-        6 => Fault::Kill { node, ms, power: rng.bool() },
-        7 => Fault::FullDisk { node, ms },
-        8 => Fault::Clock { node, ms: rng.i64(-100_000..100_000) },
-        10 | 11 => Fault::MoveSlot { key: pick(rng, &["{a}", "{b}", "{c}"]), to: other },
-        _ => Fault::Command { node, words: pick(rng, &COMMANDS) },
-    }
-}
-
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(0..choices.len())]
 }
 
-/// One line for each fault, with its number.
+/// One line for each server and each fault.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (servers, clients) = (self.servers.len(), self.clients);
-        let (kind, promise) = (self.kind, self.promise);
-        writeln!(f, "{kind:?} of {servers} servers, {clients} clients, {} ms", self.duration_ms)?;
-        writeln!(f, "  writes that may not get lost: {promise:?}")?;
+        writeln!(f, "{:?} for {} ms, promise: {:?}", self.kind, self.duration_ms, self.promise)?;
+        writeln!(f, "  {:?}", self.tuning)?;
+        writeln!(f, "  clients: {:?}", self.clients)?;
         for (number, server) in self.servers.iter().enumerate() {
-            writeln!(f, "  server {number}: {}", server.join(" "))?;
+            writeln!(f, "  server {number}: {server:?}")?;
         }
         for (number, timed) in self.faults.iter().enumerate() {
             writeln!(f, "  fault {number} at {} ms: {:?}", timed.at_ms, timed.fault)?;

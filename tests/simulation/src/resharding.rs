@@ -1,7 +1,7 @@
 //! An administrator who moves slots between masters, as `redis-cli --cluster reshard` does, and completes interrupted
 //! moves, as `redis-cli --cluster fix` does.
 
-use crate::kernel;
+use crate::report::{self, lock};
 use crate::servers::Servers;
 use balas_tests::resp::{Client, Value};
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ const KEYS_AT_ONCE: &str = "2";
 impl Administrator {
     /// Moves the slot of a key to one of the masters.
     pub fn move_slot(&self, servers: &Servers, key: &str, to: usize) -> Result<(), String> {
-        let mut moved = self.moved.lock().expect("no thread panics");
+        let mut moved = lock(&self.moved);
         for slot in moved.keys() {
             complete(servers, slot)?;
         }
@@ -57,13 +57,13 @@ impl Administrator {
 
     /// Completes all moves that were interrupted.
     pub fn complete_all(&self, servers: &Servers) -> Result<(), String> {
-        let moved = self.moved.lock().expect("no thread panics");
+        let moved = lock(&self.moved);
         moved.keys().try_for_each(|slot| complete(servers, slot))
     }
 
     /// Whether a move of this key's slot has begun. The key's name starts with that of [`Administrator::move_slot`].
     pub fn has_moved(&self, key: &str) -> bool {
-        self.moved.lock().expect("no thread panics").values().any(|moved| key.starts_with(moved))
+        lock(&self.moved).values().any(|moved| key.starts_with(moved))
     }
 }
 
@@ -95,7 +95,7 @@ impl Master {
 fn survey(servers: &Servers, slot: &str) -> Result<Vec<Master>, String> {
     let mut views = Views::default();
     let mut masters = Vec::new();
-    for node in 0..servers.count() {
+    for node in servers.all() {
         let ask = || {
             let mut client = servers.connect(node)?;
             let nodes = client.try_call(&["CLUSTER", "NODES"])?.to_string();
@@ -186,7 +186,7 @@ fn complete(servers: &Servers, slot: &str) -> Result<(), String> {
     let owner_id = masters[owner].id.clone();
     if let Some(id) = masters[owner].migrating_to.clone() {
         if let Some(target) = masters.iter().position(|master| master.id == id) {
-            kernel::note(&format!("the move of slot {slot} continues"));
+            report::note(&format!("the move of slot {slot} continues"));
             masters[target].set_slot(slot, &["IMPORTING", &owner_id])?;
             return finish(&mut masters, slot, owner, target);
         }
@@ -197,7 +197,7 @@ fn complete(servers: &Servers, slot: &str) -> Result<(), String> {
         let is_open = masters[other].importing_from.is_some() || masters[other].migrating_to.is_some();
         let has_keys = other != owner && masters[other].has_keys;
         if has_keys {
-            kernel::note(&format!("the keys in slot {slot} return to their owner"));
+            report::note(&format!("the keys in slot {slot} return to their owner"));
             masters[other].set_slot(slot, &["IMPORTING", &owner_id])?;
             move_keys(&mut masters, slot, other, owner, owner)?;
         }
@@ -217,7 +217,7 @@ fn finish(masters: &mut [Master], slot: &str, source: usize, target: usize) -> R
     for other in (0..masters.len()).filter(|&other| other != source && other != target) {
         masters[other].set_slot(slot, &["NODE", &id])?;
     }
-    kernel::note(&format!("slot {slot} has moved to {}", masters[target].address));
+    report::note(&format!("slot {slot} has moved to {}", masters[target].address));
     Ok(())
 }
 

@@ -1,148 +1,251 @@
-//! All servers of a run, the faults that do not depend on what the servers are, and what all checks need.
+//! All servers of a run, and the faults that are the same for groups and clusters.
 
-use crate::kernel::{self, MS, ProcessState};
-use crate::nodes::Node;
-use crate::plan::{Fault, Plan};
-use balas_tests::resp::Client;
-use std::collections::BTreeMap;
+use crate::hosts::{self, Host};
+use crate::kernel::{Filter, ProcessState};
+use crate::plan::{Cause, Fault, Plan, Settings};
+use crate::report::{self, lock, note, violation};
+use balas_tests::resp::{Client, Value};
+use std::fmt::Display;
 use std::io;
 use std::net::SocketAddrV4;
+use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
-use std::thread;
+use std::sync::Mutex;
+use std::thread::sleep;
 use std::time::Duration;
 
+const PORT: u16 = 6379;
+
+const COMMON_SETTINGS: [(&str, &str); 8] = [
+    ("bind", "0.0.0.0"),
+    ("protected-mode", "no"),
+    ("set-proc-title", "no"),
+    ("enable-debug-command", "yes"),
+    ("save", ""),
+    ("repl-diskless-sync-delay", "0"),
+    // The histograms of all commands need so much memory that a leak could hide behind them.
+    ("latency-tracking", "no"),
+    // Closes the connections of which a firewall has reset only one end.
+    ("tcp-keepalive", "10"),
+];
+
+struct Server {
+    host: Box<dyn Host>,
+    args: Vec<String>,
+    /// Held while the server restarts.
+    restart: Mutex<()>,
+}
+
 pub struct Servers {
-    nodes: Vec<Mutex<Node>>,
+    servers: Vec<Server>,
     pub addresses: Vec<SocketAddrV4>,
 }
 
 impl Servers {
-    /// Starts all servers, and waits until they reply.
-    pub fn start(plan: &Plan, folder: &Path) -> Servers {
-        let start = |(number, args): (usize, &Vec<String>)| {
-            Node::start(number as u8 + 1, folder.join(number.to_string()), args)
+    /// Starts all servers, and waits until they reply. `new_host` gets the number and the folder of each.
+    pub fn start(plan: &Plan, folder: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn Host>) -> Servers {
+        let start = |(node, settings): (usize, &Settings)| {
+            let folder = folder.join(node.to_string());
+            std::fs::create_dir_all(&folder).expect("a folder for temporary files");
+            let mut args = vec!["--dir".to_owned(), folder.display().to_string()];
+            for (name, value) in COMMON_SETTINGS.into_iter().chain(settings.clone()) {
+                args.extend([format!("--{name}"), value.to_owned()]);
+            }
+            let host = new_host(node, &folder);
+            host.start(&args);
+            Server { host, args, restart: Mutex::default() }
         };
-        let nodes: Vec<Node> = plan.servers.iter().enumerate().map(start).collect();
-        for node in &nodes {
-            node.connect();
-        }
-        let addresses = nodes.iter().map(Node::address).collect();
-        Servers { nodes: nodes.into_iter().map(Mutex::new).collect(), addresses }
+        let servers = Servers {
+            servers: plan.servers.iter().enumerate().map(start).collect(),
+            addresses: (0..plan.servers.len()).map(|node| SocketAddrV4::new(hosts::ip(node), PORT)).collect(),
+        };
+        servers.all().for_each(|node| drop(servers.connect_when_ready(node)));
+        servers
     }
 
-    pub fn count(&self) -> usize {
-        self.nodes.len()
+    /// The numbers of the servers.
+    pub fn all(&self) -> Range<usize> {
+        0..self.servers.len()
     }
 
-    fn node(&self, number: usize) -> MutexGuard<'_, Node> {
-        self.nodes[number].lock().expect("no thread panics")
+    pub fn host(&self, node: usize) -> &dyn Host {
+        &*self.servers[node].host
     }
 
     pub fn connect(&self, node: usize) -> io::Result<Client> {
         Client::connect_to(self.addresses[node])
     }
 
-    /// Sends a command, and ignores if it fails.
-    pub fn tell(&self, node: usize, words: &[&str]) {
-        if let Ok(mut client) = self.connect(node) {
-            let reply = client.try_call(words);
-            kernel::note(&format!("server {node}: {words:?}: {reply:?}"));
+    /// Connects as soon as the server has loaded its data, and its disk works.
+    pub fn connect_when_ready(&self, node: usize) -> Client {
+        wait_for(&format!("server {node} does not reply to PING"), || {
+            self.check_running(node);
+            let mut client = self.connect(node)?;
+            call(&mut client, &["PING"]).map(|_| client)
+        })
+    }
+
+    fn check_running(&self, node: usize) {
+        let state = self.host(node).state();
+        if state != ProcessState::Running {
+            violation(&format!("server {node} has ended: {state:?}"));
         }
+    }
+
+    /// Runs a command on a new connection.
+    pub fn call(&self, node: usize, words: &[&str]) -> io::Result<Value> {
+        let reply = self.connect(node).and_then(|mut client| call(&mut client, words));
+        reply.map_err(|error| io::Error::other(format!("server {node}: {words:?}: {error}")))
+    }
+
+    /// Runs a command, and adds its reply or error to the history.
+    pub fn tell(&self, node: usize, words: &[&str]) {
+        match self.call(node, words) {
+            Ok(reply) => note(&format!("server {node}: {words:?}: {reply}")),
+            Err(error) => note(&error.to_string()),
+        }
+    }
+
+    pub fn info(&self, node: usize, section: &str) -> io::Result<Info> {
+        self.call(node, &["INFO", section]).map(Info::from)
     }
 
     /// Causes a fault, and repairs it.
     pub fn disturb(&self, fault: &Fault) {
+        let time = Duration::from_millis;
         match *fault {
-            Fault::Promote { .. } | Fault::Follow { .. } | Fault::MoveSlot { .. } => {}
+            Fault::Promote { .. }
+            | Fault::HandOver { .. }
+            | Fault::Follow { .. }
+            | Fault::MoveSlot { .. } => {}
             Fault::Busy { node, ms } => {
-                self.tell(node, &["DEBUG", "SLEEP", &(ms as f64 / 1000.0).to_string()]);
+                self.tell(node, &["DEBUG", "SLEEP", &time(ms).as_secs_f64().to_string()])
             }
-            Fault::Stop { node, ms } => {
-                let process = self.node(node).process;
-                kernel::now(|kernel, _| kernel.pause_process(process, ms * MS));
+            Fault::Stop { node, ms } => self.host(node).stop_for(time(ms)),
+            Fault::Cut { from, to, both: false, ms } => self.filter(&[(from, to)], Filter::Drop, time(ms)),
+            Fault::Cut { from, to, ms, .. } => self.filter(&[(from, to), (to, from)], Filter::Drop, time(ms)),
+            Fault::Firewall { node, filter, ms } => {
+                let ways: Vec<_> = self.all().filter(|&from| from != node).map(|from| (from, node)).collect();
+                self.filter(&ways, filter, time(ms));
             }
-            Fault::Cut { from, to, both, ms } => {
-                let (from, to) = (*self.addresses[from].ip(), *self.addresses[to].ip());
-                kernel::now(|kernel, _| {
-                    kernel.cut(from, to);
-                    if both {
-                        kernel.cut(to, from);
-                    }
-                });
-                thread::sleep(Duration::from_millis(ms));
-                kernel::now(|kernel, _| kernel.heal());
+            Fault::Restart { node, cause, ms } => self.restart(node, cause, time(ms)),
+            Fault::Defect { node, defect, ms } => {
+                // A server does not start on a defective system.
+                let no_restart = lock(&self.servers[node].restart);
+                self.connect_when_ready(node);
+                self.host(node).add_defect(defect, time(ms));
+                drop(no_restart);
+                sleep(time(ms));
             }
-            Fault::Kill { node, ms, power } => {
-                let mut node = self.node(node);
-                node.kill();
-                if power {
-                    node.lose_unsynced_data();
-                }
-                thread::sleep(Duration::from_millis(ms));
-                node.restart();
-            }
-            Fault::FullDisk { node, ms } => {
-                let node = self.node(node);
-                node.connect(); // Without space, a server does not start.
-                let process = node.process;
-                kernel::now(|kernel, _| {
-                    kernel.processes[process].full_disk_until_ns = kernel.now_ns + ms * MS;
-                });
-            }
-            Fault::Clock { node, ms } => {
-                let process = self.node(node).process;
-                kernel::now(|kernel, _| kernel.processes[process].clock_offset_ns += ms * MS as i64);
-            }
+            Fault::Clock { node, ms } => self.host(node).move_clock(ms),
+            Fault::Evict { node, all_keys, ms } => self.evict(node, all_keys, time(ms)),
+            // Another fault may close the connection.
+            Fault::PauseWrites { node, ms } => drop(self.pause_writes(node, time(ms))),
             Fault::Command { node, words } => self.tell(node, words),
         }
     }
 
-    /// Checks that no server has crashed, and waits until all reply.
-    pub fn check_running(&self) {
-        for number in 0..self.count() {
-            let node = self.node(number);
-            match node.state() {
-                ProcessState::Running => node.connect(),
-                state => kernel::violation(&format!("server {number} has ended: {state:?}")),
-            };
+    /// Stops the packets from the first server of each pair to the second one.
+    fn filter(&self, ways: &[(usize, usize)], filter: Filter, duration: Duration) {
+        ways.iter().for_each(|&(from, to)| self.host(to).add_filter(hosts::ip(from), filter));
+        sleep(duration);
+        ways.iter().for_each(|&(from, to)| self.host(to).remove_filter(hosts::ip(from), filter));
+    }
+
+    fn restart(&self, node: usize, cause: Cause, downtime: Duration) {
+        let Server { host, args, restart } = &self.servers[node];
+        let _restart = lock(restart);
+        self.check_running(node);
+        if cause == Cause::Shutdown {
+            self.tell(node, &["SHUTDOWN", "SAVE"]);
         }
+        note(&format!("server {node} ends: {cause:?}"));
+        host.kill();
+        if cause == Cause::PowerFailure {
+            host.lose_unsynced_data();
+        }
+        sleep(downtime);
+        host.start(args);
+    }
+
+    fn evict(&self, node: usize, all_keys: bool, duration: Duration) {
+        let Ok(memory) = self.info(node, "memory") else { return };
+        let limit = (memory.number("used_memory") - memory.number("mem_not_counted_for_evict")).to_string();
+        let policy = if all_keys { "allkeys-lfu" } else { "volatile-lru" };
+        self.tell(node, &["CONFIG", "SET", "maxmemory", &limit, "maxmemory-policy", policy]);
+        sleep(duration);
+        wait_for("maxmemory cannot be removed", || self.call(node, &["CONFIG", "SET", "maxmemory", "0"]));
+    }
+
+    /// Pauses writes, and checks that no key expires or is evicted meanwhile.
+    fn pause_writes(&self, node: usize, duration: Duration) -> io::Result<()> {
+        let mut client = self.connect(node)?;
+        // The server counts whole milliseconds.
+        let end = report::elapsed() + duration - Duration::from_millis(1);
+        call(&mut client, &["CLIENT", "PAUSE", &duration.as_millis().to_string(), "WRITE"])?;
+        let mut removed = || {
+            let stats = Info::from(call(&mut client, &["INFO", "stats"])?);
+            io::Result::Ok((stats.number("expired_keys"), stats.number("evicted_keys")))
+        };
+        let before = removed()?;
+        sleep(duration / 2);
+        let after = removed()?;
+        if after != before && report::elapsed() < end {
+            violation(&format!("server {node} removes keys during CLIENT PAUSE: {before:?}, then {after:?}"));
+        }
+        Ok(())
     }
 }
 
-/// The fields of an INFO section, or of CLUSTER INFO.
-pub fn fields(reply: &str) -> BTreeMap<&str, &str> {
-    reply.lines().filter_map(|line| line.trim_end().split_once(':')).collect()
+/// Runs a command. An error reply is returned as an error.
+pub fn call<T: AsRef<[u8]>>(client: &mut Client, words: &[T]) -> io::Result<Value> {
+    accepted(client.try_call(words)?)
 }
 
-/// How long the servers may need to settle when nothing disturbs them any more.
-const REST: Duration = Duration::from_secs(60);
+/// Turns an error reply into an error.
+pub fn accepted(reply: Value) -> io::Result<Value> {
+    if reply.is_error() { fail(reply) } else { Ok(reply) }
+}
+
+pub fn fail<T>(reason: impl Display) -> io::Result<T> {
+    Err(io::Error::other(reason.to_string()))
+}
+
+/// The reply to INFO or CLUSTER INFO.
+pub struct Info(String);
+
+impl From<Value> for Info {
+    fn from(reply: Value) -> Info {
+        Info(reply.to_string())
+    }
+}
+
+impl Info {
+    /// The value of a field; empty if it is missing.
+    pub fn text(&self, field: &str) -> &str {
+        self.0.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')).unwrap_or_default()
+    }
+
+    pub fn number(&self, field: &str) -> u64 {
+        self.text(field).parse().unwrap_or_else(|_| panic!("{field} is no number in {}", self.0))
+    }
+}
+
+/// How long the servers may need to settle. It is longer than `repl-timeout`.
+const LONGEST_WAIT: Duration = Duration::from_secs(90);
 
 /// Waits until `attempt` succeeds. Its last error is the reason of a violation.
-pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let mut waited = Duration::ZERO;
+pub fn wait_for<T, E: Display>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
+    let began = report::elapsed();
     loop {
         let last = match attempt() {
             Ok(found) => return found,
             Err(last) => last,
         };
-        if waited >= REST {
-            kernel::violation(&format!("{what}: {last}"));
+        let waited = report::elapsed() - began;
+        if waited >= LONGEST_WAIT {
+            violation(&format!("{what}: {last}"));
         }
-        let pause = Duration::from_millis(200);
-        thread::sleep(pause);
-        waited += pause;
-    }
-}
-
-/// Elements are named `client.connection.number`. None may be there twice, and those of a connection are in their order.
-pub fn check_order(list: &str, elements: &[String]) {
-    let mut last: BTreeMap<&str, usize> = BTreeMap::new();
-    for element in elements {
-        let Some((connection, number)) = element.rsplit_once('.') else { continue };
-        let Ok(number) = number.parse() else { continue };
-        if last.insert(connection, number).is_some_and(|before| before >= number) {
-            kernel::violation(&format!("{list} has {element} twice or out of order: {elements:?}"));
-        }
+        sleep((waited / 2).clamp(Duration::from_millis(20), Duration::from_secs(2)));
     }
 }

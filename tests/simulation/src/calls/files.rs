@@ -2,13 +2,16 @@
 
 use super::time::sleep_until;
 use super::{is_server, is_simulated, reply};
-use crate::kernel::{self, call, current};
+use crate::kernel::{self, Defect, call, current};
 use libc::{c_char, c_int, c_long, c_uint, c_ulong, c_void};
 use nix::errno::Errno;
 
 #[unsafe(no_mangle)]
 pub extern "C" fn close(fd: c_int) -> c_int {
     if !is_simulated(fd) {
+        if is_server() {
+            kernel::now(|kernel, process| kernel.processes[process].files.remove(&fd));
+        }
         return call_original!(close(fd => c_int) -> c_int);
     }
     reply(call(|kernel, process| kernel.close(process, fd)).map(|()| 0))
@@ -17,10 +20,20 @@ pub extern "C" fn close(fd: c_int) -> c_int {
 /// Servers find nothing about the real process, such as its memory, because it is different each time.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+    let open = |path| call_original!(open64(path => *const c_char, flags => c_int, mode => c_uint) -> c_int);
+    if !is_server() {
+        return open(path);
+    }
+    if let Err(error) = call(|kernel, process| kernel.check_defect(process, Defect::NoDescriptors)) {
+        return reply::<c_int, _>(Err(error));
+    }
     // SAFETY: the caller's path ends with a zero byte.
-    let is_process = || unsafe { std::ffi::CStr::from_ptr(path) }.to_bytes().starts_with(b"/proc/");
-    let path = if is_server() && is_process() { c"/dev/null".as_ptr() } else { path };
-    call_original!(open64(path => *const c_char, flags => c_int, mode => c_uint) -> c_int)
+    let is_process = unsafe { std::ffi::CStr::from_ptr(path) }.to_bytes().starts_with(b"/proc/");
+    let fd = open(if is_process { c"/dev/null".as_ptr() } else { path });
+    if fd >= 0 {
+        kernel::now(|kernel, process| kernel.processes[process].files.insert(fd));
+    }
+    fd
 }
 
 #[unsafe(no_mangle)]
@@ -79,13 +92,12 @@ fn sync(fd: c_int) -> c_int {
         0 => file.st_size as u64,
         error => return error,
     };
-    sleep_until(call(|kernel, _| {
+    sleep_until(call(|kernel, process| {
         let (least, most) = kernel.tuning.sync_ns;
-        kernel.now_ns + kernel.rng.u64(least..=most)
+        kernel.end_of_defect(process, Defect::StuckDisk) + kernel.rng.u64(least..=most)
     }));
     // What other threads have written meanwhile may not be on the disk.
-    kernel::now(|kernel, _| kernel.synced(file.st_ino, length));
-    0
+    reply(kernel::now(|kernel, process| kernel.sync(process, file.st_ino, length)).map(|()| 0))
 }
 
 #[unsafe(no_mangle)]

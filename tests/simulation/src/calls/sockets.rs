@@ -55,7 +55,7 @@ pub extern "C" fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int {
     if family != libc::AF_INET {
         return reply::<c_int, _>(Err(Errno::EAFNOSUPPORT));
     }
-    call(|kernel, process| kernel.socket(process, kind & libc::SOCK_NONBLOCK != 0))
+    reply(call(|kernel, process| kernel.socket(process, kind & libc::SOCK_NONBLOCK != 0)))
 }
 
 #[unsafe(no_mangle)]

@@ -1,10 +1,12 @@
 //! Reading and writing.
 
 use super::{is_server, is_simulated, perform, reply};
-use crate::kernel::{self, FIRST_FD, call};
+use crate::kernel::{self, Defect, call};
+use crate::report;
 use libc::{c_int, c_void, size_t, sockaddr, socklen_t, ssize_t};
 use nix::errno::Errno;
 use std::slice::{from_raw_parts, from_raw_parts_mut};
+use std::time::Duration;
 
 fn receive(fd: c_int, most: usize, flags: c_int) -> Result<Vec<u8>, Errno> {
     let (peek, never_wait) = (flags & libc::MSG_PEEK != 0, flags & libc::MSG_DONTWAIT != 0);
@@ -53,14 +55,20 @@ fn is_output(fd: c_int) -> bool {
 }
 
 fn print(bytes: &[u8]) -> usize {
-    kernel::now(|kernel, process| kernel.print(process, bytes));
+    let (now_ns, host) = kernel::now(|kernel, process| (kernel.now_ns, kernel.processes[process].ip));
+    report::record(Duration::from_nanos(now_ns), host, &String::from_utf8_lossy(bytes));
     bytes.len()
 }
 
-/// Whether a write to a real file must fail now.
-fn is_disk_full(fd: c_int) -> bool {
-    let is_file = fd > 2 && fd < FIRST_FD && is_server();
-    is_file && call(|kernel, process| kernel.processes[process].full_disk_until_ns > kernel.now_ns)
+/// Returns how many of `count` bytes a real file accepts. A full disk may have room for a part of them.
+fn room(count: usize) -> Result<usize, Errno> {
+    if !is_server() {
+        return Ok(count);
+    }
+    call(|kernel, process| match kernel.check_defect(process, Defect::FullDisk) {
+        Err(_) if count > 1 && kernel.rng.bool() => Ok(kernel.rng.usize(1..count)),
+        result => result.map(|()| count),
+    })
 }
 
 #[unsafe(no_mangle)]
@@ -111,11 +119,10 @@ pub unsafe extern "C" fn recvfrom(
 
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, count: size_t) -> ssize_t {
-    if is_disk_full(fd) {
-        return reply::<ssize_t, _>(Err(Errno::ENOSPC));
-    }
     if !is_simulated(fd) && !is_output(fd) {
-        return call_original!(write(fd => c_int, buffer => *const c_void, count => size_t) -> ssize_t);
+        let write =
+            |count| call_original!(write(fd => c_int, buffer => *const c_void, count => size_t) -> ssize_t);
+        return reply(room(count).map(write));
     }
     // SAFETY: the caller's buffer has this size.
     let bytes = unsafe { from_raw_parts(buffer.cast::<u8>(), count) };
@@ -127,26 +134,20 @@ pub unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, count: size_t) 
 
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn writev(fd: c_int, buffers: *const libc::iovec, count: c_int) -> ssize_t {
-    if is_disk_full(fd) {
-        return reply::<ssize_t, _>(Err(Errno::ENOSPC));
-    }
-    if !is_simulated(fd) && !is_output(fd) {
+    if !is_simulated(fd) && !is_server() {
         return call_original!(writev(fd => c_int, buffers => *const libc::iovec, count => c_int) -> ssize_t);
     }
     // SAFETY: the caller's buffers are valid.
     let bytes = unsafe { gather(from_raw_parts(buffers, count as usize)) };
-    if is_output(fd) {
-        return print(&bytes) as ssize_t;
-    }
-    reply(transmit(fd, &bytes, 0))
+    // SAFETY: the buffer has this size.
+    unsafe { write(fd, bytes.as_ptr().cast(), bytes.len()) }
 }
 
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn pwrite64(fd: c_int, buffer: *const c_void, count: size_t, offset: i64) -> ssize_t {
-    if is_disk_full(fd) {
-        return reply::<ssize_t, _>(Err(Errno::ENOSPC));
-    }
-    call_original!(pwrite64(fd => c_int, buffer => *const c_void, count => size_t, offset => i64) -> ssize_t)
+    reply(room(count).map(|count| {
+        call_original!(pwrite64(fd => c_int, buffer => *const c_void, count => size_t, offset => i64) -> ssize_t)
+    }))
 }
 
 #[unsafe(no_mangle)]

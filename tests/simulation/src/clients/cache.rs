@@ -1,12 +1,47 @@
 //! A client that caches values, with CLIENT TRACKING.
 
-use crate::kernel;
-use crate::servers::wait_for;
+use super::queues::LISTS;
+use super::transactions::ACCOUNTS;
+use super::values::EXPIRING_KEYS;
+use crate::report::{self, lock};
+use crate::run::Actor;
+use crate::servers::{call, wait_for};
+use balas_tests::generate::Generator;
 use balas_tests::resp::{Client, Value};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Mutex;
 
-pub struct Cache {
+/// The caches of clients that were connected until the end.
+#[derive(Default)]
+pub struct Caches(Mutex<Vec<Cache>>);
+
+impl Caches {
+    /// Reads the keys of other clients from any server, and caches them.
+    pub fn read(&self, actor: &mut Actor) -> io::Result<()> {
+        let mut cache = Cache::new(actor.connect_to_any()?)?;
+        while actor.next_step() {
+            let key = match actor.rng.u32(0..5) {
+                0 => actor.key("account", ACCOUNTS),
+                1 => actor.key("list", LISTS.len()),
+                2 => actor.key("expiring", EXPIRING_KEYS),
+                _ => Generator::any_key(&mut actor.rng),
+            };
+            // Like Redis, the server says nothing about XSETID, changes of consumer groups and PFDEBUG.
+            if !key.starts_with(['t', 'p']) {
+                cache.read(&key)?;
+            }
+        }
+        lock(&self.0).push(cache);
+        Ok(())
+    }
+
+    pub fn check(&self) {
+        lock(&self.0).drain(..).for_each(Cache::check);
+    }
+}
+
+struct Cache {
     client: Client,
     /// The reply to DUMP for each cached key. It works for values of all types.
     values: BTreeMap<String, Value>,
@@ -14,14 +49,14 @@ pub struct Cache {
 
 impl Cache {
     /// Requires: a new connection.
-    pub fn new(mut client: Client) -> io::Result<Cache> {
-        client.try_call(&["HELLO", "3"])?;
-        client.try_call(&["CLIENT", "TRACKING", "ON"])?;
+    fn new(mut client: Client) -> io::Result<Cache> {
+        call(&mut client, &["HELLO", "3"])?;
+        call(&mut client, &["CLIENT", "TRACKING", "ON"])?;
         Ok(Cache { client, values: BTreeMap::new() })
     }
 
     /// Reads a key, and caches its value.
-    pub fn read(&mut self, key: &str) -> io::Result<()> {
+    fn read(&mut self, key: &str) -> io::Result<()> {
         let value = self.call(&["DUMP", key])?;
         if !value.is_error() {
             self.values.insert(key.to_owned(), value);
@@ -48,7 +83,7 @@ impl Cache {
     /// Checks that the server has named all keys that have changed.
     ///
     /// Requires: nobody writes any more.
-    pub fn check(mut self) {
+    fn check(mut self) {
         // A key can have expired, but the server deletes it later.
         wait_for("a client has an old value in its cache", || {
             // Its connection may have been closed, and then the client forgets everything.
@@ -57,12 +92,12 @@ impl Cache {
             }
             for (key, cached) in self.values.clone() {
                 let Ok(value) = self.call(&["DUMP", &key]) else { return Ok(()) };
-                if value != cached && self.values.contains_key(&key) {
+                if !value.is_error() && value != cached && self.values.contains_key(&key) {
                     return Err(format!("{key} was {cached:?} and is {value:?}"));
                 }
             }
             Ok(())
         });
-        kernel::note(&format!("the cache of a client has {} current values", self.values.len()));
+        report::note(&format!("the cache of a client has {} current values", self.values.len()));
     }
 }

@@ -1,6 +1,9 @@
 //! Clients that read and write the same few keys, to check that each key behaves as if commands ran one after the other.
 
-use crate::kernel;
+use crate::cluster_client::ClusterClient;
+use crate::plan::Kind;
+use crate::report::{self, lock};
+use crate::run::Actor;
 use balas_tests::linearizable::{Operation, find_contradiction};
 use balas_tests::resp::Value;
 use fastrand::Rng;
@@ -19,12 +22,27 @@ pub struct Registers {
 }
 
 fn now_ns() -> u64 {
-    kernel::now(|kernel, _| kernel.now_ns)
+    report::elapsed().as_nanos() as u64
 }
 
 impl Registers {
+    pub fn read_and_write(&self, actor: &mut Actor) -> io::Result<()> {
+        if actor.run.plan.kind == Kind::Cluster {
+            let mut client = ClusterClient::new(&actor.run.servers, actor.rng.fork());
+            while actor.next_step() {
+                self.use_one(&mut actor.rng, |key, words| client.call(key, words))?;
+            }
+        } else {
+            let mut client = actor.run.connect_to_master()?;
+            while actor.next_step() {
+                self.use_one(&mut actor.rng, |_, words| client.try_call(words))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Reads or writes one of the keys. `call` gets the key and the command.
-    pub fn use_one(
+    fn use_one(
         &self,
         rng: &mut Rng,
         mut call: impl FnMut(&str, &[&str]) -> io::Result<Value>,
@@ -49,16 +67,16 @@ impl Registers {
             Err(_) if is_write => operation.ended = u64::MAX,
             Err(_) => return reply.map(drop),
         }
-        self.histories[register].lock().expect("no thread panics").push(operation);
+        lock(&self.histories[register]).push(operation);
         reply.map(drop)
     }
 
     pub fn check(&self) {
         for history in &self.histories {
-            let history = history.lock().expect("no thread panics");
-            kernel::note(&format!("{} reads and writes of a key", history.len()));
+            let history = lock(history);
+            report::note(&format!("{} reads and writes of a key", history.len()));
             if let Some(contradiction) = find_contradiction(&history) {
-                kernel::violation(&format!("the order of reads and writes is impossible: {contradiction}"));
+                report::violation(&format!("the order of reads and writes is impossible: {contradiction}"));
             }
         }
     }

@@ -1,60 +1,63 @@
-//! Starts and stops simulated servers.
+//! A host of the simulated operating system.
 
+use super::Host;
 use crate::calls;
-use crate::kernel::{self, ProcessId, ProcessState};
+use crate::kernel::{self, Defect, Filter, Kernel, MS, ProcessId, ProcessState};
 use crate::real::{self, Library};
-use balas_tests::resp::Client;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
-pub const PORT: u16 = 6379;
 
 /// The copies of the server's library. Each start of a server uses the next one.
 static COPIES: OnceLock<Vec<Library>> = OnceLock::new();
 static USED: AtomicUsize = AtomicUsize::new(0);
 
 /// Loads the server's library, once for each start in a run.
-pub fn load(paths: &[PathBuf]) -> Result<(), String> {
-    let copies = paths.iter().map(|path| Library::load(path)).collect::<Result<_, _>>()?;
+pub fn load_library(copies: usize) -> io::Result<()> {
+    let load = |number| Library::load(&copy_library(number)?).map_err(io::Error::other);
+    let copies = (0..copies).map(load).collect::<io::Result<_>>()?;
     assert!(COPIES.set(copies).is_ok(), "they are loaded once");
     Ok(())
 }
 
-/// A host with a server.
-pub struct Node {
-    pub ip: Ipv4Addr,
-    folder: PathBuf,
-    args: Vec<String>,
-    pub process: ProcessId,
+/// Copies the server's library, because each copy has its own static variables. The copy is kept for the next time.
+fn copy_library(number: usize) -> io::Result<PathBuf> {
+    let program = std::env::current_exe()?;
+    let library = program.with_file_name("deps/libbalas_simulated_node.so");
+    let folder = program.with_file_name("simulated-nodes");
+    let copy = folder.join(format!("{number}.so"));
+    let changed = library.metadata()?.modified()?;
+    if !copy.metadata().and_then(|file| file.modified()).is_ok_and(|copied| copied > changed) {
+        let unfinished = folder.join(format!("{number}.{}", std::process::id()));
+        std::fs::create_dir_all(&folder)?;
+        std::fs::copy(&library, &unfinished)?;
+        std::fs::rename(&unfinished, &copy)?;
+    }
+    Ok(copy)
 }
 
-impl Node {
-    /// Starts a server on a new host.
-    pub fn start(number: u8, folder: PathBuf, args: &[String]) -> Node {
-        std::fs::create_dir_all(&folder).expect("a folder for temporary files");
-        let ip = Ipv4Addr::new(10, 0, 0, number);
-        let mut all = vec!["--dir".to_owned(), folder.display().to_string()];
-        all.extend(
-            ["--port", "6379", "--bind", "0.0.0.0", "--protected-mode", "no", "--set-proc-title", "no"]
-                .map(str::to_owned),
-        );
-        all.extend_from_slice(args);
-        let mut node = Node { ip, folder, args: all, process: 0 };
-        node.restart();
-        node
-    }
+pub struct SimulatedHost {
+    pub ip: Ipv4Addr,
+    /// The server's `dir`.
+    pub folder: PathBuf,
+}
 
-    /// Starts the server again, in a new process.
-    pub fn restart(&mut self) {
-        let copy = USED.fetch_add(1, Ordering::Relaxed);
-        let library = COPIES.get().expect("loaded before")[copy];
-        self.process = kernel::now(|kernel, _| kernel.add_process(self.ip));
-        let args = self.args.clone();
+impl SimulatedHost {
+    fn with_process<R>(&self, f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
+        kernel::now(|kernel, _| f(kernel, kernel.process_of(self.ip).expect("the server was started")))
+    }
+}
+
+impl Host for SimulatedHost {
+    fn start(&self, args: &[String]) {
+        let library = COPIES.get().expect("loaded before")[USED.fetch_add(1, Ordering::Relaxed)];
+        let process = kernel::now(|kernel, _| kernel.add_process(self.ip));
+        let args = args.to_vec();
         calls::start_in(
-            self.process,
+            process,
             Box::new(move || {
                 real::separate_folder();
                 let code = library.serve(&args);
@@ -63,34 +66,40 @@ impl Node {
         );
     }
 
-    /// Ends the process as `kill -9` does.
-    pub fn kill(&self) {
-        kernel::now(|kernel, _| kernel.end_process(self.process, ProcessState::Killed));
+    fn kill(&self) {
+        self.with_process(|kernel, process| kernel.end_process(process, ProcessState::Killed));
     }
 
-    /// Removes from the files what a power failure may remove.
-    pub fn lose_unsynced_data(&self) {
+    fn state(&self) -> ProcessState {
+        self.with_process(|kernel, process| kernel.processes[process].state)
+    }
+
+    fn stop_for(&self, duration: Duration) {
+        self.with_process(|kernel, process| kernel.pause_process(process, duration.as_nanos() as u64));
+        std::thread::sleep(duration);
+    }
+
+    fn add_filter(&self, from: Ipv4Addr, filter: Filter) {
+        kernel::now(|kernel, _| kernel.add_filter(from, self.ip, filter));
+    }
+
+    fn remove_filter(&self, from: Ipv4Addr, filter: Filter) {
+        kernel::now(|kernel, _| kernel.remove_filter(from, self.ip, filter));
+    }
+
+    fn open_files(&self) -> usize {
+        self.with_process(|kernel, process| kernel.processes[process].open_files())
+    }
+
+    fn lose_unsynced_data(&self) {
         kernel::now(|kernel, _| kernel.lose_unsynced_data(&self.folder)).expect("the files can be changed");
     }
 
-    pub fn state(&self) -> ProcessState {
-        kernel::now(|kernel, _| kernel.processes[self.process].state)
+    fn move_clock(&self, ms: i64) {
+        self.with_process(|kernel, process| kernel.processes[process].clock_offset_ns += ms * MS as i64);
     }
 
-    pub fn address(&self) -> SocketAddrV4 {
-        SocketAddrV4::new(self.ip, PORT)
-    }
-
-    /// Connects as soon as the server replies to commands.
-    pub fn connect(&self) -> Client {
-        loop {
-            if let Ok(mut client) = Client::connect_to(self.address())
-                && client.try_call(&["PING"]).is_ok_and(|reply| !reply.is_error())
-            {
-                return client;
-            }
-            assert_eq!(self.state(), ProcessState::Running, "the server runs");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+    fn add_defect(&self, defect: Defect, duration: Duration) {
+        self.with_process(|kernel, process| kernel.add_defect(process, defect, duration.as_nanos() as u64));
     }
 }

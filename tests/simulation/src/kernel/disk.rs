@@ -1,22 +1,33 @@
 //! What a power failure leaves of the files. They are real ones, and the real kernel keeps what a killed process has written.
 
-use super::Kernel;
-use std::collections::BTreeMap;
+use super::{Defect, Kernel, ProcessId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The length of each file when it was last synced, by its inode number.
+/// Files by their inode numbers.
 #[derive(Default)]
 pub struct Disk {
+    /// The length of each file when it was last synced.
     synced: BTreeMap<u64, u64>,
+    /// The files that a process has failed to sync.
+    damaged: BTreeSet<(ProcessId, u64)>,
 }
 
 impl Kernel {
-    /// A file of this length is on the disk.
-    pub fn synced(&mut self, inode: u64, length: u64) {
-        self.disk.synced.insert(inode, length);
+    /// Stores the first `length` bytes of a file on the disk.
+    pub fn sync(&mut self, process: ProcessId, inode: u64, length: u64) -> super::Result<()> {
+        let result = self.check_defect(process, Defect::FailingSync);
+        if result.is_err() {
+            self.disk.damaged.insert((process, inode));
+        }
+        if !self.disk.damaged.contains(&(process, inode)) {
+            let synced = self.disk.synced.entry(inode).or_default();
+            *synced = length.max(*synced);
+        }
+        result
     }
 
     /// Cuts off a part of what was written to the files of a folder after they were synced. New names of files survive,
@@ -37,6 +48,7 @@ impl Kernel {
             if left < file.len() {
                 OpenOptions::new().write(true).open(&path)?.set_len(left)?;
             }
+            self.disk.synced.insert(file.ino(), left);
         }
         Ok(())
     }

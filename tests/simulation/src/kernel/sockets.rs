@@ -6,7 +6,9 @@
 //! ```
 
 use super::poll::Ready;
-use super::{Entry, Event, Kernel, Object, ObjectId, ProcessId, ProcessState, Result, SECOND};
+use super::{
+    Defect, Entry, Event, Filter, Kernel, Object, ObjectId, ProcessId, ProcessState, Result, SECOND,
+};
 use nix::errno::Errno;
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -75,6 +77,14 @@ impl Stream {
         !self.on_their_way.is_empty()
     }
 
+    /// The other end, also if its host has accepted the connection and the reply is still on its way.
+    fn other_end(&self) -> Option<ObjectId> {
+        match self.on_their_way.front() {
+            Some(&(_, Packet::Accepted(peer))) => Some(peer),
+            _ => self.peer,
+        }
+    }
+
     fn used_window(&self) -> usize {
         let sent = self.on_their_way.iter().map(|(_, packet)| match packet {
             Packet::Data(bytes) => bytes.len(),
@@ -89,10 +99,11 @@ impl Stream {
 }
 
 impl Kernel {
-    pub fn socket(&mut self, process: ProcessId, nonblocking: bool) -> i32 {
+    pub fn socket(&mut self, process: ProcessId, nonblocking: bool) -> Result<i32> {
+        self.check_defect(process, Defect::NoDescriptors)?;
         let id = self.add(process, Object::Socket(None));
         self.objects.get_mut(&id).expect("just added").nonblocking = nonblocking;
-        self.open(id)
+        Ok(self.open(id))
     }
 
     /// Returns two sockets of a process that are connected with each other.
@@ -152,6 +163,7 @@ impl Kernel {
     }
 
     pub fn accept(&mut self, process: ProcessId, fd: i32, nonblocking: bool) -> Result<(i32, Address)> {
+        self.check_defect(process, Defect::NoDescriptors)?;
         let Object::Listener { queue, .. } = &mut self.entry(process, fd)?.object else {
             return Err(Errno::EINVAL);
         };
@@ -209,8 +221,7 @@ impl Kernel {
         if ip.is_loopback() {
             return Some(from);
         }
-        // After a restart, the newest process has the address.
-        self.processes.iter().rposition(|process| process.ip == ip)
+        self.process_of(ip)
     }
 
     /// The request for a connection reaches its host.
@@ -218,14 +229,15 @@ impl Kernel {
         let Some(&Entry { process: from, .. }) = self.objects.get(&id) else { return };
         let Ok(Phase::Connecting) = self.stream(id).map(|stream| stream.phase) else { return };
         let host = self.process_at(*to.ip(), from);
-        if host.is_some_and(|host| self.is_cut(from, host)) || host.is_none() {
+        let filter = self.filter(self.processes[from].ip, *to.ip());
+        if filter == Some(Filter::Drop) || host.is_none() {
             // It is sent again, as TCP does.
             let at = self.now_ns + SECOND;
             return self.schedule(at, Event::Connect(id, to));
         }
         let host = host.expect("checked above");
         let is_running = self.processes[host].state == ProcessState::Running;
-        let reply = match self.listener(host, to.port()).filter(|_| is_running) {
+        let reply = match self.listener(host, to.port()).filter(|_| is_running && filter.is_none()) {
             Some(listener) => {
                 let local = self.stream(id).expect("checked above").local;
                 let window = self.window();
@@ -246,10 +258,24 @@ impl Kernel {
         self.send(id, reply);
     }
 
-    /// Is the way from one process to the other interrupted? Restarted processes inherit this from their host.
-    fn is_cut(&self, from: ProcessId, to: ProcessId) -> bool {
-        let (from, to) = (self.processes[from].ip, self.processes[to].ip);
-        from != to && self.cut.contains(&(from, to))
+    /// Returns what happens to the packets from one host to another one.
+    fn filter(&self, from: Ipv4Addr, to: Ipv4Addr) -> Option<Filter> {
+        self.filters.iter().find(|rule| (rule.0, rule.1) == (from, to)).map(|rule| rule.2)
+    }
+
+    /// Discards the packets for a socket, and resets the other end. This end notices it when the rule is removed.
+    fn reject(&mut self, id: ObjectId) {
+        let now = self.now_ns;
+        let stream = self.stream(id).expect("it has packets");
+        let is_reset = |(_, packet): &(u64, Packet)| matches!(packet, Packet::Reset | Packet::Refused);
+        if stream.on_their_way.front().is_none_or(is_reset) {
+            return;
+        }
+        let peer = stream.other_end();
+        stream.on_their_way = VecDeque::from([(now, Packet::Reset)]);
+        if let Some(peer) = peer {
+            self.send(peer, Packet::Reset);
+        }
     }
 
     /// Sends a packet to a socket.
@@ -257,6 +283,9 @@ impl Kernel {
         let latency = self.latency();
         let now = self.now_ns;
         let Ok(stream) = self.stream(to) else { return };
+        if stream.phase == Phase::Broken {
+            return;
+        }
         // Packets of one connection arrive in their order.
         let earliest = stream.on_their_way.back().map_or(0, |&(at, _)| at);
         let is_local = stream.remote.ip() == stream.local.ip() || stream.remote.ip().is_loopback();
@@ -271,9 +300,11 @@ impl Kernel {
             return;
         };
         let process = *process;
-        let from = self.process_at(*stream.remote.ip(), process);
-        if from.is_some_and(|from| self.is_cut(from, process)) {
-            return; // `heal` sends them again.
+        match self.filter(*stream.remote.ip(), *stream.local.ip()) {
+            // `remove_filter` sends them again.
+            Some(Filter::Drop) => return,
+            Some(Filter::Reject) => return self.reject(id),
+            None => {}
         }
         let now = self.now_ns;
         let stream = self.stream(id).expect("just seen");
@@ -295,6 +326,7 @@ impl Kernel {
                     stream.phase = Phase::Broken;
                     stream.error = Some(Errno::ECONNRESET);
                     stream.peer = None;
+                    stream.on_their_way.clear();
                 }
             }
         }
@@ -399,12 +431,7 @@ impl Kernel {
     }
 
     pub(super) fn close_stream(&mut self, stream: Stream) {
-        // The other host may have accepted the connection, and the reply is still on its way.
-        let accepted = stream.on_their_way.iter().find_map(|(_, packet)| match packet {
-            Packet::Accepted(peer) => Some(*peer),
-            _ => None,
-        });
-        let Some(peer) = stream.peer.or(accepted) else { return };
+        let Some(peer) = stream.other_end() else { return };
         // Data that nobody has read makes the connection end with a reset, as in Linux.
         let is_unread = !stream.received.is_empty();
         match is_unread {

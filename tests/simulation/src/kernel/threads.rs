@@ -1,11 +1,14 @@
 //! Threads. Each is a real one, which runs only while it has the turn.
 
-use super::{Kernel, ProcessId, ProcessState};
+use super::{Kernel, ObjectId, ProcessId, ProcessState};
 use crate::real::{RealThread, Semaphore};
 use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 pub type ThreadId = usize;
+
+/// After one in this many calls, a thread gets no processor for some time.
+const CALLS_PER_STALL: u32 = 200;
 
 /// Never locked by two threads at the same time, because only one runs.
 static KERNEL: Mutex<Option<Kernel>> = Mutex::new(None);
@@ -21,6 +24,8 @@ pub enum Wait {
     Io(u64),
     /// The same, for `epoll_wait` on this file descriptor.
     Poll(i32, u64),
+    /// For an event of this object. The first number is the count of its events so far, the second one the version.
+    Object(ObjectId, u64, u64),
     /// For a wake-up call at this address.
     Futex(usize),
     /// For the end of a thread.
@@ -55,6 +60,7 @@ impl Thread {
 /// Starts the simulation. The calling thread becomes its first one.
 pub fn begin(mut kernel: Kernel) {
     kernel.threads.push(Thread::new(super::CLIENTS, Arc::default()));
+    kernel.alive.push(0);
     *KERNEL.lock().expect("only one thread runs") = Some(kernel);
     CURRENT.set(Some((0, super::CLIENTS)));
 }
@@ -129,7 +135,11 @@ pub fn call<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
     let kernel = guard.kernel();
     kernel.threads[me].calls += 1;
     kernel.now_ns += kernel.rng.u64(100..2000);
-    if kernel.rng.u32(0..kernel.tuning.calls_per_interruption) == 0 {
+    if kernel.rng.u32(0..CALLS_PER_STALL) == 0 {
+        let end = kernel.now_ns + kernel.rng.u64(0..=kernel.tuning.longest_stall_ns);
+        kernel.threads[me].state = State::Waiting(Wait::Time, Some(end));
+        guard = guard.switch(me);
+    } else if kernel.rng.u32(0..kernel.tuning.calls_per_interruption) == 0 {
         kernel.threads[me].state = State::Ready;
         guard = guard.switch(me);
     }
@@ -171,6 +181,7 @@ pub fn add_thread(process: Option<ProcessId>) -> NewThread {
     let kernel = guard.kernel();
     let process = process.unwrap_or_else(|| kernel.threads[current_thread()].process);
     let turn = Arc::new(Semaphore::default());
+    kernel.alive.push(kernel.threads.len());
     kernel.threads.push(Thread::new(process, turn.clone()));
     NewThread { id: kernel.threads.len() - 1, process, turn }
 }
@@ -201,6 +212,7 @@ fn leave(ending: Option<RealThread>) {
     let mut guard = Guard::lock();
     let kernel = guard.kernel();
     kernel.threads[me].state = State::Done;
+    kernel.alive.retain(|&thread| thread != me);
     kernel.ending = ending;
     let next = kernel.choose();
     let theirs = kernel.threads[next].turn.clone();
@@ -213,27 +225,32 @@ impl Kernel {
     fn choose(&mut self) -> ThreadId {
         loop {
             self.perform_events();
-            let mut ready = Vec::new();
-            for thread in 0..self.threads.len() {
+            let (mut ready, mut chosen) = (0, None);
+            let mut next_ns = self.events.peek().map(|event| event.0.0);
+            for index in 0..self.alive.len() {
+                let thread = self.alive[index];
                 if self.is_ready(thread) {
-                    ready.push(thread);
+                    // Each of the ready threads has the same chance.
+                    ready += 1;
+                    if self.rng.u32(0..ready) == 0 {
+                        chosen = Some(thread);
+                    }
+                } else if let State::Waiting(_, Some(deadline)) = self.threads[thread].state
+                    && deadline > self.now_ns
+                    && next_ns.is_none_or(|next| deadline < next)
+                {
+                    next_ns = Some(deadline);
                 }
             }
-            if !ready.is_empty() {
-                let chosen = ready[self.rng.usize(0..ready.len())];
+            if let Some(chosen) = chosen {
                 self.threads[chosen].state = State::Ready;
                 return chosen;
             }
-            let deadlines =
-                self.threads.iter().filter(|thread| self.is_running(thread.process)).filter_map(|thread| {
-                    if let State::Waiting(_, deadline) = thread.state { deadline } else { None }
-                });
-            let event = self.events.peek().map(|event| event.0.0);
-            match deadlines.chain(event).filter(|&at| at > self.now_ns).min() {
+            match next_ns {
                 Some(next) => self.now_ns = next,
                 None => {
                     let waiting = self.describe_threads();
-                    self.fail(&format!("all threads wait for ever:\n{waiting}"))
+                    crate::report::violation(&format!("all threads wait for ever:\n{waiting}"))
                 }
             }
         }
@@ -257,7 +274,14 @@ impl Kernel {
         let version = self.processes[process].io_version;
         match wait {
             Wait::Io(seen) => version != seen,
-            Wait::Poll(_, seen) if version == seen => false,
+            Wait::Poll(_, seen) | Wait::Object(_, _, seen) if version == seen => false,
+            Wait::Object(object, events, _) => {
+                let has_events = self.readiness(object).1 != events;
+                if !has_events {
+                    self.threads[id].state = State::Waiting(Wait::Object(object, events, version), deadline);
+                }
+                has_events
+            }
             Wait::Poll(poll, _) => {
                 let has_events = self.has_poll_events(process, poll);
                 if !has_events {
@@ -272,7 +296,10 @@ impl Kernel {
 
     /// Wakes up to `most` threads of a process that wait at this address. Returns their number.
     pub fn wake(&mut self, process: ProcessId, address: usize, most: usize) -> usize {
-        let mut waiting: Vec<ThreadId> = (0..self.threads.len())
+        let mut waiting: Vec<ThreadId> = self
+            .alive
+            .iter()
+            .copied()
             .filter(|&thread| {
                 let thread = &self.threads[thread];
                 thread.process == process
@@ -301,6 +328,12 @@ impl Kernel {
     /// The current version of the events of a process' file descriptors, to wait for the next one.
     pub fn io(&self, process: ProcessId) -> Wait {
         Wait::Io(self.processes[process].io_version)
+    }
+
+    /// The same, for one file descriptor.
+    pub fn descriptor_io(&self, process: ProcessId, fd: i32) -> Wait {
+        let object = self.id(process, fd).expect("the call has just used it");
+        Wait::Object(object, self.readiness(object).1, self.processes[process].io_version)
     }
 
     /// The same, for `epoll_wait`.
