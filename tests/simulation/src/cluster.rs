@@ -2,7 +2,7 @@
 
 use crate::at_rest::compare_replicas;
 use crate::clients::{Clients, end_expiry};
-use crate::plan::{Fault, MASTERS, Promise};
+use crate::plan::{Cause, Fault, MASTERS, MAX_STARTS, Promise};
 use crate::report;
 use crate::resharding::{Administrator, Views};
 use crate::run::Run;
@@ -31,18 +31,48 @@ pub fn run(run: &Run) -> Clients {
         }
         _ => run.servers.disturb(fault),
     });
-    wait_for("the cluster does not settle", || {
-        administrator.complete_all(&run.servers).or_else(fail)?;
-        compare_views(&run.servers)?;
-        end_expiry(run);
-        compare_replicas(run)
-    });
+    let settle = || {
+        wait_for("the cluster does not settle", || {
+            administrator.complete_all(&run.servers).or_else(fail)?;
+            compare_views(&run.servers)?;
+            end_expiry(run);
+            compare_replicas(run)
+        })
+    };
+    settle();
+    if run.plan.promise == Promise::NoDelays && 2 * run.servers.all().len() <= MAX_STARTS {
+        restart_all(&run.servers);
+        settle();
+    }
     // A master that imports a slot takes a new epoch without the others, as in Redis. With changes of master at the same
     // time, this can be an old one.
     let has_ordered_epochs =
         |key: &str| run.plan.promise != Promise::Nothing || !administrator.has_moved(key);
     clients.cluster_lists.check_one_writer(allowed_overlap(run), has_ordered_epochs);
     clients
+}
+
+/// Shuts one master down, and the other servers when they have saved it as failed. Then starts all of them.
+/// The cluster must be up again soon.
+fn restart_all(servers: &Servers) {
+    const STOP_MS: u64 = 2500;
+    /// Masters wait for two seconds after their start.
+    const LONGEST_START: Duration = Duration::from_secs(5);
+    std::thread::scope(|scope| {
+        for node in servers.all() {
+            let ms = if node == MASTERS - 1 { STOP_MS } else { 100 };
+            scope.spawn(move || {
+                sleep(Duration::from_millis(STOP_MS - ms));
+                servers.disturb(&Fault::Restart { node, cause: Cause::Shutdown, ms });
+            });
+        }
+    });
+    let started = report::elapsed();
+    wait_for("the cluster does not start again", || compare_views(servers));
+    let took = report::elapsed() - started;
+    if took > LONGEST_START {
+        report::violation(&format!("the cluster was down for {took:?} after a restart of all servers"));
+    }
 }
 
 /// How long a replaced master may accept writes. Without leases, it does so until it misses the other masters.
