@@ -7,11 +7,13 @@ mod cluster_lists;
 mod connections;
 mod delays;
 mod messages;
+mod promotion;
 mod queues;
 mod registers;
 mod transactions;
 mod values;
 
+pub use promotion::check_promotion;
 pub use values::end_expiry;
 
 use crate::plan::{Kind, Work};

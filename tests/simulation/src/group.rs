@@ -1,7 +1,7 @@
 //! A master and its replicas, and the administrator who changes their roles.
 
 use crate::at_rest::compare_replicas;
-use crate::clients::{Clients, end_expiry};
+use crate::clients::{Clients, check_promotion, end_expiry};
 use crate::plan::Fault;
 use crate::run::Run;
 use crate::schedule;
@@ -11,7 +11,9 @@ use std::time::Duration;
 
 /// Runs the plan, and waits until all servers are equal.
 pub fn run(run: &Run) -> Clients {
-    promote(run, 0);
+    for node in run.servers.all().skip(1) {
+        follow(run, node, if run.plan.is_chain { node - 1 } else { 0 });
+    }
     let clients = schedule::run(run, |fault| disturb(run, fault));
     wait_for("the servers do not accept their roles", || {
         promote(run, run.master());
@@ -33,7 +35,11 @@ pub fn run(run: &Run) -> Clients {
 
 fn disturb(run: &Run, fault: &Fault) {
     match *fault {
-        Fault::Promote { node } => promote(run, node),
+        Fault::Promote { node } => {
+            // Other faults can interrupt the check.
+            let _ = check_promotion(run, node);
+            promote(run, node);
+        }
         Fault::HandOver { node } => hand_over(run, node),
         Fault::Follow { node, master } => follow(run, node, master),
         Fault::Restart { node, ms, .. } => {

@@ -93,6 +93,8 @@ pub struct Plan {
     /// The loss of an acknowledged write is an error, whatever the promise is.
     counts_losses: bool,
     pub servers: Vec<Settings>,
+    /// At the start, each replica of a group follows the server before it.
+    pub is_chain: bool,
     pub clients: Vec<Work>,
     /// The longest time between two steps of a client.
     pub pause_us: u64,
@@ -144,6 +146,7 @@ impl Plan {
             promise,
             counts_losses: false,
             servers: servers(rng, kind, promise, nodes),
+            is_chain: !matches!(promise, Confirmed | NoDelays) && rng.bool(),
             clients: clients(rng, kind, promise),
             pause_us: duration_ms * pick(rng, &[5, 20, 50]),
             duration_ms,

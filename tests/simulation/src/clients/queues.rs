@@ -1,5 +1,6 @@
 //! Lists as queues, in a group. Each element is pushed once, so it must be delivered at most once.
 
+use super::promotion::WRITER;
 use crate::plan::{Promise, pick};
 use crate::report::{self, lock, violation};
 use crate::run::{Actor, Run, check_order};
@@ -45,7 +46,7 @@ impl Queues {
             let count = pick(&mut actor.rng, &[1, 1, 1, 5]);
             let elements: Vec<String> = steps.by_ref().take(count).map(|step| actor.label(step)).collect();
             let began = report::elapsed();
-            push_all(actor, &mut client, &elements)?;
+            push_all(actor, &mut client, &node.to_string(), &elements)?;
             if actor.run.plan.promise == Promise::Confirmed && !is_on_all_replicas(actor.run, &mut client)? {
                 continue;
             }
@@ -108,8 +109,8 @@ impl Queues {
 }
 
 /// Pushes elements in a pipeline.
-fn push_all(actor: &mut Actor, client: &mut Client, elements: &[String]) -> io::Result<()> {
-    let mut commands = Vec::new();
+fn push_all(actor: &mut Actor, client: &mut Client, node: &str, elements: &[String]) -> io::Result<()> {
+    let mut commands = vec![vec!["SET", WRITER, node]];
     for element in elements {
         let list = pick(&mut actor.rng, &LISTS);
         if actor.one_in(10) {
