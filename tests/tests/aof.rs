@@ -219,6 +219,8 @@ fn writes_are_accepted_again_when_the_disk_can_sync() {
     };
     let refusal = "-MISCONF Errors writing to the AOF file: Input/output error";
     wait_until("writes are refused", SOON, || write() == refusal);
+    wait_until("a rewrite has failed", SOON, || server.info("aof_last_bgrewrite_status") == "err");
+    wait_until("another one is scheduled", SOON, || server.info("aof_rewrite_scheduled") == "1");
     fs::remove_file(&broken).expect("the file exists");
     wait_until("writes are accepted", SOON, || write() != refusal);
     wait_for_disk(&mut client);
@@ -249,6 +251,20 @@ fn quit_closes_the_connection_after_the_replies_to_writes() {
             stream.read_to_string(&mut replies).expect("the connection ends");
             assert_eq!(replies, "+OK\r\n+OK\r\n", "{sync}");
         }
+    }
+}
+
+#[test]
+fn debug_loadaof_keeps_a_key_whose_expiry_was_removed_in_time() {
+    for kind in [Kind::Stock, Kind::Balas] {
+        let server = Server::start(kind, &["appendonly yes", "enable-debug-command yes"]);
+        let mut client = server.client();
+        for line in ["MULTI", "SET key 1", "PEXPIRE key 100", "PERSIST key", "SET timer 1 PX 100", "EXEC"] {
+            client.call_line(line);
+        }
+        wait_until("the old expiry has passed", SOON, || client.ask(&["EXISTS", "timer"]) == "0");
+        client.ok(&["DEBUG", "LOADAOF"]);
+        assert_eq!(client.ask(&["GET", "key"]), "1");
     }
 }
 

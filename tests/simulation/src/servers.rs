@@ -135,7 +135,14 @@ impl Servers {
                 self.connect_when_ready(node);
                 self.host(node).add_defect(defect, time(ms));
                 drop(no_restart);
+                let waiting = self.connect(node);
                 sleep(time(ms));
+                let reply = waiting.and_then(|mut client| client.try_call(&["PING"]));
+                if reply.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+                    violation(&format!(
+                        "server {node} ignores a client that has connected during {defect:?}"
+                    ));
+                }
             }
             Fault::Clock { node, ms } => self.host(node).move_clock(ms),
             Fault::Evict { node, all_keys, ms } => self.evict(node, all_keys, time(ms)),
