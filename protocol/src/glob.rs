@@ -33,8 +33,11 @@ fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
     while t < text.len() {
         if pattern.get(p) == Some(&b'*') {
             p += pattern[p..].iter().take_while(|&&b| b == b'*').count();
+            if p == pattern.len() {
+                return true;
+            }
             star = Some((p, t));
-            stars += usize::from(p < pattern.len());
+            stars += 1;
             if stars > STARS_MAX {
                 return false;
             }
@@ -48,6 +51,10 @@ fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
             None => match &mut star {
                 Some((after_star, star_end)) => {
                     *star_end += 1;
+                    let next = pattern[*after_star];
+                    if !any_case && !matches!(next, b'?' | b'[' | b'\\') {
+                        *star_end += text[*star_end..].iter().take_while(|&&byte| byte != next).count();
+                    }
                     (p, t) = (*after_star, *star_end);
                 }
                 None => return false,

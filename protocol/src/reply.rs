@@ -43,6 +43,7 @@ impl<'b> Reply<'b> {
     /// Writes a simple string.
     ///
     /// Requires: `text` contains no line break.
+    #[inline]
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', text.as_bytes());
     }
@@ -121,6 +122,13 @@ impl<'b> Reply<'b> {
     #[inline]
     pub fn array(&mut self, len: usize) {
         self.number_line(b'*', len as i64);
+    }
+
+    /// Inserts a header at `start`, before values whose number was not known.
+    pub fn insert_at(&mut self, start: usize, write_header: impl FnOnce(&mut Self)) {
+        let end = self.out.len();
+        write_header(self);
+        self.out[start..].rotate_left(end - start);
     }
 
     /// Writes the header of a map. The caller then writes `pairs` keys, each followed by its value.

@@ -31,7 +31,7 @@ pub struct Limits {
 pub enum Step {
     /// A complete command of `consumed` bytes. Its arguments are in [`Progress::ranges`].
     Command { consumed: usize },
-    /// A complete inline command. It owns its arguments, because they can contain escape sequences.
+    /// A complete inline command that owns its arguments, because they can contain escape sequences.
     Inline { consumed: usize, args: ArgVec },
     /// An empty line or an empty array. The caller skips these bytes.
     Nothing { consumed: usize },
@@ -112,7 +112,7 @@ impl Progress {
             match buf.first() {
                 None => return Ok(Step::NeedMore),
                 Some(b'*') => {}
-                Some(_) => return inline(buf),
+                Some(_) => return self.plain_inline(buf).map_or_else(|| inline(buf), Ok),
             }
             // Fast path: nearly all commands have fewer than ten arguments.
             let (count, next) = match *buf {
@@ -150,6 +150,26 @@ impl Progress {
             self.remaining -= 1;
         }
         Ok(Step::Command { consumed: self.at })
+    }
+
+    /// Parses a short inline command whose words are separated by single spaces and have no quotes, without copying them.
+    fn plain_inline(&mut self, buf: &[u8]) -> Option<Step> {
+        const SHORT: usize = 256;
+        let mut start = 0;
+        for (at, &byte) in buf.iter().enumerate().take(SHORT) {
+            // Quotes, blanks and control characters come before all others.
+            if byte > b'\'' {
+                continue;
+            }
+            self.ranges.push((start as u32, at as u32));
+            match buf[at..] {
+                [b' ', ..] if at > start => start = at + 1,
+                [b'\r', b'\n', ..] if at > start => return Some(Step::Command { consumed: at + 2 }),
+                _ => break,
+            }
+        }
+        self.ranges.clear();
+        None
     }
 
     /// Parses the header of the array. Returns the number of arguments and the position after the header.
@@ -438,6 +458,13 @@ mod tests {
             let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len())).collect();
             cuts.sort_unstable();
             prop_assert_eq!(parse(&bytes, &cuts, &OPEN).unwrap(), commands);
+        }
+
+        #[test]
+        fn inline_commands_have_the_words_of_their_line(line in "[ab]{1,3}[ab  '\t!]{0,8}") {
+            let expected = split_quoted(line.as_bytes())
+                .map(|args| vec![args.as_argv().iter().map(<[u8]>::to_vec).collect::<Vec<_>>()]);
+            prop_assert_eq!(parse(format!("{line}\r\n").as_bytes(), &[line.len() + 1], &OPEN).ok(), expected);
         }
 
         #[test]

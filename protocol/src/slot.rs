@@ -56,7 +56,17 @@ static CRC16: crc::Crc<u16, crc::Table<16>> = crc::Crc::<u16, crc::Table<16>>::n
 /// first `{` and the first `}` after it, if it is not empty.
 #[inline]
 pub fn slot_of(key: &[u8]) -> Slot {
-    Slot(CRC16.checksum(hashed_part(key)) & (SLOT_COUNT as u16 - 1))
+    Slot(checksum(hashed_part(key)) & (SLOT_COUNT as u16 - 1))
+}
+
+#[inline]
+fn checksum(bytes: &[u8]) -> u16 {
+    if bytes.len() >= 16 {
+        return CRC16.checksum(bytes);
+    }
+    // The crate would hash these one after the other. Table n has the checksum of a byte with n zeros after it, so these
+    // lookups do not wait for each other.
+    bytes.iter().rev().zip(CRC16.table()).fold(0, |sum, (&byte, table)| sum ^ table[usize::from(byte)])
 }
 
 #[inline]

@@ -142,7 +142,7 @@ mod tests {
     fn parsing_stops_at_anything_else() {
         let whole = encode(&["GET", "key"]);
         let others: [&[u8]; 5] =
-            [b"", b"*2\r\n$3\r\nGET\r\n$3\r\nke", b"PING\r\n", b"*1\r\n$1001\r\n", b"*x\r\n"];
+            [b"", b"*2\r\n$3\r\nGET\r\n$3\r\nke", b"ECHO 'a'\r\n", b"*1\r\n$1001\r\n", b"*x\r\n"];
         for other in others {
             let (commands, used) = read_ahead(&[&whole, other].concat());
             assert_eq!((commands.len(), used), (1, whole.len()), "{}", other.escape_ascii());
