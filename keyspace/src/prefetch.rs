@@ -5,6 +5,14 @@
 //! the methods that follow it. Then all these keys together cost only three cache misses.
 #![allow(unsafe_code)]
 
+pub(crate) const CACHE_LINE: usize = 64;
+
+/// Loads the memory of a slice.
+#[inline]
+pub(crate) fn prefetch_all<T>(items: &[T]) {
+    items.iter().step_by(CACHE_LINE / size_of::<T>()).for_each(|item| prefetch(item));
+}
+
 /// Loads a cache line. Any address is valid, because nothing is read.
 #[inline]
 pub(crate) fn prefetch<T>(place: *const T) {

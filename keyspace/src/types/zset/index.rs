@@ -64,6 +64,12 @@ impl Bucket {
         self.chain().flat_map(|bucket| bucket.entries).filter(|&entry| entry != 0)
     }
 
+    /// Returns one bit for each place that has this hash. There are no branches that the processor could mispredict.
+    fn places_of(&self, hash: u32) -> u32 {
+        let has_hash = |entry: u64| u32::from((hash_of(entry) == hash) & (entry != 0));
+        self.entries.iter().rev().fold(0, |places, &entry| places << 1 | has_hash(entry))
+    }
+
     /// Adds an entry. Returns `true` if this needed another overflow bucket.
     fn push(&mut self, entry: u64) -> bool {
         if let Some(place) = self.entries.iter_mut().find(|place| **place == 0) {
@@ -137,9 +143,17 @@ impl Index {
 
     /// Returns the leaves that can contain a member with this hash.
     pub fn find(&self, hash: u32) -> impl Iterator<Item = LeafId> + '_ {
-        let bucket = (!self.buckets.is_empty()).then(|| self.bucket(self.index_of(hash)));
-        let entries = bucket.into_iter().flat_map(Bucket::all);
-        entries.filter(move |&entry| hash_of(entry) == hash).map(leaf_of)
+        let mut bucket = (!self.buckets.is_empty()).then(|| self.bucket(self.index_of(hash)));
+        let mut places = bucket.map_or(0, |bucket| bucket.places_of(hash));
+        std::iter::from_fn(move || {
+            while places == 0 {
+                bucket = bucket?.overflow.as_deref();
+                places = bucket?.places_of(hash);
+            }
+            let place = places.trailing_zeros() as usize;
+            places &= places - 1;
+            Some(leaf_of(bucket?.entries[place]))
+        })
     }
 
     pub fn insert(&mut self, hash: u32, leaf: LeafId) {

@@ -1,6 +1,6 @@
 //! The leaves of a large sorted set: up to 64 members in order, with a separate array for each property.
 
-use crate::prefetch::prefetch;
+use crate::prefetch::prefetch_all;
 use crate::types::{allocated, grow_for};
 
 /// A leaf with more members is split.
@@ -9,6 +9,8 @@ pub const MAX_MEMBERS: usize = 64;
 pub const MAX_BYTES: usize = 16 * 1024;
 /// The number of members by which the arrays grow.
 const STEP: usize = 8;
+/// The bytes of a leaf with short members.
+const PREFETCHED_BYTES: usize = 1024;
 
 /// ```text
 /// scores  │ s₀ │ s₁ │ s₂ │ …        used by most comparisons
@@ -65,12 +67,16 @@ impl Leaf {
 
     /// Prefetches what [`Leaf::find`] reads first.
     pub fn prefetch(&self) {
-        const PER_CACHE_LINE: usize = 64 / size_of::<u32>();
-        self.hashes.iter().step_by(PER_CACHE_LINE).for_each(|hash| prefetch(hash));
+        prefetch_all(&self.hashes);
     }
 
     /// Returns the index of a member.
     pub fn find(&self, hash: u32, member: &[u8]) -> Option<usize> {
+        // Loading all arrays together takes less time than one cache line of each after the other.
+        self.prefetch();
+        prefetch_all(&self.ends);
+        prefetch_all(&self.bytes[..self.bytes.len().min(PREFETCHED_BYTES)]);
+        prefetch_all(&self.scores);
         let mut from = 0;
         while let Some(step) = self.hashes[from..].iter().position(|&held| held == hash) {
             if self.member(from + step) == member {

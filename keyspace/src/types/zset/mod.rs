@@ -236,14 +236,21 @@ impl ZSetValue {
         self.find(member).map(|(score, _)| score)
     }
 
+    /// The number of members that [`ZSetValue::prefetch`] loads together.
+    pub const PREFETCHED: usize = 16;
+
+    /// Prefetches what the lookups of these members will read.
+    pub fn prefetch<'m>(&self, members: impl Iterator<Item = Element<'m>>) {
+        if let Repr::Tree(tree) = &self.repr {
+            tree.prefetch(members.map(|member| short_hash(member.text(&mut itoa::Buffer::new()))));
+        }
+    }
+
     /// Returns the scores of several members. This is faster than one call for each.
     pub fn scores<'a>(&'a self, members: &'a [&'a [u8]]) -> impl Iterator<Item = Option<f64>> + 'a {
-        const PREFETCHED: usize = 16;
-        members.chunks(PREFETCHED).flat_map(|some| {
-            if let Repr::Tree(tree) = &self.repr {
-                let mut hashes = [0; PREFETCHED];
-                hashes.iter_mut().zip(some).for_each(|(hash, member)| *hash = short_hash(member));
-                tree.prefetch(&hashes[..some.len()]);
+        members.chunks(Self::PREFETCHED).flat_map(|some| {
+            if some.len() > 1 {
+                self.prefetch(some.iter().copied().map(Element::Bytes));
             }
             some.iter().map(|member| self.score(member))
         })

@@ -12,7 +12,6 @@
 
 use super::index::{Index, LeafId};
 use super::leaf::Leaf;
-use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 use std::ops::Range;
 
@@ -147,11 +146,11 @@ impl Tree {
     }
 
     /// Prefetches what [`Tree::find`] reads for these hashes. The memory for all of them is loaded in parallel.
-    pub fn prefetch(&self, hashes: &[u32]) {
-        hashes.iter().for_each(|&hash| self.index.prefetch(hash));
-        let leaves = || hashes.iter().flat_map(|&hash| self.index.find(hash)).map(|id| self.leaves.get(id));
-        leaves().for_each(|leaf| prefetch(leaf));
-        leaves().for_each(Leaf::prefetch);
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u32>) {
+        let mut hashes = hashes.inspect(|&hash| self.index.prefetch(hash));
+        let hashes: [_; super::ZSetValue::PREFETCHED] = std::array::from_fn(|_| hashes.next());
+        let leaves = hashes.map(|hash| Some(self.leaves.get(self.index.find(hash?).next()?)));
+        leaves.into_iter().flatten().for_each(Leaf::prefetch);
     }
 
     /// Returns the location of a member, if it exists.
