@@ -22,6 +22,7 @@ pub use builder::Builder;
 
 use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of};
+use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::ThinBytes;
 use crate::types::allocated;
 use crate::types::segments::Segments;
@@ -74,9 +75,26 @@ fn tag_of(hash: u64) -> u8 {
     (hash >> 56) as u8
 }
 
+/// Returns false only if `tag` is missing. Compares up to 24 tags without a loop, whose end the processor would mispredict.
+#[inline]
+fn may_contain(tags: &[u8], tag: u8) -> bool {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    if !(8..=24).contains(&tags.len()) {
+        return true;
+    }
+    let zero_bytes = |at: usize| {
+        let word =
+            u64::from_ne_bytes(tags[at..at + 8].try_into().expect("8 bytes")) ^ (ONES * u64::from(tag));
+        word.wrapping_sub(ONES) & !word & ONES << 7
+    };
+    let last = tags.len() - 8;
+    zero_bytes(0) | zero_bytes(last / 2) | zero_bytes(last) != 0
+}
+
 // ---- Blocks ----------------------------------------------------------------------------------------------
 
 impl<'a> Block<'a> {
+    #[inline]
     fn of(bucket: &'a Bucket) -> Self {
         let Some(block) = bucket else { return Block { tags: &[], records: &[] } };
         let (count, header_len) = decode_len(block);
@@ -102,6 +120,11 @@ impl<'a> Block<'a> {
 
     fn find<const PARTS: usize>(self, tag: u8, key: &[u8]) -> Option<(Found, [&'a [u8]; PARTS])> {
         let (mut walked, mut start) = (0, 0);
+        if !may_contain(self.tags, tag) {
+            return None;
+        }
+        // The records are read one after the other, so each of their cache lines would be another wait.
+        (1..4).for_each(|line| prefetch(self.tags.as_ptr().wrapping_add(line * CACHE_LINE)));
         for (index, _) in self.tags.iter().enumerate().filter(|&(_, &held)| held == tag) {
             while walked < index {
                 start += record_len::<PARTS>(&self.records[start..]);
@@ -275,6 +298,14 @@ impl<const PARTS: usize> Packed<PARTS> {
         block.find(tag_of(hash), key).map(|(_, parts)| parts)
     }
 
+    /// Prefetches the buckets for the hashes of keys. Small tables are in the cache anyway.
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+        const CACHED_BYTES: usize = 256 << 10;
+        if self.bytes > CACHED_BYTES {
+            hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()).for_each(ThinBytes::prefetch);
+        }
+    }
+
     /// Inserts a record, or replaces the one with the same key. Returns `true` if it was inserted.
     pub fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
         if self.buckets.is_empty() {
@@ -361,8 +392,8 @@ impl<const PARTS: usize> Packed<PARTS> {
         let width = 1 << (POSITION_BITS - self.depth_of(index));
         let begin = cursor & !(width - 1);
         for (_, _, parts) in Block::of(self.bucket(index)).iter::<PARTS>() {
-            let position = hash(parts[0]).reverse_bits() >> (64 - POSITION_BITS);
-            if position >= cursor {
+            // After a merge, the cursor can be in the middle of a bucket.
+            if begin == cursor || hash(parts[0]).reverse_bits() >> (64 - POSITION_BITS) >= cursor {
                 visit(parts);
             }
         }
@@ -384,8 +415,8 @@ impl<const PARTS: usize> Packed<PARTS> {
             let held = block.tags.len();
             let places = if buckets == 1 { held } else { held.max(DRAWN) };
             let place = rng.usize(..places.max(1));
-            if let Some((_, _, parts)) = block.iter().nth(place) {
-                return Some(parts);
+            if place < held {
+                return block.iter().nth(place).map(|(_, _, parts)| parts);
             }
         }
         // With large records, nearly all buckets can be empty. Then select by index.
@@ -473,7 +504,8 @@ impl<const PARTS: usize> Packed<PARTS> {
         let half = 1 << count.ilog2();
         self.buckets.push(None);
         let moves = |parts: [&[u8]; PARTS]| hash(parts[0]) as usize & half != 0;
-        let (mut staying, mut moving) = (Vec::new(), Vec::new());
+        let (mut staying, mut moving) =
+            (Vec::with_capacity(2 * MAX_RECORDS), Vec::with_capacity(2 * MAX_RECORDS));
         for (tag, record, parts) in Block::of(self.bucket(count - half)).iter::<PARTS>() {
             if moves(parts) { moving.push((tag, record)) } else { staying.push((tag, record)) }
         }

@@ -309,6 +309,13 @@ impl SetValue {
         }
     }
 
+    /// Prefetches what the lookups of these members will read.
+    pub fn prefetch<'m>(&self, members: impl Iterator<Item = Element<'m>>) {
+        if let Repr::Table(table) = &self.repr {
+            table.prefetch(members.map(|member| crate::hash::hash(member.text(&mut itoa::Buffer::new()))));
+        }
+    }
+
     /// Removes a member. Returns `false` if it does not exist.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.repr {

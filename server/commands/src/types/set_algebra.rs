@@ -14,7 +14,10 @@ use std::ops::ControlFlow;
 fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k, SetValue>>>, ReplyError> {
     let mut present = Vec::with_capacity(names.len());
     for name in names {
-        present.push(keys.typed::<SetValue>(name)?.is_some());
+        keys.focus_on(name);
+        let found = keys.typed::<SetValue>(name).map(|set| set.is_some());
+        keys.focus(None);
+        present.push(found?);
     }
     let keys = &*keys;
     let held = names.iter().zip(present).map(
@@ -28,7 +31,7 @@ fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k
 /// Calls `show` for each member that is in all sets.
 fn intersect<'k>(sets: &[Option<&'k SetValue>], show: impl FnMut(Element<'k>) -> ControlFlow<()>) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<_>>>() else { return };
-    sets.sort_by_key(|set| set.len());
+    sets.sort_by_cached_key(|set| set.len());
     let Some((smallest, others)) = sets.split_first() else { return };
     let others: Vec<_> = others.iter().copied().filter(|set| !std::ptr::eq(*set, *smallest)).collect();
     select(smallest, &others, true, show);
@@ -39,7 +42,7 @@ fn subtract<'k>(sets: &[Option<&'k SetValue>], mut show: impl FnMut(Element<'k>)
     let Some((Some(first), others)) = sets.split_first() else { return };
     let mut others: Vec<_> = others.iter().flatten().copied().collect();
     // A member is probably found soon in a large set.
-    others.sort_by_key(|set| std::cmp::Reverse(set.len()));
+    others.sort_by_cached_key(|set| std::cmp::Reverse(set.len()));
     if others.iter().any(|set| std::ptr::eq(*set, *first)) {
         return;
     }
@@ -67,6 +70,10 @@ fn select<'k>(
             return;
         }
         for other in others {
+            if batch.is_empty() {
+                break;
+            }
+            other.prefetch(batch.iter().copied());
             batch.retain(|member| other.contains_element(*member) == in_all);
         }
         for member in batch.drain(..) {
@@ -131,14 +138,12 @@ fn reply_members(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> 
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let held = sets(keys, &names)?;
     let sets: Vec<_> = held.iter().map(Option::as_deref).collect();
-    let (mut found, mut count) = (Vec::new(), 0);
-    let mut out = protocol::Reply::new(&mut found, reply.resp);
+    let (start, mut count) = (reply.out.len(), 0);
     operation.run(&sets, &cx.settings.limits, |member| {
-        element(&mut out, member);
+        element(reply, member);
         count += 1;
     });
-    reply.set(count);
-    reply.out.extend_from_slice(&found);
+    reply.insert_at(start, |reply| reply.set(count));
     Ok(())
 }
 

@@ -87,6 +87,29 @@ impl<'k> Source<'k> {
             Source::ZSet(zset) => zset.iter().try_for_each(show),
         };
     }
+
+    /// Like [`Source::each`], for members that `show` looks up in `other`. Prefetches their memory there.
+    fn each_for_lookup(
+        self,
+        other: Option<Source<'_>>,
+        mut show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>,
+    ) {
+        let (mut batch, mut left) = (Vec::with_capacity(ZSetValue::PREFETCHED), self.len());
+        self.each(|pair| {
+            batch.push(pair);
+            left -= 1;
+            if batch.len() < ZSetValue::PREFETCHED && left > 0 {
+                return ControlFlow::Continue(());
+            }
+            let members = batch.iter().map(|&(member, _)| member);
+            match other {
+                Some(Source::Set(set)) => set.prefetch(members),
+                Some(Source::ZSet(zset)) => zset.prefetch(members),
+                None => {}
+            }
+            batch.drain(..).try_for_each(&mut show)
+        });
+    }
 }
 
 /// The arguments of a command.
@@ -223,7 +246,7 @@ impl<'a> Query<'a> {
         }
         let weighted = self.weighted(sources);
         let Some((&(smallest, weight), others)) = weighted.split_first() else { return };
-        smallest.each(|(member, first)| {
+        smallest.each_for_lookup(others.first().map(|&(source, _)| source), |(member, first)| {
             let mut sum = nan_to_zero(weight * first);
             for &(source, weight) in others {
                 let score = if source.is(smallest) { Some(first) } else { source.score(member) };
@@ -241,7 +264,7 @@ fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
     if others.iter().flatten().any(|other| other.is(*first)) {
         return result;
     }
-    first.each(|(member, score)| {
+    first.each_for_lookup(others.iter().flatten().next().copied(), |(member, score)| {
         if !others.iter().flatten().any(|other| other.score(member).is_some()) {
             result.push((score, member.to_text()));
         }
