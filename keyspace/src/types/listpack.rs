@@ -78,10 +78,12 @@ impl<'a> Element<'a> {
         self.text(&mut itoa::Buffer::new()).len()
     }
 
+    #[inline]
     pub fn is(&self, text: &[u8]) -> bool {
         match *self {
             Element::Int(value) => parse_i64(text) == Some(value),
-            Element::Bytes(bytes) => bytes == text,
+            // Similar texts mostly differ at the end, and this comparison needs no call.
+            Element::Bytes(bytes) => bytes.last() == text.last() && bytes == text,
         }
     }
 
@@ -349,6 +351,7 @@ pub struct Iter<'a> {
 }
 
 impl<'a> Iter<'a> {
+    #[inline]
     pub fn next_with_pos(&mut self) -> Option<(Pos, Element<'a>)> {
         if self.front >= self.back {
             return None;
@@ -376,6 +379,7 @@ impl<'a> Iter<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = Element<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
         self.next_with_pos().map(|(_, element)| element)
     }
@@ -674,9 +678,18 @@ fn signed(bytes: &[u8], width: usize) -> i64 {
 /// Returns the element at `at`, and the length of its encoding and data, without the backlen.
 ///
 /// The entry must be valid. An unknown encoding, which cannot occur, has length 1.
-#[inline]
+#[inline(always)]
 fn decode(bytes: &[u8], at: usize) -> (Element<'_>, usize) {
     let data = &bytes[at..];
+    // Only short strings are decoded inline, which keeps the loops of the callers small.
+    match data[0] {
+        byte @ 0x80..=0xBF => string(data, 1, usize::from(byte & 0x3F)),
+        _ => decode_any(data),
+    }
+}
+
+#[inline]
+fn decode_any(data: &[u8]) -> (Element<'_>, usize) {
     match data[0] {
         byte @ 0..=0x7F => (Element::Int(i64::from(byte)), 1),
         byte @ 0x80..=0xBF => string(data, 1, usize::from(byte & 0x3F)),
@@ -717,13 +730,23 @@ fn encoded_len(data: &[u8]) -> Option<usize> {
 }
 
 /// Returns the length of the entry at `at`, including its backlen.
+#[inline]
 fn entry_len(bytes: &[u8], at: usize) -> usize {
+    // Fast path: a short string has one byte before it and one after it.
+    if let byte @ 0x80..=0xBF = bytes[at] {
+        return usize::from(byte & 0x3F) + 2;
+    }
     let encoded_len = encoded_len(&bytes[at..]).unwrap_or(1);
     encoded_len + backlen_len(encoded_len)
 }
 
 /// Returns the length of the entry at the end of `bytes`, according to its backlen.
+#[inline]
 fn last_entry_len(bytes: &[u8]) -> usize {
+    // Fast path: the backlen has one byte.
+    if let Some(&len @ ..128) = bytes.last() {
+        return usize::from(len) + 1;
+    }
     let mut encoded_len = 0;
     for (index, &byte) in bytes.iter().rev().take(5).enumerate() {
         encoded_len |= usize::from(byte & 127) << (7 * index);

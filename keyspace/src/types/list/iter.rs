@@ -52,6 +52,7 @@ impl<'a> NodeIter<'a> {
 impl<'a> Iterator for NodeIter<'a> {
     type Item = Element<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Element<'a>> {
         match self {
             NodeIter::Packed(iter) => iter.next(),
@@ -117,6 +118,7 @@ impl<'a> Iter<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = Element<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Element<'a>> {
         loop {
             if let Some(element) = self.front.next() {
