@@ -19,8 +19,8 @@ use triomphe::Arc;
 
 /// Shorter strings are copied as a whole.
 const MIN_BYTES: usize = 1 << 20;
-/// The size of a page, so that a change copies no more than it would after `fork`.
-const BLOCK: usize = 4096;
+/// Small, because the changes of a bitmap are all over it. With its reference count, a block takes 256 bytes.
+const BLOCK: usize = 248;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
 /// **Invariant:** if the string is longer than `base`, the block with the end of `base` is in `changed`. The
@@ -30,8 +30,8 @@ pub struct PatchedString {
     /// An [`Object::Str`].
     base: SharedObject,
     len: usize,
-    /// Blocks by number. All have [`BLOCK`] bytes.
-    changed: BTreeMap<usize, Arc<Vec<u8>>>,
+    /// Blocks by number.
+    changed: BTreeMap<usize, Arc<[u8; BLOCK]>>,
 }
 
 impl PatchedString {
@@ -84,8 +84,13 @@ impl PatchedString {
             return Cow::Borrowed(unchanged);
         }
         let mut bytes = Vec::with_capacity(range.len());
-        for number in blocks {
-            bytes.extend_from_slice(&self.block(number)[in_block(&range, number)]);
+        let base = self.base_bytes();
+        bytes.extend_from_slice(&base[range.start.min(base.len())..range.end.min(base.len())]);
+        bytes.resize(range.len(), 0);
+        for (&number, block) in self.changed.range(blocks) {
+            let place = in_block(&range, number);
+            let start = number * BLOCK + place.start - range.start;
+            bytes[start..start + place.len()].copy_from_slice(&block[place]);
         }
         Cow::Owned(bytes)
     }
@@ -99,7 +104,7 @@ impl PatchedString {
     fn block(&self, number: usize) -> &[u8] {
         let range = number * BLOCK..((number + 1) * BLOCK).min(self.len);
         match self.changed.get(&number) {
-            Some(block) => block,
+            Some(block) => &block[..],
             None => self.base_bytes().get(range).unwrap_or(&ZEROS),
         }
     }
@@ -132,8 +137,8 @@ impl PatchedString {
     /// Returns a changed block. Copies it first if necessary.
     fn block_mut(&mut self, number: usize) -> &mut [u8] {
         if !self.changed.contains_key(&number) {
-            let mut copy = self.block(number).to_vec();
-            copy.resize(BLOCK, 0);
+            let (old, mut copy) = (self.block(number), ZEROS);
+            copy[..old.len()].copy_from_slice(old);
             self.changed.insert(number, Arc::new(copy));
         }
         match self.changed.get_mut(&number) {
