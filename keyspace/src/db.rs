@@ -237,6 +237,13 @@ impl Db {
         }
     }
 
+    /// Prefetches all that the lookups of keys will read, given their slots and hashes.
+    pub fn prefetch_keys(&self, keys: &[(Slot, u64)]) {
+        keys.iter().for_each(|&(slot, _)| self.prefetch_slot(slot));
+        keys.iter().for_each(|&(slot, hash)| self.prefetch_bucket(slot, hash));
+        keys.iter().for_each(|&(slot, hash)| self.prefetch_entry(slot, hash));
+    }
+
     /// Locks a slot for writing. A running snapshot saves it first.
     #[inline]
     pub fn lock_write(&self, slot: Slot) -> SlotGuard<'_> {

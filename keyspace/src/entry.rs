@@ -50,9 +50,9 @@ const WIDE_KEY: usize = 1 << (32 - STRING_BITS);
 const STRING_BITS: u32 = 10;
 const WORD_BYTES: usize = 8;
 /// The number of blocks of a [`PatchedString`] that a change moves back.
-const SETTLED_PER_CHANGE: usize = 8;
+const SETTLED_PER_CHANGE: usize = 32;
 /// The same for [`Entry::settle_string`].
-const SETTLED_PER_STEP: usize = 32;
+const SETTLED_PER_STEP: usize = 256;
 
 /// The value is a word: an integer, or with [`OBJECT`] a `SharedObject`.
 const WORD: u8 = 1;
@@ -432,12 +432,6 @@ impl Entry {
         object
     }
 
-    /// Prefetches the memory of the entry.
-    #[inline]
-    pub(crate) fn prefetch(&self) {
-        prefetch(self.0.as_ptr());
-    }
-
     /// Returns the memory of the entry, including its object.
     pub fn memory_bytes(&self) -> usize {
         self.shape().size() + self.object_arc().map_or(0, |object| object_bytes(object))
@@ -449,6 +443,11 @@ impl Item for Entry {
     fn key(&self) -> &[u8] {
         let shape = self.shape();
         self.bytes(shape.key_at(), shape.key_len)
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        prefetch(self.0.as_ptr());
     }
 }
 

@@ -53,20 +53,19 @@ impl ExpireCycle {
     ) -> Option<Step> {
         let (mut guard, is_new_lap) = self.next_slot(keyspace)?;
         let mut step = Step { is_new_lap, ..Step::default() };
-        let mut expired: Vec<Box<[u8]>> = Vec::new();
-        let mut looked_at = 0;
+        let mut visited = Vec::with_capacity(2 * entries);
         loop {
             self.cursor = guard.scan(self.cursor, |entry| {
-                looked_at += 1;
-                step.met += entry.expire_at_ms().is_some() as usize;
-                if entry.is_expired(now_ms) {
-                    expired.push(entry.key().into());
-                }
+                entry.prefetch();
+                visited.push(entry);
             });
-            if self.cursor == 0 || looked_at >= entries {
+            if self.cursor == 0 || visited.len() >= entries {
                 break;
             }
         }
+        step.met = visited.iter().filter(|entry| entry.expire_at_ms().is_some()).count();
+        visited.retain(|entry| entry.is_expired(now_ms));
+        let expired: Vec<Box<[u8]>> = visited.iter().map(|entry| entry.key().into()).collect();
         if self.cursor == 0 {
             self.slot += 1;
         }

@@ -38,6 +38,9 @@ use crate::prefetch::prefetch;
 /// An item of a table. It must be one word with a niche, so that a bucket fits into a cache line.
 pub trait Item {
     fn key(&self) -> &[u8];
+
+    /// Prefetches the memory of the item.
+    fn prefetch(&self) {}
 }
 
 /// The number of items in a bucket.
@@ -52,6 +55,8 @@ const MIN_LOAD: usize = 3;
 const FIRST: usize = 1024;
 /// The number of buckets in other segments. Their size is 4 KiB, which allocators align without waste.
 const SEGMENT: usize = 64;
+/// The number of buckets whose items are prefetched together.
+const PREFETCHED: usize = 32;
 /// The number of bits of a hash that determine its position in a scan.
 const POSITION_BITS: u32 = 48;
 /// The lowest bit of each fingerprint: one byte per place. A fingerprint of 0 means a free place.
@@ -124,6 +129,36 @@ impl<T> Table<T> {
         root.rest.as_ref().map_or(0, |segments| (segments.capacity() + 1) * size_of::<Vec<Bucket<T>>>())
             + buckets * size_of::<Bucket<T>>()
     }
+}
+
+/// Operations on all items. Each item would be a cache miss, so those of several buckets are loaded together.
+impl<T: Item> Table<T> {
+    /// Like [`Table::iter`], for callers that read the items.
+    pub fn iter_prefetched(&self) -> impl Iterator<Item = &T> {
+        let segments =
+            std::iter::once(&self.root.first).chain(self.root.rest.iter().flat_map(|rest| rest.iter()));
+        let groups = segments.flat_map(|segment| segment.chunks(PREFETCHED));
+        groups.inspect(|group| prefetch_items(group)).flatten().flat_map(Bucket::chain_items)
+    }
+
+    /// Frees a table. This is faster than dropping it.
+    pub fn free(self) {
+        for mut segment in
+            std::iter::once(self.root.first).chain(self.root.rest.into_iter().flat_map(|rest| *rest))
+        {
+            while !segment.is_empty() {
+                let kept = segment.len().saturating_sub(PREFETCHED);
+                prefetch_items(&segment[kept..]);
+                segment.truncate(kept);
+            }
+        }
+    }
+}
+
+fn prefetch_items<T: Item>(buckets: &[Bucket<T>]) {
+    let overflows = || buckets.iter().filter_map(|bucket| bucket.overflow.as_deref());
+    overflows().for_each(|overflow| prefetch(overflow));
+    buckets.iter().chain(overflows()).for_each(|bucket| bucket.items.iter().flatten().for_each(T::prefetch));
 }
 
 /// The parameter `hash` must be [`hash`]`(key)`, which the caller computes only once.

@@ -161,7 +161,7 @@ impl SlotData {
 
     /// See [`Table::scan`].
     #[inline]
-    pub fn scan(&self, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
+    pub fn scan<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a Entry)) -> u64 {
         self.table.scan(cursor, visit)
     }
 
@@ -202,20 +202,9 @@ impl SlotData {
         count
     }
 
-    /// Returns all keys. Prefetches their memory in batches, because each one would be a cache miss. The processor only
-    /// loads several at a time if there are few instructions between them.
+    /// Returns all keys.
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
-        const BATCH: usize = 32;
-        let mut entries = self.table.iter();
-        let next_batch = move || {
-            let mut batch = [None; BATCH];
-            for (place, entry) in batch.iter_mut().zip(&mut entries) {
-                entry.prefetch();
-                *place = Some(entry);
-            }
-            batch[0].is_some().then_some(batch)
-        };
-        std::iter::from_fn(next_batch).flat_map(|batch| batch.into_iter().flatten())
+        self.table.iter_prefetched()
     }
 
     /// Returns the memory of the slot. Visits all keys, so this is slow.

@@ -469,12 +469,10 @@ impl Executor {
         keys.clear();
         let _ = command.spec.each_key(argv, |at, _| {
             if let Some(&(_, slot)) = slots.next() {
-                db.prefetch_slot(slot);
                 keys.push((slot, hash(argv.get(at))));
             }
         });
-        keys.iter().for_each(|&(slot, hash)| db.prefetch_bucket(slot, hash));
-        keys.iter().for_each(|&(slot, hash)| db.prefetch_entry(slot, hash));
+        db.prefetch_keys(keys);
     }
 
     /// Serves the clients that are blocked on a key which another thread has removed.

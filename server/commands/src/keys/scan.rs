@@ -9,22 +9,21 @@ use protocol::{Reply, Resp, glob};
 pub fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let pattern = args.bytes()?;
     cx.keys.unlock();
-    let (mut found, mut count) = (Vec::new(), 0);
+    let (start, mut count) = (cx.reply.out.len(), 0);
     let rules = cx.keys.rules;
     let Some(db) = cx.server.data.keyspace.db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
     let mut next = db.keys_census().and_then(|census| census.next(0));
     while let Some(slot) = next {
-        for entry in db.lock(slot).iter() {
+        db.lock(slot).iter().for_each(|entry| {
             let hidden = !rules.ignores_expiry && entry.is_expired(rules.now_ms);
             if !hidden && glob::matches(pattern, entry.key()) {
-                Reply::new(&mut found, Resp::V2).bulk(entry.key());
+                cx.reply.bulk(entry.key());
                 count += 1;
             }
-        }
+        });
         next = db.keys_census().and_then(|census| census.next(slot.index() + 1));
     }
-    cx.reply.array(count);
-    cx.reply.out.extend_from_slice(&found);
+    cx.reply.insert_at(start, |reply| reply.array(count));
     Ok(())
 }
 

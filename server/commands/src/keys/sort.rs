@@ -124,6 +124,24 @@ impl<'a> Pattern<'a> {
         }
     }
 
+    /// Prefetches the keys for several elements, from number `first` on. Must be called for each number in order.
+    fn prefetch(&self, cx: &Cx<'_>, elements: &Texts, first: usize) {
+        const TOGETHER: usize = 32;
+        let Pattern::Key { before, after, .. } = self else { return };
+        let Some(db) = cx.server.data.keyspace.db(cx.keys.db).filter(|_| first.is_multiple_of(TOGETHER))
+        else {
+            return;
+        };
+        let mut key = before.to_vec();
+        let locate = |number| {
+            key.truncate(before.len());
+            key.extend_from_slice(elements.get(number));
+            key.extend_from_slice(after);
+            (protocol::Slot::of(&key), keyspace::hash::hash(&key))
+        };
+        db.prefetch_keys(&(first..elements.len().min(first + TOGETHER)).map(locate).collect::<Vec<_>>());
+    }
+
     /// Calls `f` with the value for `element`, or with `None` if there is none.
     fn look_up<R>(
         &self,
@@ -234,8 +252,10 @@ fn directed(order: Ordering, descending: bool) -> Ordering {
     if descending { order.reverse() } else { order }
 }
 
-/// Returns the `wanted` range of the sorted items. Requires: `compare` returns `Equal` for no two items.
-fn sort_part<T>(
+/// Returns the items that sorting would put into the `wanted` range, in any order.
+///
+/// Requires: `compare` returns `Equal` for no two items.
+fn select_part<T>(
     mut items: Vec<T>,
     wanted: Range<usize>,
     mut compare: impl FnMut(&T, &T) -> Ordering,
@@ -248,7 +268,6 @@ fn sort_part<T>(
         items.select_nth_unstable_by(wanted.start, &mut compare);
     }
     items.drain(..wanted.start);
-    items.sort_unstable_by(compare);
     items
 }
 
@@ -266,17 +285,20 @@ fn by_number(
         let weight = match &options.by {
             None => parse_double_weight(text),
             Some(pattern) => {
+                pattern.prefetch(cx, texts, i);
                 pattern.look_up(cx, text, |value, _| value.map_or(Some(0.0), parse_double_weight))
             }
         };
-        weights.push((weight.ok_or(NOT_NUMBERS)?, i));
+        weights.push((ordered_bits(weight.ok_or(NOT_NUMBERS)?), i));
     }
-    let sorted = sort_part(weights, wanted, |a, b| {
-        let order = a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal);
-        let order = order.then_with(|| texts.get(a.1).cmp(texts.get(b.1)));
-        directed(order, options.descending).then(a.1.cmp(&b.1))
-    });
-    Ok(sorted.into_iter().map(|(_, i)| i).collect())
+    Ok(sorted_texts(weights, texts, options.descending, wanted))
+}
+
+/// Converts a number that is not NaN to an integer that compares in the same way, but faster.
+fn ordered_bits(number: f64) -> u64 {
+    // The addition turns -0 into 0.
+    let bits = (number + 0.0).to_bits();
+    if number < 0.0 { !bits } else { bits | 1 << 63 }
 }
 
 /// Returns the indices of the wanted elements, ordered by their text or by the text that BY refers to.
@@ -284,11 +306,12 @@ fn by_number(
 fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<usize>) -> Vec<usize> {
     let all = 0..texts.len();
     let Some(pattern) = &options.by else {
-        let keyed = all.map(|i| (Some(prefix(texts.get(i))), i)).collect();
+        let keyed = all.map(|i| (prefix(texts.get(i)), i)).collect();
         return sorted_texts(keyed, texts, options.descending, wanted);
     };
     let (mut weights, mut keyed) = (Texts::default(), Vec::with_capacity(texts.len()));
     for i in all {
+        pattern.prefetch(cx, texts, i);
         pattern.look_up(cx, texts.get(i), |value, _| {
             weights.push(value.unwrap_or_default());
             keyed.push((value.map(prefix), i));
@@ -297,16 +320,24 @@ fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<
     sorted_texts(keyed, &weights, options.descending, wanted)
 }
 
-fn sorted_texts(
-    keyed: Vec<(Option<u64>, usize)>,
+/// Returns the wanted indices, ordered by their keys and then by their texts.
+fn sorted_texts<K: Ord + Copy>(
+    keyed: Vec<(K, usize)>,
     texts: &Texts,
     descending: bool,
     wanted: Range<usize>,
 ) -> Vec<usize> {
-    let sorted = sort_part(keyed, wanted, |a, b| {
+    let compare = |a: &(K, usize), b: &(K, usize)| {
         let order = a.0.cmp(&b.0).then_with(|| texts.get(a.1).cmp(texts.get(b.1)));
         directed(order, descending).then(a.1.cmp(&b.1))
-    });
+    };
+    let mut sorted = select_part(keyed, wanted, compare);
+    // Sorting by the keys alone needs no branches, which makes it several times as fast.
+    sorted.sort_unstable_by_key(|item| item.0);
+    if descending {
+        sorted.reverse();
+    }
+    sorted.chunk_by_mut(|a, b| a.0 == b.0).for_each(|equal| equal.sort_unstable_by(compare));
     sorted.into_iter().map(|(_, i)| i).collect()
 }
 

@@ -26,7 +26,7 @@ impl Garbage {
         match self {
             Garbage::Object(object) => drop(object),
             Garbage::Tables(tables) => {
-                drop(tables);
+                tables.into_iter().for_each(Table::free);
                 DATABASES.fetch_sub(1, Ordering::Relaxed);
             }
             Garbage::Memory => {
