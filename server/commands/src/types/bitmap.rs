@@ -4,6 +4,7 @@ use super::string::{len_of, with_bytes, with_range};
 use crate::common::prelude::*;
 use multiversion::multiversion;
 use protocol::number::parse_i64;
+use std::borrow::Cow;
 
 const OFFSET: ReplyError = ReplyError::fixed("ERR bit offset is not an integer or out of range");
 
@@ -111,9 +112,19 @@ fn bit_range(len: usize, start: i64, end: i64, by_bits: bool) -> Option<(u64, u6
 
 #[multiversion(targets("x86_64+popcnt"))]
 fn count_ones(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let in_words: u64 = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
-    in_words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
+    // Memory delivers more bytes per second from several places at once than from one.
+    const PARTS: usize = 4;
+    let lines = bytes.as_chunks::<64>().0;
+    let per_part = lines.len() / PARTS;
+    let mut count = 0;
+    for line in 0..per_part {
+        for part in 0..PARTS {
+            for word in lines[part * per_part + line].as_chunks::<8>().0 {
+                count += u64::from(u64::from_ne_bytes(*word).count_ones());
+            }
+        }
+    }
+    count + bytes[64 * PARTS * per_part..].iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
 fn count_bits(bytes: &[u8], (first, last): (u64, u64)) -> u64 {
@@ -220,7 +231,35 @@ enum Combine {
     Not,
 }
 
+/// Returns the bytes of a string; none if the key does not exist.
+fn bytes_of<'v>(value: Option<&'v ValueRef<'_>>) -> Cow<'v, [u8]> {
+    match value {
+        None => Cow::default(),
+        Some(ValueRef::Bytes(bytes)) => Cow::Borrowed(bytes),
+        Some(ValueRef::Int(n)) => Cow::Owned(n.to_string().into_bytes()),
+        Some(ValueRef::Object(object)) => object.as_string().unwrap_or_default(),
+    }
+}
+
 impl Combine {
+    /// Combines strings of up to `len` bytes. Works in small pieces, so that the result stays in the processor's cache.
+    fn all(self, sources: &[Cow<'_, [u8]>], len: usize) -> Vec<u8> {
+        const PIECE: usize = 1024;
+        let mut result = Vec::with_capacity(len);
+        for start in (0..len).step_by(PIECE) {
+            let end = len.min(start + PIECE);
+            let mut pieces =
+                sources.iter().map(|source| &source[start.min(source.len())..end.min(source.len())]);
+            result.extend_from_slice(pieces.next().unwrap_or_default());
+            result.resize(end, 0);
+            pieces.for_each(|piece| self.apply(&mut result[start..], piece));
+            if self == Combine::Not {
+                result[start..].iter_mut().for_each(|byte| *byte = !*byte);
+            }
+        }
+        result
+    }
+
     /// Combines `source` into `result`. A shorter source counts as padded with zeros.
     fn apply(self, result: &mut [u8], source: &[u8]) {
         let (within, beyond) = result.split_at_mut(source.len());
@@ -258,23 +297,14 @@ fn bitop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     for key in args.rest() {
         let value = cx.keys.get(key).map(Entry::value);
         found.push(value.is_some());
-        len = len.max(with_bytes(value, <[u8]>::len)?);
+        len = len.max(len_of(value)?);
     }
     let held = |key, found: bool| if found { cx.keys.held(key).map(Entry::value) } else { None };
-    let mut result = Vec::with_capacity(len);
-    for (i, key) in args.argv().tail(3).iter().enumerate() {
-        with_bytes(held(key, found[i]), |bytes| {
-            if i == 0 {
-                result.extend_from_slice(bytes);
-                result.resize(len, 0);
-            } else {
-                combine.apply(&mut result, bytes);
-            }
-        })?;
-    }
-    if combine == Combine::Not {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-    }
+    let values: Vec<_> = args.argv().tail(3).iter().zip(found).map(|(key, found)| held(key, found)).collect();
+    let sources: Vec<_> = values.iter().map(|value| bytes_of(value.as_ref())).collect();
+    let mut result = combine.all(&sources, len);
+    drop(sources);
+    drop(values);
     if len == 0 {
         crate::common::delete(cx, target);
     } else {
