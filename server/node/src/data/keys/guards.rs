@@ -4,6 +4,7 @@ use super::slot_index::SlotIndex;
 use crate::command::places::DbSlot;
 use crate::data::Dataset;
 use crate::data::Keys;
+use foldhash::HashMap;
 use keyspace::{Db, SlotGuard};
 use protocol::Slot;
 use protocol::slot::SLOT_COUNT;
@@ -17,12 +18,20 @@ pub enum Guards<'a> {
 /// Several locked slots, or none.
 #[derive(Default)]
 pub struct Many<'a> {
-    /// Sorted by database and slot.
+    /// Sorted by database and slot, unless the index is [`Index::Added`].
     guards: Vec<(DbSlot, SlotGuard<'a>)>,
     /// Finds a slot in `guards`, if there are many.
-    index: Option<Box<SlotIndex>>,
+    index: Option<Index>,
     /// The index of the slot that all keys belong to, if that is known. Saves a search.
     focus: Option<usize>,
+}
+
+enum Index {
+    /// The slots were locked together.
+    Sorted(Box<SlotIndex>),
+    /// They were locked one after the other, for example by a script. Has the position for each [`rank`].
+    #[expect(clippy::box_collection, reason = "each command moves its `Guards`, so they should be small")]
+    Added(Box<HashMap<usize, usize>>),
 }
 
 /// From this number of keys on, their slots are sorted and found with a [`SlotIndex`].
@@ -64,7 +73,7 @@ impl<'a> Guards<'a> {
         for &place in &*places {
             guards.push((place, lock(data, place, writes)?));
         }
-        Ok(Guards::Many(Many { guards, index, focus: None }))
+        Ok(Guards::Many(Many { guards, index: index.map(Index::Sorted), focus: None }))
     }
 
     /// Converts `One` to `Many`, so that more slots can be locked.
@@ -113,15 +122,24 @@ impl<'a> Many<'a> {
     /// Returns the index of a locked slot, or the index at which to insert it.
     #[inline]
     fn find(&self, place: DbSlot) -> Result<usize, usize> {
-        if let Some(at) = self.index.as_ref().and_then(|index| index.position(place)) {
-            return Ok(at);
+        let search = || self.guards.binary_search_by_key(&rank(place), |&(other, _)| rank(other));
+        match &self.index {
+            None => search(),
+            Some(Index::Sorted(index)) => index.position(place).map_or_else(search, Ok),
+            Some(Index::Added(positions)) => positions.get(&rank(place)).copied().ok_or(self.guards.len()),
         }
-        self.guards.binary_search_by_key(&rank(place), |&(other, _)| rank(other))
     }
 
     fn insert(&mut self, at: usize, place: DbSlot, guard: SlotGuard<'a>) {
         self.guards.insert(at, (place, guard));
-        (self.index, self.focus) = (None, None);
+        self.focus = None;
+        if let Some(Index::Added(positions)) = &mut self.index {
+            positions.insert(rank(place), at);
+        } else {
+            let positions = self.guards.iter().enumerate().map(|(at, &(place, _))| (rank(place), at));
+            self.index =
+                (self.guards.len() >= INDEXED_KEYS).then(|| Index::Added(Box::new(positions.collect())));
+        }
     }
 
     /// See [`Guards::of`].
