@@ -11,7 +11,7 @@ pub struct Surplus {
 
 impl Surplus {
     /// Less free memory is not worth a purge.
-    const MIN_BYTES: u64 = 16 << 20;
+    const MIN_BYTES: u64 = 4 << 20;
     /// So is less than this fraction of the used memory.
     const MIN_FRACTION: u64 = 16;
 
@@ -42,16 +42,16 @@ mod tests {
         let mut surplus = Surplus::default();
         let mut is_due = |used, resident, is_purging| surplus.is_due(used * MB, resident * MB, is_purging);
         // A buffer that is free for a moment.
-        assert!(!is_due(100, 110, false));
+        assert!(!is_due(100, 105, false));
         assert!(!is_due(100, 200, false));
-        assert!(!is_due(100, 110, false));
+        assert!(!is_due(100, 105, false));
         assert!(!is_due(100, 200, false));
         assert!(is_due(100, 200, false));
         // 30 MB cannot be returned.
         assert!(!is_due(100, 200, true));
         assert!(!is_due(100, 130, false));
-        assert!(!is_due(100, 140, false));
-        assert!(!is_due(100, 140, false));
+        assert!(!is_due(100, 135, false));
+        assert!(!is_due(100, 135, false));
         assert!(!is_due(100, 150, false));
         assert!(is_due(100, 150, false));
         // Nothing could be returned.
