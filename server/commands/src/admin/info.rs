@@ -80,7 +80,6 @@ const SECTIONS: &[Section] = &[
 ];
 
 /// The text of the reply.
-#[derive(Default)]
 pub struct Text(String);
 
 impl Text {
@@ -92,7 +91,10 @@ impl Text {
     }
 
     fn field(&mut self, name: &str, value: impl Display) {
-        let _ = write!(self.0, "{name}:{value}\r\n");
+        self.0.push_str(name);
+        self.0.push(':');
+        let _ = write!(self.0, "{value}");
+        self.0.push_str("\r\n");
     }
 
     fn flag(&mut self, name: &str, value: bool) {
@@ -127,7 +129,8 @@ pub fn info<'a>(cx: &Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Strin
         () if requested.is_empty() || is_requested("default") => Some(Shown::ByDefault),
         () => None,
     };
-    let mut text = Text::default();
+    // Enough for the default sections.
+    let mut text = Text(String::with_capacity(6 << 10));
     let exists = |section: &&Section| match cx.server.sentinel {
         Some(_) => OF_SENTINEL.contains(&section.names[0]),
         None => section.names[0] != "sentinel",

@@ -12,6 +12,9 @@ use libmimalloc_sys as mi;
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_void};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 /// The number of counters. Each except the last belongs to one thread.
@@ -221,9 +224,11 @@ pub fn allocator_stats() -> String {
 
 /// Returns the physical memory in use.
 pub fn resident_bytes() -> u64 {
-    let pages = std::fs::read_to_string("/proc/self/statm")
-        .ok()
-        .and_then(|statm| statm.split(' ').nth(1)?.parse::<u64>().ok());
+    // Opening the file takes several times as long as reading it.
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut line = [0; 128];
+    let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
+    let pages = str::from_utf8(&line[..len]).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok());
     pages.unwrap_or(0) * page_bytes()
 }
 

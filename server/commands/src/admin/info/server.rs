@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 pub fn server(text: &mut Text, cx: &Cx<'_>) {
     static OS: OnceLock<String> = OnceLock::new();
+    static EXECUTABLE: OnceLock<String> = OnceLock::new();
     let settings = cx.settings;
     let uptime_seconds = (cx.now_ms - cx.server.started_ms) / 1000;
     text.field("redis_version", node::REDIS_VERSION);
@@ -34,7 +35,7 @@ pub fn server(text: &mut Text, cx: &Cx<'_>) {
     text.field("hz", settings.hz);
     text.field("configured_hz", settings.hz);
     text.field("lru_clock", (cx.now_ms / 1000) & 0xff_ffff);
-    text.field("executable", path(std::env::current_exe().ok().as_deref()));
+    text.field("executable", EXECUTABLE.get_or_init(|| path(std::env::current_exe().ok().as_deref())));
     text.field("config_file", path(cx.server.config.file.as_deref()));
     text.flag("io_threads_active", settings.io_threads > 1);
     listeners(text, cx);
