@@ -39,6 +39,44 @@ fn random_commands_on_small_collections_get_the_same_replies_in_resp3() {
     run_from_environment(3, Thresholds::Default, 4);
 }
 
+/// These commands work on large values in pieces. The values of random commands fit into one piece.
+#[test]
+fn commands_on_large_values_get_the_same_replies() {
+    const FILL: &str = "for i = 1, 5000 do
+        redis.call('APPEND', 'long', string.char(i * i % 251))
+        if i % 3 == 0 then redis.call('APPEND', 'short', string.char(i % 256)) end
+        redis.call('ZADD', 'z1', i * 7 % 100, i) redis.call('ZADD', 'z2', i % 13, i * 3)
+        redis.call('SADD', 's1', i * 2, string.rep('m', 60) .. i) redis.call('SADD', 's2', string.rep('m', 60) .. i * 5)
+        redis.call('RPUSH', 'ids', i) redis.call('RPUSH', 'numbers', (i * 37 % 201 - 100) / 4, '-0')
+        redis.call('INCRBY', 'weight:' .. i % 700, i % 11 - 5)
+    end";
+    let lines = [
+        "BITCOUNT long",
+        "BITCOUNT long 3 4001",
+        "BITOP AND and long short",
+        "BITOP OR or short missing long",
+        "BITOP XOR xor weight:1 long short",
+        "BITOP NOT not long",
+        "MGET and or xor not",
+        "ZINTER 3 z1 z2 s1 WITHSCORES",
+        "ZINTERCARD 2 z1 z2 LIMIT 100",
+        "ZDIFF 3 z1 s1 z2",
+        "SINTERCARD 2 s1 s2",
+        "SDIFFSTORE rest s1 s2",
+        "SORT rest ALPHA DESC",
+        "SORT numbers",
+        "SORT numbers DESC LIMIT 2000 6000",
+        "SORT ids BY weight:* GET # GET weight:*",
+    ];
+    let servers = Server::start_all(&[Kind::Stock, Kind::Balas], &[]);
+    servers.iter().for_each(|server| assert!(!server.call(&["EVAL", FILL, "0"]).is_error()));
+    for line in lines {
+        let reply = |server: &Server| server.client().call_line(line);
+        let expected = reply(&servers[0]);
+        assert!(!expected.is_error() && reply(&servers[1]) == expected, "{line}");
+    }
+}
+
 /// Data commands without a template, and the reason.
 const COMPARED_ELSEWHERE: &[(&str, &str)] = &[
     ("function|delete", "about libraries, not keys: tests/tests/scripting.rs"),
