@@ -189,6 +189,8 @@ impl Plan {
         match fault {
             Fault::Restart { .. } if self.servers.len() + restarts.count() == MAX_STARTS => false,
             Fault::Evict { all_keys: true, .. } if self.clients.contains(&Work::Transfers) => false,
+            // As in Redis, `timeout` uses the wall clock.
+            Fault::Clock { .. } if self.clients.contains(&Work::ReadSlowly) => false,
             _ => fault.allows(self.promise),
         }
     }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 pub const EXPIRING_KEYS: usize = 16;
 
-/// Returns 1 if the answer for a key changes while the script runs. The key may be undeclared.
-const OBSERVE: &str = "local key = KEYS[1] or ARGV[1] local first = redis.call('EXISTS', key) \
-                       for i = 1, 50 do if redis.call('EXISTS', key) ~= first then return 1 end end return 0";
+/// Returns 1 if a key appears or disappears while the script runs. KEYS leaves no slot locked, unlike EXISTS.
+const OBSERVE: &str = "local first = #redis.call('KEYS', ARGV[1]) \
+                       for i = 1, 20 do if #redis.call('KEYS', ARGV[1]) ~= first then return 1 end end return 0";
 
 /// Sends commands of all types with random arguments, right and wrong.
 pub fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
@@ -37,9 +37,8 @@ pub fn use_expiring_keys(actor: &mut Actor) -> io::Result<()> {
             1 => call(&mut client, &["GETEX", key, "PX", ms])?,
             _ => call(&mut client, &["SET", key, &"x".repeat(actor.rng.usize(0..500)), "PX", ms])?,
         };
-        let declared = if actor.run.plan.kind == Kind::Cluster || actor.rng.bool() { "1" } else { "0" };
-        if actor.one_in(4) && call(&mut client, &["EVAL", OBSERVE, declared, key])?.as_i64() != Some(0) {
-            violation(&format!("{key} has appeared or disappeared while a script ran"));
+        if actor.one_in(4) && call(&mut client, &["EVAL", OBSERVE, "0", "*expiring:*"])?.as_i64() != Some(0) {
+            violation("a key has appeared or disappeared while a script ran");
         }
     }
     Ok(())
