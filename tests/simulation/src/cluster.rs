@@ -20,6 +20,7 @@ pub fn run(run: &Run) -> Clients {
     let administrator = Administrator::default();
     let end = report::elapsed() + Duration::from_millis(run.plan.duration_ms);
     let clients = schedule::run(run, |fault| match *fault {
+        Fault::Promote { node } if run.plan.promise == Promise::NoDelays => fail_over_during_waits(run, node),
         Fault::Promote { node } => run.servers.tell(node, &["CLUSTER", "FAILOVER"]),
         Fault::MoveSlot { key, to } => {
             while report::elapsed() < end
@@ -50,6 +51,22 @@ pub fn run(run: &Run) -> Clients {
         |key: &str| run.plan.promise != Promise::Nothing || !administrator.has_moved(key);
     clients.cluster_lists.check_one_writer(allowed_overlap(run), has_ordered_epochs);
     clients
+}
+
+/// Runs CLUSTER FAILOVER while clients send WAIT to the master. It must succeed.
+fn fail_over_during_waits(run: &Run, replica: usize) {
+    let mut clients: Vec<_> = (0..10).map(|_| run.servers.connect_when_ready(replica % MASTERS)).collect();
+    run.servers.tell(replica, &["CLUSTER", "FAILOVER"]);
+    for client in &mut clients {
+        client.send(&["WAIT", "9", "1"]);
+        sleep(Duration::from_micros(20));
+    }
+    wait_for("CLUSTER FAILOVER has given up", || {
+        match run.servers.info(replica, "replication")?.text("role") {
+            "master" => Ok(()),
+            role => fail(role),
+        }
+    });
 }
 
 /// Shuts one master down, and the other servers when they have saved it as failed. Then starts all of them.
