@@ -6,6 +6,7 @@ use crate::plan::Fault;
 use crate::run::Run;
 use crate::schedule;
 use crate::servers::{fail, wait_for};
+use std::io;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -41,7 +42,10 @@ fn disturb(run: &Run, fault: &Fault) {
             promote(run, node);
         }
         Fault::HandOver { node } => hand_over(run, node),
-        Fault::Follow { node, master } => follow(run, node, master),
+        Fault::Follow { node, master } if node != run.master() => {
+            let _ = follow_in_long_batch(run, node, master);
+            run.allow_loss(node);
+        }
         Fault::Restart { node, ms, .. } => {
             run.servers.disturb(fault);
             run.allow_loss(node);
@@ -60,6 +64,14 @@ fn follow(run: &Run, node: usize, master: usize) {
         run.servers.tell(node, &["REPLICAOF", &address.ip().to_string(), &address.port().to_string()]);
         run.allow_loss(node);
     }
+}
+
+/// Changes the master of a replica while it has not applied all that it has received from the old one.
+fn follow_in_long_batch(run: &Run, node: usize, master: usize) -> io::Result<()> {
+    let (mut client, address) = (run.servers.connect_during_batch(node)?, run.servers.addresses[master]);
+    let (ip, port) = (address.ip().to_string(), address.port().to_string());
+    client.try_send_all(&[["REPLICAOF", &ip, &port], ["DEBUG", "SLEEP", "0.01"]])?;
+    (0..3).try_for_each(|_| client.try_receive().map(drop))
 }
 
 /// Makes a server the master of all others.

@@ -158,16 +158,20 @@ impl Plan {
 
     fn add_faults(&mut self, rng: &mut Rng) {
         // Without these, nothing would test the promise.
-        let essential = match (self.kind, self.promise) {
+        let at_ms = rng.u64(0..self.duration_ms);
+        self.faults = match (self.kind, self.promise) {
             (_, Promise::AllButTwoSeconds) => vec![
-                Fault::Defect { node: 0, defect: Defect::StuckDisk, ms: rng.u64(0..4000) },
-                Fault::Restart { node: 0, cause: Cause::PowerFailure, ms: 1 },
+                Timed {
+                    at_ms: 0,
+                    fault: Fault::Defect { node: 0, defect: Defect::StuckDisk, ms: rng.u64(0..5000) },
+                },
+                Timed { at_ms, fault: Fault::Restart { node: 0, cause: Cause::PowerFailure, ms: 1 } },
             ],
-            (Kind::Cluster, Promise::NoDelays) => vec![Fault::Promote { node: MASTERS }],
+            (Kind::Cluster, Promise::NoDelays) => {
+                vec![Timed { at_ms, fault: Fault::Promote { node: MASTERS } }]
+            }
             _ => Vec::new(),
         };
-        self.faults
-            .extend(essential.into_iter().map(|fault| Timed { at_ms: rng.u64(0..self.duration_ms), fault }));
         // Few sorts of faults, but many of them, find more than a few of each sort.
         let sorts: Vec<u32> = (0..Fault::SORTS).filter(|_| rng.u32(0..3) == 0).collect();
         let most = if sorts.is_empty() { 1 } else { pick(rng, &[5, 20, 60]) };

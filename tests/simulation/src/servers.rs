@@ -85,6 +85,15 @@ impl Servers {
         })
     }
 
+    /// Connects, and keeps the server busy. The next command runs in one batch with all that others send meanwhile. The
+    /// first reply is that to DEBUG SLEEP.
+    pub fn connect_during_batch(&self, node: usize) -> io::Result<Client> {
+        let mut client = self.connect(node)?;
+        client.try_send(&["DEBUG", "SLEEP", "0.01"])?;
+        sleep(Duration::from_millis(5));
+        Ok(client)
+    }
+
     fn check_running(&self, node: usize) {
         let state = self.host(node).state();
         if state != ProcessState::Running {

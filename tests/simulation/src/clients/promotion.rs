@@ -23,7 +23,9 @@ pub fn check_promotion(run: &Run, node: usize) -> io::Result<()> {
         &["INFO", "replication"],
         &["EXEC"],
     ];
+    clients[node] = run.servers.connect_during_batch(node)?;
     clients[node].try_send_all(&commands)?;
+    clients[node].try_receive()?;
     let replies: Vec<Value> =
         commands.iter().map(|_| accepted(clients[node].try_receive()?)).collect::<Result<_, _>>()?;
     let (_, promoted) = with_info(&replies[4])?;

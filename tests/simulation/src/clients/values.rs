@@ -1,7 +1,7 @@
 //! Values of all types and sizes, and keys that expire. At the end, replicas and files must have the same ones.
 
 use super::transactions::transaction;
-use crate::plan::{Kind, Work, pick};
+use crate::plan::{Fault, Kind, Timed, Work, pick};
 use crate::report::violation;
 use crate::run::{Actor, Run};
 use crate::servers::{call, wait_for};
@@ -11,9 +11,12 @@ use std::time::Duration;
 
 pub const EXPIRING_KEYS: usize = 16;
 
-/// Returns 1 if a key appears or disappears while the script runs. KEYS leaves no slot locked, unlike EXISTS.
-const OBSERVE: &str = "local first = #redis.call('KEYS', ARGV[1]) \
-                       for i = 1, 20 do if #redis.call('KEYS', ARGV[1]) ~= first then return 1 end end return 0";
+/// Gives two keys the same time to live.
+const SET_TWINS: &str = "for i = 1, 2 do redis.call('SET', KEYS[i], 'twin', 'PX', 3) end";
+/// Reads two undeclared keys, one long after the other. Returns 0 if both exist, or none.
+const COMPARE_TWINS: &str = "local first = redis.call('EXISTS', ARGV[1]) \
+                             for i = 1, 100 do redis.call('LINDEX', 'none', 0) end \
+                             return first - redis.call('EXISTS', ARGV[2])";
 
 /// Sends commands of all types with random arguments, right and wrong.
 pub fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
@@ -27,8 +30,12 @@ pub fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes keys that expire, and can be evicted. None disappears while a script runs.
+/// Writes keys that expire, and can be evicted. None expires while a script runs.
 pub fn use_expiring_keys(actor: &mut Actor) -> io::Result<()> {
+    let plan = actor.run.plan;
+    // These can remove one of two keys with the same time to live.
+    let separates = |timed: &Timed| matches!(timed.fault, Fault::Evict { .. } | Fault::Clock { .. });
+    let has_twins = plan.kind == Kind::Group && !plan.faults.iter().any(separates);
     let mut client = actor.run.connect_to_master()?;
     while actor.next_step() {
         let (key, ms) = (&*actor.key("expiring", EXPIRING_KEYS), pick(&mut actor.rng, &["2", "30", "5000"]));
@@ -37,8 +44,12 @@ pub fn use_expiring_keys(actor: &mut Actor) -> io::Result<()> {
             1 => call(&mut client, &["GETEX", key, "PX", ms])?,
             _ => call(&mut client, &["SET", key, &"x".repeat(actor.rng.usize(0..500)), "PX", ms])?,
         };
-        if actor.one_in(4) && call(&mut client, &["EVAL", OBSERVE, "0", "*expiring:*"])?.as_i64() != Some(0) {
-            violation("a key has appeared or disappeared while a script ran");
+        if has_twins && actor.one_in(4) {
+            let (one, other) = (&*format!("twin:{}", actor.number), &*format!("other twin:{}", actor.number));
+            call(&mut client, &["EVAL", SET_TWINS, "2", one, other])?;
+            if call(&mut client, &["EVAL", COMPARE_TWINS, "0", one, other])?.as_i64() != Some(0) {
+                violation("a key has expired while a script ran");
+            }
         }
     }
     Ok(())
@@ -49,6 +60,8 @@ pub fn end_expiry(run: &Run) {
     if !run.plan.clients.contains(&Work::ExpiringKeys) {
         return;
     }
+    // The expire cycle removes the twins.
+    std::thread::sleep(Duration::from_millis(300));
     // SWAPDB may have moved the keys.
     for db in 0..if run.plan.kind == Kind::Cluster { 1 } else { DATABASES } {
         wait_for("the master accepts no writes", || {

@@ -30,7 +30,7 @@ impl Kernel {
         result
     }
 
-    /// Cuts off a part of what was written to the files of a folder after they were synced. New names of files survive,
+    /// Cuts off all or a part of what was written to the files of a folder after they were synced. New names of files survive,
     /// as with the usual settings of ext4.
     pub fn lose_unsynced_data(&mut self, folder: &Path) -> io::Result<()> {
         let mut paths = fs::read_dir(folder)?
@@ -44,7 +44,7 @@ impl Kernel {
                 continue;
             }
             let synced = self.disk.synced.get(&file.ino()).copied().unwrap_or(0).min(file.len());
-            let left = self.rng.u64(synced..=file.len());
+            let left = if self.rng.bool() { synced } else { self.rng.u64(synced..=file.len()) };
             if left < file.len() {
                 OpenOptions::new().write(true).open(&path)?.set_len(left)?;
             }

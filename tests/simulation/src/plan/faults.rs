@@ -128,10 +128,10 @@ impl Fault {
         /// SHUTDOWN waits for replicas.
         const SHUTDOWN_MS: u64 = 10_000;
         match *self {
-            Fault::Clock { .. } | Fault::Evict { .. } | Fault::Follow { .. } => 0,
-            Fault::Promote { .. } if kind == Kind::Group || promise == Promise::NoDelays => 0,
+            Fault::Clock { .. } | Fault::Evict { .. } => 0,
+            Fault::Promote { .. } if kind == Kind::Group || promise == Promise::NoDelays => 10,
             Fault::Promote { .. } | Fault::HandOver { .. } | Fault::MoveSlot { .. } => FAILOVER_MS,
-            Fault::Command { .. } => 50,
+            Fault::Command { .. } | Fault::Follow { .. } => 50,
             Fault::Busy { ms, .. } | Fault::PauseWrites { ms, .. } => ms,
             Fault::Defect { ms, .. } => ms + REPAIR_MS,
             Fault::Restart { ms, .. } => ms + SHUTDOWN_MS,
