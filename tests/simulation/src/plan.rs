@@ -4,7 +4,7 @@ mod faults;
 
 pub use faults::{Cause, Fault};
 
-use crate::kernel::{Defect, MS, Tuning};
+use crate::kernel::{Defect, Filter, MS, Tuning};
 use fastrand::Rng;
 use std::fmt;
 use std::time::Duration;
@@ -157,7 +157,7 @@ impl Plan {
     }
 
     fn add_faults(&mut self, rng: &mut Rng) {
-        // Without these, nothing would test the promise.
+        // Chance would seldom give the faults that test the promise, or the lease of a master.
         let at_ms = rng.u64(0..self.duration_ms);
         self.faults = match (self.kind, self.promise) {
             (_, Promise::AllButTwoSeconds) => vec![
@@ -169,6 +169,9 @@ impl Plan {
             ],
             (Kind::Cluster, Promise::NoDelays) => {
                 vec![Timed { at_ms, fault: Fault::Promote { node: MASTERS } }]
+            }
+            (Kind::Cluster, Promise::Nothing) if self.duration_ms > 4000 && at_ms < 1500 => {
+                vec![Timed { at_ms, fault: Fault::Firewall { node: 0, filter: Filter::Reject, ms: 4000 } }]
             }
             _ => Vec::new(),
         };
