@@ -230,6 +230,24 @@ fn writes_are_accepted_again_when_the_disk_can_sync() {
 }
 
 #[test]
+fn writes_are_refused_while_there_is_no_aof_after_a_full_sync() {
+    let master = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]);
+    let mut replica = Server::start(Kind::Balas, &["appendonly yes", "appendfsync always"]);
+    // The new AOF cannot be created, because a folder has its name.
+    let obstacle = replica.folder.join("appendonlydir/temp-appendonly.aof.incr");
+    fs::create_dir(&obstacle).expect("a folder");
+    replica.ok(&["REPLICAOF", "127.0.0.1", &master.port.to_string()]);
+    wait_until("the full sync has ended", SOON, || replica.info("master_link_status") == "up");
+    replica.ok(&["REPLICAOF", "NO", "ONE"]);
+    assert!(replica.ask(&["SET", "key", "early"]).starts_with("-MISCONF"));
+    fs::remove_dir(&obstacle).expect("it exists");
+    wait_until("writes are accepted", SOON, || replica.ask(&["SET", "key", "late"]) == "OK");
+    replica.kill();
+    replica.restart();
+    assert_eq!(replica.ask(&["GET", "key"]), "late");
+}
+
+#[test]
 fn quit_closes_the_connection_after_the_replies_to_writes() {
     use std::io::{Read, Write};
     use std::net::Shutdown;

@@ -297,10 +297,13 @@ fn cancel_single_rewrite(disk: &Disk) {
     }
 }
 
-/// Like [`switch_on`], without a client that could get an error. [`cron`] tries again after an error.
+/// Like [`switch_on`], without a client that could get an error. After an error, clients cannot write until [`cron`]
+/// has created the AOF.
 pub fn resume(disk: &Arc<Disk>) {
-    if disk.data.settings().appendonly {
-        let _ = switch_on(disk);
+    if disk.data.settings().appendonly
+        && let Err(error) = switch_on(disk)
+    {
+        disk.saves.aof_failed(&error);
     }
 }
 
