@@ -26,11 +26,11 @@ pub struct Many<'a> {
     focus: Option<usize>,
 }
 
+/// Both are boxed, because each command moves its [`Guards`].
 enum Index {
     /// The slots were locked together.
     Sorted(Box<SlotIndex>),
     /// They were locked one after the other, for example by a script. Has the position for each [`rank`].
-    #[expect(clippy::box_collection, reason = "each command moves its `Guards`, so they should be small")]
     Added(Box<HashMap<usize, usize>>),
 }
 
