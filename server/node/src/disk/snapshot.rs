@@ -24,7 +24,6 @@ use writer::{KeyEncoder, SnapshotWriter};
 
 use crate::client::{Exclusive, Mail};
 use crate::config::{Settings, strerror};
-use crate::data::Dataset;
 use crate::disk::Disk;
 use crate::os::clock;
 use crate::os::files;
@@ -439,7 +438,7 @@ pub fn take<W: Write, T>(
     begin: impl FnOnce(&mut Exclusive<'_>) -> io::Result<T>,
 ) -> io::Result<(W, T)> {
     let settings = disk.data.settings();
-    let (collector, version, id, begun, position, libraries) = {
+    let (collector, version, id, begun, head, libraries) = {
         let mut exclusive = disk.data.gate.enter_exclusive();
         let begun = begin(&mut exclusive)?;
         let version = version_for(disk, format.version);
@@ -449,12 +448,12 @@ pub fn take<W: Write, T>(
         let id = disk.data.keyspace.begin_snapshot(collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
         disk.snapshots.taken.fetch_add(1, Ordering::Relaxed);
-        (collector, version, id, begun, StreamPosition::now(&disk.data), disk.scripts.libraries.current())
+        (collector, version, id, begun, saved_by(disk, format), disk.scripts.libraries.current())
     };
     let result = (|| {
         let mut writer =
             SnapshotWriter::new(collector.encoder, create(&begun)?, version, settings.rdb_checksum)?;
-        writer.head(&saved_by(disk, format, position), settings.aof_timestamp_enabled)?;
+        writer.head(&head, settings.aof_timestamp_enabled)?;
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
         if format.purpose == Purpose::FunctionsForReplicas {
             return writer.finish();
@@ -502,32 +501,18 @@ fn version_for(disk: &Disk, version: RdbVersion) -> RdbVersion {
     if fields_expire { RdbVersion::V12 } else { version }
 }
 
-/// The position of a snapshot in the replication stream.
-#[derive(Clone, Copy)]
-struct StreamPosition {
-    offset: u64,
-    /// On a replica, the database that is selected in the stream of its master. After a restart, the stream can
-    /// continue at this offset without another SELECT. On a master, 0.
-    db: usize,
-}
-
-impl StreamPosition {
-    /// Requires: exclusive access.
-    fn now(data: &Dataset) -> StreamPosition {
-        let history = &data.history;
-        let db = if history.is_replica() { history.stream_db.load(Ordering::Relaxed) } else { 0 };
-        StreamPosition { offset: data.log.end(), db }
-    }
-}
-
 /// Returns the values for the auxiliary fields at the beginning of an RDB file.
-fn saved_by(disk: &Disk, format: &SnapshotFormat, position: StreamPosition) -> SavedBy {
-    let id = disk.data.history.ids().replid;
+///
+/// Requires: exclusive access, so that the replication ID and the offset belong to the dataset.
+fn saved_by(disk: &Disk, format: &SnapshotFormat) -> SavedBy {
+    let (history, log) = (&disk.data.history, &disk.data.log);
+    // After a restart, the stream of the master can continue at this offset without another SELECT.
+    let stream_db = if history.is_replica() { history.stream_db.load(Ordering::Relaxed) as i64 } else { 0 };
     // The replication offset of a master increases only while replicas or the AOF read the write log. Without them,
     // it says nothing about the dataset.
-    let has_offset = disk.data.log.is_active() || disk.data.history.is_replica();
+    let has_offset = log.is_active() || history.is_replica();
     let replication =
-        has_offset.then_some(ReplicationInfo { id, offset: position.offset, stream_db: position.db as i64 });
+        has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
     SavedBy {
         ctime_s: clock::now_ms() / 1000,
         used_memory_bytes: crate::os::memory::used_bytes(),
@@ -588,7 +573,7 @@ fn write_dataset(disk: &Disk, format: &SnapshotFormat, file: impl Write) -> io::
     let mut delay = SaveDelay::default();
     let mut writer = SnapshotWriter::new(encoder, file, version, settings.rdb_checksum)?;
     let has_timestamp = format.purpose == Purpose::AofBase && settings.aof_timestamp_enabled;
-    writer.head(&saved_by(disk, format, StreamPosition::now(&disk.data)), has_timestamp)?;
+    writer.head(&saved_by(disk, format), has_timestamp)?;
     let libraries = disk.scripts.libraries.current();
     libraries.iter().try_for_each(|library| writer.function(&library.body))?;
     let mut current_db = None;
