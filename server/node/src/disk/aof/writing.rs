@@ -197,7 +197,9 @@ impl Aof {
         if core.is_sync_due(disk, &settings, now) {
             self.sync_bell.ring();
         }
-        if result.is_ok() && !core.replaces_failed && !disk.saves.aof_write_ok.swap(true, Ordering::Relaxed) {
+        // After a failed sync, a step succeeds if it has nothing to write.
+        let works = result.is_ok() && !core.has_failed() && !core.replaces_failed;
+        if works && !disk.saves.aof_write_ok.swap(true, Ordering::Relaxed) {
             log::notice("AOF write error looks solved, Redis can write again.");
         }
         core.note_delay(disk);
