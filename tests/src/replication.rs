@@ -51,3 +51,23 @@ pub fn assert_replicates(master: &Server, replica: &Server) {
     // This includes the other databases.
     assert_eq!(master.ask(&["DEBUG", "DIGEST"]), replica.ask(&["DEBUG", "DIGEST"]), "{what}");
 }
+
+/// Restarts a replica from an RDB file with a key that has expired, but that the master has kept. Asserts that a partial
+/// resync makes both equal.
+pub fn assert_resumes_with_expired_key(master: &Server, replica: &mut Server) {
+    master.ok(&["SET", "first", "1"]);
+    replica.wait_until_in_sync(master);
+    master.ok(&["SET", "kept", "1", "PX", "2000"]);
+    master.ok(&["SET", "timer", "1", "PX", "2000"]);
+    replica.wait_until_in_sync(master);
+    replica.ok(&["SAVE"]);
+    replica.kill();
+    master.call(&["PERSIST", "kept"]);
+    master.ok(&["SET", "later", &"x".repeat(200)]);
+    wait_until("the time to live has passed", SOON, || master.ask(&["EXISTS", "timer"]) == "0");
+    let (full, partial) = master.syncs();
+    replica.restart();
+    replica.wait_until_in_sync(master);
+    assert_eq!(replica.ask(&["DEBUG", "DIGEST"]), master.ask(&["DEBUG", "DIGEST"]));
+    assert_eq!(master.syncs(), (full, partial + 1));
+}

@@ -3,6 +3,7 @@
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::dataset::{assert_same, assert_same_after_migrate, cluster_dataset, dataset, fill};
 use balas_tests::load::{Acknowledged, Load, Router};
+use balas_tests::replication::assert_resumes_with_expired_key;
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::time::Duration;
@@ -617,4 +618,12 @@ fn debug_drop_cluster_packet_filter_drops_received_messages() {
     filtered.ok(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-1"]);
     wait_until("no failure is reported", SOON, || !has_flag("fail") && !has_flag("fail?"));
     cluster.wait_ok();
+}
+
+#[test]
+fn a_restarted_replica_leaves_expired_keys_to_its_master() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 2], &["enable-debug-command yes"]);
+    cluster.form(1);
+    let [master, replica] = &mut cluster.nodes[..] else { unreachable!("two nodes") };
+    assert_resumes_with_expired_key(master, replica);
 }

@@ -3,7 +3,7 @@
 use balas_tests::dataset::{assert_same, dataset, fill_server};
 use balas_tests::load::{Acknowledged, Load};
 use balas_tests::proxy::Proxy;
-use balas_tests::replication::assert_replicates;
+use balas_tests::replication::{assert_replicates, assert_resumes_with_expired_key};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -309,5 +309,15 @@ fn a_replica_that_reconnects_often_under_load_applies_each_write_once() {
         assert_eq!(replica.ask(&["GET", "a"]), replica.ask(&["GET", "c"]));
         assert_eq!(replica.ask(&["GET", "a"]), replica.ask(&["LLEN", "b"]));
         assert_eq!(master.syncs().0, 1, "{:?} to {:?}", master.kind, replica.kind);
+    }
+}
+
+#[test]
+fn a_restarted_replica_leaves_expired_keys_to_its_master() {
+    for kind in [Kind::Stock, Kind::Balas] {
+        let master = Server::start_for_replication(kind, &[]);
+        let mut replica =
+            Server::start_for_replication(kind, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
+        assert_resumes_with_expired_key(&master, &mut replica);
     }
 }

@@ -104,12 +104,6 @@ impl Server {
         })
     }
 
-    /// Whether this node was a replica before the restart, according to its configuration.
-    pub fn was_replica(&self) -> bool {
-        self.settings().replicaof.is_some()
-            || self.cluster.as_ref().is_some_and(|cluster| cluster.view(|machine| !machine.is_master()))
-    }
-
     pub fn settings(&self) -> Arc<Settings> {
         self.config.settings_shared()
     }

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 const REPEATED: u64 = 8;
 
 /// Seeds that fail with a bug that the server once had.
-const OLD_BUGS: [(u64, &str); 18] = [
+const OLD_BUGS: [(u64, &str); 20] = [
     (10, "CLIENT UNBLOCK leaves the old deadline"),
     (13, "waiting clients are not accepted after file descriptors ran out"),
     (26, "a subscriber gets its own message before earlier ones"),
@@ -26,6 +26,8 @@ const OLD_BUGS: [(u64, &str); 18] = [
     (934, "a chained replica gets the new history under the old ID"),
     (1454, "keys are evicted during CLIENT PAUSE"),
     (101_464, "no error if the AOF cannot be created after a full sync"),
+    (200_525, "a restarted replica deletes expired keys, and resumes at a wrong offset"),
+    (1_798_157_529_826, "a failed sync counts as repaired if there is nothing to write"),
 ];
 
 fn simulate() -> Command {

@@ -54,7 +54,7 @@ pub fn open(server: &Arc<Server>) -> Result<(), LoadError> {
             position = load_file(server, &settings, &storage, &names, file, None)?;
         }
         if let Some(position) = position {
-            server.data.resume_history(&position, server.was_replica());
+            server.data.resume_history(&position);
         }
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
     }
@@ -245,7 +245,7 @@ fn resume_history(server: &Arc<Server>, loaded: &snapshot::Loaded) {
         return;
     }
     let position = Position { replid: id.clone(), offset, stream_db: loaded.stream_db };
-    server.data.resume_history(&position, server.was_replica());
+    server.data.resume_history(&position);
     // Nodes that continue from this offset still have the expired keys, so their deletion is logged.
     for (db, key) in &loaded.expired {
         let mut del = Vec::with_capacity(key.len() + 32);

@@ -54,9 +54,9 @@ impl History {
 
     /// Continues the history in which the dataset was saved, at `offset`. A former master gets an ID of its
     /// own, and the old one stays valid up to `offset`.
-    pub fn resume(&self, replid: &str, offset: u64, was_replica: bool) {
+    pub fn resume(&self, replid: &str, offset: u64) {
         let mut ids = self.ids.lock();
-        if was_replica {
+        if self.is_replica() {
             ids.replid = replid.to_owned();
         } else {
             ids.replid2 = replid.to_owned();

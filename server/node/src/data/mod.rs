@@ -91,10 +91,10 @@ impl Dataset {
         self.config.settings_shared()
     }
 
-    /// Continues the history that the dataset was saved in. `was_replica` says whether this node was a replica then.
-    pub fn resume_history(&self, position: &history::Position, was_replica: bool) {
+    /// Continues the history that the dataset was saved in.
+    pub fn resume_history(&self, position: &history::Position) {
         let history::Position { replid, offset, stream_db } = position;
-        self.history.resume(replid, *offset, was_replica);
+        self.history.resume(replid, *offset);
         self.log.set_active(true);
         self.log.restart_at(*offset);
         self.history.stream_db.store(*stream_db, Ordering::Relaxed);

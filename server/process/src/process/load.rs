@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
+    take_role(server, &settings);
     if settings.appendonly {
         make_aof_folder(&settings)?;
         commands::exec::replay::open(server)?;
@@ -21,18 +22,27 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     if let Some(cluster) = &server.cluster {
         cluster.account_for_keys();
     }
-    let mut exclusive = server.gate.enter_exclusive();
-    // This must happen before any client is served. Otherwise, the node could accept writes that its master does not
-    // have, or undo a REPLICAOF.
-    if server.cluster.is_none()
-        && let Some((host, port)) = &settings.replicaof
-    {
+    let _exclusive = server.gate.enter_exclusive();
+    if server.cluster.is_none() && server.replication.is_replica() {
         // The file may contain the replication offset. Otherwise, a full synchronization is necessary.
         server.data.history.is_unknown.store(server.data.log.end() == 0, Ordering::Relaxed);
-        server.replication.follow_exclusive(&mut exclusive, host, *port);
     }
     server.data.loading.set(Loading::No);
     Ok(())
+}
+
+/// Makes this node a replica if it was one before its restart. It connects to its master after loading.
+///
+/// A replica must keep expired keys, because its master may have extended their life meanwhile. It must not log their
+/// deletion either, because its offset would then be a wrong position in the master's stream.
+fn take_role(server: &Server, settings: &Settings) {
+    let mut exclusive = server.gate.enter_exclusive();
+    if let Some(cluster) = &server.cluster {
+        // The state machine of the bus names the master later.
+        server.data.history.set_replica(cluster.view(|machine| !machine.is_master()));
+    } else if let Some((host, port)) = &settings.replicaof {
+        server.replication.follow_exclusive(&mut exclusive, host, *port);
+    }
 }
 
 fn make_aof_folder(settings: &Settings) -> Result<(), LoadError> {

@@ -9,9 +9,10 @@ use std::sync::atomic::Ordering::Relaxed;
 pub fn replication(text: &mut Text, cx: &Cx<'_>) {
     let (replication, log) = (&cx.server.replication, &cx.server.data.log);
     let history = cx.server.data.history.ids();
-    text.field("role", if replication.is_replica() { "slave" } else { "master" });
-    if replication.is_replica() {
-        master(text, cx);
+    let address = replication.master();
+    text.field("role", if address.is_some() { "slave" } else { "master" });
+    if let Some(address) = address {
+        master(text, cx, address);
     }
     let replicas = replication.replicas();
     text.field("connected_slaves", replicas.len());
@@ -43,10 +44,9 @@ pub fn replication(text: &mut Text, cx: &Cx<'_>) {
 }
 
 /// Writes the fields about the link to the master.
-fn master(text: &mut Text, cx: &Cx<'_>) {
+fn master(text: &mut Text, cx: &Cx<'_>, (host, port): (String, u16)) {
     let seconds_since = |ms: i64| (clock::steady_ms() - ms) / 1000;
     let is_up = !cx.server.replication.is_link_down();
-    let (host, port) = cx.server.replication.master().unwrap_or_default();
     text.field("master_host", host);
     text.field("master_port", port);
     text.field("master_link_status", if is_up { "up" } else { "down" });

@@ -187,8 +187,7 @@ pub fn load_file(disk: &Disk, path: &Path) -> Result<Loaded, LoadError> {
     let file = File::open(path)?;
     let len = file.metadata().map_or(0, |metadata| metadata.len());
     let mut reader = Reader::new(file, read_options(disk));
-    let expired_keys = disk.data.settings().replicaof.is_none().then(Vec::new);
-    let mut filler = DatasetLoader { expired_keys, ..DatasetLoader::new(disk) };
+    let mut filler = DatasetLoader { expired_keys: Some(Vec::new()), ..DatasetLoader::new(disk) };
     disk.saves.loading.begin(clock::now_ms(), len);
     let report = persistence::rdb::load(&mut reader, &mut filler)?;
     note_load(&filler, &report);
