@@ -80,6 +80,7 @@ const SECTIONS: &[Section] = &[
 ];
 
 /// The text of the reply.
+#[derive(Default)]
 pub struct Text(String);
 
 impl Text {
@@ -129,8 +130,7 @@ pub fn info<'a>(cx: &Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Strin
         () if requested.is_empty() || is_requested("default") => Some(Shown::ByDefault),
         () => None,
     };
-    // Enough for the default sections.
-    let mut text = Text(String::with_capacity(6 << 10));
+    let mut text = Text::default();
     let exists = |section: &&Section| match cx.server.sentinel {
         Some(_) => OF_SENTINEL.contains(&section.names[0]),
         None => section.names[0] != "sentinel",
