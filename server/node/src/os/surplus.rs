@@ -5,6 +5,8 @@
 pub struct Surplus {
     /// The part of the free memory that was left after the last purge, because there is used memory on the same pages.
     fixed_bytes: u64,
+    /// The used and the free memory when the last purge began.
+    before_purge: (u64, u64),
     was_large: bool,
     was_purging: bool,
 }
@@ -20,7 +22,10 @@ impl Surplus {
     pub fn is_due(&mut self, used_bytes: u64, resident_bytes: u64, is_purging: bool) -> bool {
         let free_bytes = resident_bytes.saturating_sub(used_bytes);
         if std::mem::replace(&mut self.was_purging, is_purging) || is_purging {
-            (self.fixed_bytes, self.was_large) = (free_bytes, false);
+            // The purge may have missed what was freed after it began.
+            let (used_before, free_before) = self.before_purge;
+            self.fixed_bytes = resident_bytes.saturating_sub(used_bytes.max(used_before)).min(free_before);
+            self.was_large = false;
             return false;
         }
         self.fixed_bytes = self.fixed_bytes.min(free_bytes);
@@ -28,6 +33,7 @@ impl Surplus {
         let is_due = std::mem::replace(&mut self.was_large, is_large) && is_large;
         // The purge may end before the next call.
         self.was_purging = is_due;
+        self.before_purge = (used_bytes, free_bytes);
         is_due
     }
 }
@@ -35,6 +41,17 @@ impl Surplus {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn memory_that_is_freed_during_a_purge_is_returned_by_the_next_one() {
+        // The second dataset is also written during the purge.
+        for (used_mb, resident_mb) in [(100, 200), (2, 10)] {
+            let mut surplus = Surplus::default();
+            let mut is_due = |used: u64, resident: u64| surplus.is_due(used << 20, resident << 20, false);
+            assert!(!is_due(used_mb, resident_mb) && is_due(used_mb, resident_mb));
+            assert_eq!([(); 3].map(|()| is_due(2, 102)), [false, false, true]);
+        }
+    }
 
     #[test]
     fn memory_is_returned_if_much_of_it_stays_free() {
