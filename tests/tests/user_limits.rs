@@ -105,7 +105,9 @@ fn commands_above_the_rate_are_delayed_but_none_is_lost() {
     }
     // 100 commands may run at once, and 300 need three seconds. The threads can overdraw the budget a little.
     assert!(begun.elapsed() > Duration::from_millis(2500), "{:?}", begun.elapsed());
-    assert!(usage(&server, "commands") >= 400 && usage(&server, "delays") >= 2);
+    // A thread counts commands after it has sent their replies.
+    wait_until("all commands are counted", SOON, || usage(&server, "commands") >= 400);
+    assert!(usage(&server, "delays") >= 2);
     wait_until("the budget is positive again", SOON, || usage(&server, "delayed") == 0);
 }
 
