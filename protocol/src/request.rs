@@ -157,7 +157,7 @@ impl Progress {
         const SHORT: usize = 256;
         let mut start = 0;
         for (at, &byte) in buf.iter().enumerate().take(SHORT) {
-            // Quotes, blanks and control characters come before all others.
+            // Quotes, blanks and control characters have codes up to that of `'`.
             if byte > b'\'' {
                 continue;
             }

@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 /// Enough for both kinds of runs.
 const REPEATED: u64 = 8;
 
-/// Seeds that fail with a bug that the server once had.
+/// Seeds that have found a bug. They keep their plans, but the order of events changes with the server.
 const OLD_BUGS: [(u64, &str); 20] = [
     (10, "CLIENT UNBLOCK leaves the old deadline"),
     (13, "waiting clients are not accepted after file descriptors ran out"),

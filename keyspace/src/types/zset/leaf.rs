@@ -9,7 +9,7 @@ pub const MAX_MEMBERS: usize = 64;
 pub const MAX_BYTES: usize = 16 * 1024;
 /// The number of members by which the arrays grow.
 const STEP: usize = 8;
-/// The bytes of a leaf with short members.
+/// How much of `bytes` a lookup prefetches. With short members, this is all of it.
 const PREFETCHED_BYTES: usize = 1024;
 
 /// ```text
@@ -72,7 +72,7 @@ impl Leaf {
 
     /// Returns the index of a member.
     pub fn find(&self, hash: u32, member: &[u8]) -> Option<usize> {
-        // Loading all arrays together takes less time than one cache line of each after the other.
+        // A lookup reads all four arrays, so they are loaded in parallel.
         self.prefetch();
         prefetch_all(&self.ends);
         prefetch_all(&self.bytes[..self.bytes.len().min(PREFETCHED_BYTES)]);

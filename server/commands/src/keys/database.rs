@@ -9,7 +9,7 @@ pub fn dbsize(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Empties databases. Unless SYNC is given, a background thread frees the values of large ones.
+/// Empties databases. A background thread frees them with ASYNC, and without an option if they are large.
 fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> HandlerResult {
     let sync = args.flag("SYNC");
     let in_background = !sync && args.flag("ASYNC");

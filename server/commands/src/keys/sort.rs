@@ -332,7 +332,7 @@ fn sorted_texts<K: Ord + Copy>(
         directed(order, descending).then(a.1.cmp(&b.1))
     };
     let mut sorted = select_part(keyed, wanted, compare);
-    // Sorting by the keys alone needs no branches, which makes it several times as fast.
+    // Sorting by the keys alone is faster, because its comparisons need no branches.
     sorted.sort_unstable_by_key(|item| item.0);
     if descending {
         sorted.reverse();

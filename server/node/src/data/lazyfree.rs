@@ -10,7 +10,7 @@ use std::sync::mpsc::{Sender, channel};
 
 /// Values with a larger free effort are freed in the background.
 const MAX_FOREGROUND_EFFORT: usize = 64;
-/// Databases with a larger free effort are freed in the background. Less takes about a millisecond.
+/// Databases with a larger free effort are freed in the background.
 const MAX_DATABASE_EFFORT: usize = 10_000;
 
 /// A value or database to be freed.

@@ -224,7 +224,7 @@ pub fn allocator_stats() -> String {
 
 /// Returns the physical memory in use.
 pub fn resident_bytes() -> u64 {
-    // Opening the file takes several times as long as reading it.
+    // The file stays open, which saves system calls for each INFO.
     static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
     let mut line = [0; 128];
     let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
