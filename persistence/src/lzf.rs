@@ -21,6 +21,8 @@ const MAX_BACK: usize = 1 << 13;
 const MIN_COPY: usize = 3;
 /// The maximum compression ratio: three compressed bytes produce at most [`MAX_COPY`] bytes.
 const MAX_RATIO: usize = MAX_COPY / 3;
+/// Most runs and copies are not longer than this.
+const SHORT: usize = 16;
 
 /// The compressed bytes are invalid, or have another length when decompressed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,8 +76,8 @@ optional_index!(u8 u16 u32);
 /// Implements [`compress`]. `seen` is a hash table: for the hash of three bytes, the index where they were last found.
 ///
 /// Requires: the length of `seen` is a power of two.
-fn compress_with<I: OptionalIndex>(
-    seen: &mut [I],
+fn compress_with<I: OptionalIndex, const N: usize>(
+    seen: &mut [I; N],
     input: &[u8],
     most_bytes: usize,
     out: &mut Vec<u8>,
@@ -86,18 +88,18 @@ fn compress_with<I: OptionalIndex>(
     // The more searches find nothing, the more bytes are skipped before the next search.
     let mut misses = 0;
     while at + MIN_COPY < input.len() && at < u32::MAX as usize {
-        let next = u32::from_le_bytes([input[at], input[at + 1], input[at + 2], 0]);
+        let next = three_bytes(input, at);
         let last_seen = &mut seen[(next.wrapping_mul(0x9E37_79B1) >> shift) as usize];
         let candidate = last_seen.index();
         *last_seen = I::from_index(at);
-        let is_match = |&from: &usize| at - from <= MAX_BACK && input[from..from + 3] == input[at..at + 3];
+        let is_match = |&from: &usize| at - from <= MAX_BACK && three_bytes(input, from) == next;
         let Some(from) = candidate.filter(is_match) else {
             at += 1 + (misses >> 6);
             misses += 1;
             continue;
         };
         let len = match_len(input, from, at);
-        write_literals(&input[literals_from..at], out);
+        write_literals(&input[literals_from..], at - literals_from, out);
         write_copy(len, at - from, out);
         if out.len() - start > most_bytes {
             break;
@@ -106,7 +108,7 @@ fn compress_with<I: OptionalIndex>(
         (literals_from, misses) = (at, 0);
     }
     if out.len() - start <= most_bytes {
-        write_literals(&input[literals_from..], out);
+        write_literals(&input[literals_from..], input.len() - literals_from, out);
     }
     let fits = out.len() - start <= most_bytes;
     if !fits {
@@ -115,6 +117,13 @@ fn compress_with<I: OptionalIndex>(
     fits
 }
 
+/// Requires: there is a fourth byte.
+#[inline(always)]
+fn three_bytes(input: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes(input[at..at + 4].try_into().expect("4 bytes")) & 0xFF_FFFF
+}
+
+#[inline(always)]
 fn match_len(input: &[u8], from: usize, at: usize) -> usize {
     let most = MAX_COPY.min(input.len() - at);
     let (old, new) = (&input[from..from + most], &input[at..at + most]);
@@ -129,13 +138,31 @@ fn match_len(input: &[u8], from: usize, at: usize) -> usize {
     done + old[done..].iter().zip(&new[done..]).take_while(|(old, new)| old == new).count()
 }
 
-fn write_literals(literals: &[u8], out: &mut Vec<u8>) {
-    for run in literals.chunks(MAX_LITERALS) {
-        out.push(run.len() as u8 - 1);
-        out.extend_from_slice(run);
+/// Writes the first `count` bytes of `input` as literal runs.
+#[inline(always)]
+fn write_literals(mut input: &[u8], mut count: usize, out: &mut Vec<u8>) {
+    while count > 0 {
+        let run = count.min(MAX_LITERALS);
+        out.push(run as u8 - 1);
+        append_first(run, input, out);
+        (input, count) = (&input[run..], count - run);
     }
 }
 
+/// Appends the first `count` bytes of `input`. For a few bytes, it is faster to copy a fixed number and remove the rest.
+#[inline(always)]
+fn append_first(count: usize, input: &[u8], out: &mut Vec<u8>) {
+    let len = out.len();
+    match input.first_chunk::<SHORT>() {
+        Some(short) if count <= SHORT && out.capacity() - len >= SHORT => {
+            out.extend_from_slice(short);
+            out.truncate(len + count);
+        }
+        _ => out.extend_from_slice(&input[..count]),
+    }
+}
+
+#[inline(always)]
 fn write_copy(len: usize, back: usize, out: &mut Vec<u8>) {
     let (len, back) = (len - 2, back - 1);
     if len < 7 {
@@ -158,12 +185,12 @@ pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
     while let Some(&control) = input.get(at) {
         at += 1;
         if usize::from(control) < MAX_LITERALS {
-            let literals = input.get(at..at + usize::from(control) + 1).ok_or(Corrupt)?;
-            at += literals.len();
-            if literals.len() > len - out.len() {
+            let count = usize::from(control) + 1;
+            if count > input.len() - at || count > len - out.len() {
                 return Err(Corrupt);
             }
-            out.extend_from_slice(literals);
+            append_first(count, &input[at..], &mut out);
+            at += count;
             continue;
         }
         let mut count = usize::from(control >> 5);
@@ -184,6 +211,11 @@ pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
 
 fn copy_back(out: &mut Vec<u8>, back: usize, mut count: usize) {
     let from = out.len() - back;
+    if count <= SHORT
+        && let Some(&short) = out[from..].first_chunk::<SHORT>()
+    {
+        return append_first(count, &short, out);
+    }
     // If the copy overlaps its own output, each round doubles the number of bytes to copy from.
     while count > 0 {
         let step = count.min(out.len() - from);
