@@ -6,8 +6,8 @@
 //!  └────────┴────────┴────────┴────────┴─
 //! ```
 //!
-//! If the registers are expanded to one byte each, the processor can handle many of them in parallel. This is
-//! done in blocks, because they stay in registers of the processor.
+//! Three bytes contain a group of four registers. If these are expanded to one byte each, in four separate
+//! arrays, the processor can handle many groups in parallel.
 
 use super::REGISTERS;
 use super::estimate::Histogram;
@@ -16,9 +16,16 @@ use multiversion::multiversion;
 const BITS: usize = 6;
 const MASK: u16 = (1 << BITS) - 1;
 pub const REGISTER_BYTES: usize = REGISTERS * BITS / 8;
-/// The number of registers that are expanded at once. With 512 or more, merging takes twice as long.
-const BLOCK: usize = 128;
-const BLOCK_BYTES: usize = BLOCK * BITS / 8;
+const GROUPS: usize = REGISTERS / 4;
+
+/// One byte for each register, at its [`place_of`].
+pub type Expanded = [u8; REGISTERS];
+
+/// Returns the place of a register in [`Expanded`]: the first registers of all groups come first, and so on.
+#[inline]
+pub fn place_of(index: usize) -> usize {
+    index % 4 * GROUPS + index / 4
+}
 
 /// Increases a register to `rank`. Returns false if it is at least as high already.
 pub fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
@@ -38,44 +45,18 @@ pub fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
     true
 }
 
-/// Expands registers to one byte each. These are two loops, because the compiler does not use vector
-/// instructions for a combined one.
-#[inline(always)]
-fn expand(registers: &[u8; BLOCK_BYTES]) -> [u8; BLOCK] {
-    let mut ranks = [0; BLOCK];
-    for (four, [a, b, c]) in ranks.as_chunks_mut().0.iter_mut().zip(registers.as_chunks().0) {
-        *four = [*a, *b, *c, 0];
-    }
-    for four in ranks.as_chunks_mut().0 {
-        let all = u32::from_le_bytes(*four);
-        let apart = all & 0x3f | all << 2 & 0x3f00 | all << 4 & 0x3f_0000 | all << 6 & 0x3f00_0000;
-        *four = apart.to_le_bytes();
-    }
-    ranks
-}
-
-/// The inverse of [`expand`].
-#[inline(always)]
-fn compress(ranks: &[u8; BLOCK]) -> [u8; BLOCK_BYTES] {
-    let (mut joined, mut registers) = (*ranks, [0; BLOCK_BYTES]);
-    for four in joined.as_chunks_mut().0 {
-        let apart = u32::from_le_bytes(*four);
-        let all = apart & 0x3f | apart >> 2 & 0xfc0 | apart >> 4 & 0x3_f000 | apart >> 6 & 0xfc_0000;
-        *four = all.to_le_bytes();
-    }
-    for (three, [a, b, c, _]) in registers.as_chunks_mut().0.iter_mut().zip(joined.as_chunks().0) {
-        *three = [*a, *b, *c];
-    }
-    registers
-}
-
 /// Increases each register in `raised` to its value in the dense `registers`.
 #[multiversion(targets("x86_64+avx2"))]
-pub fn merge(raised: &mut [u8; REGISTERS], registers: &[u8]) {
-    let blocks = registers.as_chunks().0;
-    for (raised, block) in raised.as_chunks_mut::<BLOCK>().0.iter_mut().zip(blocks) {
-        let ranks = expand(block);
-        raised.iter_mut().zip(ranks).for_each(|(raised, rank)| *raised = rank.max(*raised));
+pub fn merge(raised: &mut Expanded, registers: &[u8]) {
+    let groups: &[[u8; 3]] = &registers.as_chunks().0[..GROUPS];
+    for group in 0..GROUPS {
+        let [a, b, c] = groups[group];
+        let mut raise =
+            |nth: usize, rank: u8| raised[nth * GROUPS + group] = rank.max(raised[nth * GROUPS + group]);
+        raise(0, a & 0x3f);
+        raise(1, a >> 6 | b << 2 & 0x3c);
+        raise(2, b >> 4 | c << 4 & 0x30);
+        raise(3, c >> 2);
     }
 }
 
@@ -86,10 +67,14 @@ pub fn count(registers: &[u8], histogram: &mut Histogram) {
     histogram.add_each(&ranks);
 }
 
-/// Appends registers in the dense format.
+/// Writes registers in the dense format.
 #[multiversion(targets("x86_64+avx2"))]
-pub fn pack(ranks: &[u8; REGISTERS], out: &mut Vec<u8>) {
-    ranks.as_chunks().0.iter().for_each(|block| out.extend_from_slice(&compress(block)));
+pub fn pack(ranks: &Expanded, registers: &mut [u8]) {
+    let groups: &mut [[u8; 3]] = &mut registers.as_chunks_mut().0[..GROUPS];
+    for group in 0..GROUPS {
+        let rank = |nth: usize| ranks[nth * GROUPS + group];
+        groups[group] = [rank(0) | rank(1) << 6, rank(1) >> 2 | rank(2) << 4, rank(2) >> 4 | rank(3) << 2];
+    }
 }
 
 #[cfg(test)]
@@ -101,11 +86,12 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(3);
         let ranks: [u8; REGISTERS] = std::array::from_fn(|_| rng.u8(..64));
         let mut one_by_one = vec![0; REGISTER_BYTES];
-        for (index, &rank) in ranks.iter().enumerate() {
+        for index in 0..REGISTERS {
+            let rank = ranks[place_of(index)];
             assert_eq!(raise(&mut one_by_one, index, rank), rank > 0);
             assert!(!raise(&mut one_by_one, index, rank));
         }
-        let mut packed = Vec::new();
+        let mut packed = vec![0; REGISTER_BYTES];
         pack(&ranks, &mut packed);
         assert!(packed == one_by_one);
         let mut merged = [0; REGISTERS];

@@ -175,7 +175,7 @@ fn murmur64a(bytes: &[u8], seed: u64) -> u64 {
 }
 
 /// All registers with one byte each, for merging HyperLogLogs.
-pub struct Registers([u8; REGISTERS]);
+pub struct Registers(dense::Expanded);
 
 impl Default for Registers {
     fn default() -> Self {
@@ -189,7 +189,7 @@ impl Registers {
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = u8> + '_ {
-        self.0.iter().copied()
+        (0..REGISTERS).map(|index| self.0[dense::place_of(index)])
     }
 
     /// Increases each register to its value in `hll`. If `hll` is corrupt, the registers before the error are
@@ -199,7 +199,9 @@ impl Registers {
             Some(Encoding::Dense) => dense::merge(&mut self.0, &hll[HEADER_BYTES..]),
             Some(Encoding::Sparse) => sparse::each_run(hll, |first, run| {
                 if run.rank > 0 {
-                    self.0[first..first + run.len].iter_mut().for_each(|rank| *rank = run.rank.max(*rank));
+                    for place in (first..first + run.len).map(dense::place_of) {
+                        self.0[place] = run.rank.max(self.0[place]);
+                    }
                 }
             })?,
             None => return Err(Corrupt { offset: 0 }),
@@ -218,14 +220,15 @@ impl Registers {
         hll.truncate(HEADER_BYTES);
         hll[ENCODING_AT] = 0;
         hll.reserve_exact(DENSE_BYTES - HEADER_BYTES);
-        dense::pack(&self.0, hll);
+        hll.resize(DENSE_BYTES, 0);
+        dense::pack(&self.0, &mut hll[HEADER_BYTES..]);
     }
 
     /// Increases the registers of `hll` to these values, at the end of PFMERGE. `hll` must have been merged
     /// before.
     pub fn write_to(&self, hll: &mut Vec<u8>, sparse_max_bytes: usize) -> Result<(), Corrupt> {
         let mut cursor = sparse::Cursor::START;
-        for (index, &rank) in self.0.iter().enumerate().filter(|(_, rank)| **rank > 0) {
+        for (index, rank) in self.iter().enumerate().filter(|(_, rank)| *rank > 0) {
             if encoding(hll) != Some(Encoding::Sparse) {
                 self.make_dense(hll);
                 break;
