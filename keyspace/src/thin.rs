@@ -4,15 +4,18 @@
 //! is stored in their block, and `Option<ThinBytes>` has only one word:
 //!
 //! ```text
-//!  ptr ──▶ ┌─────────────┬──────────────────┐
-//!          │ length      │ bytes            │   one allocation, aligned to 1
-//!          │ 1 2 4 or 8  │ length           │
-//!          └─────────────┴──────────────────┘
+//!  ptr ──▶ ┌────────┬─────────────┬──────────────────┐
+//!          │ owners │ length      │ bytes            │   one allocation, aligned to 1
+//!          │ 1      │ 1 2 4 or 8  │ length           │
+//!          └────────┴─────────────┴──────────────────┘
 //!  0xxxxxxx                      7 bits
 //!  10xxxxxx + 1 byte            14 bits
 //!  110xxxxx + 3 bytes           29 bits        big-endian, the highest bits in the first byte
 //!  111xxxxx + 7 bytes           61 bits
 //! ```
+//!
+//! Clones share the block until one of them changes it, as with `Arc::make_mut`. The number of owners has only one byte. If
+//! that is not enough, a clone is a copy.
 #![allow(unsafe_code)]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -21,16 +24,19 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::ptr::{self, NonNull};
 use std::slice;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use crate::prefetch::prefetch;
 use crate::table::Item;
+
+const OWNERS_BYTES: usize = size_of::<AtomicU8>();
 
 /// A byte string behind one pointer of one word.
 pub struct ThinBytes(NonNull<u8>);
 
 const _: () = assert!(size_of::<Option<ThinBytes>>() == 8);
 
-// SAFETY: a `ThinBytes` is the only owner of its block.
+// SAFETY: the number of owners is atomic, and the bytes change only while there is one owner.
 unsafe impl Send for ThinBytes {}
 // SAFETY: as above: shared access only reads.
 unsafe impl Sync for ThinBytes {}
@@ -48,10 +54,11 @@ impl ThinBytes {
         // SAFETY: the layout is never empty: a prefix is at least one byte.
         let Some(block) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
         let encoded = prefix.encode();
-        // SAFETY: the block is `width + len` bytes long, exactly what the prefix and the parts fill, and
+        // SAFETY: the block is exactly as long as the number of owners, the prefix and the parts, and
         // nothing else points into fresh memory.
         unsafe {
-            let mut at = block.as_ptr();
+            block.write(1);
+            let mut at = block.as_ptr().add(OWNERS_BYTES);
             ptr::copy_nonoverlapping(encoded[8 - prefix.width..].as_ptr(), at, prefix.width);
             at = at.add(prefix.width);
             for part in parts {
@@ -74,19 +81,36 @@ impl ThinBytes {
     }
 
     #[inline]
+    fn owners(&self) -> &AtomicU8 {
+        // SAFETY: every block begins with this number, which is accessed only here after its initialisation.
+        unsafe { AtomicU8::from_ptr(self.0.as_ptr()) }
+    }
+
+    /// Whether there is no other owner. If so, all accesses of former owners have ended.
+    #[inline]
+    fn is_unique(&self) -> bool {
+        self.owners().load(Ordering::Acquire) == 1
+    }
+
+    #[inline]
+    fn prefix_ptr(&self) -> *mut u8 {
+        self.0.as_ptr().wrapping_add(OWNERS_BYTES)
+    }
+
+    #[inline]
     fn prefix(&self) -> Prefix {
-        // SAFETY: every block begins with a prefix, whose first byte tells its width.
-        let first = unsafe { *self.0.as_ptr() };
+        // SAFETY: every block has a prefix, whose first byte tells its width.
+        let first = unsafe { *self.prefix_ptr() };
         if first < 0x80 {
             return Prefix { width: 1, len: first as usize };
         }
-        let width = match first {
-            0x80..0xc0 => 2,
-            0xc0..0xe0 => 4,
-            _ => 8,
-        };
-        // SAFETY: the block starts with `width` initialised bytes.
-        let encoded = unsafe { slice::from_raw_parts(self.0.as_ptr(), width) };
+        if first < 0xc0 {
+            // SAFETY: this prefix has two bytes.
+            return Prefix::decode(&[first, unsafe { *self.prefix_ptr().add(1) }]);
+        }
+        let width = if first < 0xe0 { 4 } else { 8 };
+        // SAFETY: the prefix has `width` initialised bytes.
+        let encoded = unsafe { slice::from_raw_parts(self.prefix_ptr(), width) };
         Prefix::decode(encoded)
     }
 }
@@ -120,6 +144,7 @@ impl Prefix {
         (self.len as u64 | mark).to_be_bytes()
     }
 
+    #[inline]
     fn decode(encoded: &[u8]) -> Prefix {
         let mask = match encoded.len() {
             2 => 0x3f,
@@ -132,15 +157,17 @@ impl Prefix {
     }
 
     fn layout(self) -> Layout {
-        let size = self.width.checked_add(self.len).expect("a length that was allocated");
+        let size = (OWNERS_BYTES + self.width).checked_add(self.len).expect("a length that was allocated");
         Layout::array::<u8>(size).expect("a length that was allocated")
     }
 }
 
 impl Drop for ThinBytes {
     fn drop(&mut self) {
-        // SAFETY: the block came from `alloc` with the layout its prefix tells.
-        unsafe { dealloc(self.0.as_ptr(), self.prefix().layout()) }
+        if self.is_unique() || self.owners().fetch_sub(1, Ordering::AcqRel) == 1 {
+            // SAFETY: this was the last owner. The block came from `alloc` with the layout its prefix tells.
+            unsafe { dealloc(self.0.as_ptr(), self.prefix().layout()) }
+        }
     }
 }
 
@@ -151,23 +178,30 @@ impl Deref for ThinBytes {
     fn deref(&self) -> &[u8] {
         let Prefix { width, len } = self.prefix();
         // SAFETY: `len` initialised bytes follow the prefix, and live as long as `self`.
-        unsafe { slice::from_raw_parts(self.0.as_ptr().add(width), len) }
+        unsafe { slice::from_raw_parts(self.prefix_ptr().add(width), len) }
     }
 }
 
 impl DerefMut for ThinBytes {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
+        if !self.is_unique() {
+            *self = ThinBytes::new(self);
+        }
         let Prefix { width, len } = self.prefix();
-        // SAFETY: as in `deref`, and there is no other reference to the block while `self` is borrowed
-        // mutably. The prefix, which contains the length, is not accessible.
-        unsafe { slice::from_raw_parts_mut(self.0.as_ptr().add(width), len) }
+        // SAFETY: as in `deref`, and `self` is the only owner, so there is no other reference to the
+        // block. The prefix, which contains the length, is not accessible.
+        unsafe { slice::from_raw_parts_mut(self.prefix_ptr().add(width), len) }
     }
 }
 
 impl Clone for ThinBytes {
     fn clone(&self) -> ThinBytes {
-        ThinBytes::new(self)
+        match self.owners().fetch_update(Ordering::Relaxed, Ordering::Relaxed, |owners| owners.checked_add(1))
+        {
+            Ok(_) => ThinBytes(self.0),
+            Err(_) => ThinBytes::new(self),
+        }
     }
 }
 
@@ -247,7 +281,7 @@ mod tests {
             } else {
                 4
             };
-            assert_eq!(thin.memory_bytes(), width + len);
+            assert_eq!(thin.memory_bytes(), 1 + width + len);
         }
     }
 
@@ -259,6 +293,20 @@ mod tests {
                 assert_eq!(Prefix::decode(&prefix.encode()[8 - prefix.width..]), prefix, "{len}");
             }
         }
+    }
+
+    #[test]
+    fn clones_share_their_bytes_until_they_change() {
+        let first = ThinBytes::new(b"old");
+        let mut clones: Vec<_> = (0..600).map(|_| first.clone()).collect();
+        assert_eq!(clones.iter().filter(|clone| clone.as_ptr() == first.as_ptr()).count(), 254);
+        std::thread::scope(|scope| {
+            for part in clones.chunks_mut(100) {
+                scope.spawn(|| part.iter_mut().for_each(|clone| clone.copy_from_slice(b"new")));
+            }
+        });
+        assert!(clones.iter().all(|clone| **clone == *b"new"));
+        assert!(*first == *b"old" && first.is_unique());
     }
 
     #[test]
