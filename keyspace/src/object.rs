@@ -323,7 +323,7 @@ mod tests {
         let shared = shared_after(hash, fields, |hash| {
             hash.set(&names[7], b"another value", &limits);
         });
-        assert!(shared > 0.6, "{shared} of a hash");
+        assert!(shared > 0.99, "{shared} of a hash");
         let shared = shared_after(
             set,
             |set| set.iter().map(bytes).collect(),
@@ -331,7 +331,7 @@ mod tests {
                 set.remove(&names[7]);
             },
         );
-        assert!(shared > 0.6, "{shared} of a set");
+        assert!(shared > 0.99, "{shared} of a set");
         let shared = shared_after(zset, members, |zset| {
             zset.insert(&names[7], 1e9, &limits);
         });
@@ -346,7 +346,10 @@ mod tests {
         assert!(shared > 0.9, "{shared} of a list");
         let shared = shared_after(
             stream,
-            |stream| stream.nodes().map(|(_, pack)| pack.as_bytes()).collect(),
+            |stream| {
+                let entries = stream.range(StreamId::MIN, StreamId::MAX);
+                entries.flat_map(|entry| entry.fields()).map(|(_, value)| bytes(value)).collect()
+            },
             |stream| {
                 stream.delete_all(&[StreamId { ms: 7, seq: 0 }]);
             },

@@ -20,14 +20,17 @@
 //! **Invariant:** the bytes of a [`Listpack`] are valid. They were either written here, or checked
 //! completely.
 
-use crate::types::Corrupt;
 use crate::types::bytes::PackBytes;
 use crate::types::number::parse_i64;
+use crate::types::{Corrupt, copy_text};
 use std::borrow::Cow;
 
 const HEADER_LEN: usize = 6;
 const END: u8 = 0xFF;
 const EMPTY: [u8; HEADER_LEN + 1] = [HEADER_LEN as u8 + 1, 0, 0, 0, 0, 0, END];
+pub const EMPTY_BYTES: usize = EMPTY.len();
+/// The maximum size of an entry without its string and its backlen.
+const MAX_HEAD_LEN: usize = 9;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
 /// The maximum size of a listpack. Before a collection exceeds it, it changes its encoding.
@@ -206,15 +209,6 @@ impl Listpack {
     pub fn has_room_for(&self, extra_bytes: usize) -> bool {
         self.bytes.len().saturating_add(extra_bytes) <= MAX_SAFE_BYTES
     }
-
-    /// Frees unused memory.
-    pub fn shrink_to_fit(&mut self) {
-        if self.bytes.capacity() > self.bytes.len() {
-            // Copies to a new block, because allocators do not shrink a block if this saves less than half of
-            // it.
-            self.bytes = self.bytes.to_vec().into();
-        }
-    }
 }
 
 // ---- Navigation ------------------------------------------------------------------------------------------
@@ -293,7 +287,7 @@ impl Listpack {
             let (element, encoded_len) = decode(&self.bytes, at);
             let found = match element {
                 Element::Int(value) => wanted_int == Some(value),
-                Element::Bytes(bytes) => bytes == text,
+                Element::Bytes(_) => element.is(text),
             };
             if found {
                 return Some(Pos::at(at));
@@ -310,16 +304,6 @@ impl Listpack {
 
     pub fn iter(&self) -> Iter<'_> {
         Iter { bytes: &self.bytes, front: HEADER_LEN, back: self.end() }
-    }
-
-    /// Returns the elements from `pos` to the end.
-    pub fn iter_from(&self, pos: Pos) -> Iter<'_> {
-        Iter { front: pos.offset(), ..self.iter() }
-    }
-
-    /// Returns the elements from the beginning to `pos`, inclusive.
-    pub fn iter_through(&self, pos: Pos) -> Iter<'_> {
-        Iter { back: self.after(pos), ..self.iter() }
     }
 
     /// Returns an empty iterator.
@@ -351,7 +335,7 @@ pub struct Iter<'a> {
 }
 
 impl<'a> Iter<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn next_with_pos(&mut self) -> Option<(Pos, Element<'a>)> {
         if self.front >= self.back {
             return None;
@@ -361,25 +345,12 @@ impl<'a> Iter<'a> {
         self.front += encoded_len + backlen_len(encoded_len);
         Some((pos, element))
     }
-
-    /// Returns the position of the next element.
-    pub fn pos(&self) -> Option<Pos> {
-        (self.front < self.back).then(|| Pos::at(self.front))
-    }
-
-    /// Skips `count` elements without decoding them. Returns `None` if there are fewer.
-    pub fn skip_over(&mut self, count: usize) -> Option<()> {
-        for _ in 0..count {
-            self.front += entry_len(self.bytes, self.pos()?.offset());
-        }
-        Some(())
-    }
 }
 
 impl<'a> Iterator for Iter<'a> {
     type Item = Element<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Element<'a>> {
         self.next_with_pos().map(|(_, element)| element)
     }
@@ -486,32 +457,6 @@ impl Listpack {
         self.shrink_if_sparse();
     }
 
-    /// Appends all elements of another listpack.
-    pub fn append(&mut self, other: &Listpack) {
-        let count = other.len();
-        let bytes = self.bytes.edit(other.bytes.len() - HEADER_LEN);
-        bytes.pop();
-        bytes.extend_from_slice(&other.bytes[HEADER_LEN..]);
-        self.write_header(count as i64);
-    }
-
-    /// Splits the listpack. `self` keeps the first `index` elements, the others are returned.
-    pub fn split_off(&mut self, index: usize) -> Listpack {
-        let Some(pos) = self.seek(index as i64) else { return Listpack::new() };
-        let count = self.len() - index;
-        let mut tail = Listpack::with_capacity(HEADER_LEN + self.bytes.len() - pos.offset());
-        let bytes = tail.bytes.edit(0);
-        bytes.pop();
-        bytes.extend_from_slice(&self.bytes[pos.offset()..]);
-        tail.write_header(count as i64);
-        let bytes = self.bytes.edit(0);
-        bytes.truncate(pos.offset());
-        bytes.push(END);
-        self.write_header(-(count as i64));
-        self.bytes.edit(0).shrink_to_fit();
-        tail
-    }
-
     /// Replaces `removed_len` bytes at `at` (nothing or one entry) with an entry for `element`.
     fn splice(&mut self, at: usize, removed_len: usize, element: Element<'_>) {
         let entry = Encoded::of(element);
@@ -546,16 +491,76 @@ impl Listpack {
     }
 }
 
+/// Writes a new listpack. Faster than [`Listpack::push_back`], because it writes the header and the end only once.
+pub struct Builder {
+    bytes: Vec<u8>,
+    len: usize,
+    count: usize,
+}
+
+impl Builder {
+    /// Requires: the finished listpack has at most `bytes`.
+    pub fn with_capacity(bytes: usize) -> Builder {
+        // The encoding of an integer is written with all of its unused bytes.
+        Builder { bytes: vec![0; bytes + MAX_HEAD_LEN], len: HEADER_LEN, count: 0 }
+    }
+
+    /// Returns the number of elements.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    #[inline(always)]
+    pub fn push(&mut self, element: Element<'_>) {
+        let out = &mut self.bytes[self.len..];
+        self.count += 1;
+        self.len += match element {
+            Element::Int(value) => {
+                let len = write_int(out, value);
+                out[len] = len as u8;
+                len + 1
+            }
+            Element::Bytes(text) if text.len() < 64 => {
+                out[0] = 0x80 | text.len() as u8;
+                copy_text(&mut out[1..=text.len()], text);
+                out[text.len() + 1] = text.len() as u8 + 1;
+                text.len() + 2
+            }
+            Element::Bytes(text) => {
+                let entry = Encoded::of_bytes(text);
+                entry.write_to(&mut out[..entry.len()]);
+                entry.len()
+            }
+        };
+    }
+
+    #[inline(always)]
+    pub fn push_ints<const N: usize>(&mut self, values: [i64; N]) {
+        for value in values {
+            self.push(Element::Int(value));
+        }
+    }
+
+    pub fn build(mut self) -> Listpack {
+        self.bytes.truncate(self.len);
+        self.bytes.push(END);
+        let mut pack = Listpack { bytes: self.bytes.into() };
+        pack.write_header(self.count as i64);
+        pack
+    }
+}
+
 // ---- Encoding --------------------------------------------------------------------------------------------
 
 /// An entry in parts, so that a string is copied only once.
 struct Encoded<'a> {
-    head: [u8; 9],
+    head: [u8; MAX_HEAD_LEN],
     head_len: usize,
     body: &'a [u8],
 }
 
 impl<'a> Encoded<'a> {
+    #[inline(always)]
     fn of(element: Element<'a>) -> Self {
         match element {
             Element::Int(value) => Self::of_int(value),
@@ -563,37 +568,17 @@ impl<'a> Encoded<'a> {
         }
     }
 
+    #[inline(always)]
     fn of_int(value: i64) -> Self {
-        let le = value.to_le_bytes();
-        let mut head = [0; 9];
-        let head_len = match value {
-            0..=127 => {
-                head[0] = le[0];
-                1
-            }
-            -4096..=4095 => {
-                head[0] = 0xC0 | (le[1] & 0x1F);
-                head[1] = le[0];
-                2
-            }
-            _ => {
-                let (tag, width) = match value {
-                    -0x8000..=0x7FFF => (0xF1, 2),
-                    -0x80_0000..=0x7F_FFFF => (0xF2, 3),
-                    -0x8000_0000..=0x7FFF_FFFF => (0xF3, 4),
-                    _ => (0xF4, 8),
-                };
-                head[0] = tag;
-                head[1..=width].copy_from_slice(&le[..width]);
-                1 + width
-            }
-        };
+        let mut head = [0; MAX_HEAD_LEN];
+        let head_len = write_int(&mut head, value);
         Encoded { head, head_len, body: &[] }
     }
 
+    #[inline(always)]
     fn of_bytes(body: &'a [u8]) -> Self {
         let len = body.len();
-        let mut head = [0; 9];
+        let mut head = [0; MAX_HEAD_LEN];
         let head_len = match len {
             0..=63 => {
                 head[0] = 0x80 | len as u8;
@@ -625,14 +610,62 @@ impl<'a> Encoded<'a> {
         let (head, rest) = out.split_at_mut(self.head_len);
         let (body, backlen) = rest.split_at_mut(self.body.len());
         head.copy_from_slice(&self.head[..self.head_len]);
-        body.copy_from_slice(self.body);
+        copy_text(body, self.body);
         write_backlen(backlen, self.encoded_len());
     }
 }
 
+/// Writes an integer without its backlen, and returns its length. Can overwrite [`MAX_HEAD_LEN`] bytes.
+#[inline(always)]
+fn write_int(out: &mut [u8], value: i64) -> usize {
+    let le = value.to_le_bytes();
+    match value {
+        0..=127 => {
+            out[0] = le[0];
+            1
+        }
+        -4096..=4095 => {
+            out[..2].copy_from_slice(&[0xC0 | (le[1] & 0x1F), le[0]]);
+            2
+        }
+        _ => {
+            let (tag, width) = int_encoding(value);
+            out[0] = tag;
+            out[1..MAX_HEAD_LEN].copy_from_slice(&le);
+            1 + width
+        }
+    }
+}
+
+/// Returns the first byte for an integer of more than 13 bits, and the number of bytes after it.
+#[inline]
+fn int_encoding(value: i64) -> (u8, usize) {
+    match value {
+        -0x8000..=0x7FFF => (0xF1, 2),
+        -0x80_0000..=0x7F_FFFF => (0xF2, 3),
+        -0x8000_0000..=0x7FFF_FFFF => (0xF3, 4),
+        _ => (0xF4, 8),
+    }
+}
+
 /// Returns the size of an entry with an integer.
+#[inline]
 pub fn int_entry_len(value: i64) -> usize {
-    Encoded::of_int(value).len()
+    match value {
+        0..=127 => 2,
+        -4096..=4095 => 3,
+        _ => 2 + int_encoding(value).1,
+    }
+}
+
+/// Returns the size of an entry.
+#[inline(always)]
+pub fn element_len(element: Element<'_>) -> usize {
+    match element {
+        Element::Int(value) => int_entry_len(value),
+        Element::Bytes(text) if text.len() < 64 => text.len() + 2,
+        Element::Bytes(text) => Encoded::of_bytes(text).len(),
+    }
 }
 
 /// Returns the size of a backlen. The limits are one less than necessary, as in Redis.
@@ -681,14 +714,15 @@ fn signed(bytes: &[u8], width: usize) -> i64 {
 #[inline(always)]
 fn decode(bytes: &[u8], at: usize) -> (Element<'_>, usize) {
     let data = &bytes[at..];
-    // Only short strings are decoded inline, which keeps the loops of the callers small.
+    // The most frequent cases come first, without a jump table.
     match data[0] {
+        byte @ 0..=0x7F => (Element::Int(i64::from(byte)), 1),
         byte @ 0x80..=0xBF => string(data, 1, usize::from(byte & 0x3F)),
         _ => decode_any(data),
     }
 }
 
-#[inline]
+#[inline(always)]
 fn decode_any(data: &[u8]) -> (Element<'_>, usize) {
     match data[0] {
         byte @ 0..=0x7F => (Element::Int(i64::from(byte)), 1),
@@ -762,6 +796,10 @@ fn last_entry_len(bytes: &[u8]) -> usize {
 fn validate_entry(bytes: &[u8], at: usize) -> Option<usize> {
     let len = encoded_len(&bytes[at..])?;
     let backlen_at = at.checked_add(len)?;
+    // Fast path: the backlen has one byte.
+    if len < 128 {
+        return (usize::from(*bytes.get(backlen_at)?) == len).then_some(backlen_at + 1);
+    }
     let stated = bytes.get(backlen_at..backlen_at + backlen_len(len))?;
     let mut expected = [0; 5];
     let expected = &mut expected[..stated.len()];

@@ -30,7 +30,7 @@ enum Op {
     Replace(usize, Vec<u8>),
     Delete(usize, usize),
     Retain(u8),
-    SplitAndAppend(usize),
+    Rebuild,
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -42,7 +42,7 @@ fn op() -> impl Strategy<Value = Op> {
         3 => (any::<usize>(), text()).prop_map(|(at, text)| Op::Replace(at, text)),
         3 => (any::<usize>(), 0usize..4).prop_map(|(at, count)| Op::Delete(at, count)),
         1 => any::<u8>().prop_map(Op::Retain),
-        1 => any::<usize>().prop_map(Op::SplitAndAppend),
+        1 => Just(Op::Rebuild),
     ]
 }
 
@@ -57,14 +57,11 @@ fn apply(pack: &mut Listpack, model: &mut Vec<Vec<u8>>, op: Op) {
             pack.push_front(&text);
             model.insert(0, text);
         }
-        Op::SplitAndAppend(at) => {
-            let at = at % (model.len() + 1);
-            let tail = pack.split_off(at);
-            assert_eq!(texts(pack), model[..at]);
-            assert_eq!(texts(&tail), model[at..]);
-            assert_eq!(Listpack::validate(pack.as_bytes()), Ok(at));
-            assert_eq!(Listpack::validate(tail.as_bytes()), Ok(model.len() - at));
-            pack.append(&tail);
+        Op::Rebuild => {
+            let mut builder = Builder::with_capacity(pack.byte_len());
+            pack.iter().for_each(|element| builder.push(element));
+            assert_eq!(builder.build(), *pack);
+            assert_eq!(EMPTY_BYTES + pack.iter().map(element_len).sum::<usize>(), pack.byte_len());
         }
         Op::Retain(mask) => {
             let kept = |index: usize| mask >> (index % 8) & 1 == 1;
@@ -124,7 +121,7 @@ proptest! {
         for stride in [1, 2] {
             for wanted in model.iter().chain([&b"missing".to_vec()]) {
                 let expected = model.iter().step_by(stride).position(|text| text == wanted);
-                let found = pack.find(wanted, stride).map(|pos| pack.iter_through(pos).count() - 1);
+                let found = pack.find(wanted, stride).map(|pos| pack.iter_between(pack.first().unwrap(), pos).count() - 1);
                 prop_assert_eq!(found, expected.map(|position| position * stride));
             }
         }
@@ -187,8 +184,6 @@ fn more_elements_than_the_header_can_count() {
     assert_eq!(pack.get(65_536), None);
     pack.delete_range(0, 10);
     assert_eq!(pack.len(), 65_526);
-    let tail = pack.split_off(65_500);
-    assert_eq!((pack.len(), tail.len()), (65_500, 26));
 }
 
 #[test]

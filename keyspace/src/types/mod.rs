@@ -1,6 +1,7 @@
 //! The types of values. Each type hides its encodings: commands use its operations, and never a listpack.
 
 pub(crate) mod bytes;
+mod chunk;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
@@ -16,6 +17,7 @@ mod segments;
 pub mod set;
 pub mod stream;
 pub mod string;
+mod varint;
 pub mod zset;
 
 pub use limits::Limits;
@@ -42,6 +44,24 @@ pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
     let needed = bytes.len() + extra_bytes;
     if needed > bytes.capacity() {
         bytes.reserve_exact(allocated(needed) - bytes.len());
+    }
+}
+
+/// Like `copy_from_slice`, but copies short texts without a call.
+#[inline(always)]
+fn copy_text(to: &mut [u8], text: &[u8]) {
+    /// Copies the first and the last `N` bytes, which can overlap.
+    #[inline(always)]
+    fn ends<const N: usize>(to: &mut [u8], text: &[u8]) {
+        to[..N].copy_from_slice(&text[..N]);
+        to[text.len() - N..].copy_from_slice(&text[text.len() - N..]);
+    }
+    assert!(to.len() == text.len());
+    match text.len() {
+        4..8 => ends::<4>(to, text),
+        8..16 => ends::<8>(to, text),
+        16..32 => ends::<16>(to, text),
+        _ => to.copy_from_slice(text),
     }
 }
 

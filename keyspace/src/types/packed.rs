@@ -24,8 +24,8 @@ use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of};
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::ThinBytes;
-use crate::types::allocated;
 use crate::types::segments::Segments;
+use crate::types::{allocated, varint};
 
 /// The mean number of records per bucket above which one is split.
 const MAX_RECORDS: usize = 16;
@@ -36,7 +36,7 @@ const MIN_SHARE: usize = 2;
 /// The maximum number of splits or merges per change. Several may be necessary after changes of large
 /// records.
 const STEPS: usize = 4;
-/// The number of buckets that a change copies if a snapshot shares them.
+/// The number of pointers to buckets that a change copies if a snapshot shares them.
 const SEGMENT: usize = 256;
 /// The number of bits of a hash that determine its position in a scan.
 const POSITION_BITS: u32 = 48;
@@ -94,7 +94,7 @@ fn may_contain(tags: &[u8], tag: u8) -> bool {
 // ---- Blocks ----------------------------------------------------------------------------------------------
 
 impl<'a> Block<'a> {
-    #[inline]
+    #[inline(always)]
     fn of(bucket: &'a Bucket) -> Self {
         let Some(block) = bucket else { return Block { tags: &[], records: &[] } };
         let (count, header_len) = decode_len(block);
@@ -104,7 +104,7 @@ impl<'a> Block<'a> {
 
     /// Returns the size of the block before its records.
     fn before_records(self) -> usize {
-        encoded_len(self.tags.len()) + self.tags.len()
+        varint::len_of(self.tags.len() as u64) + self.tags.len()
     }
 
     /// Returns all records with their tags.
@@ -118,6 +118,7 @@ impl<'a> Block<'a> {
         })
     }
 
+    #[inline(always)]
     fn find<const PARTS: usize>(self, tag: u8, key: &[u8]) -> Option<(Found, [&'a [u8]; PARTS])> {
         let (mut walked, mut start) = (0, 0);
         if !may_contain(self.tags, tag) {
@@ -197,14 +198,10 @@ impl Lens {
     }
 
     fn push(&mut self, len: usize) {
-        let mut rest = len;
-        while rest >= 0x80 {
-            self.bytes[self.used] = rest as u8 | 0x80;
+        varint::write(len as u64, |byte| {
+            self.bytes[self.used] = byte;
             self.used += 1;
-            rest >>= 7;
-        }
-        self.bytes[self.used] = rest as u8;
-        self.used += 1;
+        });
     }
 
     fn as_slice(&self) -> &[u8] {
@@ -218,26 +215,12 @@ fn encode_len(len: usize) -> Lens {
     lens
 }
 
-/// Returns the size of an encoded length.
-fn encoded_len(len: usize) -> usize {
-    (usize::BITS - len.leading_zeros()).div_ceil(7).max(1) as usize
-}
-
 /// Decodes a length. Also returns the size of its encoding.
 #[inline]
 fn decode_len(bytes: &[u8]) -> (usize, usize) {
-    if bytes[0] < 0x80 {
-        return (usize::from(bytes[0]), 1);
-    }
-    let (mut len, mut shift) = (0, 0);
-    for (index, &byte) in bytes.iter().enumerate() {
-        len |= usize::from(byte & 0x7F) << shift;
-        if byte < 0x80 {
-            return (len, index + 1);
-        }
-        shift += 7;
-    }
-    (0, 0)
+    let mut rest = bytes;
+    let len = varint::take(&mut rest).expect("blocks are complete");
+    (len as usize, bytes.len() - rest.len())
 }
 
 #[inline]
@@ -318,8 +301,10 @@ impl<const PARTS: usize> Packed<PARTS> {
         if let Some((found, held)) = found
             && (0..PARTS).all(|part| held[part].len() == parts[part].len())
         {
-            let before_records = block.before_records();
-            self.overwrite(index, before_records + found.end, parts);
+            // The key is the same, so a member of a set does not change.
+            if PARTS > 1 {
+                self.overwrite(index, block.before_records() + found.end, parts);
+            }
             return false;
         }
         let found = found.map(|(found, _)| found);
@@ -341,7 +326,7 @@ impl<const PARTS: usize> Packed<PARTS> {
     /// Overwrites a record with one whose parts have the same lengths. `end` is the end of the record in its
     /// block.
     fn overwrite(&mut self, index: usize, end: usize, parts: [&[u8]; PARTS]) {
-        let Some(block) = self.buckets.get_mut(index) else { return };
+        let Some(block) = self.buckets.get_mut(index).as_deref_mut() else { return };
         let mut end = end;
         for part in parts.iter().rev() {
             block[end - part.len()..end].copy_from_slice(part);
@@ -402,18 +387,18 @@ impl<const PARTS: usize> Packed<PARTS> {
 
     /// Returns a random record. All records have the same probability.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<[&[u8]; PARTS]> {
-        // Each bucket is treated as if it had this many places. If a free place is selected, the selection is
-        // repeated.
-        const DRAWN: usize = 2 * MAX_RECORDS;
         const TRIES: usize = 1024;
         let buckets = self.bucket_count();
         if buckets == 0 {
             return None;
         }
+        // Each bucket is treated as if it had this many places, which hardly any exceeds. If a free place is selected, the
+        // selection is repeated.
+        let usual_places = (4 + 4 * self.len / buckets).min(2 * MAX_RECORDS);
         for _ in 0..TRIES {
             let block = Block::of(self.bucket(rng.usize(..buckets)));
             let held = block.tags.len();
-            let places = if buckets == 1 { held } else { held.max(DRAWN) };
+            let places = if buckets == 1 { held } else { held.max(usual_places) };
             let place = rng.usize(..places.max(1));
             if place < held {
                 return block.iter().nth(place).map(|(_, _, parts)| parts);

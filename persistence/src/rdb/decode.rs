@@ -142,31 +142,41 @@ impl<R: Read> Decoder<'_, R> {
         let mut nodes = Vec::new();
         let count = self.input.len()?;
         for _ in 0..count {
-            let node = match kind {
-                kind::LIST_QUICKLIST => Node::packed(self.ziplist("Ziplist integrity check failed.")?),
-                _ => self.node()?,
-            };
-            // Old versions of Redis could save empty nodes because of a bug.
-            if !node.is_empty() {
-                nodes.push(node);
+            match self.list_node(kind)? {
+                // Old versions of Redis could save empty nodes because of a bug.
+                ListNode::Packed(pack) if pack.is_empty() => {}
+                ListNode::Packed(pack) if count == 1 => {
+                    return Ok(Some(ListValue::from_listpack(pack, self.limits)));
+                }
+                ListNode::Packed(pack) => nodes.push(Node::packed(&pack)),
+                ListNode::Plain(element) => nodes.push(Node::plain(&element)),
             }
         }
         Ok((!nodes.is_empty()).then(|| ListValue::from_nodes(nodes, self.limits)))
     }
 
-    fn node(&mut self) -> Result<Node, RdbError> {
+    fn list_node(&mut self, kind: u8) -> Result<ListNode, RdbError> {
+        if kind == kind::LIST_QUICKLIST {
+            return self.ziplist("Ziplist integrity check failed.").map(ListNode::Packed);
+        }
         match self.input.len()? {
-            container::PACKED => self.listpack("Listpack integrity check failed.").map(Node::packed),
+            container::PACKED => self.listpack("Listpack integrity check failed.").map(ListNode::Packed),
             container::PLAIN => {
                 let element = self.input.string()?;
                 if element.is_empty() {
                     return self.corrupt("Quicklist integrity check failed.");
                 }
-                Ok(Node::plain(&element))
+                Ok(ListNode::Plain(element))
             }
             _ => self.corrupt("Quicklist integrity check failed."),
         }
     }
+}
+
+/// A node of a quicklist, as it is in the file.
+enum ListNode {
+    Packed(Listpack),
+    Plain(Vec<u8>),
 }
 
 // ---- Sets ------------------------------------------------------------------------------------------------

@@ -181,8 +181,8 @@ impl Encoder {
     }
 
     fn node(&self, out: &mut Vec<u8>, node: &Node) {
-        put_len(out, if node.pack().is_some() { container::PACKED } else { container::PLAIN });
-        self.blob(out, node.as_bytes());
+        put_len(out, if node.is_plain() { container::PLAIN } else { container::PACKED });
+        self.blob(out, &node.to_bytes());
     }
 
     fn set(&self, out: &mut Pieces<'_, '_>, set: &SetValue) {

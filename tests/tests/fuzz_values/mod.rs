@@ -32,8 +32,8 @@ pub fn listpack(mut pack: Listpack, rng: &mut fastrand::Rng) {
         pack.insert_before(at, Element::Int(1 << 40));
     }
     pack.delete_range(rng.usize(..=elements.len()), 2);
-    let rest = pack.split_off(pack.len() / 2);
-    pack.append(&rest);
+    let node = keyspace::types::list::Node::packed(&pack);
+    assert!(Listpack::from_bytes(node.to_bytes().into_owned()).unwrap().iter().eq(pack.iter()));
     let len = pack.len();
     assert_eq!(Listpack::from_bytes(pack.into_bytes()).map(|again| again.len()), Ok(len));
 }

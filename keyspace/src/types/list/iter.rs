@@ -1,7 +1,8 @@
 //! Iterators over lists, in both directions.
 
-use super::quicklist::{Cursor, Node, Quicklist, seek_in};
-use crate::types::listpack::{self, Element, Listpack};
+use super::node::{Node, NodeIter};
+use super::quicklist::{Cursor, Quicklist};
+use crate::types::listpack::{Element, Listpack};
 use std::collections::vec_deque;
 use std::ops::Range;
 
@@ -15,66 +16,11 @@ pub struct Iter<'a> {
     rest: usize,
 }
 
-/// An iterator over a part of a node.
-#[derive(Clone)]
-enum NodeIter<'a> {
-    Packed(listpack::Iter<'a>),
-    Plain(Option<&'a [u8]>),
-}
-
-impl<'a> NodeIter<'a> {
-    const EMPTY: NodeIter<'static> = NodeIter::Plain(None);
-
-    fn whole(node: &'a Node) -> Self {
-        match node.pack() {
-            Some(pack) => NodeIter::Packed(pack.iter()),
-            None => NodeIter::Plain(Some(node.as_bytes())),
-        }
-    }
-
-    /// Returns the elements from `offset` to the end.
-    fn from(node: &'a Node, offset: usize) -> Self {
-        match seek_in(node, offset) {
-            Some((pack, pos)) => NodeIter::Packed(pack.iter_from(pos)),
-            None => Self::whole(node),
-        }
-    }
-
-    /// Returns the elements from the beginning to `offset`, inclusive.
-    fn through(node: &'a Node, offset: usize) -> Self {
-        match seek_in(node, offset) {
-            Some((pack, pos)) => NodeIter::Packed(pack.iter_through(pos)),
-            None => Self::whole(node),
-        }
-    }
-}
-
-impl<'a> Iterator for NodeIter<'a> {
-    type Item = Element<'a>;
-
-    #[inline(always)]
-    fn next(&mut self) -> Option<Element<'a>> {
-        match self {
-            NodeIter::Packed(iter) => iter.next(),
-            NodeIter::Plain(element) => element.take().map(Element::Bytes),
-        }
-    }
-}
-
-impl DoubleEndedIterator for NodeIter<'_> {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        match self {
-            NodeIter::Packed(iter) => iter.next_back(),
-            NodeIter::Plain(element) => element.take().map(Element::Bytes),
-        }
-    }
-}
-
 impl<'a> Iter<'a> {
     pub(super) fn over_pack(pack: &'a Listpack, indices: Range<usize>) -> Self {
         let rest = indices.len();
         let front = match (pack.seek(indices.start as i64), pack.seek(indices.end as i64 - 1)) {
-            (Some(first), Some(last)) if rest > 0 => NodeIter::Packed(pack.iter_between(first, last)),
+            (Some(first), Some(last)) if rest > 0 => NodeIter::Listpack(pack.iter_between(first, last)),
             _ => NodeIter::EMPTY,
         };
         Iter { front, middle: vec_deque::Iter::default(), back: NodeIter::EMPTY, rest }
@@ -99,19 +45,12 @@ impl<'a> Iter<'a> {
     fn between(quick: &'a Quicklist, first: Cursor, last: Cursor, rest: usize) -> Self {
         let nodes = quick.nodes();
         if first.node == last.node {
-            let node = &nodes[first.node];
-            let front = match seek_in(node, first.offset) {
-                Some((pack, from)) => {
-                    let to = (1..rest).try_fold(from, |pos, _| pack.next(pos));
-                    NodeIter::Packed(pack.iter_between(from, to.unwrap_or(from)))
-                }
-                None => NodeIter::whole(node),
-            };
+            let front = nodes[first.node].range(first.offset..last.offset + 1);
             return Iter { front, middle: vec_deque::Iter::default(), back: NodeIter::EMPTY, rest };
         }
-        let front = NodeIter::from(&nodes[first.node], first.offset);
+        let front = nodes[first.node].range(first.offset..nodes[first.node].len());
         let middle = nodes.range(first.node + 1..last.node);
-        Iter { front, middle, back: NodeIter::through(&nodes[last.node], last.offset), rest }
+        Iter { front, middle, back: nodes[last.node].range(0..last.offset + 1), rest }
     }
 }
 
@@ -126,7 +65,7 @@ impl<'a> Iterator for Iter<'a> {
                 return Some(element);
             }
             match self.middle.next() {
-                Some(node) => self.front = NodeIter::whole(node),
+                Some(node) => self.front = node.iter(),
                 None => {
                     let element = self.back.next()?;
                     self.rest = self.rest.saturating_sub(1);
@@ -149,7 +88,7 @@ impl DoubleEndedIterator for Iter<'_> {
                 return Some(element);
             }
             match self.middle.next_back() {
-                Some(node) => self.back = NodeIter::whole(node),
+                Some(node) => self.back = node.iter(),
                 None => {
                     let element = self.front.next_back()?;
                     self.rest = self.rest.saturating_sub(1);

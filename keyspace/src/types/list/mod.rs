@@ -3,15 +3,17 @@
 //! | encoding | data | used |
 //! |---|---|---|
 //! | `listpack` | one listpack | within the limit for a node (`list-max-listpack-size`) |
-//! | `quicklist` | a deque of listpacks | otherwise, and until the list shrinks to half of the limit |
+//! | `quicklist` | a deque of nodes | otherwise, and until the list shrinks to half of the limit |
 
 mod iter;
+mod node;
 mod quicklist;
 
 pub use iter::Iter;
-pub use quicklist::{Node, Quicklist};
+pub use node::Node;
+pub use quicklist::Quicklist;
 
-use super::{Corrupt, Limits};
+use super::Limits;
 use crate::types::bytes::PackBytes;
 use crate::types::list::quicklist::NodeLimit;
 use crate::types::listpack::{Element, Listpack};
@@ -120,6 +122,14 @@ impl ListValue {
         ListValue { repr: Repr::Listpack(Listpack::from_valid(bytes)) }
     }
 
+    /// Creates a list from the only node that it has in an RDB file.
+    pub fn from_listpack(pack: Listpack, limits: &Limits) -> Self {
+        if NodeLimit::of(limits).admits(pack.byte_len(), pack.len()) {
+            return ListValue { repr: Repr::Listpack(pack) };
+        }
+        ListValue::from_nodes([Node::packed(&pack)], limits)
+    }
+
     /// Creates a list from the nodes of an RDB file, without empty ones. As in Redis, the encoding is chosen
     /// afterwards.
     pub fn from_nodes(nodes: impl IntoIterator<Item = Node>, limits: &Limits) -> Self {
@@ -144,11 +154,6 @@ impl ListValue {
         list
     }
 
-    /// Checks an untrusted listpack and creates a node.
-    pub fn node_from_bytes(bytes: Vec<u8>) -> Result<Node, Corrupt> {
-        Listpack::from_bytes(bytes).map(Node::packed)
-    }
-
     /// Chooses the encoding of a new list.
     fn fit(&mut self, limits: &Limits) {
         self.shrink_to_listpack(NodeLimit::of(limits));
@@ -164,7 +169,7 @@ impl ListValue {
         let limit = NodeLimit::of(limits);
         if limit.is_exceeded(pack.byte_len().saturating_add(bytes), pack.len() + count) {
             let mut quick = Quicklist::default();
-            quick.push_node(Node::packed(std::mem::take(pack)));
+            quick.push_node(Node::packed(pack));
             self.repr = Repr::Quicklist(Box::new(quick));
         }
     }
@@ -179,7 +184,7 @@ impl ListValue {
         let Repr::Quicklist(quick) = &mut self.repr else { return };
         if quick.is_empty() {
             self.repr = Repr::Listpack(Listpack::new());
-        } else if let Some(pack) = quick.take_only_node(|node| limit.admits(node.byte_len(), node.len())) {
+        } else if let Some(pack) = quick.to_listpack(limit) {
             self.repr = Repr::Listpack(pack);
         }
     }
@@ -190,9 +195,15 @@ impl ListValue {
 impl ListValue {
     /// Adds several elements, one after the other. So with the head, the last one becomes the first of the
     /// list.
-    pub fn push_all<T: AsRef<[u8]>>(&mut self, end: End, elements: &[T], limits: &Limits) {
-        let bytes = elements.iter().map(|element| element.as_ref().len()).sum();
-        self.before_growing(bytes, elements.len(), limits);
+    pub fn push_all<T: AsRef<[u8]>>(
+        &mut self,
+        end: End,
+        elements: impl IntoIterator<Item = T> + Clone,
+        limits: &Limits,
+    ) {
+        let add = |(bytes, count), element: T| (bytes + element.as_ref().len(), count + 1);
+        let (bytes, count) = elements.clone().into_iter().fold((0, 0), add);
+        self.before_growing(bytes, count, limits);
         for element in elements {
             self.push_unchecked(end, element.as_ref(), limits);
         }
@@ -212,17 +223,22 @@ impl ListValue {
     }
 
     pub fn pop(&mut self, end: End, limits: &Limits) -> Option<Vec<u8>> {
-        let popped = match &mut self.repr {
+        let mut popped = None;
+        self.pop_with(end, limits, |element| popped = Some(element.to_vec()));
+        popped
+    }
+
+    /// Like [`ListValue::pop`], but passes the element to `visit` instead of copying it.
+    pub fn pop_with(&mut self, end: End, limits: &Limits, mut visit: impl FnMut(Element<'_>)) {
+        match &mut self.repr {
             Repr::Listpack(pack) => {
-                let pos = if end == End::Head { pack.first() } else { pack.last() }?;
-                let element = pack.at(pos).to_vec();
+                let Some(pos) = (if end == End::Head { pack.first() } else { pack.last() }) else { return };
+                visit(pack.at(pos));
                 pack.delete(pos);
-                element
             }
-            Repr::Quicklist(quick) => quick.pop(end)?,
-        };
+            Repr::Quicklist(quick) => quick.pop(end, visit),
+        }
         self.after_shrinking(limits);
-        Some(popped)
     }
 
     /// Returns the element at `index`; -1 is the last one.

@@ -1,20 +1,19 @@
-//! The quicklist: a deque of nodes. A node is a listpack, or one element that is too large for a listpack.
+//! The quicklist: a deque of [`Node`]s.
 //!
 //! Clients can see how the elements are distributed (DUMP, and the change of the encoding back to
-//! `listpack`). So the rules for filling, splitting and merging nodes are those of Redis.
+//! `listpack`). So the rules for filling, splitting and merging nodes are those of Redis, except for
+//! [`NodeLimit::memory_bytes`].
 
+use super::node::{Node, Packed};
 use super::{End, Place};
-use crate::types::Limits;
-use crate::types::listpack::{Element, Listpack, Pos};
+use crate::types::listpack::{self, Element, Listpack};
+use crate::types::{Limits, chunk};
 use std::collections::VecDeque;
-use triomphe::Arc;
 
 /// The maximum size of a node if `list-max-listpack-size` limits the number of elements.
 const COUNTED_NODE_BYTES: usize = 8192;
 /// The estimated overhead of an entry in a listpack.
 const ENTRY_OVERHEAD: usize = 8;
-/// The size of an empty listpack. A merge of two listpacks saves this much.
-const EMPTY_PACK_BYTES: usize = 7;
 
 /// The limit for a node according to `list-max-listpack-size`.
 #[derive(Clone, Copy, Debug)]
@@ -39,13 +38,13 @@ impl NodeLimit {
         }
     }
 
-    /// Returns the limit for filling the nodes of a quicklist. Clients cannot see where such a node ends. 7
-    /// KiB waste less memory than 8 KiB: allocators divide 64 KiB into blocks of equal size, and need a
-    /// little of it themselves, so there is space for nine blocks of 7 KiB, but only for seven of 8 KiB.
-    fn tight(self) -> Self {
+    /// Returns the memory up to which a node is filled. 7 KiB waste less memory than 8 KiB: allocators divide
+    /// 64 KiB into blocks of equal size, and need a little of it themselves, so there is space for nine blocks of
+    /// 7 KiB, but only for seven of 8 KiB.
+    fn memory_bytes(self) -> usize {
         match self {
-            NodeLimit::Bytes(8192) => NodeLimit::Bytes(7168),
-            other => other,
+            NodeLimit::Bytes(8192) => 7168,
+            _ => usize::MAX,
         }
     }
 
@@ -73,123 +72,27 @@ const LONG_NODES: usize = 8;
 /// The maximum of this size.
 const MOST_ROOM_BYTES: usize = 16 * 1024;
 
-/// A clone shares the contents until one of them changes. So a list is copied node by node while a snapshot needs
-/// its old contents.
-#[derive(Clone, Debug)]
-pub struct Node(NodeRepr);
-
-#[derive(Clone, Debug)]
-enum NodeRepr {
-    /// A listpack, and its number of elements, so that a search does not have to read each listpack.
-    Packed { pack: Arc<Listpack>, count: u32 },
-    /// A single large element.
-    Plain(Arc<Box<[u8]>>),
+/// Creates a node with one element, and memory for `room_bytes`.
+fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
+    if is_plain(element, limits) {
+        return Node::plain(element);
+    }
+    let mut packed = Packed::with_capacity(room_bytes);
+    packed.insert(0, Element::of(element));
+    packed.into()
 }
 
-const _: () = assert!(size_of::<Node>() == 16);
-
-impl Node {
-    pub fn packed(pack: Listpack) -> Self {
-        let count = pack.len() as u32;
-        Node(NodeRepr::Packed { pack: Arc::new(pack), count })
+/// Inserts an element into a node. Returns `false` if the node has no room for it.
+fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &Limits) -> bool {
+    let Some(packed) = node.as_packed_mut().filter(|_| !is_plain(text, limits)) else { return false };
+    let (limit, element) = (NodeLimit::of(limits), Element::of(text));
+    let has_room = !limit
+        .is_exceeded(packed.listpack_bytes() + text.len() + ENTRY_OVERHEAD, packed.len() + 1)
+        && packed.byte_len() + chunk::element_len(element) <= limit.memory_bytes();
+    if has_room {
+        packed.insert(index, element);
     }
-
-    pub fn plain(element: &[u8]) -> Self {
-        Node(NodeRepr::Plain(Arc::new(element.into())))
-    }
-
-    /// Creates a node with one element, and memory for `room_bytes`.
-    fn of(element: &[u8], limits: &Limits, room_bytes: usize) -> Self {
-        if is_plain(element, limits) {
-            return Node::plain(element);
-        }
-        let mut pack = Listpack::with_capacity(room_bytes);
-        pack.push_back(element);
-        Node::packed(pack)
-    }
-
-    /// Returns the number of elements.
-    pub fn len(&self) -> usize {
-        match &self.0 {
-            NodeRepr::Packed { count, .. } => *count as usize,
-            NodeRepr::Plain(_) => 1,
-        }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    pub fn byte_len(&self) -> usize {
-        self.as_bytes().len()
-    }
-
-    /// Returns the bytes for RDB files: the listpack, or the element.
-    pub fn as_bytes(&self) -> &[u8] {
-        match &self.0 {
-            NodeRepr::Packed { pack, .. } => pack.as_bytes(),
-            NodeRepr::Plain(element) => element,
-        }
-    }
-
-    pub fn pack(&self) -> Option<&Listpack> {
-        match &self.0 {
-            NodeRepr::Packed { pack, .. } => Some(pack),
-            NodeRepr::Plain(_) => None,
-        }
-    }
-
-    pub fn get(&self, index: usize) -> Option<Element<'_>> {
-        match &self.0 {
-            NodeRepr::Packed { pack, .. } => pack.get(index as i64),
-            NodeRepr::Plain(element) => (index == 0).then_some(Element::Bytes(element)),
-        }
-    }
-
-    /// Changes the listpack, if there is one, and updates the number of elements.
-    fn edit<R>(&mut self, change: impl FnOnce(&mut Listpack) -> R) -> Option<R> {
-        match &mut self.0 {
-            NodeRepr::Packed { pack, count } => {
-                let pack = Arc::make_mut(pack);
-                let result = change(pack);
-                *count = pack.len() as u32;
-                Some(result)
-            }
-            NodeRepr::Plain(_) => None,
-        }
-    }
-
-    fn find(&self, element: &[u8]) -> Option<usize> {
-        match &self.0 {
-            NodeRepr::Packed { pack, .. } => pack.iter().position(|present| present.is(element)),
-            NodeRepr::Plain(present) => (***present == *element).then_some(0),
-        }
-    }
-
-    /// Whether the node can take one more element of this size.
-    fn has_room_for(&self, element: &[u8], limits: &Limits) -> bool {
-        let bytes = self.byte_len() + element.len() + ENTRY_OVERHEAD;
-        self.pack().is_some()
-            && !is_plain(element, limits)
-            && !NodeLimit::of(limits).tight().is_exceeded(bytes, self.len() + 1)
-    }
-
-    fn may_merge_with(&self, other: &Node, limits: &Limits) -> bool {
-        if self.pack().is_none() || other.pack().is_none() {
-            return false;
-        }
-        let bytes = self.byte_len() + other.byte_len() - EMPTY_PACK_BYTES;
-        !NodeLimit::of(limits).is_exceeded(bytes, self.len() + other.len())
-    }
-
-    /// Returns the memory in use.
-    fn memory_bytes(&self) -> usize {
-        const HEAD: usize = size_of::<usize>() + size_of::<Listpack>();
-        match &self.0 {
-            NodeRepr::Packed { pack, .. } => HEAD + pack.capacity(),
-            NodeRepr::Plain(element) => HEAD + element.len(),
-        }
-    }
+    has_room
 }
 
 fn is_plain(element: &[u8], limits: &Limits) -> bool {
@@ -269,7 +172,7 @@ impl Quicklist {
 
     pub fn get(&self, index: usize) -> Option<Element<'_>> {
         let at = self.locate(index)?;
-        self.nodes[at.node].get(at.offset)
+        self.nodes[at.node].range(at.offset..at.offset + 1).next()
     }
 }
 
@@ -283,55 +186,53 @@ impl Quicklist {
         }
     }
 
-    pub fn push(&mut self, end: End, element: &[u8], limits: &Limits) {
-        let is_long = self.nodes.len() >= LONG_NODES;
-        let outermost = match end {
+    fn outermost(&mut self, end: End) -> Option<&mut Node> {
+        match end {
             End::Head => self.nodes.front_mut(),
             End::Tail => self.nodes.back_mut(),
-        };
-        match outermost {
-            Some(node) if node.has_room_for(element, limits) => {
-                node.edit(|pack| match end {
-                    End::Head => pack.push_front(element),
-                    End::Tail => pack.push_back(element),
-                });
-            }
-            full => {
-                let mut room_bytes = 0;
-                if let Some(full) = full {
-                    full.edit(Listpack::shrink_to_fit);
-                    room_bytes = if is_long { full.byte_len().min(MOST_ROOM_BYTES) } else { 0 };
-                }
-                let node = Node::of(element, limits, room_bytes);
-                match end {
-                    End::Head => self.nodes.push_front(node),
-                    End::Tail => self.nodes.push_back(node),
-                }
-            }
         }
+    }
+
+    pub fn push(&mut self, end: End, element: &[u8], limits: &Limits) {
         self.len += 1;
+        let (is_long, mut room_bytes) = (self.nodes.len() >= LONG_NODES, 0);
+        if let Some(node) = self.outermost(end) {
+            let index = if end == End::Head { 0 } else { node.len() };
+            if try_insert(node, index, element, limits) {
+                return;
+            }
+            if let Some(full) = node.as_packed_mut() {
+                full.shrink_to_fit();
+                room_bytes = if is_long { full.byte_len().min(MOST_ROOM_BYTES) } else { 0 };
+            }
+        }
+        let node = node_of(element, limits, room_bytes);
+        match end {
+            End::Head => self.nodes.push_front(node),
+            End::Tail => self.nodes.push_back(node),
+        }
     }
 
-    pub fn pop(&mut self, end: End) -> Option<Vec<u8>> {
-        let at = match end {
-            End::Head => self.locate(0)?,
-            End::Tail => self.locate(self.len.checked_sub(1)?)?,
-        };
-        let element = self.nodes[at.node].get(at.offset)?.to_vec();
-        self.delete_at(at);
-        Some(element)
+    /// Removes the element at one end, after it has passed it to `visit`.
+    pub fn pop(&mut self, end: End, visit: impl FnMut(Element<'_>)) {
+        let Some(node) = self.outermost(end) else { return };
+        if let Some(packed) = node.as_packed_mut().filter(|packed| packed.len() > 1) {
+            let index = if end == End::Head { 0 } else { packed.len() - 1 };
+            packed.drain(index..index + 1, visit);
+        } else {
+            node.iter().for_each(visit);
+            match end {
+                End::Head => self.nodes.pop_front(),
+                End::Tail => self.nodes.pop_back(),
+            };
+        }
+        self.len -= 1;
     }
 
-    /// Removes and returns the listpack, if there is only one node and `wanted` returns true for it.
-    pub fn take_only_node(&mut self, wanted: impl FnOnce(&Node) -> bool) -> Option<Listpack> {
-        let is_wanted = |node: &Node| node.pack().is_some() && wanted(node);
-        if self.nodes.len() != 1 || !self.nodes.front().is_some_and(is_wanted) {
-            return None;
-        }
-        match self.nodes.pop_front()?.0 {
-            NodeRepr::Packed { pack, .. } => Some(Arc::unwrap_or_clone(pack)),
-            NodeRepr::Plain(_) => None,
-        }
+    /// Returns the list as a listpack, if it has only one node, and this is within the limit.
+    pub(super) fn to_listpack(&self, limit: NodeLimit) -> Option<Listpack> {
+        let only = self.nodes.front().filter(|_| self.nodes.len() == 1)?.as_packed()?;
+        limit.admits(only.listpack_bytes(), only.len()).then(|| only.to_listpack())
     }
 }
 
@@ -339,13 +240,9 @@ impl Quicklist {
 
 impl Quicklist {
     fn delete_at(&mut self, at: Cursor) {
-        let node = &mut self.nodes[at.node];
-        let emptied = match node.edit(|pack| pack.delete_range(at.offset, 1)) {
-            Some(()) => node.is_empty(),
-            None => true,
-        };
-        if emptied {
-            self.nodes.remove(at.node);
+        match self.nodes[at.node].as_packed_mut().filter(|packed| packed.len() > 1) {
+            Some(packed) => packed.remove(at.offset..at.offset + 1),
+            None => drop(self.nodes.remove(at.node)),
         }
         self.len -= 1;
     }
@@ -361,8 +258,8 @@ impl Quicklist {
             let taken = rest.min(held - offset);
             if taken == held {
                 gone = if gone.is_empty() { node..node + 1 } else { gone.start..node + 1 };
-            } else {
-                self.nodes[node].edit(|pack| pack.delete_range(offset, taken));
+            } else if let Some(packed) = self.nodes[node].as_packed_mut() {
+                packed.remove(offset..offset + taken);
             }
             rest -= taken;
             offset = 0;
@@ -375,16 +272,14 @@ impl Quicklist {
     pub fn replace(&mut self, index: usize, element: &[u8], limits: &Limits) {
         let Some(at) = self.locate(index) else { return };
         let large = is_plain(element, limits);
-        let node = &mut self.nodes[at.node];
-        match &mut node.0 {
-            NodeRepr::Packed { pack, .. } if !large && pack.has_room_for(element.len()) => {
-                if let Some(pos) = pack.seek(at.offset as i64) {
-                    Arc::make_mut(pack).replace(pos, Element::of(element));
-                }
+        match self.nodes[at.node].as_packed_mut() {
+            Some(packed) if !large && packed.listpack_bytes() + element.len() <= listpack::MAX_SAFE_BYTES => {
+                packed.remove(at.offset..at.offset + 1);
+                packed.insert(at.offset, Element::of(element));
             }
-            NodeRepr::Packed { .. } => self.replace_by_node(at, Node::of(element, limits, 0), limits),
-            NodeRepr::Plain(present) if large => *present = Arc::new(element.into()),
-            NodeRepr::Plain(_) => {
+            Some(_) => self.replace_by_node(at, node_of(element, limits, 0), limits),
+            None if large => self.nodes[at.node] = Node::plain(element),
+            None => {
                 self.insert_at(at, Place::After, element, limits);
                 self.delete_at(at);
             }
@@ -393,7 +288,8 @@ impl Quicklist {
 
     /// Splits a node at an element, and replaces the element with a new node.
     fn replace_by_node(&mut self, at: Cursor, new: Node, limits: &Limits) {
-        let tail = self.nodes[at.node].edit(|pack| pack.split_off(at.offset + 1)).map(Node::packed);
+        let tail =
+            self.nodes[at.node].as_packed_mut().map(|packed| Node::from(packed.split_off(at.offset + 1)));
         self.nodes.insert(at.node + 1, new);
         self.len += 1;
         if let Some(tail) = tail.filter(|tail| !tail.is_empty()) {
@@ -428,21 +324,18 @@ impl Quicklist {
             Place::After => (at.node + 1, Some(at.node + 1), at.offset + 1 == self.nodes[at.node].len()),
         };
         let offset = at.offset + usize::from(place == Place::After);
-        if self.nodes[at.node].has_room_for(element, limits) {
-            self.nodes[at.node].edit(|pack| insert_into_pack(pack, offset, element));
+        if try_insert(&mut self.nodes[at.node], offset, element, limits) {
             return;
         }
         if !at_edge {
             return self.split_and_insert(at.node, offset, place, element, limits);
         }
-        match neighbour.and_then(|index| self.nodes.get_mut(index)) {
-            Some(node) if node.has_room_for(element, limits) => {
-                node.edit(|pack| match place {
-                    Place::Before => pack.push_back(element),
-                    Place::After => pack.push_front(element),
-                });
-            }
-            _ => self.nodes.insert(here, Node::of(element, limits, 0)),
+        let is_inserted = neighbour.and_then(|index| self.nodes.get_mut(index)).is_some_and(|node| {
+            let index = if place == Place::Before { node.len() } else { 0 };
+            try_insert(node, index, element, limits)
+        });
+        if !is_inserted {
+            self.nodes.insert(here, node_of(element, limits, 0));
         }
     }
 
@@ -455,22 +348,19 @@ impl Quicklist {
         element: &[u8],
         limits: &Limits,
     ) {
-        let Some(tail) = self.nodes[node].edit(|pack| pack.split_off(offset)) else { return };
-        self.nodes.insert(node + 1, Node::packed(tail));
+        let Some(head) = self.nodes[node].as_packed_mut() else { return };
+        let mut tail = head.split_off(offset);
         if is_plain(element, limits) {
             self.nodes.insert(node + 1, Node::plain(element));
+            self.nodes.insert(node + 2, tail.into());
             return;
         }
         match place {
-            Place::Before => {
-                self.nodes[node].edit(|pack| pack.push_back(element));
-                self.merge_around(node + 1, limits);
-            }
-            Place::After => {
-                self.nodes[node + 1].edit(|pack| pack.push_front(element));
-                self.merge_around(node, limits);
-            }
+            Place::Before => head.insert(offset, Element::of(element)),
+            Place::After => tail.insert(0, Element::of(element)),
         }
+        self.nodes.insert(node + 1, tail.into());
+        self.merge_around(if place == Place::Before { node + 1 } else { node }, limits);
     }
 
     /// Merges small nodes around `center`: the two before it, the two after it, and then `center` with its
@@ -488,76 +378,74 @@ impl Quicklist {
     }
 
     fn merge_with_next(&mut self, node: usize, limits: &Limits) -> bool {
-        let (Some(left), Some(right)) = (self.nodes.get(node), self.nodes.get(node + 1)) else {
-            return false;
-        };
-        if !left.may_merge_with(right, limits) {
+        let packed = |index| self.nodes.get(index).and_then(Node::as_packed);
+        let (Some(left), Some(right)) = (packed(node), packed(node + 1)) else { return false };
+        let bytes = left.listpack_bytes() + right.listpack_bytes() - listpack::EMPTY_BYTES;
+        if NodeLimit::of(limits).is_exceeded(bytes, left.len() + right.len()) {
             return false;
         }
-        if let Some(Node(NodeRepr::Packed { pack: right, .. })) = self.nodes.remove(node + 1) {
-            self.nodes[node].edit(|pack| pack.append(&right));
-        }
+        self.nodes[node] =
+            Packed::of(left.iter().chain(right.iter()), left.byte_len() + right.byte_len()).into();
+        self.nodes.remove(node + 1);
         true
     }
 
-    /// Removes up to `most` elements equal to `element`, beginning at one end.
-    pub fn remove(&mut self, from: End, most: usize, element: &[u8]) -> usize {
-        let mut removed = 0;
-        let mut remove_in = |node: &mut Node| {
-            // Only change nodes that contain the element, because a snapshot may share them.
-            if removed == most || node.find(element).is_none() {
-                return false;
+    /// Removes up to `most` elements equal to `text`, beginning at one end.
+    pub fn remove(&mut self, from: End, most: usize, text: &[u8]) -> usize {
+        let (count, mut removed, mut has_empty) = (self.nodes.len(), 0, false);
+        for step in 0..count {
+            let node = &mut self.nodes[if from == End::Head { step } else { count - 1 - step }];
+            removed += remove_from_node(node, from, most - removed, text);
+            has_empty |= node.is_empty();
+            if removed == most {
+                break;
             }
-            let went = node.edit(|pack| remove_from_pack(pack, from, most - removed, element)).unwrap_or(1);
-            removed += went;
-            // Remove an empty listpack, and a node that was only this element.
-            node.is_empty() || node.pack().is_none()
-        };
-        let mut emptied: Vec<bool> = match from {
-            End::Head => self.nodes.iter_mut().map(&mut remove_in).collect(),
-            End::Tail => self.nodes.iter_mut().rev().map(&mut remove_in).collect(),
-        };
-        if from == End::Tail {
-            emptied.reverse();
         }
-        let mut emptied = emptied.into_iter();
-        self.nodes.retain(|_| !emptied.next().unwrap_or(false));
+        if has_empty {
+            self.nodes.retain(|node| !node.is_empty());
+        }
         self.len -= removed;
         removed
     }
 }
 
-fn insert_into_pack(pack: &mut Listpack, index: usize, element: &[u8]) {
-    match pack.seek(index as i64) {
-        Some(pos) => pack.insert_before(pos, Element::of(element)),
-        None => pack.push_back(element),
+/// Removes up to `most` elements equal to `text` from a node, beginning at one end. The node can become empty.
+fn remove_from_node(node: &mut Node, from: End, most: usize, text: &[u8]) -> usize {
+    let Some(first) = node.find(text) else { return 0 };
+    let indices = matches((first..).zip(node.range(first..node.len())), from, most, text);
+    if let (Some(packed), &[index]) = (node.as_packed_mut(), &indices[..]) {
+        packed.remove(index..index + 1);
+    } else {
+        let kept = node.iter().enumerate().filter(|(index, _)| indices.binary_search(index).is_err());
+        *node =
+            Packed::of(kept.map(|(_, element)| element), node.as_packed().map_or(0, Packed::byte_len)).into();
     }
+    indices.len()
 }
 
-/// Removes up to `most` elements equal to `element` from a listpack, beginning at one end.
-pub fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, element: &[u8]) -> usize {
-    let matches = pack.iter().filter(|present| present.is(element)).count();
-    let removed = matches.min(most);
-    // The indices of the elements to remove, among those that match.
-    let gone = match from {
-        End::Head => 0..removed,
-        End::Tail => matches - removed..matches,
-    };
-    if removed > 0 {
-        let mut number = 0;
-        pack.retain(|_, present| {
-            if !present.is(element) {
-                return true;
-            }
-            number += 1;
-            !gone.contains(&(number - 1))
-        });
+/// Removes up to `most` elements equal to `text` from a listpack, beginning at one end.
+pub fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text: &[u8]) -> usize {
+    let indices = matches(pack.iter().enumerate(), from, most, text);
+    match indices[..] {
+        [] => {}
+        [index] => pack.delete_range(index, 1),
+        _ => pack.retain(|index, _| indices.binary_search(&index).is_err()),
     }
-    removed
+    indices.len()
 }
 
-/// Returns the position of an element in a node, if that is a listpack.
-pub fn seek_in(node: &Node, offset: usize) -> Option<(&Listpack, Pos)> {
-    let pack = node.pack()?;
-    Some((pack, pack.seek(offset as i64)?))
+/// Returns the ascending indices of up to `most` elements that equal `text`, those that are nearest to one end.
+fn matches<'a>(
+    elements: impl Iterator<Item = (usize, Element<'a>)>,
+    from: End,
+    most: usize,
+    text: &[u8],
+) -> Vec<usize> {
+    let all = elements.filter(|(_, element)| element.is(text)).map(|(index, _)| index);
+    if from == End::Head {
+        return all.take(most).collect();
+    }
+    let mut all: Vec<usize> = all.collect();
+    all.drain(..all.len().saturating_sub(most));
+    all
 }

@@ -113,8 +113,10 @@ fn check(list: &ListValue, model: &VecDeque<Vec<u8>>) {
             for node in quick.nodes() {
                 assert!(!node.is_empty());
                 total += node.len();
-                if node.pack().is_some() {
-                    assert_eq!(Listpack::validate(node.as_bytes()), Ok(node.len()));
+                if let Some(packed) = node.as_packed() {
+                    let pack = Listpack::from_bytes(node.to_bytes().into_owned()).unwrap();
+                    assert_eq!((pack.len(), pack.byte_len()), (node.len(), packed.listpack_bytes()));
+                    assert!(Node::packed(&pack).iter().eq(node.iter()));
                 }
             }
             assert_eq!(total, model.len());
@@ -178,7 +180,7 @@ fn the_encoding_changes_at_the_limit_and_back_at_half_of_it() {
 fn a_failed_insert_can_change_the_encoding_as_in_redis() {
     let limits = tight(2);
     let mut list = ListValue::new();
-    list.push_all(End::Tail, &["a", "b"], &limits);
+    list.push_all(End::Tail, ["a", "b"], &limits);
     assert!(!list.insert(b"missing", Place::Before, b"c", &limits));
     assert_eq!(list.encoding_name(), "quicklist");
 }

@@ -1,6 +1,6 @@
 //! Streams.
 //!
-//! Entries are stored in listpacks ([`node`]) with up to stream-node-max-entries entries. A tree contains
+//! Entries are stored in [`node`]s with up to stream-node-max-entries entries. A tree contains
 //! these nodes by the ID of the first entry that was added to each. Consumer groups ([`Group`]) contain only
 //! IDs. Reading and claiming for a group is in [`read`].
 //!
@@ -21,12 +21,14 @@ use super::{Corrupt, Limits};
 use crate::types::listpack::Listpack;
 use std::collections::{BTreeMap, btree_map};
 use std::fmt;
-use std::iter::Peekable;
+use std::iter::{Peekable, Rev};
 use std::ops::{Bound, RangeBounds};
 use triomphe::Arc;
 
 /// The maximum total length of the fields and values of an entry.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
+/// The maximum memory that is allocated for a node in advance.
+const MAX_RESERVED_BYTES: usize = 4096;
 
 #[derive(Clone, Default, Debug)]
 pub struct StreamValue {
@@ -245,10 +247,13 @@ impl StreamValue {
                 Arc::make_mut(node.get_mut()).append(master, id, fields);
             }
             full => {
+                // The new node will probably be as large as the last one.
+                let mut capacity_bytes = 0;
                 if let Some(mut full) = full {
                     Arc::make_mut(full.get_mut()).shrink_to_fit();
+                    capacity_bytes = full.get().memory_bytes().min(MAX_RESERVED_BYTES);
                 }
-                let mut node = Node::new(fields);
+                let mut node = Node::new(fields, capacity_bytes);
                 node.append(id, id, fields);
                 self.inner.insert_node(id, node);
             }
@@ -305,7 +310,7 @@ impl StreamValue {
             }
             let whole = match trim.to {
                 TrimTo::MaxLen(max) => len - live >= max,
-                TrimTo::MinId(min) => node.entries_back(master).next().is_none_or(|last| last.id < min),
+                TrimTo::MinId(min) => node.entries(master).next_back().is_none_or(|last| last.id < min),
             };
             if whole {
                 self.inner.remove_node(master);
@@ -336,7 +341,7 @@ impl StreamValue {
             TrimTo::MinId(min) => entry.id < min,
             TrimTo::MaxLen(_) if excess == 0 => false,
             TrimTo::MaxLen(_) => {
-                excess -= u64::from(!entry.deleted);
+                excess -= u64::from(!entry.is_deleted());
                 true
             }
         });
@@ -422,12 +427,13 @@ fn forward(nodes: &Nodes, start: StreamId) -> ForwardNodes<'_> {
 
 struct ForwardNodes<'a> {
     nodes: btree_map::Range<'a, StreamId, Arc<Node>>,
-    current: Option<node::Forward<'a>>,
+    current: Option<node::Entries<'a>>,
 }
 
 impl<'a> Iterator for ForwardNodes<'a> {
     type Item = Entry<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Entry<'a>> {
         loop {
             if let Some(entry) = self.current.as_mut().and_then(Iterator::next) {
@@ -443,7 +449,7 @@ impl<'a> Iterator for ForwardNodes<'a> {
 pub struct Finder<'a> {
     nodes: &'a Nodes,
     /// The rest of the current node.
-    entries: Option<Peekable<node::Forward<'a>>>,
+    entries: Option<Peekable<node::Entries<'a>>>,
     /// The IDs that can be in this rest.
     ids: (Bound<StreamId>, Bound<StreamId>),
 }
@@ -463,7 +469,7 @@ impl<'a> Finder<'a> {
         self.ids.0 = Bound::Included(id);
         let entries = self.entries.as_mut()?;
         while entries.next_if(|entry| entry.id < id).is_some() {}
-        entries.peek().filter(|entry| entry.id == id && !entry.deleted).cloned()
+        entries.peek().filter(|entry| entry.id == id && !entry.is_deleted()).cloned()
     }
 }
 
@@ -478,7 +484,7 @@ impl<'a> Iterator for Range<'a> {
     type Item = Entry<'a>;
 
     fn next(&mut self) -> Option<Entry<'a>> {
-        let entry = self.entries.find(|entry| entry.id >= self.start && !entry.deleted)?;
+        let entry = self.entries.find(|entry| entry.id >= self.start && !entry.is_deleted())?;
         (entry.id <= self.end).then_some(entry)
     }
 }
@@ -486,7 +492,7 @@ impl<'a> Iterator for Range<'a> {
 /// An iterator over entries in reverse order. See [`StreamValue::range_back`].
 pub struct RangeBack<'a> {
     nodes: btree_map::Range<'a, StreamId, Arc<Node>>,
-    current: Option<node::Backward<'a>>,
+    current: Option<Rev<node::Entries<'a>>>,
     start: StreamId,
     end: StreamId,
 }
@@ -497,11 +503,11 @@ impl<'a> Iterator for RangeBack<'a> {
     fn next(&mut self) -> Option<Entry<'a>> {
         loop {
             let entries = self.current.iter_mut().flatten();
-            if let Some(entry) = { entries }.find(|entry| entry.id <= self.end && !entry.deleted) {
+            if let Some(entry) = { entries }.find(|entry| entry.id <= self.end && !entry.is_deleted()) {
                 return (entry.id >= self.start).then_some(entry);
             }
             let (&master, node) = self.nodes.next_back()?;
-            self.current = Some(node.entries_back(master));
+            self.current = Some(node.entries(master).rev());
         }
     }
 }
@@ -607,9 +613,9 @@ impl StreamValue {
         self.inner.radix_nodes.max(1)
     }
 
-    /// Returns the nodes in the order of RDB files.
-    pub fn nodes(&self) -> impl Iterator<Item = (StreamId, &Listpack)> {
-        self.inner.nodes.iter().map(|(&id, node)| (id, node.pack()))
+    /// Returns the nodes in the order and format of RDB files.
+    pub fn nodes(&self) -> impl Iterator<Item = (StreamId, Listpack)> {
+        self.inner.nodes.iter().map(|(&id, node)| (id, node.to_listpack()))
     }
 
     /// Creates a stream from untrusted nodes. `marks` is `None` for the oldest format (RDB type 15), which
@@ -626,7 +632,7 @@ impl StreamValue {
         let mut newest = None;
         for (master, node) in nodes {
             let mut live = 0;
-            for entry in node.entries(master).filter(|entry| !entry.deleted) {
+            for entry in node.entries(master).filter(|entry| !entry.is_deleted()) {
                 if newest >= Some(entry.id) || entry.id > last_id {
                     return Err(Corrupt { offset: 0 });
                 }

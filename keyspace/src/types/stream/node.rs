@@ -1,204 +1,248 @@
-//! The nodes of a stream: several entries in one listpack, in the format of RDB files.
+//! The nodes of a stream. In memory, a node is a [`Chunk`] with a string for each entry:
 //!
 //! ```text
-//! master entry       │ live │ deleted │ fields │ field … field │ 0 │
-//! then entries       │ flags │ Δms │ Δseq │ values …                            │ count │   same fields
-//!                    │ flags │ Δms │ Δseq │ fields │ field value field value … │ count │   other fields
+//! master entry       │ fields │ field … field │
+//! then entries       │ flags │ Δms │ Δseq │ values …                           │   same fields
+//!                    │ flags │ Δms │ Δseq │ fields │ field value field value … │   other fields
 //! ```
 //!
 //! IDs are stored as differences from the node's ID, which is that of the first entry ever added to it. An
-//! entry with the same fields as the master entry contains only its values. The count at the end is the
-//! number of elements before it, for iterating backwards.
+//! entry with the same fields as the master entry contains only its values. The numbers are [`varint`]s.
+//!
+//! In RDB files, a node is a listpack in which each of these parts is an element. It begins with the numbers of live and
+//! deleted entries. The master entry ends with 0, and each other entry with its number of elements. Clients can see where
+//! nodes end (XINFO, XTRIM with `~`), so the size of this listpack decides when a node is full.
 
 use super::StreamId;
-use crate::types::listpack::{self, Element, Listpack, Pos};
-use crate::types::{Corrupt, Limits};
+use crate::types::chunk::{self, Chunk, Pos, take_element, write_element};
+use crate::types::listpack::{self, Element, Listpack, int_entry_len};
+use crate::types::{Corrupt, Limits, varint};
 
-const DELETED: i64 = 1;
-const SAME_FIELDS: i64 = 2;
+const DELETED: u8 = 1;
+const SAME_FIELDS: u8 = 2;
 /// The maximum size of a node, independent of the settings.
 const MAX_NODE_BYTES: usize = 1 << 30;
 
 #[derive(Clone, Debug)]
 pub struct Node {
-    pack: Listpack,
+    chunk: Chunk,
+    live: u32,
+    deleted: u32,
+    /// The size of the listpack, without the two numbers above.
+    listpack_bytes: usize,
 }
 
 /// An entry, which can be deleted.
 #[derive(Clone)]
 pub struct Entry<'a> {
     pub id: StreamId,
-    pub(super) deleted: bool,
-    /// The position of the flags.
-    pos: Pos,
-    names: Option<listpack::Iter<'a>>,
-    values: listpack::Iter<'a>,
-    field_count: usize,
+    flags: u8,
+    /// The master entry.
+    master: &'a [u8],
+    /// The part after the ID.
+    rest: &'a [u8],
 }
 
 impl<'a> Entry<'a> {
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
-        self.field_count
+        self.fields().left
     }
 
     pub fn is_empty(&self) -> bool {
-        self.field_count == 0
+        self.len() == 0
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.flags & DELETED != 0
     }
 
     /// Returns the fields and values in their original order.
+    #[inline]
     pub fn fields(&self) -> Fields<'a> {
-        Fields { names: self.names.clone(), values: self.values.clone(), left: self.field_count }
+        let (mut names, mut values) = ((self.flags & SAME_FIELDS != 0).then_some(self.master), self.rest);
+        let left = take_count(names.as_mut().unwrap_or(&mut values));
+        Fields { names, values, left }
     }
 }
 
 /// An iterator over the fields and values of an entry.
 pub struct Fields<'a> {
     /// The names in the master entry, if this entry has the same fields.
-    names: Option<listpack::Iter<'a>>,
-    values: listpack::Iter<'a>,
+    names: Option<&'a [u8]>,
+    values: &'a [u8],
     left: usize,
 }
 
 impl<'a> Iterator for Fields<'a> {
     type Item = (Element<'a>, Element<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
-        let name = match &mut self.names {
-            Some(names) => names.next()?,
-            None => self.values.next()?,
-        };
-        Some((name, self.values.next()?))
+        let name = take_element(self.names.as_mut().unwrap_or(&mut self.values))?;
+        Some((name, take_element(&mut self.values)?))
     }
+}
+
+fn take_count(bytes: &mut &[u8]) -> usize {
+    varint::take(bytes).unwrap_or(0) as usize
+}
+
+fn elements(mut bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
+    std::iter::from_fn(move || take_element(&mut bytes))
+}
+
+/// Moves the sign of a difference to the lowest bit, so that a small negative one is a short varint.
+fn zigzag(difference: i64) -> u64 {
+    (difference << 1 ^ difference >> 63) as u64
+}
+
+fn from_zigzag(number: u64) -> i64 {
+    (number >> 1) as i64 ^ -((number & 1) as i64)
 }
 
 // ---- Lookup ----------------------------------------------------------------------------------------------
 
 impl Node {
-    pub fn pack(&self) -> &Listpack {
-        &self.pack
-    }
-
-    fn integer(&self, index: i64) -> i64 {
-        self.pack.get(index).and_then(|element| element.as_i64()).unwrap_or(0)
-    }
-
     /// Returns the number of entries that are not deleted.
     pub fn live(&self) -> u64 {
-        self.integer(0).max(0) as u64
-    }
-
-    fn deleted(&self) -> i64 {
-        self.integer(1)
-    }
-
-    fn master_field_count(&self) -> usize {
-        self.integer(2).max(0) as usize
-    }
-
-    /// Returns the names of the master entry's fields, followed by the rest of the node.
-    fn master_names(&self) -> listpack::Iter<'_> {
-        self.pack.seek(3).map_or_else(|| self.pack.iter_none(), |pos| self.pack.iter_from(pos))
-    }
-
-    fn master(&self, id: StreamId) -> Master<'_> {
-        Master { pack: &self.pack, id, names: self.master_names(), field_count: self.master_field_count() }
+        self.live.into()
     }
 
     /// Returns all entries, including deleted ones.
-    pub fn entries(&self, master: StreamId) -> Forward<'_> {
-        let master = self.master(master);
-        let mut rest = master.names.clone();
-        let next = rest.skip_over(master.field_count + 1).and_then(|()| rest.pos());
-        Forward { master, next }
-    }
-
-    /// Returns all entries in reverse order, including deleted ones.
-    pub fn entries_back(&self, master: StreamId) -> Backward<'_> {
-        Backward { master: self.master(master), count_pos: self.pack.last() }
+    pub fn entries(&self, master_id: StreamId) -> Entries<'_> {
+        let mut rest = self.chunk.iter();
+        let Some(Element::Bytes(master)) = rest.next() else { unreachable!("each node has a master entry") };
+        Entries { master_id, master, rest }
     }
 
     /// Returns the memory in use.
     pub fn memory_bytes(&self) -> usize {
-        self.pack.capacity()
+        self.chunk.capacity()
     }
 }
 
-/// The master entry of a node.
-struct Master<'a> {
-    pack: &'a Listpack,
-    id: StreamId,
-    names: listpack::Iter<'a>,
-    field_count: usize,
+/// An iterator over the entries of a node, in both directions.
+pub struct Entries<'a> {
+    master_id: StreamId,
+    master: &'a [u8],
+    rest: chunk::Iter<'a>,
 }
 
-impl<'a> Master<'a> {
-    /// Returns the entry whose flags are at `pos`, and the position of the next one.
-    fn entry_at(&self, pos: Pos) -> Option<(Entry<'a>, Option<Pos>)> {
-        let mut iter = self.pack.iter_from(pos);
-        let mut integer = || iter.next()?.as_i64();
-        let flags = integer()?;
-        let id = StreamId {
-            ms: self.id.ms.wrapping_add_signed(integer()?),
-            seq: self.id.seq.wrapping_add_signed(integer()?),
-        };
-        let same_fields = flags & SAME_FIELDS != 0;
-        let field_count = if same_fields { self.field_count } else { integer()?.max(0) as usize };
-        let names = same_fields.then(|| self.names.clone());
-        let values = iter.clone();
-        // Skip the fields and the count.
-        iter.skip_over(1 + if same_fields { field_count } else { 2 * field_count })?;
-        Some((Entry { id, deleted: flags & DELETED != 0, pos, names, values, field_count }, iter.pos()))
+impl<'a> Entries<'a> {
+    #[inline(always)]
+    fn decode(&self, element: Element<'a>) -> Option<Entry<'a>> {
+        let Element::Bytes(mut rest) = element else { return None };
+        let flags = *rest.split_off_first()?;
+        let ms = self.master_id.ms.wrapping_add(varint::take(&mut rest)?);
+        let seq = self.master_id.seq.wrapping_add_signed(from_zigzag(varint::take(&mut rest)?));
+        Some(Entry { id: StreamId { ms, seq }, flags, master: self.master, rest })
     }
 }
 
-pub struct Forward<'a> {
-    master: Master<'a>,
-    next: Option<Pos>,
-}
-
-impl<'a> Iterator for Forward<'a> {
+impl<'a> Iterator for Entries<'a> {
     type Item = Entry<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Entry<'a>> {
-        let (entry, next) = self.master.entry_at(self.next.take()?)?;
-        self.next = next;
-        Some(entry)
+        let element = self.rest.next()?;
+        self.decode(element)
     }
 }
 
-pub struct Backward<'a> {
-    master: Master<'a>,
-    /// The position of the next entry's count.
-    count_pos: Option<Pos>,
-}
-
-impl<'a> Iterator for Backward<'a> {
-    type Item = Entry<'a>;
-
-    fn next(&mut self) -> Option<Entry<'a>> {
-        let pack = self.master.pack;
-        let count_pos = self.count_pos.take()?;
-        let count = pack.at(count_pos).as_i64().filter(|&count| count > 0)?;
-        let flags_pos = (0..count).try_fold(count_pos, |pos, _| pack.prev(pos))?;
-        self.count_pos = pack.prev(flags_pos);
-        self.master.entry_at(flags_pos).map(|(entry, _)| entry)
+impl DoubleEndedIterator for Entries<'_> {
+    #[inline]
+    fn next_back(&mut self) -> Option<Self::Item> {
+        let element = self.rest.next_back()?;
+        self.decode(element)
     }
 }
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
+/// Encodes an entry.
+struct EntryWriter<'a> {
+    bytes: Vec<u8>,
+    /// Long strings, with their places in `bytes`. They are copied only once, directly to the node.
+    long: Vec<(usize, &'a [u8])>,
+    /// The number of elements that the entry has in a listpack, and their size.
+    elements: usize,
+    listpack_bytes: usize,
+}
+
+impl<'a> EntryWriter<'a> {
+    const LONG_BYTES: usize = 256;
+
+    fn new() -> Self {
+        EntryWriter { bytes: Vec::with_capacity(512), long: Vec::new(), elements: 0, listpack_bytes: 0 }
+    }
+
+    fn begin(&mut self, flags: u8, ms: i64, seq: i64) {
+        self.number(flags.into(), flags.into());
+        self.number(ms, ms as u64);
+        self.number(seq, zigzag(seq));
+    }
+
+    fn field_count(&mut self, count: usize) {
+        self.number(count as i64, count as u64);
+    }
+
+    #[inline(always)]
+    fn number(&mut self, in_listpack: i64, in_memory: u64) {
+        varint::write(in_memory, |byte| self.bytes.push(byte));
+        self.elements += 1;
+        self.listpack_bytes += int_entry_len(in_listpack);
+    }
+
+    #[inline(always)]
+    fn element(&mut self, element: Element<'a>) {
+        match element {
+            Element::Bytes(text) if text.len() >= Self::LONG_BYTES => {
+                varint::write(chunk::header_of(element), |byte| self.bytes.push(byte));
+                self.long.push((self.bytes.len(), text));
+            }
+            _ => write_element(&mut self.bytes, element),
+        }
+        self.elements += 1;
+        self.listpack_bytes += listpack::element_len(element);
+    }
+
+    /// Moves the entry to the end of a node. In a listpack, the entry ends with `final_count`.
+    fn finish(&mut self, node: &mut Node, final_count: usize) {
+        let long_bytes: usize = self.long.iter().map(|(_, text)| text.len()).sum();
+        let (mut out, mut copied) = (node.chunk.push_string(self.bytes.len() + long_bytes), 0);
+        for (at, text) in self.long.drain(..) {
+            for part in [&self.bytes[copied..at], text] {
+                out[..part.len()].copy_from_slice(part);
+                out = &mut out[part.len()..];
+            }
+            copied = at;
+        }
+        out.copy_from_slice(&self.bytes[copied..]);
+        node.listpack_bytes += self.listpack_bytes + int_entry_len(final_count as i64);
+        self.bytes.clear();
+        (self.elements, self.listpack_bytes) = (0, 0);
+    }
+}
+
 impl Node {
     /// Creates a node with a master entry for these fields, but without entries.
-    pub fn new<F: AsRef<[u8]>, V>(fields: &[(F, V)]) -> Self {
-        let mut pack = Listpack::new();
-        pack.push_back_int(0);
-        pack.push_back_int(0);
-        pack.push_back_int(fields.len() as i64);
-        fields.iter().for_each(|(name, _)| pack.push_back(name.as_ref()));
-        pack.push_back_int(0);
-        Node { pack }
+    pub fn new<F: AsRef<[u8]>, V>(fields: &[(F, V)], capacity_bytes: usize) -> Self {
+        let (mut node, mut master) = (Node::with_capacity(capacity_bytes), EntryWriter::new());
+        master.field_count(fields.len());
+        fields.iter().for_each(|(name, _)| master.element(Element::of(name.as_ref())));
+        master.finish(&mut node, 0);
+        node
+    }
+
+    fn with_capacity(bytes: usize) -> Node {
+        Node {
+            chunk: Chunk::with_capacity(bytes),
+            live: 0,
+            deleted: 0,
+            listpack_bytes: listpack::EMPTY_BYTES,
+        }
     }
 
     /// Whether an entry of `bytes` bytes does not fit into this node.
@@ -207,9 +251,9 @@ impl Node {
             0 => MAX_NODE_BYTES,
             bytes => bytes.min(MAX_NODE_BYTES),
         };
-        let max_entries = limits.stream_node_max_entries as u64;
-        self.pack.byte_len() + bytes >= max_bytes
-            || (max_entries > 0 && self.live().saturating_add_signed(self.deleted()) >= max_entries)
+        let max_entries = limits.stream_node_max_entries;
+        self.listpack_len() + bytes >= max_bytes
+            || (max_entries > 0 && (self.live + self.deleted) as usize >= max_entries)
     }
 
     pub fn append<F: AsRef<[u8]>, V: AsRef<[u8]>>(
@@ -218,116 +262,134 @@ impl Node {
         id: StreamId,
         fields: &[(F, V)],
     ) {
-        let same_fields = fields.len() == self.master_field_count()
-            && self.master_names().zip(fields).all(|(name, (field, _))| name.is(field.as_ref()));
-        self.add_to_counters(1, 0);
-        let pack = &mut self.pack;
-        pack.push_back_int(if same_fields { SAME_FIELDS } else { 0 });
-        pack.push_back_int(id.ms.wrapping_sub(master.ms) as i64);
-        pack.push_back_int(id.seq.wrapping_sub(master.seq) as i64);
-        let mut count = 3 + fields.len();
+        let mut names = self.entries(master).master;
+        let same_fields = fields.len() == take_count(&mut names)
+            && elements(names).zip(fields).all(|(name, (field, _))| name.is(field.as_ref()));
+        let mut entry = EntryWriter::new();
+        let flags = if same_fields { SAME_FIELDS } else { 0 };
+        entry.begin(flags, id.ms.wrapping_sub(master.ms) as i64, id.seq.wrapping_sub(master.seq) as i64);
         if !same_fields {
-            pack.push_back_int(fields.len() as i64);
-            count += 1 + fields.len();
+            entry.field_count(fields.len());
         }
         for (name, value) in fields {
             if !same_fields {
-                pack.push_back(name.as_ref());
+                entry.element(Element::of(name.as_ref()));
             }
-            pack.push_back(value.as_ref());
+            entry.element(Element::of(value.as_ref()));
         }
-        pack.push_back_int(count as i64);
+        entry.finish(self, entry.elements);
+        self.live += 1;
     }
 
     /// Marks an entry as deleted. Returns `false` if it does not exist.
     pub fn delete(&mut self, master: StreamId, id: StreamId) -> bool {
-        let found = self.entries(master).find(|entry| entry.id == id && !entry.deleted);
-        let Some(pos) = found.map(|entry| entry.pos) else { return false };
-        self.mark(pos);
-        self.add_to_counters(-1, 1);
-        true
+        let found = self.entries(master).position(|entry| entry.id == id && !entry.is_deleted());
+        found.is_some_and(|index| self.mark_deleted(self.chunk.after(self.chunk.start(), 1 + index)))
     }
 
     /// Marks entries from the beginning as deleted, as long as `goes` returns true, and returns how many.
     /// `goes` is also called for deleted entries.
-    pub fn delete_front(&mut self, master: StreamId, mut goes: impl FnMut(&Entry<'_>) -> bool) -> u64 {
-        let close_asap: Vec<Pos> = self
-            .entries(master)
-            .take_while(|entry| goes(entry))
-            .filter(|entry| !entry.deleted)
-            .map(|entry| entry.pos)
-            .collect();
-        // The size of the flags does not change, so the positions stay valid.
-        close_asap.iter().for_each(|&pos| self.mark(pos));
-        self.add_to_counters(-(close_asap.len() as i64), close_asap.len() as i64);
-        close_asap.len() as u64
-    }
-
-    fn mark(&mut self, pos: Pos) {
-        let flags = self.pack.at(pos).as_i64().unwrap_or(0);
-        self.pack.replace(pos, Element::Int(flags | DELETED));
-    }
-
-    fn add_to_counters(&mut self, live: i64, deleted: i64) {
-        let counters = [self.integer(0).saturating_add(live), self.integer(1).saturating_add(deleted)];
-        for (index, value) in counters.into_iter().enumerate() {
-            if let Some(pos) = self.pack.seek(index as i64)
-                && self.pack.at(pos) != Element::Int(value)
-            {
-                self.pack.replace(pos, Element::Int(value));
-            }
+    pub fn delete_front(&mut self, master: StreamId, goes: impl FnMut(&Entry<'_>) -> bool) -> u64 {
+        let (mut pos, mut deleted) = (self.chunk.start(), 0);
+        for _ in 0..self.entries(master).take_while(goes).count() {
+            pos = self.chunk.after(pos, 1);
+            deleted += u64::from(self.mark_deleted(pos));
         }
+        deleted
+    }
+
+    /// Returns `false` if the entry was deleted before.
+    fn mark_deleted(&mut self, pos: Pos) -> bool {
+        let flags = &mut self.chunk.data_from(pos)[0];
+        if *flags & DELETED != 0 {
+            return false;
+        }
+        *flags |= DELETED;
+        self.live -= 1;
+        self.deleted += 1;
+        true
     }
 
     /// Frees unused memory when the node is full.
     pub fn shrink_to_fit(&mut self) {
-        self.pack.shrink_to_fit();
+        self.chunk.shrink_to_fit();
     }
 }
 
-// ---- Loading ---------------------------------------------------------------------------------------------
+// ---- Storing and loading ---------------------------------------------------------------------------------
 
 impl Node {
-    /// Checks and accepts an untrusted node.
-    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, Corrupt> {
-        let pack = Listpack::from_bytes(bytes)?;
-        let mut iter = pack.iter();
-        match check_entries(&mut iter) {
-            Some(()) if iter.next().is_none() => Ok(Node { pack }),
-            _ => Err(Corrupt { offset: 0 }),
-        }
+    fn listpack_len(&self) -> usize {
+        self.listpack_bytes + int_entry_len(self.live.into()) + int_entry_len(self.deleted.into())
     }
-}
 
-fn check_entries(iter: &mut listpack::Iter<'_>) -> Option<()> {
-    let live = natural(iter)?;
-    let entries = live.checked_add(natural(iter)?)?;
-    let master_fields = natural(iter)?;
-    skip(iter, master_fields)?;
-    if natural(iter)? != 0 {
-        return None;
+    /// Returns the node in the format of RDB files.
+    pub fn to_listpack(&self) -> Listpack {
+        let mut pack = listpack::Builder::with_capacity(self.listpack_len());
+        // With 0-0 as the node's ID, the IDs are the differences.
+        let entries = self.entries(StreamId::MIN);
+        let mut names = entries.master;
+        pack.push_ints([self.live.into(), self.deleted.into(), take_count(&mut names) as i64]);
+        elements(names).for_each(|name| pack.push(name));
+        pack.push_ints([0]);
+        for Entry { id, flags, mut rest, .. } in entries {
+            let before = pack.count();
+            pack.push_ints([flags.into(), id.ms as i64, id.seq as i64]);
+            if flags & SAME_FIELDS == 0 {
+                pack.push_ints([take_count(&mut rest) as i64]);
+            }
+            while let Some(element) = take_element(&mut rest) {
+                pack.push(element);
+            }
+            pack.push_ints([(pack.count() - before) as i64]);
+        }
+        let pack = pack.build();
+        debug_assert_eq!(pack.byte_len(), self.listpack_len());
+        pack
     }
-    for _ in 0..entries {
-        let flags = integer(iter)?;
-        integer(iter)?;
-        integer(iter)?;
-        let count = if flags & SAME_FIELDS != 0 {
-            skip(iter, master_fields)?;
-            3 + master_fields
-        } else {
-            let fields = natural(iter)?;
-            skip(iter, fields)?;
-            skip(iter, fields)?;
-            4 + 2 * fields
-        };
-        if natural(iter)? != count {
+
+    /// Checks and converts an untrusted listpack.
+    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, Corrupt> {
+        Node::from_listpack(&Listpack::from_bytes(bytes)?).ok_or(Corrupt { offset: 0 })
+    }
+
+    fn from_listpack(pack: &Listpack) -> Option<Node> {
+        // With damaged IDs, a node can need half as much again as its listpack, and a chunk ends at 4 GB.
+        if pack.byte_len() > 2 * MAX_NODE_BYTES {
             return None;
         }
+        let (mut node, mut entry) = (Node::with_capacity(pack.byte_len()), EntryWriter::new());
+        let iter = &mut pack.iter();
+        (node.live, node.deleted) = (unsigned(iter)?, unsigned(iter)?);
+        let master_fields = unsigned(iter)? as usize;
+        entry.field_count(master_fields);
+        copy(iter, master_fields, &mut entry)?;
+        if unsigned(iter)? != 0 {
+            return None;
+        }
+        entry.finish(&mut node, 0);
+        for _ in 0..node.live.checked_add(node.deleted)? {
+            let flags = integer(iter)? as u8 & (DELETED | SAME_FIELDS);
+            entry.begin(flags, integer(iter)?, integer(iter)?);
+            if flags & SAME_FIELDS != 0 {
+                copy(iter, master_fields, &mut entry)?;
+            } else {
+                let fields = unsigned(iter)? as usize;
+                entry.field_count(fields);
+                copy(iter, 2 * fields, &mut entry)?;
+            }
+            if unsigned(iter)? as usize != entry.elements {
+                return None;
+            }
+            entry.finish(&mut node, entry.elements);
+        }
+        node.shrink_to_fit();
+        iter.next().is_none().then_some(node)
     }
-    Some(())
 }
 
-/// Returns the next element. It must be stored as an integer, because such elements are changed in place.
+/// Returns the next element, which must be stored as an integer.
+#[inline(always)]
 fn integer(iter: &mut listpack::Iter<'_>) -> Option<i64> {
     match iter.next()? {
         Element::Int(value) => Some(value),
@@ -335,11 +397,14 @@ fn integer(iter: &mut listpack::Iter<'_>) -> Option<i64> {
     }
 }
 
-fn natural(iter: &mut listpack::Iter<'_>) -> Option<u64> {
-    u64::try_from(integer(iter)?).ok()
+fn unsigned(iter: &mut listpack::Iter<'_>) -> Option<u32> {
+    u32::try_from(integer(iter)?).ok()
 }
 
-/// Skips `count` elements, which must exist.
-fn skip(iter: &mut listpack::Iter<'_>, count: u64) -> Option<()> {
-    (0..count).try_for_each(|_| iter.next().map(|_| ()))
+/// Copies `count` elements, which must exist.
+fn copy<'a>(iter: &mut listpack::Iter<'a>, count: usize, entry: &mut EntryWriter<'a>) -> Option<()> {
+    for _ in 0..count {
+        entry.element(iter.next()?);
+    }
+    Some(())
 }

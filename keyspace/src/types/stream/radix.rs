@@ -100,6 +100,6 @@ mod tests {
     }
 
     fn node() -> Arc<Node> {
-        Arc::new(Node::new::<&[u8], &[u8]>(&[]))
+        Arc::new(Node::new::<&[u8], &[u8]>(&[], 0))
     }
 }

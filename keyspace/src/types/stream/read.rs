@@ -88,7 +88,7 @@ impl StreamValue {
         let consumer = group.id_of(consumer)?;
         let mut delivered = Delivered::default();
         let Some(start) = group.last_id.next() else { return Some(delivered) };
-        for entry in forward(nodes, start).filter(|entry| entry.id >= start && !entry.deleted) {
+        for entry in forward(nodes, start).filter(|entry| entry.id >= start && !entry.is_deleted()) {
             group.advance_over(entry.id, marks);
             delivered.advanced = true;
             visit(&entry);

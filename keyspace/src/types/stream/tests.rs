@@ -29,7 +29,9 @@ fn any_id() -> impl Strategy<Value = StreamId> {
 }
 
 fn fields() -> impl Strategy<Value = Vec<(Vec<u8>, Vec<u8>)>> {
-    let text = || prop_oneof!["[ab]{0,2}", "-?[0-9]{1,3}"].prop_map(String::into_bytes);
+    let text = || {
+        prop_oneof![5 => "[ab]{0,2}", 5 => "-?[0-9]{1,3}", 1 => "[a-z]{250,260}"].prop_map(String::into_bytes)
+    };
     prop_oneof![
         2 => prop::collection::vec(text(), 2)
             .prop_map(|values| ["f", "7"].iter().map(|name| name.as_bytes().to_vec()).zip(values).collect()),

@@ -7,7 +7,7 @@ use keyspace::types::list::{End, ListValue, Place, index_range};
 fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> HandlerResult {
     let key = args.key()?;
     let limits = &cx.settings.limits;
-    let elements: Vec<&[u8]> = args.rest().collect();
+    let elements = args.rest();
     let mut list = if creates {
         cx.keys.get_or_create::<ListValue>(key)?
     } else {
@@ -19,7 +19,7 @@ fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> Handle
             }
         }
     };
-    list.push_all(end, &elements, limits);
+    list.push_all(end, elements.clone(), limits);
     cx.reply.integer(list.len() as i64);
     drop(list);
     cx.keys.changed_by(elements.len(), key, Classes::LIST, push_event(end));
@@ -66,7 +66,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
     };
     let popped = match count {
         None => {
-            list.pop(end, limits).into_iter().for_each(|popped| cx.reply.bulk(&popped));
+            list.pop_with(end, limits, |popped| element(&mut cx.reply, popped));
             1
         }
         Some(0) => {
@@ -75,9 +75,12 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
         }
         Some(count) => pop_many(&mut list, end, count, limits, &mut cx.reply),
     };
+    let is_empty = list.is_empty();
     drop(list);
     cx.keys.changed_by(popped, key, Classes::LIST, pop_event(end));
-    cx.keys.remove_if_empty(key);
+    if is_empty {
+        cx.keys.remove_if_empty(key);
+    }
     Ok(())
 }
 
@@ -158,10 +161,10 @@ pub(super) fn move_element(
     to_end: End,
 ) -> HandlerResult {
     let limits = &cx.settings.limits;
-    if cx.keys.typed_mut::<ListValue>(from)?.is_none() {
+    let Some(len) = cx.keys.typed_mut::<ListValue>(from)?.map(|list| list.len()) else {
         cx.reply.null();
         return Ok(());
-    }
+    };
     cx.keys.typed_mut::<ListValue>(to)?;
     let Some(moved) = cx.keys.typed_mut::<ListValue>(from)?.and_then(|mut list| list.pop(from_end, limits))
     else {
@@ -173,7 +176,9 @@ pub(super) fn move_element(
     cx.keys.signal(to);
     cx.keys.event(Classes::LIST, push_event(to_end), to);
     cx.keys.changed(from, Classes::LIST, pop_event(from_end));
-    cx.keys.remove_if_empty(from);
+    if len == 1 {
+        cx.keys.remove_if_empty(from);
+    }
     Ok(())
 }
 

@@ -1,0 +1,435 @@
+//! The chunk: a sequence of strings and integers in one block of memory, for the nodes of lists and streams.
+//!
+//! ```text
+//!  │ free │ data 0 │ data 1 │ data 2 │ free │ header 2 │ header 1 │ header 0 │ free │
+//!
+//!  header 0 to 8     the data is an integer of this many bytes, little-endian
+//!  header 9 + n      the data is a string of n bytes
+//! ```
+//!
+//! A header is a [`varint`] that is written from right to left.
+//!
+//! A listpack stores each length twice, so that it can be read backwards. Here, the headers are next to each other, so
+//! one length is enough. A search by index reads only the headers. Elements are added and removed at both ends without
+//! moving the others.
+
+use super::listpack::Element;
+use super::{allocated, copy_text, varint};
+use std::ops::Range;
+
+/// The header of an empty string. Smaller ones belong to integers.
+const EMPTY_STRING: u64 = 9;
+/// The allocator rounds the size of blocks up to this one, so a chunk can use the rest.
+const ROUNDED_BYTES: usize = 512 << 10;
+
+#[derive(Clone, Default, Debug)]
+pub struct Chunk {
+    bytes: Box<[u8]>,
+    data: Range<u32>,
+    headers: Range<u32>,
+}
+
+/// The bytes that some elements need.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Size {
+    data: u32,
+    headers: u32,
+}
+
+impl Size {
+    #[inline]
+    fn of(header: u64) -> Size {
+        let data = u32::try_from(data_len(header)).expect("large elements are not in chunks");
+        Size { data, headers: varint::len_of(header) as u32 }
+    }
+
+    fn total(self) -> usize {
+        self.data as usize + self.headers as usize
+    }
+}
+
+/// The position before an element, or after the last one. Adding or removing an earlier element invalidates it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Pos(Size);
+
+/// Returns the size of the block for a chunk of `bytes`.
+fn capacity_of(bytes: usize) -> usize {
+    assert!(bytes <= u32::MAX as usize, "nodes have a maximum size");
+    if bytes <= ROUNDED_BYTES { allocated(bytes) } else { bytes }
+}
+
+fn indices(range: &Range<u32>) -> Range<usize> {
+    range.start as usize..range.end as usize
+}
+
+// ---- Reading ---------------------------------------------------------------------------------------------
+
+impl Chunk {
+    pub fn with_capacity(bytes: usize) -> Chunk {
+        let mut chunk = Chunk::default();
+        chunk.arrange(capacity_of(bytes), Size::default());
+        chunk
+    }
+
+    /// Returns the bytes that the elements need.
+    pub fn byte_len(&self) -> usize {
+        self.end().0.total()
+    }
+
+    /// Returns the allocated memory.
+    pub fn capacity(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub fn start(&self) -> Pos {
+        Pos::default()
+    }
+
+    #[inline]
+    pub fn end(&self) -> Pos {
+        Pos(Size { data: self.data.end - self.data.start, headers: self.headers.end - self.headers.start })
+    }
+
+    /// Returns the position `count` elements after `pos`, or the end.
+    #[inline]
+    pub fn after(&self, Pos(pos): Pos, count: usize) -> Pos {
+        let mut headers = &self.bytes[indices(&(self.headers.start..self.headers.end - pos.headers))];
+        let data: usize = (0..count).map_while(|_| take_first(&mut headers)).map(data_len).sum();
+        Pos(Size { data: pos.data + data as u32, headers: self.end().0.headers - headers.len() as u32 })
+    }
+
+    /// Returns the position `count` elements before `pos`, or the start.
+    #[inline]
+    pub fn before(&self, Pos(pos): Pos, count: usize) -> Pos {
+        let mut headers = &self.bytes[indices(&(self.headers.end - pos.headers..self.headers.end))];
+        let data: usize = (0..count).map_while(|_| take_last(&mut headers)).map(data_len).sum();
+        Pos(Size { data: pos.data - data as u32, headers: headers.len() as u32 })
+    }
+
+    #[inline]
+    pub fn iter(&self) -> Iter<'_> {
+        self.range(self.start()..self.end())
+    }
+
+    #[inline]
+    pub fn range(&self, Range { start: Pos(start), end: Pos(end) }: Range<Pos>) -> Iter<'_> {
+        let data = self.data.start + start.data..self.data.start + end.data;
+        let headers = self.headers.end - end.headers..self.headers.end - start.headers;
+        Iter { data: &self.bytes[indices(&data)], headers: &self.bytes[indices(&headers)] }
+    }
+}
+
+/// An iterator over elements, in both directions.
+#[derive(Clone, Default)]
+pub struct Iter<'a> {
+    data: &'a [u8],
+    headers: &'a [u8],
+}
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = Element<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Element<'a>> {
+        let header = take_first(&mut self.headers)?;
+        Some(decode(header, self.data.split_off(..data_len(header))?))
+    }
+}
+
+impl DoubleEndedIterator for Iter<'_> {
+    #[inline]
+    fn next_back(&mut self) -> Option<Self::Item> {
+        let header = take_last(&mut self.headers)?;
+        Some(decode(header, self.data.split_off(self.data.len() - data_len(header)..)?))
+    }
+}
+
+/// Removes the header of the first element.
+#[inline(always)]
+fn take_first(headers: &mut &[u8]) -> Option<u64> {
+    varint::read(|| headers.split_off_last().copied())
+}
+
+/// Removes the header of the last element.
+#[inline(always)]
+fn take_last(headers: &mut &[u8]) -> Option<u64> {
+    let mut header = u64::from(*headers.split_off_first()?);
+    while let [byte @ varint::MORE..=u8::MAX, rest @ ..] = *headers {
+        header = header << 7 | u64::from(byte & !varint::MORE);
+        *headers = rest;
+    }
+    Some(header)
+}
+
+// ---- Changes ---------------------------------------------------------------------------------------------
+
+impl Chunk {
+    #[inline(always)]
+    pub fn push_back(&mut self, element: Element<'_>) {
+        write_data(self.push_header(header_of(element)), element);
+    }
+
+    /// Appends a string of `len` bytes, and returns it to be filled.
+    pub fn push_string(&mut self, len: usize) -> &mut [u8] {
+        self.push_header(EMPTY_STRING + len as u64)
+    }
+
+    #[inline(always)]
+    fn push_header(&mut self, header: u64) -> &mut [u8] {
+        let size = Size::of(header);
+        self.reserve_back(size);
+        let (data_start, header_end) = (self.data.end, self.headers.start);
+        self.data.end += size.data;
+        self.headers.start -= size.headers;
+        self.write_header(data_start, header_end, header)
+    }
+
+    pub fn insert(&mut self, pos: Pos, element: Element<'_>) {
+        if pos == self.end() {
+            return self.push_back(element);
+        }
+        let header = header_of(element);
+        let (Pos(before), size) = (pos, Size::of(header));
+        if pos == self.start() {
+            self.extend_front(size);
+        } else {
+            self.reserve_back(size);
+            self.move_rest(
+                pos,
+                Pos(Size { data: before.data + size.data, headers: before.headers + size.headers }),
+            );
+        }
+        let data =
+            self.write_header(self.data.start + before.data, self.headers.end - before.headers, header);
+        write_data(data, element);
+    }
+
+    /// Writes a header, and returns the place for its data.
+    #[inline(always)]
+    fn write_header(&mut self, data_start: u32, header_end: u32, header: u64) -> &mut [u8] {
+        let mut at = header_end as usize;
+        varint::write(header, |byte| {
+            at -= 1;
+            self.bytes[at] = byte;
+        });
+        &mut self.bytes[data_start as usize..][..data_len(header)]
+    }
+
+    #[inline]
+    pub fn remove(&mut self, Range { start, end }: Range<Pos>) {
+        if start == self.start() {
+            self.data.start += end.0.data;
+            self.headers.end -= end.0.headers;
+        } else {
+            self.move_rest(end, start);
+        }
+    }
+
+    /// Returns the data of the elements from `pos` on, to change a string in place.
+    pub fn data_from(&mut self, Pos(pos): Pos) -> &mut [u8] {
+        &mut self.bytes[indices(&(self.data.start + pos.data..self.data.end))]
+    }
+
+    /// Frees unused memory.
+    pub fn shrink_to_fit(&mut self) {
+        let capacity = capacity_of(self.byte_len());
+        if capacity < self.capacity() {
+            self.arrange(capacity, Size::default());
+        }
+    }
+
+    /// Makes room for an element before the first one.
+    #[inline]
+    fn extend_front(&mut self, size: Size) {
+        if self.data.start < size.data || self.capacity() < (self.headers.end + size.headers) as usize {
+            // The free memory is divided so that as many elements of the average size fit as possible.
+            let (capacity, needed) = (self.capacity_for(size), self.byte_len() + size.total());
+            let free = (capacity - needed) as u64;
+            let for_headers = free * u64::from(self.end().0.headers + size.headers) / needed as u64;
+            let data = size.data + (free - for_headers) as u32;
+            self.arrange(capacity, Size { data, headers: size.headers + for_headers as u32 });
+        }
+        self.data.start -= size.data;
+        self.headers.end += size.headers;
+    }
+
+    /// Makes sure that `size` is free after the last element.
+    #[inline(always)]
+    fn reserve_back(&mut self, size: Size) {
+        if ((self.headers.start - self.data.end) as usize) < size.total() {
+            self.arrange(self.capacity_for(size), Size::default());
+        }
+    }
+
+    /// Moves all elements after `from`, so that they begin at `to`.
+    #[inline]
+    fn move_rest(&mut self, Pos(from): Pos, Pos(to): Pos) {
+        let data = self.data.start + from.data..self.data.end;
+        let headers = self.headers.start..self.headers.end - from.headers;
+        self.data.end = self.data.end - from.data + to.data;
+        self.headers.start = self.headers.start + from.headers - to.headers;
+        if !headers.is_empty() {
+            self.bytes.copy_within(indices(&data), (self.data.start + to.data) as usize);
+            self.bytes.copy_within(indices(&headers), self.headers.start as usize);
+        }
+    }
+
+    fn capacity_for(&self, more: Size) -> usize {
+        let (needed, present) = (self.byte_len() + more.total(), self.capacity());
+        if needed <= present {
+            present
+        } else {
+            capacity_of(needed.max((present + present / 8).min(u32::MAX as usize)))
+        }
+    }
+
+    /// Moves the elements, so that `front` is free before the first one, and the rest of `capacity` after the last one.
+    #[cold]
+    fn arrange(&mut self, capacity: usize, front: Size) {
+        let (Pos(used), old_data, old_headers) = (self.end(), indices(&self.data), indices(&self.headers));
+        let headers_end = capacity as u32 - front.headers;
+        self.data = front.data..front.data + used.data;
+        self.headers = headers_end - used.headers..headers_end;
+        let (data, headers) = (indices(&self.data), indices(&self.headers));
+        if capacity != self.capacity() {
+            let old = std::mem::replace(&mut self.bytes, vec![0; capacity].into());
+            self.bytes[data].copy_from_slice(&old[old_data]);
+            self.bytes[headers].copy_from_slice(&old[old_headers]);
+        } else if data.start <= old_data.start {
+            self.bytes.copy_within(old_data, data.start);
+            self.bytes.copy_within(old_headers, headers.start);
+        } else {
+            // The data could overwrite the old headers.
+            self.bytes.copy_within(old_headers, headers.start);
+            self.bytes.copy_within(old_data, data.start);
+        }
+    }
+}
+
+// ---- Elements --------------------------------------------------------------------------------------------
+
+/// Returns the bytes that an element needs.
+#[inline]
+pub fn element_len(element: Element<'_>) -> usize {
+    Size::of(header_of(element)).total()
+}
+
+/// Appends an element with its header before it, for a sequence that is read only forwards.
+#[inline(always)]
+pub fn write_element(out: &mut Vec<u8>, element: Element<'_>) {
+    let header = header_of(element);
+    varint::write(header, |byte| out.push(byte));
+    match element {
+        Element::Bytes(text) => out.extend_from_slice(text),
+        Element::Int(value) => {
+            let end = out.len() + data_len(header);
+            out.extend_from_slice(&value.to_le_bytes());
+            out.truncate(end);
+        }
+    }
+}
+
+/// Removes an element that [`write_element`] has written from the beginning of `bytes`.
+#[inline(always)]
+pub fn take_element<'a>(bytes: &mut &'a [u8]) -> Option<Element<'a>> {
+    let header = varint::take(bytes)?;
+    Some(decode(header, bytes.split_off(..data_len(header))?))
+}
+
+#[inline]
+pub fn header_of(element: Element<'_>) -> u64 {
+    match element {
+        Element::Bytes(bytes) => EMPTY_STRING + bytes.len() as u64,
+        Element::Int(0) => 0,
+        Element::Int(value) => {
+            let magnitude = if value < 0 { !value } else { value };
+            // The sign needs another bit.
+            u64::from((i64::BITS - magnitude.leading_zeros() + 1).div_ceil(8))
+        }
+    }
+}
+
+#[inline(always)]
+fn data_len(header: u64) -> usize {
+    header.checked_sub(EMPTY_STRING).unwrap_or(header) as usize
+}
+
+#[inline(always)]
+fn write_data(data: &mut [u8], element: Element<'_>) {
+    match element {
+        Element::Bytes(text) => copy_text(data, text),
+        Element::Int(value) => (0..8).zip(data).for_each(|(at, byte)| *byte = (value >> (8 * at)) as u8),
+    }
+}
+
+#[inline(always)]
+fn decode(header: u64, data: &[u8]) -> Element<'_> {
+    if header >= EMPTY_STRING { Element::Bytes(data) } else { Element::Int(integer(data)) }
+}
+
+fn integer(data: &[u8]) -> i64 {
+    let Some((&highest, lower)) = data.split_last() else { return 0 };
+    lower.iter().rev().fold(i64::from(highest as i8), |value, &byte| value << 8 | i64::from(byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::listpack;
+
+    fn random_element<'a>(rng: &mut fastrand::Rng, text: &'a [u8]) -> Element<'a> {
+        let text = &text[rng.usize(..100)..];
+        match rng.u8(..50) {
+            0 => Element::Bytes(&text[..rng.usize(16_370..16_380)]),
+            1..10 => Element::Bytes(&text[..rng.usize(115..125)]),
+            10..30 => Element::Bytes(&text[..rng.usize(..20)]),
+            _ => Element::Int(rng.i64(..) >> rng.u8(..64)),
+        }
+    }
+
+    #[test]
+    fn behaves_like_a_vector() {
+        for seed in 0..200 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let text: Vec<u8> = (0..17_000).map(|_| rng.u8(..)).collect();
+            let (mut chunk, mut model) = (Chunk::with_capacity(rng.usize(..200)), Vec::new());
+            for _ in 0..300 {
+                let index = [0, model.len(), rng.usize(..=model.len())][rng.usize(..3)];
+                let pos = chunk.after(chunk.start(), index);
+                assert!(pos == chunk.before(chunk.end(), model.len() - index), "seed {seed}");
+                match rng.u8(..20) {
+                    0 => chunk.shrink_to_fit(),
+                    1..9 => {
+                        let count = rng.usize(..=(model.len() - index).min(4));
+                        let range = pos..chunk.after(pos, count);
+                        assert!(
+                            chunk.range(range.clone()).eq(model.drain(index..index + count)),
+                            "seed {seed}"
+                        );
+                        chunk.remove(range);
+                    }
+                    _ => {
+                        model.insert(index, random_element(&mut rng, &text));
+                        chunk.insert(pos, model[index]);
+                    }
+                }
+                assert!(chunk.iter().eq(model.iter().copied()), "seed {seed}");
+                assert!(chunk.iter().rev().eq(model.iter().rev().copied()), "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn elements_are_read_back_and_need_no_more_than_in_a_listpack() {
+        let text = vec![b'x'; 20_000];
+        let limits = (0..64).map(|bits| i64::MAX >> bits).flat_map(|n| [n, n.wrapping_add(1), !n, -n]);
+        for element in limits.map(Element::Int).chain((0..text.len()).map(|len| Element::Bytes(&text[..len])))
+        {
+            let mut bytes = Vec::new();
+            write_element(&mut bytes, element);
+            assert_eq!(take_element(&mut &bytes[..]), Some(element));
+            assert_eq!(bytes.len(), element_len(element));
+            assert!(bytes.len() <= listpack::element_len(element), "{element:?}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Numbers in LEB128: seven bits per byte, the lowest first. All bytes except the last have their highest bit set.
+
+/// The bit that says that another byte follows.
+pub const MORE: u8 = 0x80;
+
+/// Returns the number of bytes that a number needs.
+#[inline]
+pub fn len_of(number: u64) -> usize {
+    if number < u64::from(MORE) { 1 } else { number.ilog2() as usize / 7 + 1 }
+}
+
+/// Passes the bytes of a number to `put`.
+#[inline]
+pub fn write(number: u64, mut put: impl FnMut(u8)) {
+    let mut rest = number;
+    while rest >= u64::from(MORE) {
+        put(rest as u8 | MORE);
+        rest >>= 7;
+    }
+    put(rest as u8);
+}
+
+/// Reads a number that [`write`] has written. `next` returns its bytes.
+#[inline(always)]
+pub fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
+    let mut byte = next()?;
+    if byte < MORE {
+        return Some(u64::from(byte));
+    }
+    let (mut number, mut shift) = (u64::from(byte & !MORE), 0);
+    while byte >= MORE {
+        byte = next()?;
+        shift += 7;
+        number |= u64::from(byte & !MORE) << shift;
+    }
+    Some(number)
+}
+
+/// Removes a number from the beginning of `bytes`.
+#[inline(always)]
+pub fn take(bytes: &mut &[u8]) -> Option<u64> {
+    read(|| bytes.split_off_first().copied())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_of_all_sizes_are_read_back() {
+        for number in (0..64).flat_map(|bit| [(1 << bit) - 1, 1 << bit]).chain([u64::MAX]) {
+            let mut bytes = Vec::new();
+            write(number, |byte| bytes.push(byte));
+            assert_eq!(bytes.len(), len_of(number));
+            let mut rest = &bytes[..];
+            assert_eq!((take(&mut rest), rest.len()), (Some(number), 0));
+        }
+    }
+}
