@@ -89,7 +89,7 @@ impl Intset {
     }
 
     pub fn len(&self) -> usize {
-        (self.bytes.len() - HEADER_LEN) / self.width()
+        (self.bytes.len() - HEADER_LEN) >> self.width().trailing_zeros()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -132,16 +132,12 @@ impl Intset {
         if self.max().is_none_or(|max| value > max) {
             return Err(self.len());
         }
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.at(middle).cmp(&value) {
-                std::cmp::Ordering::Equal => return Ok(middle),
-                std::cmp::Ordering::Less => low = middle + 1,
-                std::cmp::Ordering::Greater => high = middle,
-            }
+        let integers = &self.bytes[HEADER_LEN..];
+        match self.width() {
+            2 => integers.as_chunks().0.binary_search_by_key(&value, |&le| i16::from_le_bytes(le).into()),
+            4 => integers.as_chunks().0.binary_search_by_key(&value, |&le| i32::from_le_bytes(le).into()),
+            _ => integers.as_chunks().0.binary_search_by_key(&value, |&le| i64::from_le_bytes(le)),
         }
-        Err(low)
     }
 
     /// Adds an integer. Returns `false` if it exists.

@@ -1,6 +1,7 @@
 //! Listpacks that contain pairs: fields and values of a hash, or members and scores of a sorted set.
 
 use super::Corrupt;
+use crate::hash::hash;
 use crate::types::listpack::{Element, Iter, Listpack, Pos};
 use std::collections::BTreeSet;
 
@@ -32,6 +33,7 @@ impl<'a> Pairs<'a> {
 impl<'a> Iterator for Pairs<'a> {
     type Item = (Element<'a>, Element<'a>);
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         Some((self.0.next()?, self.0.next()?))
     }
@@ -48,6 +50,13 @@ impl DoubleEndedIterator for Pairs<'_> {
 pub fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
     if pack.is_empty() || !pack.len().is_multiple_of(stride) {
         return Err(Corrupt { offset: 4 });
+    }
+    // Sorting hashes is faster than sorting texts.
+    let mut hashes = Vec::with_capacity(pack.len() / stride);
+    hashes.extend(pack.iter().step_by(stride).map(|key| hash(key.text(&mut itoa::Buffer::new()))));
+    hashes.sort_unstable();
+    if hashes.is_sorted_by(|a, b| a < b) {
+        return Ok(());
     }
     let mut seen = BTreeSet::new();
     for key in pack.iter().step_by(stride) {

@@ -23,6 +23,7 @@ use super::{Corrupt, Limits};
 use crate::hash::hash;
 use crate::types::bytes::PackBytes;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES};
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 use tree::{At, Bound, Spot, Tree};
@@ -174,9 +175,9 @@ impl ZSetValue {
     /// listpack, or a score that is NaN is an error. Unsorted elements are sorted.
     pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 2)?;
-        let (mut in_order, mut last) = (true, None::<(f64, Vec<u8>)>);
+        let (mut in_order, mut last) = (true, None::<(f64, Cow<'_, [u8]>)>);
         for (member, score) in Pairs::of(&pack) {
-            let (member, score) = (member.to_vec(), pack::score_of(score));
+            let (member, score) = (member.to_text(), pack::score_of(score));
             if score.is_nan() {
                 return Err(Corrupt { offset: 0 });
             }

@@ -22,6 +22,10 @@ pub fn find(pack: &Listpack, member: &[u8]) -> Option<(Pos, f64)> {
 
 /// Inserts a new member at its position.
 pub fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
+    // Scores are often times, so the new member is the last one.
+    if pack.iter().next_back().is_some_and(|last| score_of(last) < score) {
+        return push(pack, member, score);
+    }
     let mut pairs = Pairs::of(pack);
     let at = At(score, member);
     let after = loop {
@@ -66,7 +70,20 @@ pub fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
         let mut buffer = itoa::Buffer::new();
         bound.is_before(score_of(score), || member.text(&mut buffer))
     };
-    Pairs::of(pack).take_while(|&pair| is_before(pair)).count()
+    let (mut rest, mut skipped) = (Pairs::of(pack), 0);
+    // Parsing a score takes longer than skipping it. A bound without a score is compared with all members, as in Redis,
+    // because they need not be in order.
+    if bound.score().is_some() && rest.clone().next().is_some_and(is_before) {
+        const STEP: usize = 8;
+        if rest.clone().next_back().is_some_and(is_before) {
+            return pack.len() / 2;
+        }
+        let mut ahead = rest.clone();
+        while ahead.nth(STEP - 1).is_some_and(is_before) {
+            (rest, skipped) = (ahead.clone(), skipped + STEP);
+        }
+    }
+    skipped + rest.take_while(|&pair| is_before(pair)).count()
 }
 
 /// Returns the elements with these ranks.

@@ -262,9 +262,7 @@ fn ascending_and_descending_members() {
         }
         let Repr::Tree(tree) = &zset.repr else { panic!("a listpack") };
         tree.check();
-        if !descending {
-            assert!(tree.leaf_count() < 30_000 / 60, "{} leaves", tree.leaf_count());
-        }
+        assert!(tree.leaf_count() < 30_000 / 60, "{} leaves", tree.leaf_count());
         assert_eq!(zset.ranks_by_score(&ScoreRange::parse(b"(100", b"200").unwrap()).len(), 100);
     }
 }

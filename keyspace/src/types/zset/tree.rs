@@ -175,6 +175,13 @@ impl Tree {
 
     /// Returns the position of a bound, in the last leaf that begins before it. `None` if the tree is empty.
     fn locate(&self, bound: &impl Bound) -> Option<Place> {
+        // In RDB files, the members are in descending order, so each is inserted at the beginning.
+        let first = Place { branch: 0, slot: 0, offset: 0 };
+        if bound.score().is_some()
+            && !bound.is_before(self.branches.first()?.firsts[0], || self.leaf_at(first).member(0))
+        {
+            return Some(first);
+        }
         let place = self.locate_leaf(bound)?;
         let leaf = self.leaf_at(place);
         Some(Place { offset: bound.partition(leaf.scores(), |offset| leaf.member(offset)), ..place })
@@ -420,17 +427,22 @@ impl Tree {
         let branch = &self.branches[place.branch];
         let id = branch.leaves[place.slot];
         let leaf = self.leaves.get_mut(id);
-        // If a set is filled in ascending order, its leaves stay full.
+        // If a set is filled in ascending or descending order, its leaves stay full.
         let is_tail = place.slot + 1 == branch.leaves.len() && place.branch + 1 == self.branches.len();
         let ascending = is_tail && place.offset + 1 == leaf.len();
-        let middle = if ascending { leaf.len() - 1 } else { leaf.len() / 2 };
-        let tail = leaf.split_off(middle);
-        let tail_hashes = tail.hashes().to_vec();
-        let tail_id = self.leaves.add(tail);
-        tail_hashes.into_iter().for_each(|hash| self.index.repoint(hash, id, tail_id));
+        let descending = place == Place { branch: 0, slot: 0, offset: 0 };
+        let moved = if descending {
+            let rest = leaf.split_off(1);
+            std::mem::replace(leaf, rest)
+        } else {
+            leaf.split_off(if ascending { leaf.len() - 1 } else { leaf.len() / 2 })
+        };
+        let moved_hashes = moved.hashes().to_vec();
+        let moved_id = self.leaves.add(moved);
+        moved_hashes.into_iter().for_each(|hash| self.index.repoint(hash, id, moved_id));
 
         let branch = &mut self.branches[place.branch];
-        branch.leaves.insert(place.slot + 1, tail_id);
+        branch.leaves.insert(place.slot + usize::from(!descending), moved_id);
         branch.firsts.insert(place.slot + 1, 0.0);
         branch.counts.insert(place.slot + 1, 0);
         self.refresh(place.branch, place.slot);

@@ -39,6 +39,8 @@ use std::time::Instant;
 
 /// The maximum number of keys that are prefetched. The processor's cache has room for the memory of as many.
 const PREFETCHED_MAX: usize = 2048;
+/// Fewer keys are not prefetched, because this would cost more than it saves.
+const PREFETCHED_MIN: usize = 3;
 
 /// A command that was found in the table, and what the checks need to know about it.
 #[derive(Clone, Copy)]
@@ -388,7 +390,7 @@ impl Executor {
             Target::Keys => {
                 self.places.clear();
                 collect_places(command, argv, db, &mut self.places);
-                if self.places.len() > 1 {
+                if self.places.len() >= PREFETCHED_MIN {
                     self.prefetch(command, argv, db);
                 }
                 Guards::all(&self.server.data, &mut self.places, rules.writes)

@@ -31,7 +31,11 @@ fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k
 /// Calls `show` for each member that is in all sets.
 fn intersect<'k>(sets: &[Option<&'k SetValue>], show: impl FnMut(Element<'k>) -> ControlFlow<()>) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<_>>>() else { return };
-    sets.sort_by_cached_key(|set| set.len());
+    // The smallest sets come first. Few members are left after them, so the order of the others does not matter.
+    for first in 0..sets.len().min(3) {
+        let smallest = (first..sets.len()).min_by_key(|&at| sets[at].len()).unwrap_or(first);
+        sets.swap(first, smallest);
+    }
     let Some((smallest, others)) = sets.split_first() else { return };
     let others: Vec<_> = others.iter().copied().filter(|set| !std::ptr::eq(*set, *smallest)).collect();
     select(smallest, &others, true, show);
@@ -61,11 +65,14 @@ fn select<'k>(
     in_all: bool,
     mut show: impl FnMut(Element<'k>) -> ControlFlow<()>,
 ) {
-    const BATCH: usize = 512;
+    const BATCH_MAX: usize = 512;
+    // The first batches are small, because `show` may need only a few members (LIMIT).
+    let mut batch_len = 8;
     let mut members = set.iter();
     let mut batch = Vec::new();
     loop {
-        batch.extend(members.by_ref().take(BATCH));
+        batch.extend(members.by_ref().take(batch_len));
+        batch_len = BATCH_MAX.min(8 * batch_len);
         if batch.is_empty() {
             return;
         }
