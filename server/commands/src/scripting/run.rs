@@ -352,7 +352,9 @@ impl<'r, 'c> Run<'r, 'c> {
         if command.one_key_first {
             let place = (db, self.slot_of(argv.get(1)));
             self.check_routing(command, argv, &[place])?;
-            return self.lock_places(command, &[place]);
+            self.lock_places(command, &[place])?;
+            self.cx.keys.focus(Some(place.1));
+            return Ok(());
         }
         let mut places = std::mem::take(&mut self.places);
         places.clear();
@@ -520,6 +522,7 @@ impl Host for Run<'_, '_> {
         cx.reply.resp = self.resp;
         let outer = std::mem::replace(&mut cx.command, command);
         call(cx, command, argv, &mut self.timer);
+        cx.keys.focus(None);
         cx.command = outer;
         cx.reply.resp = self.reply_resp;
         debug_assert!(cx.wait.is_none(), "a command waits inside a script");

@@ -64,6 +64,9 @@ impl<'a> ReplyReader<'a> {
     }
 
     fn length(line: &[u8]) -> Option<usize> {
+        if let [digit @ b'0'..=b'9'] = line {
+            return Some(usize::from(digit - b'0'));
+        }
         usize::try_from(parse_i64(line)?).ok()
     }
 
@@ -128,6 +131,7 @@ impl<'a> ReplyReader<'a> {
     }
 
     /// Converts the next value. A short text is passed to Lua directly, without a handle.
+    #[inline(always)]
     pub fn item(&mut self) -> Result<Either<&'a str, Value>> {
         let before = self.bytes;
         if let Some((b'$', line)) = self.line().split_first()
@@ -348,6 +352,16 @@ fn without_line_break(b: u8) -> u8 {
     if matches!(b, b'\r' | b'\n') { b' ' } else { b }
 }
 
+/// Converts an argument like `lua_tonumber`. mlua would pass even an integer to Lua and back.
+#[inline]
+pub fn to_number(lua: &Lua, value: Option<&Value>) -> Result<Option<f64>> {
+    match value {
+        None => Ok(None),
+        Some(Value::Integer(n)) => Ok(Some(*n as f64)),
+        Some(other) => lua.coerce_number(other.clone()),
+    }
+}
+
 /// Converts a number like C on x86-64: a number that does not fit becomes the smallest integer.
 pub fn to_integer(n: f64) -> i64 {
     const LEAST: f64 = i64::MIN as f64;
@@ -370,13 +384,17 @@ pub fn to_unsigned(n: f64) -> u64 {
     }
 }
 
+/// Returns a number if it is passed to commands as an integer. The limit of Redis is half the largest integer.
+pub fn exact_integer(n: f64) -> Option<i64> {
+    (n.abs() <= (i64::MAX / 2) as f64 && n as i64 as f64 == n).then_some(n as i64)
+}
+
 /// Formats a number as an argument of a command: as an integer if it is one, otherwise with the fewest digits
 /// that give the same number.
 pub fn number_text(n: f64) -> Vec<u8> {
     let mut text = Vec::with_capacity(24);
-    // The limit of Redis is half the largest integer.
-    if n.fract() == 0.0 && n.abs() <= (i64::MAX / 2) as f64 {
-        text.extend_from_slice(itoa::Buffer::new().format(n as i64).as_bytes());
+    if let Some(n) = exact_integer(n) {
+        text.extend_from_slice(itoa::Buffer::new().format(n).as_bytes());
     } else if n.is_nan() {
         text.extend_from_slice(if n.is_sign_negative() { b"-nan" } else { b"nan" });
     } else {

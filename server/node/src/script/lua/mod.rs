@@ -83,12 +83,13 @@ pub struct Interpreter {
     scripts: HashMap<Sha, Compiled>,
     scripts_epoch: u64,
     /// By library id and function name.
-    functions: HashMap<u64, HashMap<Vec<u8>, Function>>,
+    functions: HashMap<u64, HashMap<Vec<u8>, Compiled>>,
     libraries_epoch: u64,
     /// The memory of this state when [`COUNT_STEP_BYTES`] was last exceeded.
     counted_bytes: usize,
 }
 
+#[derive(Clone)]
 struct Compiled {
     function: Function,
     /// The code can use the `table` library, whose C functions can write into a view.
@@ -172,10 +173,14 @@ impl Interpreter {
         Err([b"Error registering functions: ", &text[..]].concat())
     }
 
-    fn function(&mut self, library: &Arc<Library>, name: &[u8]) -> Result<Function, Vec<u8>> {
+    fn function(&mut self, library: &Arc<Library>, name: &[u8]) -> Result<Compiled, Vec<u8>> {
         if !self.functions.contains_key(&library.id) {
             let loaded = self.load_code(library.code(), None)?;
-            let by_name = loaded.into_iter().map(|(spec, function)| (spec.name, function)).collect();
+            let reaches_tables = reaches_tables(library.code());
+            let by_name = loaded
+                .into_iter()
+                .map(|(spec, function)| (spec.name, Compiled { function, reaches_tables }))
+                .collect();
             self.functions.insert(library.id, by_name);
         }
         let found = self.functions.get(&library.id).and_then(|functions| functions.get(name));
@@ -221,7 +226,7 @@ impl Interpreter {
             }
             Code::Function(library, name) => {
                 of_library = self.function(library, name)?;
-                (&of_library, true, name)
+                (&of_library.function, of_library.reaches_tables, name)
             }
         };
         let (environment, run) = match (job.code, &self.for_functions) {
@@ -385,9 +390,9 @@ impl Environment {
     }
 }
 
-/// Whether code can access the `table` library, by its name or by functions that list the globals.
+/// Whether code can access the `table` library, by its name, or by functions that list the globals or compile text.
 fn reaches_tables(code: &[u8]) -> bool {
-    [&b"table"[..], b"_G", b"env", b"pairs", b"next"]
+    [&b"table"[..], b"_G", b"env", b"pairs", b"next", b"load"]
         .iter()
         .any(|word| memchr::memmem::find(code, word).is_some())
 }

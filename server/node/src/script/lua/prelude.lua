@@ -117,7 +117,7 @@ local RESULTS_MAX = 8000 -- the size of Lua's stack
 local INT_MAX = 2147483647
 
 function globals.unpack(t, first, last)
-  if type(t) == 'table' then
+  if type(t) == 'table' and (first or last or #t > RESULTS_MAX) then
     local i, j = tonumber(first or 1), tonumber(last or #t)
     if i and j then
       if not (i >= -INT_MAX and i <= INT_MAX and j >= -INT_MAX and j <= INT_MAX) then

@@ -1,9 +1,9 @@
 //! math.random. It is the 48-bit linear congruential generator of drand48, so a seed gives the same numbers
 //! everywhere.
 
-use super::convert::to_integer;
+use super::convert::{to_integer, to_number};
 use super::errors;
-use mlua::{Lua, MultiValue, Result, Value};
+use mlua::{Lua, MultiValue, Result};
 use std::cell::Cell;
 
 /// Random numbers are smaller than this.
@@ -63,10 +63,9 @@ impl Lrand48 {
 
 /// Converts an argument like `luaL_checkint`: returns the low 32 bits of a number.
 fn integer(lua: &Lua, args: &MultiValue, at: usize, function: &str) -> Result<i32> {
-    let value = args.get(at).cloned();
-    let number = lua.coerce_number(value.clone().unwrap_or(Value::Nil))?;
-    let number =
-        number.ok_or_else(|| errors::argument_type(lua, at + 1, function, "number", value.as_ref()))?;
+    let value = args.get(at);
+    let number = to_number(lua, value)?;
+    let number = number.ok_or_else(|| errors::argument_type(lua, at + 1, function, "number", value))?;
     Ok(to_integer(number) as i32)
 }
 

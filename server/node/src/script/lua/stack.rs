@@ -10,7 +10,7 @@
 #![allow(unsafe_code)]
 
 use super::bridge::Unlimited;
-use super::convert::{number_text, to_int};
+use super::convert::{exact_integer, number_text, to_int};
 use mlua::state::RawLua;
 use mlua::{Either, FromLua, FromLuaMulti, IntoLua, Lua, MultiValue, Result, Value, ffi};
 use protocol::ArgVec;
@@ -42,6 +42,13 @@ impl Words {
         argv.clear();
         Words { argv, is_malformed: false }
     }
+
+    fn push_number(&mut self, n: f64) {
+        match exact_integer(n) {
+            Some(n) => self.argv.push(itoa::Buffer::new().format(n).as_bytes()),
+            None => self.argv.push(&number_text(n)),
+        }
+    }
 }
 
 impl From<ArgVec> for Words {
@@ -64,8 +71,8 @@ impl FromLuaMulti for Words {
         for value in &values {
             match value {
                 Value::String(text) => words.argv.push(&text.as_bytes()),
-                Value::Integer(n) => words.argv.push(&number_text(*n as f64)),
-                Value::Number(n) => words.argv.push(&number_text(*n)),
+                Value::Integer(n) => words.push_number(*n as f64),
+                Value::Number(n) => words.push_number(*n),
                 _ => words.is_malformed = true,
             }
         }
@@ -76,9 +83,9 @@ impl FromLuaMulti for Words {
         let mut words = Words::none();
         for at in -count..0 {
             // SAFETY: the caller guarantees that this many values are on top of the stack.
-            match unsafe { Plain::at(at, lua) } {
+            match unsafe { Plain::at(at, lua.state()) } {
                 Plain::Text(text) => words.argv.push(text),
-                Plain::Number(n) => words.argv.push(&number_text(n)),
+                Plain::Number(n) => words.push_number(n),
                 Plain::Other => words.is_malformed = true,
             }
         }
@@ -101,7 +108,7 @@ impl FromLua for Returned {
     unsafe fn from_stack(at: c_int, lua: &RawLua) -> Result<Returned> {
         // SAFETY: the caller guarantees that there is a value, and that the stack has room.
         unsafe {
-            match Plain::at(at, lua) {
+            match Plain::at(at, lua.state()) {
                 Plain::Text(text) if text.len() <= SHORT_BYTES => Ok(Returned::Text(text.to_vec())),
                 _ => Value::from_stack(at, lua).map(Returned::Value),
             }
@@ -130,7 +137,7 @@ impl IntoLua for Answer {
 }
 
 /// A value that is read without a handle.
-enum Plain<'a> {
+pub enum Plain<'a> {
     Text(&'a [u8]),
     Number(f64),
     Other,
@@ -142,8 +149,7 @@ impl Plain<'_> {
     /// # Safety
     /// There must be a value at this position, and it must stay there unchanged as long as the result is
     /// used.
-    unsafe fn at<'a>(at: c_int, lua: &'a RawLua) -> Plain<'a> {
-        let state = lua.state();
+    pub unsafe fn at<'a>(at: c_int, state: State) -> Plain<'a> {
         // SAFETY: by the contract, there is a value at this position. For a string, `lua_tolstring` returns
         // the address of its bytes, which Lua neither moves nor frees while it is on the stack. It converts
         // and allocates only for a number. `lua_tonumber` of a number copies it.

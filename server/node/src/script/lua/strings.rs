@@ -1,5 +1,5 @@
-//! `string.find`, `match`, `gmatch`, `gsub` and `rep` for Lua, based on [`crate::script::patterns`]. A leaf
-//! module of unsafe code.
+//! `string.find`, `match`, `gmatch`, `gsub` and `rep` for Lua, based on [`crate::script::patterns`], and a
+//! faster `string.format`. A leaf module of unsafe code.
 //!
 //! Lua calls them as C functions. So errors have the texts and positions of Lua's own library, and errors of
 //! a function that was passed to `gsub` are passed on unchanged. Lua raises an error by a jump out of the
@@ -9,6 +9,7 @@
 //! Variables that own memory are only in [`search`] and [`make`], where nothing raises an error.
 #![allow(unsafe_code)]
 
+use super::stack::Plain;
 use crate::script::patterns::{Capture, Failure, Matcher, Pulse, Workspace, is_plain};
 use mlua::{Function, Lua, Result, Table, ffi};
 use std::cell::RefCell;
@@ -26,7 +27,7 @@ const MADE_MAX_BYTES: usize = 512 << 20;
 /// The buffer of a new text is used again, unless it is longer than this.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// The first upvalue of each function: a function that is called regularly, and raises an error if the script
+/// The first upvalue of each function except `format`: a function that is called regularly, and raises an error if the script
 /// must end.
 const TICK: c_int = ffi::lua_upvalueindex(1);
 
@@ -47,10 +48,14 @@ struct Work {
 pub fn library(lua: &Lua, tick: Function) -> Result<Table> {
     let functions: [(&std::ffi::CStr, ffi::lua_CFunction); 5] =
         [(c"find", find), (c"match", first_match), (c"gmatch", gmatch), (c"gsub", gsub), (c"rep", rep)];
-    // SAFETY: this runs in protected mode, and `tick` is the only value on the stack. The table replaces it.
+    let lua_format: Function = lua.globals().get::<Table>("string")?.get("format")?;
+    // SAFETY: this runs in protected mode, with these two functions on the stack. The table replaces them.
     unsafe {
-        lua.exec_raw(tick, |state| {
+        lua.exec_raw((tick, lua_format), |state| {
             ffi::lua_createtable(state, 0, functions.len() as c_int);
+            ffi::lua_insert(state, 2);
+            ffi::lua_pushcclosure(state, format, 1);
+            ffi::lua_setfield(state, 2, c"format".as_ptr());
             for (name, function) in functions {
                 ffi::lua_pushvalue(state, 1);
                 ffi::lua_pushcclosure(state, function, 1);
@@ -485,4 +490,55 @@ unsafe extern "C-unwind" fn rep(state: State) -> c_int {
         }
     }
     1
+}
+
+/// `string.format`. Lua's own function, which is the upvalue, calls `sprintf` for each value. It still handles all cases
+/// except the most frequent ones, and all errors.
+unsafe extern "C-unwind" fn format(state: State) -> c_int {
+    let mut is_made = false;
+    // SAFETY: Lua calls this. Lua's function gets the unchanged stack, and uses no upvalues.
+    unsafe {
+        make(|_, made| {
+            let arguments = (1..=ffi::lua_gettop(state)).map(|at| Plain::at(at, state));
+            is_made = format_simple(arguments, made).is_some();
+            Ok(0)
+        });
+        if is_made {
+            push_made(state);
+            return 1;
+        }
+        match ffi::lua_tocfunction(state, ffi::lua_upvalueindex(1)) {
+            Some(lua_format) => lua_format(state),
+            None => fail(state, "internal error"),
+        }
+    }
+}
+
+/// Formats short strings with `%s`, and integers with `%s` or `%d`. Returns `None` for anything else.
+fn format_simple<'a>(mut arguments: impl Iterator<Item = Plain<'a>>, made: &mut Vec<u8>) -> Option<()> {
+    /// `%s` writes numbers from here on with an exponent.
+    const EXPONENT_FROM: f64 = 1e14;
+    let Plain::Text(mut rest) = arguments.next()? else { return None };
+    while let Some(&byte) = rest.split_off_first() {
+        if made.len() + rest.len() > SPARE_BYTES {
+            return None;
+        }
+        if byte != b'%' {
+            made.push(byte);
+            continue;
+        }
+        match (rest.split_off_first()?, arguments.next()?) {
+            (b's', Plain::Text(text)) if text.len() <= SPARE_BYTES && !text.contains(&0) => {
+                made.extend_from_slice(text);
+            }
+            // The bits differ for fractions, and for -0.
+            (b's' | b'd', Plain::Number(n))
+                if n.abs() < EXPONENT_FROM && (n as i64 as f64).to_bits() == n.to_bits() =>
+            {
+                made.extend_from_slice(itoa::Buffer::new().format(n as i64).as_bytes());
+            }
+            _ => return None,
+        }
+    }
+    Some(())
 }

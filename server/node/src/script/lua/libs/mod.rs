@@ -7,6 +7,7 @@ mod cmsgpack;
 mod json_text;
 mod structs;
 
+use super::convert::to_number;
 use super::errors;
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
@@ -35,7 +36,7 @@ impl CheckedArgs<'_> {
 
     fn number(&self, n: usize) -> Result<f64> {
         let value = self.args.get(n - 1);
-        let number = value.map(|value| self.lua.coerce_number(value.clone())).transpose()?.flatten();
+        let number = to_number(self.lua, value)?;
         number.ok_or_else(|| self.wrong_type(n, "number"))
     }
 
