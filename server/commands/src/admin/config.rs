@@ -11,8 +11,6 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    cx.server.config.note_dir();
-    let values = cx.server.config.values();
     let mut seen = HashSet::new();
     let mut found: Vec<(String, usize)> = Vec::new();
     let mut add = |name: String, row: usize| {
@@ -38,8 +36,11 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cx.reply.map(found.len());
     for (name, row) in found {
+        if PARAMS[row].name == "dir" {
+            cx.server.config.note_dir();
+        }
         cx.reply.text(&name);
-        cx.reply.bulk(&bytes_of(&values.get(row).to_text(&PARAMS[row])));
+        cx.reply.bulk(&bytes_of(&cx.server.config.text_of(row)));
     }
     Ok(())
 }

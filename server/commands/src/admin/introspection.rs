@@ -10,7 +10,8 @@ use crate::common::prelude::*;
 use node::command::spec::{Acl, Begin, Find, Flags, KeyFlags, flags_of_call};
 use node::command::table::{Command, table};
 use protocol::glob;
-use protocol::{ArgVec, Reply};
+use protocol::{ArgVec, Reply, Resp};
+use std::sync::OnceLock;
 
 /// The flags that COMMAND does not show.
 const HIDDEN: Flags = Flags::MAY_REPLICATE
@@ -24,9 +25,17 @@ fn command(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
+/// Many cluster clients send this when they start. The reply never changes, so it is kept.
 fn reply_all(reply: &mut Reply<'_>) {
-    reply.array(table().iter().count());
-    table().iter().for_each(|command| reply_info(reply, command));
+    static BY_VERSION: [OnceLock<Box<[u8]>>; 2] = [const { OnceLock::new() }; 2];
+    let bytes = BY_VERSION[usize::from(reply.resp == Resp::V3)].get_or_init(|| {
+        let mut bytes = Vec::new();
+        let mut all = Reply::new(&mut bytes, reply.resp);
+        all.array(table().iter().count());
+        table().iter().for_each(|command| reply_info(&mut all, command));
+        bytes.into()
+    });
+    reply.out.extend_from_slice(bytes);
 }
 
 fn command_count(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {

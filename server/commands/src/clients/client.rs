@@ -124,11 +124,14 @@ fn client_list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::SYNTAX);
     }
     let now_ms = cx.now_ms;
-    let mut lines: Vec<(u64, String)> = Vec::new();
+    let (mut unsorted, mut lines) = (String::new(), Vec::new());
     cx.each_client(|view| {
         let typed = of_type.is_none_or(|wanted| view.client_type() == wanted);
         if typed && ids.as_ref().is_none_or(|ids| ids.contains(&(view.session.id as i64))) {
-            lines.push((view.session.id, view.line(now_ms)));
+            let start = unsorted.len();
+            view.append_line(now_ms, &mut unsorted);
+            unsorted.push('\n');
+            lines.push((view.session.id, start..unsorted.len()));
         }
     });
     match ids {
@@ -137,9 +140,10 @@ fn client_list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let line_of = |id: &i64| lines.iter().find(|(other, _)| *other as i64 == *id).cloned();
             lines = ids.iter().filter_map(line_of).collect();
         }
-        None => lines.sort_unstable(),
+        None => lines.sort_by_key(|(id, _)| *id),
     }
-    let text: String = lines.into_iter().map(|(_, line)| line + "\n").collect();
+    let mut text = String::with_capacity(unsorted.len());
+    text.extend(lines.into_iter().map(|(_, line)| &unsorted[line]));
     cx.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }

@@ -54,6 +54,15 @@ impl ClientType {
     }
 }
 
+/// Whether a client can be disconnected because of the size of its output.
+pub fn has_memory_limit(session: &Session, settings: &Settings) -> bool {
+    let limit = ClientType::of(session).output_limit(settings);
+    limit.hard_bytes > 0
+        || limit.soft_bytes > 0
+        || settings.client_memory_limit_bytes > 0
+        || session.is(SessionFlags::LIMITED)
+}
+
 /// The information about one connection.
 pub struct View<'a> {
     pub session: &'a Session,
@@ -85,6 +94,12 @@ impl<'a> View<'a> {
 
     /// Returns the line in CLIENT LIST. The fields and their order are those of Redis 7.2.
     pub fn line(&self, now_ms: i64) -> String {
+        let mut line = String::new();
+        self.append_line(now_ms, &mut line);
+        line
+    }
+
+    pub fn append_line(&self, now_ms: i64, out: &mut String) {
         let (s, held) = (self.session, &self.held);
         let seconds = |since_ms: i64| (now_ms - since_ms).max(0) / 1000;
         let multi = s.multi.as_ref().map_or(-1, |multi| multi.queue.len() as i64);
@@ -92,36 +107,37 @@ impl<'a> View<'a> {
             |space: SubscriptionKind| s.subscriptions.as_ref().map_or(0, |own| own.of(space).len());
         let events = if held.output > 0 { "rw" } else { "r" };
         let command = s.last_command.map_or("NULL", |command| &command.full_name);
-        format!(
-            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={multi} \
-             qbuf={} qbuf-free={} argv-mem={} multi-mem={} rbs={room} rbp={room} obl=0 oll={} omem={} tot-mem={} \
-             events={events} cmd={command} user={} redir={} resp={} lib-name={} lib-ver={}",
-            s.id,
-            s.peer,
-            s.local,
-            s.fd,
-            s.name,
-            seconds(s.created_ms),
-            if self.conn.is_some() { seconds(s.last_used_ms) } else { 0 },
-            self.flags(),
-            s.db,
-            subscribed(SubscriptionKind::Channels),
-            subscribed(SubscriptionKind::Patterns),
-            subscribed(SubscriptionKind::Shard),
-            held.query,
-            held.query_free,
-            held.argv,
-            held.multi,
-            usize::from(held.output > 0),
-            held.output,
-            held.total,
-            String::from_utf8_lossy(s.user_name()),
-            redirect(s),
-            s.resp.number(),
-            s.lib_name,
-            s.lib_version,
-            room = held.output_room,
-        )
+        let mut line = Line(out);
+        line.number("id=", s.id);
+        line.text(" addr=", &s.peer);
+        line.text(" laddr=", &s.local);
+        line.number(" fd=", s.fd);
+        line.text(" name=", &s.name);
+        line.number(" age=", seconds(s.created_ms));
+        line.number(" idle=", if self.conn.is_some() { seconds(s.last_used_ms) } else { 0 });
+        line.text(" flags=", &self.flags());
+        line.number(" db=", s.db);
+        line.number(" sub=", subscribed(SubscriptionKind::Channels));
+        line.number(" psub=", subscribed(SubscriptionKind::Patterns));
+        line.number(" ssub=", subscribed(SubscriptionKind::Shard));
+        line.number(" multi=", multi);
+        line.number(" qbuf=", held.query);
+        line.number(" qbuf-free=", held.query_free);
+        line.number(" argv-mem=", held.argv);
+        line.number(" multi-mem=", held.multi);
+        line.number(" rbs=", held.output_room);
+        line.number(" rbp=", held.output_room);
+        line.number(" obl=", 0);
+        line.number(" oll=", usize::from(held.output > 0));
+        line.number(" omem=", held.output);
+        line.number(" tot-mem=", held.total);
+        line.text(" events=", events);
+        line.text(" cmd=", command);
+        line.text(" user=", &String::from_utf8_lossy(s.user_name()));
+        line.number(" redir=", redirect(s));
+        line.number(" resp=", s.resp.number());
+        line.text(" lib-name=", &s.lib_name);
+        line.text(" lib-ver=", &s.lib_version);
     }
 
     fn flags(&self) -> String {
@@ -149,6 +165,20 @@ impl<'a> View<'a> {
         ];
         let shown: String = letters.into_iter().filter(|(_, on)| *on).map(|(letter, _)| letter).collect();
         if shown.is_empty() { "N".into() } else { shown }
+    }
+}
+
+/// Appends fields to a line. This is faster than `format!`, and all clients wait during CLIENT LIST.
+struct Line<'a>(&'a mut String);
+
+impl Line<'_> {
+    fn text(&mut self, label: &str, value: &str) {
+        self.0.push_str(label);
+        self.0.push_str(value);
+    }
+
+    fn number(&mut self, label: &str, value: impl itoa::Integer) {
+        self.text(label, itoa::Buffer::new().format(value));
     }
 }
 

@@ -31,10 +31,11 @@ pub use value::memory as memory_bytes;
 pub use value::{Kind, Param, Value};
 
 use arc_swap::{ArcSwap, Guard};
+use foldhash::HashMap;
 use parking_lot::Mutex;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// One value per row of [`PARAMS`], in the table's order.
 #[derive(Clone)]
@@ -97,7 +98,13 @@ impl Values {
 
 /// Finds the row of a parameter by its name or its alias, in any case.
 pub fn row_of(name: &str) -> Option<usize> {
-    PARAMS.iter().position(|param| param.is_named(name))
+    static ROWS: LazyLock<HashMap<&str, usize>> = LazyLock::new(|| {
+        let names = |(row, param): (usize, &Param)| {
+            param.alias.into_iter().chain([param.name]).map(move |name| (name, row))
+        };
+        PARAMS.iter().enumerate().flat_map(names).collect()
+    });
+    ROWS.get(name).or_else(|| ROWS.get(&*name.to_ascii_lowercase())).copied()
 }
 
 /// The present configuration of the server.
@@ -143,6 +150,11 @@ impl Config {
 
     pub fn values(&self) -> Values {
         self.values.lock().clone()
+    }
+
+    /// Returns the value of one row as text.
+    pub fn text_of(&self, row: usize) -> String {
+        self.values.lock().get(row).to_text(&PARAMS[row])
     }
 
     /// Sets `replicaof` to the present master, for CONFIG GET and CONFIG REWRITE. Requires: exclusive access.

@@ -58,7 +58,12 @@ impl Histogram {
 }
 
 /// The sum of the histograms of several threads.
-pub struct Distribution(Vec<u64>);
+pub struct Distribution {
+    counts: Vec<u64>,
+    total: u64,
+    /// The buckets before this one are empty.
+    first: usize,
+}
 
 impl Distribution {
     pub fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Distribution {
@@ -68,11 +73,12 @@ impl Distribution {
                 *sum += count.get();
             }
         }
-        Distribution(sums)
+        let first = sums.iter().position(|&count| count > 0).unwrap_or(BUCKETS);
+        Distribution { total: sums[first..].iter().sum(), first, counts: sums }
     }
 
     pub fn total(&self) -> u64 {
-        self.0.iter().sum()
+        self.total
     }
 
     /// Returns the rows of LATENCY HISTOGRAM: a time in microseconds, and how many calls took at most this time.
@@ -90,7 +96,7 @@ impl Distribution {
             } else {
                 (bucket_of(nanos), longest_in(bucket_of(nanos)))
             };
-            calls += self.0[next_bucket..=last_bucket].iter().sum::<u64>();
+            calls += self.counts[next_bucket..=last_bucket].iter().sum::<u64>();
             next_bucket = last_bucket + 1;
             if calls > calls_before {
                 rows.push((longest / 1000, calls));
@@ -102,13 +108,14 @@ impl Distribution {
 
     /// Returns a percentile in nanoseconds: the given percentage of calls did not take longer.
     pub fn percentile(&self, percentile: f64) -> u64 {
-        let wanted = ((percentile / 100.0 * self.total() as f64 + 0.5) as u64).max(1);
-        let mut calls = 0;
-        let bucket = self.0.iter().position(|count| {
-            calls += count;
-            calls >= wanted
-        });
-        bucket.map_or(0, longest_in)
+        let mut left = ((percentile / 100.0 * self.total() as f64 + 0.5) as u64).max(1);
+        for (bucket, &count) in (self.first..).zip(&self.counts[self.first..]) {
+            if count >= left {
+                return longest_in(bucket);
+            }
+            left -= count;
+        }
+        0
     }
 }
 
