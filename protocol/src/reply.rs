@@ -4,6 +4,9 @@ use crate::error::ReplyError;
 
 /// For a string of at least this length, memory is reserved before it is written.
 const LARGE_BYTES: usize = 64 * 1024;
+/// Longer strings are copied in pieces of this size. glibc copies larger pieces with `rep movsb`. On AMD processors, this
+/// is slow if the source begins at a page and the destination a few bytes after one, as it does after a header.
+const PIECE_BYTES: usize = 2048;
 
 /// The protocol version of a connection, which the client selects with HELLO.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -71,11 +74,22 @@ impl<'b> Reply<'b> {
 
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
+        if bytes.len() > PIECE_BYTES {
+            return self.long_bulk(bytes);
+        }
+        self.number_line(b'$', bytes.len() as i64);
+        self.out.extend_from_slice(bytes);
+        self.crlf();
+    }
+
+    #[inline(never)]
+    fn long_bulk(&mut self, bytes: &[u8]) {
         if bytes.len() >= LARGE_BYTES {
             self.reserve_for_large(bytes.len());
         }
         self.number_line(b'$', bytes.len() as i64);
-        self.out.extend_from_slice(bytes);
+        self.out.reserve(bytes.len() + 2);
+        bytes.chunks(PIECE_BYTES).for_each(|piece| self.out.extend_from_slice(piece));
         self.crlf();
     }
 

@@ -124,7 +124,7 @@ fn memory_doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn memory_purge(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    node::data::lazyfree::purge();
+    node::data::lazyfree::purge(&cx.server.mailboxes);
     cx.reply.ok();
     Ok(())
 }

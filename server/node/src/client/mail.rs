@@ -34,6 +34,9 @@ pub enum Mail {
     LogMoved,
     /// Sent every second: check idle clients and output buffers.
     Sweep,
+    /// The thread must give its free memory back to the allocator. The purge starts when all threads have dropped
+    /// this value.
+    ReleaseMemory(Arc<dyn Send + Sync>),
     /// The process is ending.
     Stop,
 }

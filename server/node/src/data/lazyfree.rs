@@ -1,12 +1,13 @@
 //! The `lazyfree` thread, which frees large values in the background, and returns free memory to the operating system.
 
+use crate::client::{Mail, Mailboxes};
 use crate::os::memory;
 use crate::os::surplus::Surplus;
 use keyspace::table::Table;
 use keyspace::{Entry, SharedObject};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, OnceLock};
 
 /// Values with a larger free effort are freed in the background.
 const MAX_FOREGROUND_EFFORT: usize = 64;
@@ -116,16 +117,26 @@ pub fn drop_tables_in_background(tables: Vec<Table<Entry>>) {
 
 /// Returns free memory to the operating system in the background, if there has been much of it for a while. Must be called
 /// regularly.
-pub fn return_memory(surplus: &mut Surplus) {
+pub fn return_memory(surplus: &mut Surplus, mailboxes: &Mailboxes) {
     let is_purging = IS_PURGING.load(Ordering::Relaxed);
     if surplus.is_due(memory::used_bytes(), memory::resident_bytes(), is_purging) {
-        purge();
+        purge(mailboxes);
     }
 }
 
 /// Returns free memory to the operating system in the background.
-pub fn purge() {
+pub fn purge(mailboxes: &Mailboxes) {
     if !IS_PURGING.swap(true, Ordering::Relaxed) {
+        let purge = Arc::new(PurgeOnDrop);
+        mailboxes.post_all(|| Mail::ReleaseMemory(purge.clone()));
+    }
+}
+
+/// Starts the purge when the last IO thread has released its free memory.
+struct PurgeOnDrop;
+
+impl Drop for PurgeOnDrop {
+    fn drop(&mut self) {
         send(Garbage::Memory);
     }
 }

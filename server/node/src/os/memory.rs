@@ -39,41 +39,75 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 /// alignment is passed to it. `.cargo/config.toml` builds mimalloc with the same value.
 const PLAIN_ALIGN: usize = 8;
 
-/// Blocks of at least this size are mapped separately.
+/// Blocks of at least this size are *large*: they begin [`LARGE_OFFSET`] bytes after their allocation.
+const LARGE_BYTES: usize = 1 << 20;
+/// If a large string began at a page, sending it as a reply could take twice as long: on AMD processors, the kernel copies
+/// slowly if the source begins at a page and the destination a few bytes after one.
+const LARGE_OFFSET: usize = 256;
+/// Large blocks of at least this size are mapped separately.
 const MAPPED_BYTES: usize = 64 << 20;
 
 #[inline]
-fn is_mapped(layout: Layout) -> bool {
-    layout.size() >= MAPPED_BYTES && layout.align() <= PLAIN_ALIGN
+fn is_large(layout: Layout) -> bool {
+    layout.size() >= LARGE_BYTES && layout.align() <= PLAIN_ALIGN
 }
 
-/// Maps a new block of zeros. Returns null if there is no memory.
+/// Returns the large block in an allocation, or null if the allocation has failed.
+fn block_in(allocation: *mut c_void) -> *mut u8 {
+    if allocation.is_null() || allocation == libc::MAP_FAILED {
+        return std::ptr::null_mut();
+    }
+    allocation.wrapping_byte_add(LARGE_OFFSET).cast()
+}
+
+fn allocation_of(block: *mut u8) -> *mut c_void {
+    block.wrapping_sub(LARGE_OFFSET).cast()
+}
+
+/// Allocates a large block. Returns null if there is no memory.
 #[cold]
-fn map(bytes: usize) -> *mut u8 {
+fn alloc_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
+    let len = LARGE_OFFSET + bytes;
+    if bytes < MAPPED_BYTES {
+        // SAFETY: these functions have no preconditions.
+        return block_in(unsafe { if is_zeroed { mi::mi_zalloc(len) } else { mi::mi_malloc(len) } });
+    }
     let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
     // SAFETY: a new anonymous mapping at an address of the system's choice affects no other memory.
-    let block = checked(unsafe { libc::mmap(std::ptr::null_mut(), bytes, access, kind, -1, 0) });
-    if !block.is_null() {
-        // Large pages are faster to get and to return. Without them, the block works as well.
+    let mapping = unsafe { libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0) };
+    if mapping != libc::MAP_FAILED {
+        // Huge pages are faster to get and to return. Without them, the block works as well.
         // SAFETY: the block was just mapped with this size.
-        unsafe { libc::madvise(block.cast(), bytes, libc::MADV_HUGEPAGE) };
+        unsafe { libc::madvise(mapping, len, libc::MADV_HUGEPAGE) };
     }
-    block
+    block_in(mapping)
 }
 
-fn checked(mapped: *mut c_void) -> *mut u8 {
-    if mapped == libc::MAP_FAILED { std::ptr::null_mut() } else { mapped.cast() }
+/// Frees a large block.
+///
+/// # Safety
+/// The block came from this allocator and has this size. Nobody uses it any more.
+#[cold]
+unsafe fn free_large(block: *mut u8, bytes: usize) {
+    // SAFETY: by the contract. The size tells where the block came from.
+    unsafe {
+        if bytes < MAPPED_BYTES {
+            mi::mi_free(allocation_of(block));
+        } else {
+            libc::munmap(allocation_of(block), LARGE_OFFSET + bytes);
+        }
+    }
 }
 
-// SAFETY: every call is passed on to mimalloc with the size and alignment it was made with, which upholds the
+// SAFETY: every call is passed on to mimalloc with at least the size and alignment it was made with, which upholds the
 // contract, or to the operating system, whose blocks are aligned to pages. The layout tells which of them a block
 // came from. Counting touches atomics and a const-initialised thread-local only, and allocates nothing.
 unsafe impl GlobalAlloc for CountingAllocator {
-    #[inline]
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
-        if is_mapped(layout) {
-            return map(layout.size());
+        if is_large(layout) {
+            return alloc_large(layout.size(), false);
         }
         // SAFETY: the caller upholds `alloc`'s contract: the size is not zero, the alignment a power of two.
         unsafe {
@@ -84,23 +118,19 @@ unsafe impl GlobalAlloc for CountingAllocator {
         }
     }
 
-    #[inline]
+    // Inlined, this would be a part of every `drop`, and make the program much larger.
+    #[inline(never)]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(-(layout.size() as i64));
-        if is_mapped(layout) {
-            // SAFETY: the block is a mapping of this size, which nobody uses any more.
-            unsafe { libc::munmap(ptr.cast(), layout.size()) };
-            return;
-        }
-        // SAFETY: the caller upholds `dealloc`'s contract, and `ptr` came from mimalloc.
-        unsafe { mi::mi_free(ptr.cast()) }
+        // SAFETY: the caller upholds `dealloc`'s contract. Blocks that are not large came from mimalloc.
+        unsafe { if is_large(layout) { free_large(ptr, layout.size()) } else { mi::mi_free(ptr.cast()) } }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
-        if is_mapped(layout) {
-            return map(layout.size());
+        if is_large(layout) {
+            return alloc_large(layout.size(), true);
         }
         // SAFETY: as for `alloc`.
         unsafe {
@@ -113,9 +143,9 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
     #[inline]
     unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        if layout.size().max(new_size) >= MAPPED_BYTES {
+        if layout.size().max(new_size) >= LARGE_BYTES && layout.align() <= PLAIN_ALIGN {
             // SAFETY: the caller upholds `realloc`'s contract.
-            return unsafe { self.realloc_mapped(ptr, layout, new_size) };
+            return unsafe { self.realloc_large(ptr, layout, new_size) };
         }
         count(new_size as i64 - layout.size() as i64);
         // SAFETY: the caller upholds `realloc`'s contract, and `ptr` came from mimalloc.
@@ -129,23 +159,34 @@ unsafe impl GlobalAlloc for CountingAllocator {
 }
 
 impl CountingAllocator {
-    /// Changes the size of a block that is mapped separately, before or afterwards.
+    /// Changes the size of a block that is large, before or afterwards.
     #[cold]
-    unsafe fn realloc_mapped(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // SAFETY: the caller upholds `realloc`'s contract, so the new layout is valid. Either the system moves the
-        // pages of a mapping, or the contents are copied to a new block, and the old one is freed.
+    unsafe fn realloc_large(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        let size = layout.size();
+        // SAFETY: the caller upholds `realloc`'s contract, so the new layout is valid. If both sizes are of the same kind,
+        // the allocation is resized where it came from. Otherwise, the contents are copied, and the old block is freed.
         unsafe {
-            let new_layout = Layout::from_size_align_unchecked(new_size, layout.align());
-            if is_mapped(layout) && is_mapped(new_layout) {
-                count(new_size as i64 - layout.size() as i64);
-                return checked(libc::mremap(ptr.cast(), layout.size(), new_size, libc::MREMAP_MAYMOVE));
-            }
-            let new = self.alloc(new_layout);
-            if !new.is_null() {
-                std::ptr::copy_nonoverlapping(ptr, new, layout.size().min(new_size));
-                self.dealloc(ptr, layout);
-            }
-            new
+            let allocation = match (size, new_size) {
+                (MAPPED_BYTES.., MAPPED_BYTES..) => libc::mremap(
+                    allocation_of(ptr),
+                    LARGE_OFFSET + size,
+                    LARGE_OFFSET + new_size,
+                    libc::MREMAP_MAYMOVE,
+                ),
+                (LARGE_BYTES..MAPPED_BYTES, LARGE_BYTES..MAPPED_BYTES) => {
+                    mi::mi_realloc(allocation_of(ptr), LARGE_OFFSET + new_size)
+                }
+                _ => {
+                    let new = self.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
+                    if !new.is_null() {
+                        std::ptr::copy_nonoverlapping(ptr, new, size.min(new_size));
+                        self.dealloc(ptr, layout);
+                    }
+                    return new;
+                }
+            };
+            count(new_size as i64 - size as i64);
+            block_in(allocation)
         }
     }
 }
@@ -209,6 +250,12 @@ pub fn purge() {
     unsafe { mi::mi_collect(true) }
 }
 
+/// Gives the free pages of the calling thread back to the allocator, so that another thread can [`purge`] them.
+pub fn release_free_pages() {
+    // SAFETY: mi_collect has no preconditions.
+    unsafe { mi::mi_collect(false) }
+}
+
 /// Returns the statistics of the allocator as text.
 pub fn allocator_stats() -> String {
     unsafe extern "C" fn append(text: *const c_char, into: *mut c_void) {
@@ -244,7 +291,15 @@ mod tests {
     #[test]
     fn large_blocks_keep_their_contents() {
         let mut bytes = vec![1_u8];
-        for len in [MAPPED_BYTES / 2, MAPPED_BYTES + 5, 2 * MAPPED_BYTES, MAPPED_BYTES + 1, 100] {
+        for len in [
+            LARGE_BYTES,
+            MAPPED_BYTES / 2,
+            MAPPED_BYTES + 5,
+            2 * MAPPED_BYTES,
+            MAPPED_BYTES,
+            LARGE_BYTES,
+            100,
+        ] {
             let kept = bytes.len().min(len);
             let last_kept = bytes[kept - 1];
             bytes.resize(len, 9);

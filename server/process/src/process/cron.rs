@@ -42,7 +42,7 @@ pub fn run(server: &Arc<Server>) {
         }
         if now_ms / SURPLUS_INTERVAL_MS != surplus_check {
             surplus_check = now_ms / SURPLUS_INTERVAL_MS;
-            node::data::lazyfree::return_memory(&mut surplus);
+            node::data::lazyfree::return_memory(&mut surplus, &server.mailboxes);
         }
         if settings.maxmemory_bytes > 0 && server.data.eviction.is_unfinished() {
             evict_while_idle(server, &settings, now_ms, period / 4);

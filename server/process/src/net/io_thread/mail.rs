@@ -82,6 +82,7 @@ impl IoThread {
                     self.release_held(turn);
                 }
                 Mail::Sweep => self.sweep(turn),
+                Mail::ReleaseMemory(_purge) => node::os::memory::release_free_pages(),
                 Mail::Stop => return true,
             }
         }
