@@ -358,3 +358,32 @@ fn the_files_of_an_aof_without_a_manifest_are_kept() {
     server.restart();
     assert_eq!(server.ask(&["KEYS", "*"]), "old");
 }
+
+/// If a read fills the server's buffer, the next batch serves the client twice: for the rest, and for its next event.
+#[test]
+fn a_reply_waits_for_the_disk_if_its_client_is_served_twice_in_a_batch() {
+    let server =
+        Server::start(Kind::Balas, &["appendonly yes", "appendfsync always", "enable-debug-command yes"]);
+    let (mut writer, mut other) = (server.client(), server.client());
+    // Makes the buffers of the socket large enough for the following commands.
+    writer.call(&["COMMAND", "INFO", &"x".repeat(3_000_000)]);
+    other.ok(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]);
+    let sleep = |name| [["DEBUG", "LOG", name], ["DEBUG", "SLEEP", "0.5"]];
+    let wait_for = |name| wait_until(name, SOON, || server.log().contains(name));
+
+    other.send_all(&sleep("first sleep"));
+    wait_for("first sleep");
+    writer.send_all(&sleep("second sleep"));
+    writer.send_all(&[["COMMAND", "INFO", &"x".repeat(25_000)]; 3]);
+    writer.send(&["INCR", "key"]);
+    wait_for("second sleep");
+    writer.send(&["PING"]);
+    other.send(&["PING"]);
+    assert_eq!([(); 3].map(|()| other.receive().to_string()), ["OK", "OK", "PONG"]);
+
+    let mut arrived = [0; 100];
+    let len = writer.socket().peek(&mut arrived).expect("the first replies");
+    assert!(!arrived[..len].contains(&b':'), "{}", arrived[..len].escape_ascii());
+    other.ok(&["DEBUG", "AOF-FLUSH-SLEEP", "0"]);
+    assert_eq!([(); 7].map(|()| writer.receive().to_string())[5..], ["1", "PONG"]);
+}

@@ -229,3 +229,28 @@ fn large_replies_can_be_skipped_and_are_limited() {
         server.info("client_output_buffer_limit_disconnections") == "1"
     });
 }
+
+/// The server writes a long reply in several batches. If the socket is never full, no event tells it to continue.
+#[test]
+fn long_replies_arrive_completely_before_the_connection_ends() {
+    let original = value(24 << 20, 2);
+    for kind in BOTH {
+        let server = Server::start(kind, &[]);
+        let mut client = server.client();
+        client.ok(&[&b"SET"[..], b"key", &original]);
+        assert!(client.call(&[&b"ECHO"[..], &original]).bytes() == Some(&original[..]));
+        client.send_all(&[
+            &["GET", "key"][..],
+            &["GETRANGE", "key", "5", "-8"],
+            &["GETRANGE", "key", "-300000", "-1"],
+            &["SETRANGE", "key", "20000000", "changed"],
+            &["QUIT"],
+        ]);
+        let len = original.len();
+        for range in [0..len, 5..len - 7, len - 300_000..len] {
+            assert!(client.receive().bytes() == Some(&original[range]));
+        }
+        assert_eq!(client.receive().to_string(), len.to_string());
+        assert_eq!(client.receive().to_string(), "OK");
+    }
+}

@@ -2,7 +2,11 @@
 
 use crate::common::prelude::*;
 use keyspace::types::number::LongDouble;
+use node::client::Session;
+use node::client::output::SharedString;
 use node::client::session::Request;
+use node::client::view::has_memory_limit;
+use protocol::Reply;
 use protocol::number::parse_i64;
 use std::ops::Range;
 
@@ -53,6 +57,8 @@ impl ExpiryUnit {
 /// From this length on, the reply is sent from the keyspace's memory. Copying a shorter string takes less time than the
 /// additional system calls.
 const SENT_DIRECTLY_BYTES: usize = 128 * 1024;
+/// A part must also be at least the whole string divided by this, because the client keeps all of it in memory.
+const SENT_DIRECTLY_DIVISOR: usize = 8;
 
 /// Replies with the string at `key`, or null. Returns whether the key exists.
 fn reply_value(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyError> {
@@ -72,12 +78,8 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
         ValueRef::Bytes(bytes) => reply.bulk(bytes),
         ValueRef::Int(n) => reply.bulk_integer(n),
         ValueRef::Object(object) => {
-            if sends_directly
-                && let Some(string) = entry.object_arc()
-                && object.as_bytes().is_some_and(|bytes| bytes.len() >= SENT_DIRECTLY_BYTES)
-            {
-                reply.bulk_head(object.len());
-                cx.session.request = Some(Box::new(Request::SendString(string.clone())));
+            if sends_directly && let Some(string) = large_part(entry, |len| 0..len) {
+                send_directly(reply, cx.session, string);
                 return Ok(true);
             }
             let string = object.as_string().ok_or(ReplyError::WRONG_TYPE)?;
@@ -88,6 +90,20 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
         }
     }
     Ok(true)
+}
+
+/// Returns a part of a string if it is long enough to be sent directly. `range` gets the length of the string.
+fn large_part(entry: &Entry, range: impl FnOnce(usize) -> Range<usize>) -> Option<SharedString> {
+    let object = entry.object_arc()?;
+    let Object::Str(bytes) = &**object else { return None };
+    let range = range(bytes.len());
+    (range.len() >= SENT_DIRECTLY_BYTES.max(bytes.len() / SENT_DIRECTLY_DIVISOR))
+        .then(|| SharedString { object: object.clone(), range })
+}
+
+fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string: SharedString) {
+    reply.bulk_head(string.range.len());
+    session.request = Some(Box::new(Request::SendString(string)));
 }
 
 /// Restores the usual representation of a long string, if this is possible now. Otherwise, each reply would copy it twice.
@@ -463,9 +479,15 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
-    let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let value = keys.get(key).map(Entry::value);
-    with_range(value, |len| range_of(len, start, end), |bytes| reply.bulk(bytes))
+    // The client would keep the whole string in memory, which is more than its limit expects.
+    let sends_directly = cx.takes_strings() && !has_memory_limit(cx.session, cx.settings);
+    let (entry, reply) = (cx.keys.get(key), &mut cx.reply);
+    let range = |len| range_of(len, start, end);
+    if sends_directly && let Some(string) = entry.and_then(|entry| large_part(entry, range)) {
+        send_directly(reply, cx.session, string);
+        return Ok(());
+    }
+    with_range(entry.map(Entry::value), range, |bytes| reply.bulk(bytes))
 }
 
 /// Returns the range from `start` to `end` in a string of length `len`. Negative indices count from the end.

@@ -159,8 +159,12 @@ impl Conn {
 
     /// Writes the output buffer, as far as the socket accepts it.
     pub fn flush(&mut self) -> io::Result<usize> {
+        self.flush_up_to(usize::MAX)
+    }
+
+    pub fn flush_up_to(&mut self, max_bytes: usize) -> io::Result<usize> {
         self.socket.flush()?;
-        self.output.write_to(&mut self.socket)
+        self.output.write_to(&mut self.socket, max_bytes)
     }
 }
 

@@ -4,6 +4,7 @@ use crate::os::socket::write_some;
 use keyspace::{Object, SharedObject};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
+use std::ops::Range;
 
 /// Replies that wait for the socket.
 #[derive(Default)]
@@ -16,17 +17,23 @@ pub struct Output {
     strings: VecDeque<LargeString>,
 }
 
+/// A part of a string of the keyspace. If a command changes the string before it was sent, the keyspace gets a copy.
+#[derive(Clone)]
+pub struct SharedString {
+    pub object: SharedObject,
+    pub range: Range<usize>,
+}
+
 struct LargeString {
     /// The string belongs before the byte with this index.
     at: usize,
-    object: SharedObject,
-    sent: usize,
+    rest: SharedString,
 }
 
 impl LargeString {
     fn unsent(&self) -> &[u8] {
-        match &*self.object {
-            Object::Str(bytes) => &bytes[self.sent..],
+        match &*self.rest.object {
+            Object::Str(bytes) => &bytes[self.rest.range.clone()],
             _ => &[],
         }
     }
@@ -47,9 +54,8 @@ impl Output {
         self.bytes.extend_from_slice(replies);
     }
 
-    /// Appends a string of the keyspace. If a command changes it before it was sent, the keyspace gets a copy.
-    pub fn append_string(&mut self, object: SharedObject) {
-        self.strings.push_back(LargeString { at: self.bytes.len(), object, sent: 0 });
+    pub fn append_string(&mut self, string: SharedString) {
+        self.strings.push_back(LargeString { at: self.bytes.len(), rest: string });
     }
 
     /// Returns the number of bytes that were not sent yet.
@@ -86,7 +92,7 @@ impl Output {
             self.sent += before;
             rest -= before;
             let taken = rest.min(string.unsent().len());
-            string.sent += taken;
+            string.rest.range.start += taken;
             rest -= taken;
             if self.sent < string.at || !string.unsent().is_empty() {
                 break;
@@ -105,18 +111,23 @@ impl Output {
         }
     }
 
-    /// Writes until everything is written or the socket accepts no more. Returns the number of bytes.
-    pub fn write_to(&mut self, socket: &mut impl Write) -> io::Result<usize> {
+    /// Writes up to `max_bytes`, as far as the socket accepts them. Returns the number of bytes.
+    pub fn write_to(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
         let mut written = 0;
-        while !self.is_empty() {
+        while !self.is_empty() && written < max_bytes {
+            let mut left = max_bytes - written;
             if self.strings.is_empty() {
-                let taken = write_some(socket, &self.bytes[self.sent..])?;
+                let unsent = &self.bytes[self.sent..];
+                let taken = write_some(socket, &unsent[..unsent.len().min(left)])?;
                 self.remove_sent(taken);
                 return Ok(written + taken);
             }
             // A string with the line before it and the one after it.
             let mut parts = [IoSlice::new(&[]); 3];
-            parts.iter_mut().zip(self.parts()).for_each(|(slice, part)| *slice = IoSlice::new(part));
+            for (slice, part) in parts.iter_mut().zip(self.parts()) {
+                *slice = IoSlice::new(&part[..part.len().min(left)]);
+                left -= slice.len();
+            }
             match socket.write_vectored(&parts) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(taken) => {
@@ -133,7 +144,7 @@ impl Output {
 
     /// Returns the size of the buffer's memory, with all strings. Often, nobody else needs them any more.
     pub fn capacity(&self) -> usize {
-        self.bytes.capacity() + self.strings.iter().map(|string| string.object.len()).sum::<usize>()
+        self.bytes.capacity() + self.strings.iter().map(|string| string.rest.object.len()).sum::<usize>()
     }
 
     pub fn shrink_to_fit(&mut self) {
@@ -178,18 +189,20 @@ mod tests {
             let new: Vec<u8> = (0..rng.usize(..100)).map(|_| rng.u8(..)).collect();
             expected.extend_from_slice(&new);
             if rng.u8(..4) == 0 && !new.is_empty() {
-                output.append_string(SharedObject::new(Object::Str(new)));
+                let object = SharedObject::new(Object::Str([b"<", &new[..], b">"].concat()));
+                output.append_string(SharedString { object, range: 1..1 + new.len() });
             } else {
                 output.extend_from_slice(&new);
             }
             socket.1 = rng.usize(..120);
-            output.write_to(&mut socket).unwrap();
+            let max_bytes = rng.usize(..300);
+            assert!(output.write_to(&mut socket, max_bytes).unwrap() <= max_bytes);
             let unsent = expected.len() - socket.0.len();
             assert_eq!((output.len(), output.is_empty()), (unsent, unsent == 0));
         }
         while !output.is_empty() {
             socket.1 = 50;
-            output.write_to(&mut socket).unwrap();
+            output.write_to(&mut socket, usize::MAX).unwrap();
         }
         assert!(socket.0 == expected);
     }

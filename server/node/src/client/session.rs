@@ -2,12 +2,12 @@
 
 use super::queue::Queue;
 use crate::acl::{Acl, Membership, User};
+use crate::client::output::SharedString;
 use crate::client::subscriptions::Subscriptions;
 use crate::command::places::DbSlot;
 use crate::command::spec::Flags;
 use crate::command::table::Command;
 use crate::threads::write_log::Cursor;
-use keyspace::SharedObject;
 use protocol::Resp;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ pub enum Request {
     /// The client has another user from now on.
     UserChanged,
     /// Sends a large string after the reply's first line.
-    SendString(SharedObject),
+    SendString(SharedString),
     /// Delays the reply, because the address of the client has sent too many wrong passwords.
     LoginFailed { delay_ms: u64 },
 }

@@ -203,6 +203,6 @@ impl Work {
             return;
         }
         // The client's own thread notices errors.
-        let _ = conn.output.write_to(&mut conn.socket);
+        let _ = conn.output.write_to(&mut conn.socket, usize::MAX);
     }
 }

@@ -24,6 +24,7 @@ use node::client::debugger::Debugger;
 use node::client::large_arguments::LargeArguments;
 use node::client::output::Output;
 use node::client::session::Request;
+use node::client::view::has_memory_limit;
 use node::client::wait::Wait;
 use node::client::{Conn, IoState, write_some};
 use node::client::{Session, SessionFlags};
@@ -47,6 +48,9 @@ const READ_BYTES: usize = 64 * 1024;
 const OUT_BYTES: usize = 64 * 1024;
 /// Replies are written before the end of the batch if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
+/// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
+/// occupy the thread until the end of the reply.
+const WRITE_BYTES: usize = 2 << 20;
 /// The maximum size of replies that wait for those to other clients. Copying more costs more than it saves.
 const COLLECTED_BYTES: usize = 1024;
 
@@ -71,6 +75,10 @@ pub struct IoThread {
     mail: Vec<Mail>,
     /// Tokens of connections whose sockets may have more data.
     unread: Vec<usize>,
+    /// IDs of clients whose sockets may accept more of their output. There is no event for this.
+    unwritten: BTreeSet<u64>,
+    /// What is left of [`WRITE_BYTES`] for the output buffer of the client that is being served.
+    writable_bytes: usize,
     /// Tokens of connections that wait for something other than keys.
     waiting: Vec<usize>,
     /// Tokens of connections whose output is written at the end of the batch, or after the mailbox was read.
@@ -144,6 +152,8 @@ impl IoThread {
             ahead: Lookahead::default(),
             mail: Vec::new(),
             unread: Vec::new(),
+            unwritten: BTreeSet::new(),
+            writable_bytes: WRITE_BYTES,
             waiting: Vec::new(),
             pushed: Vec::new(),
             collects_replies: false,
@@ -163,7 +173,7 @@ impl IoThread {
         let server = self.executor.server.clone();
         let mut events = Events::with_capacity(1024);
         loop {
-            let timeout = match self.unread.is_empty() {
+            let timeout = match self.unread.is_empty() && self.unwritten.is_empty() {
                 true => self.next_check_ms().map(Duration::from_millis),
                 false => Some(Duration::ZERO),
             };
@@ -185,6 +195,9 @@ impl IoThread {
             // With `maxmemory-clients`, a client could be disconnected because its reply waits.
             self.collects_replies = turn.batch.settings.client_memory_limit_bytes == 0
                 && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some();
+            if !self.unwritten.is_empty() {
+                self.continue_writing(&mut turn);
+            }
             for token in std::mem::take(&mut self.unread) {
                 self.serve(&mut turn, token, Ready { readable: true, ..Ready::default() });
             }
@@ -234,6 +247,7 @@ impl IoThread {
         mut conn: Box<Conn>,
         result: Result<(), Closed>,
     ) {
+        self.writable_bytes = WRITE_BYTES;
         if conn.session.is(SessionFlags::LIMITED) {
             self.finish_limited(turn, &mut conn);
         }
@@ -250,7 +264,7 @@ impl IoThread {
         // Discard unsent replies, because the buffer is shared with other connections.
         self.out.clear();
         if !conn.close_asap {
-            self.send_last(turn, &mut conn);
+            self.send_last(turn, token, &mut conn);
         }
         let _ = self.poll.registry().deregister(conn.socket.source());
         self.waiting.retain(|&other| other != token);
@@ -269,7 +283,7 @@ impl IoThread {
             return self.put_back(turn, token, conn, result);
         }
         let mut result = Ok(());
-        if ready.writable && !conn.is_sent() && !conn.is_held(&turn.server.disk.replies) {
+        if ready.writable && self.may_flush(turn, token, &conn) {
             result = self.flush(turn, &mut conn);
         }
         if ready.writable && conn.feed.is_some() {
@@ -285,11 +299,16 @@ impl IoThread {
         self.limit_clients(turn);
     }
 
+    /// Whether there is output that waits only for the socket, and not for the AOF or the end of the batch.
+    fn may_flush(&self, turn: &Turn<'_>, token: usize, conn: &Conn) -> bool {
+        !conn.is_sent() && !conn.is_held(&turn.server.disk.replies) && !self.pushed.contains(&token)
+    }
+
     /// Writes the output buffer, as far as the socket accepts it.
     fn flush(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         let written = match conn.session.is(SessionFlags::LIMITED) {
             true => self.flush_limited(conn),
-            false => conn.flush().inspect(|&written| self.executor.stats.net_out_bytes.add(written as u64)),
+            false => self.flush_part(turn, conn),
         };
         if written.map_err(|_| Closed)? > 0 {
             conn.session.last_used_ms = turn.batch.now_ms;
@@ -299,6 +318,27 @@ impl IoThread {
             return Err(Closed);
         }
         Ok(())
+    }
+
+    /// Writes the output buffer up to `writable_bytes`. The next batch continues.
+    fn flush_part(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> io::Result<usize> {
+        // Output that the socket would accept must not count for a limit.
+        let is_limited = has_memory_limit(&conn.session, &turn.batch.settings);
+        let written = conn.flush_up_to(if is_limited { usize::MAX } else { self.writable_bytes })?;
+        self.executor.stats.net_out_bytes.add(written as u64);
+        self.writable_bytes = self.writable_bytes.saturating_sub(written);
+        if self.writable_bytes == 0 {
+            self.unwritten.insert(conn.session.id);
+        }
+        Ok(written)
+    }
+
+    fn continue_writing(&mut self, turn: &mut Turn<'_>) {
+        for client in std::mem::take(&mut self.unwritten) {
+            if let Some(token) = turn.state().token_of(client) {
+                self.serve(turn, token, Ready { writable: true, ..Ready::default() });
+            }
+        }
     }
 
     /// Reads once from the client's socket, and runs the commands that are complete.
@@ -397,10 +437,9 @@ impl IoThread {
             let parsed = match ahead.pop() {
                 Some(parsed) => Some(parsed),
                 None if buf.first() == Some(&b'*') && progress.is_fresh() && !limits.unauthenticated => {
-                    // The first argument of EVAL is no key.
-                    let is_key_first = !runs_scripts(&conn.session);
-                    let db = turn.server.data.keyspace.db(conn.session.db).filter(|_| is_key_first);
-                    ahead.fill(buf, &limits, db);
+                    // The keys of a script follow its name and their number.
+                    let key_index = if runs_scripts(&conn.session) { 3 } else { 1 };
+                    ahead.fill(buf, &limits, turn.server.data.keyspace.db(conn.session.db), key_index);
                     ahead.pop()
                 }
                 None => None,
@@ -595,7 +634,7 @@ impl IoThread {
             Some(Request::SendString(string)) => {
                 conn.output.append(&mut self.out);
                 conn.output.append_string(string.clone());
-                self.string_bytes += string.len();
+                self.string_bytes += string.range.len();
                 self.out.extend_from_slice(b"\r\n");
             }
             _ => {}
@@ -632,14 +671,18 @@ impl IoThread {
                 shown_offset = shown_offset.max(conn.held_until);
             }
         }
+        // Before the replies are in the output buffer, because each event of the socket can send them from there.
+        if turn.server.disk.replies.holds(shown_offset, node::os::clock::steady_ms) {
+            conn.held_until = shown_offset;
+            self.awaits_log |= shown_offset > conn.session.last_write_offset;
+        }
+        let is_held = conn.is_held(&turn.server.disk.replies);
         // The replicas must get the writes first, at the end of the batch.
         let awaits_replicas = turn.server.replication.holds_replies(conn.session.last_write_offset);
-        let is_collected = self.collects_replies && (1..=COLLECTED_BYTES).contains(&self.out.len());
+        let is_collected =
+            self.collects_replies && !is_held && (1..=COLLECTED_BYTES).contains(&self.out.len());
         if awaits_replicas || is_collected {
             if !closing && self.out.len() <= SMALL_REPLIES_BYTES {
-                if shown_offset > conn.session.last_write_offset {
-                    conn.held_until = shown_offset;
-                }
                 conn.output.append(&mut self.out);
                 self.pushed.extend(turn.state().token_of(conn.session.id));
                 return Ok(());
@@ -648,22 +691,23 @@ impl IoThread {
                 self.feed_replicas(turn);
             }
         }
-        if turn.server.disk.replies.holds(shown_offset, node::os::clock::steady_ms) {
-            conn.held_until = shown_offset;
-            self.awaits_log |= shown_offset > conn.session.last_write_offset;
-        }
-        let is_held = conn.is_held(&turn.server.disk.replies);
         if closing && !is_held {
             conn.socket.cork();
         }
         if is_held || !conn.output.is_empty() {
+            // During a long pipeline, the output buffer must be written as fast as it is filled.
+            self.writable_bytes += self.out.len().min(WRITE_BYTES);
             conn.output.append(&mut self.out);
             if !is_held {
                 self.flush(turn, conn)?;
                 self.executor.stats.writes.add(1);
             }
         } else if !self.out.is_empty() {
-            let written = write_some(&mut conn.socket, &self.out).map_err(|_| Closed)?;
+            let part = &self.out[..self.out.len().min(WRITE_BYTES)];
+            let written = write_some(&mut conn.socket, part).map_err(|_| Closed)?;
+            if written == WRITE_BYTES {
+                self.unwritten.insert(conn.session.id);
+            }
             self.executor.stats.net_out_bytes.add(written as u64);
             self.executor.stats.writes.add(1);
             conn.session.last_used_ms = turn.batch.now_ms;

@@ -23,10 +23,10 @@ pub struct Lookahead {
 pub struct ParsedCommand {
     pub consumed: usize,
     progress: Progress,
-    /// The slot of the first argument, if there is one.
+    /// The slot of the first argument, if it is known.
     pub slot: Option<Slot>,
-    /// The hash of the first argument, if its memory must be prefetched.
-    hash: Option<u64>,
+    /// The slot and the hash of the key, if its memory must be prefetched.
+    key: Option<(Slot, u64)>,
 }
 
 impl ParsedCommand {
@@ -52,8 +52,9 @@ impl Lookahead {
         (self.next, self.len) = (0, 0);
     }
 
-    /// Parses the complete commands at the beginning of `data`. Stops at anything else.
-    pub fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>) {
+    /// Parses the complete commands at the beginning of `data`. Stops at anything else. The argument at `key_index` is
+    /// probably a key.
+    pub fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>, key_index: usize) {
         self.clear();
         let mut at = 0;
         while self.len < DEPTH {
@@ -66,36 +67,36 @@ impl Lookahead {
                 command.progress.ranges = Vec::new();
             }
             let Ok(Step::Command { consumed }) = command.progress.advance(&data[at..], limits) else { break };
-            (command.consumed, command.slot, command.hash) = (consumed, None, None);
+            (command.consumed, command.slot, command.key) = (consumed, None, None);
             at += consumed;
             self.len += 1;
         }
         if self.len > 1
             && let Some(db) = db
         {
-            self.prefetch(data, db);
+            self.prefetch(data, db, key_index);
         }
     }
 
-    /// Prefetches the memory of the first argument of each command, because it may be a key.
-    fn prefetch(&mut self, data: &[u8], db: &Db) {
+    /// Prefetches the memory of the probable key of each command.
+    fn prefetch(&mut self, data: &[u8], db: &Db, key_index: usize) {
         let commands = &mut self.commands[..self.len];
         let (mut at, mut last) = (0, None);
         for command in commands.iter_mut() {
-            if let [_, (start, end), ..] = command.progress.ranges[..] {
+            if let Some(&(start, end)) = command.progress.ranges.get(key_index) {
                 let key = &data[at + start as usize..at + end as usize];
                 let slot = Slot::of(key);
-                command.slot = Some(slot);
+                command.slot = (key_index == 1).then_some(slot);
                 // If consecutive commands use one slot, its memory is in the cache already.
                 if last != Some(slot) {
-                    command.hash = Some(hash(key));
+                    command.key = Some((slot, hash(key)));
                     db.prefetch_slot(slot);
                 }
                 last = Some(slot);
             }
             at += command.consumed;
         }
-        let keys = || commands.iter().filter_map(|command| Some((command.slot?, command.hash?)));
+        let keys = || commands.iter().filter_map(|command| command.key);
         keys().for_each(|(slot, hash)| db.prefetch_bucket(slot, hash));
         keys().for_each(|(slot, hash)| db.prefetch_entry(slot, hash));
     }
@@ -111,7 +112,7 @@ mod tests {
     fn read_ahead(data: &[u8]) -> (Vec<Vec<Vec<u8>>>, usize) {
         let keyspace = keyspace::Keyspace::new(1);
         let mut ahead = Lookahead::default();
-        ahead.fill(data, &LIMITS, keyspace.db(0));
+        ahead.fill(data, &LIMITS, keyspace.db(0), 1);
         let (mut commands, mut at) = (Vec::new(), 0);
         while let Some(command) = ahead.pop() {
             let argv = command.argv(&data[at..]);

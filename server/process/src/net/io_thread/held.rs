@@ -35,11 +35,19 @@ impl IoThread {
 
     /// Sends the last replies after the peer has closed the connection. If it has closed only its sending
     /// half, like `printf … | nc`, it still reads.
-    pub(super) fn send_last(&mut self, turn: &Turn<'_>, conn: &mut Conn) {
-        if conn.output.is_empty() || !conn.is_held(&turn.server.disk.replies) {
+    pub(super) fn send_last(&mut self, turn: &Turn<'_>, token: usize, conn: &mut Conn) {
+        let is_deferred = || {
+            conn.held_until > 0 || self.pushed.contains(&token) || self.unwritten.contains(&conn.session.id)
+        };
+        if conn.output.is_empty() || !is_deferred() {
             return;
         }
-        turn.server.disk.aof.write_batch(&turn.server.disk, &turn.batch.settings, &self.executor.stats);
+        if conn.is_held(&turn.server.disk.replies) {
+            turn.server.disk.aof.write_batch(&turn.server.disk, &turn.batch.settings, &self.executor.stats);
+        }
+        if turn.server.replication.holds_replies(conn.session.last_write_offset) {
+            self.feed_replicas(turn);
+        }
         if !conn.is_held(&turn.server.disk.replies) {
             // Fails if the peer has closed both halves.
             let _ = conn.flush();
@@ -48,8 +56,7 @@ impl IoThread {
 
     fn send_held(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         conn.held_until = 0;
-        self.flush(turn, conn)?;
-        self.executor.stats.writes.add(1);
-        Ok(())
+        self.executor.stats.writes.add(u64::from(!conn.output.is_empty()));
+        self.flush(turn, conn)
     }
 }

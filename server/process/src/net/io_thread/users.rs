@@ -201,7 +201,7 @@ impl IoThread {
         conn.waiting = None;
         self.work_for(&conn.session);
         let mut result = Ok(());
-        if !conn.is_sent() && !conn.is_held(&turn.server.disk.replies) {
+        if self.may_flush(turn, token, &conn) {
             result = self.flush(turn, &mut conn);
         }
         if result.is_ok() && conn.waiting.is_none() {
