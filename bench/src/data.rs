@@ -9,6 +9,8 @@ use crate::script::Script;
 use crate::server::Server;
 use crate::stats::median;
 use crate::table;
+use admin::client::Client;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
@@ -31,6 +33,9 @@ pub const ELEMENTS: &[Elements] = &[
     Elements { name: "stream of 1 M entries", count: MILLION, add: |s, n| s.words(&format!("XADD x {}-1 user {n} action click", n + 1)) },
     Elements { name: "set of 1 M integers", count: MILLION, add: |s, n| s.words(&format!("SADD s {}", n * 7919)) },
     Elements { name: "100 k hashes of 20 fields", count: 2 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 20, n % 20)) },
+    Elements { name: "300 k hashes of 10 fields", count: 3 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 10, n % 10)) },
+    Elements { name: "500 k sets of 5 strings", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} member:{n}", n / 5)) },
+    Elements { name: "500 k sets of 5 integers", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 5)) },
     Elements { name: "10 k sorted sets of 300", count: 3 * MILLION, add: |s, n| s.words(&format!("ZADD zset:{} {} member:{}", n / 300, n * 31 % 300, n % 300)) },
 ];
 
@@ -79,15 +84,15 @@ pub fn compare_speed(programs: &[&Path], only: &[String], rounds: u32) -> Result
         let first = rows.len();
         rows.extend(chosen.iter().map(row));
         for round in 0..rounds as usize {
-            for turn in 0..programs.len() {
-                let i = (turn + round) % programs.len();
-                let server = Server::start(programs[i])?;
-                fill(&server, group)?;
-                for (operation, row) in chosen.iter().zip(&mut rows[first..]) {
-                    row.samples[i].extend(measure(&server, operation)?);
+            let servers =
+                programs.iter().map(|program| Server::start(program)).collect::<Result<Vec<_>, _>>()?;
+            servers.iter().try_for_each(|server| fill(server, group))?;
+            for (operation, row) in chosen.iter().zip(&mut rows[first..]) {
+                for (samples, sample) in row.samples.iter_mut().zip(measure(&servers, operation, round)?) {
+                    samples.extend(sample);
                 }
-                names[i].clone_from(&server.name);
             }
+            names = servers.iter().map(|server| server.name.clone()).collect();
         }
         eprint!(".");
     }
@@ -125,33 +130,93 @@ fn fill(server: &Server, group: &Group) -> Result<(), BenchError> {
     group.fill.iter().try_for_each(|&fill| repeat(&mut script, fill))
 }
 
-/// Returns `None` if the server does not know the command. The table then has a dash.
-fn measure(server: &Server, operation: &Operation) -> Result<Option<Sample>, BenchError> {
-    let mut script = Script::new(server)?;
-    script.set_window(operation.pipeline);
-    let has_ended = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let pinger = scope.spawn(|| longest_pause_ms(server, &has_ended));
-        let before = proc::cpu_ns(server.pid());
-        let result = repeat(&mut script, (operation.times, operation.step));
-        let used_ns =
-            proc::cpu_ns(server.pid()).zip(before).map(|(after, before)| after.saturating_sub(before));
-        has_ended.store(true, Relaxed);
-        let pause_ms = pinger.join().expect("it does not panic")?;
-        match result {
-            Err(BenchError::Failed(text)) if text.contains("unknown command") => Ok(None),
-            Err(error) => Err(error),
-            Ok(()) => {
-                let cpu_us = used_ns.map(|ns| ns as f64 / 1000.0 / operation.times as f64);
-                Ok(Some(Sample { cpu_us, pause_ms }))
-            }
+/// The commands of an operation are divided into this many parts, and the servers take turns. So a machine whose speed
+/// changes from second to second affects all of them equally.
+const TURNS: u64 = 12;
+
+/// Returns a sample for each server, or `None` if it does not know the command. The table then has a dash.
+fn measure(
+    servers: &[Server],
+    operation: &Operation,
+    round: usize,
+) -> Result<Vec<Option<Sample>>, BenchError> {
+    let mut runs =
+        servers.iter().map(|server| Run::begin(server, operation)).collect::<Result<Vec<_>, _>>()?;
+    let per_turn = operation.times.div_ceil(TURNS).next_multiple_of(operation.pipeline as u64);
+    for (turn, first) in (0..operation.times).step_by(per_turn as usize).enumerate() {
+        for i in 0..servers.len() {
+            runs[(round + turn + i) % servers.len()].send(first..operation.times.min(first + per_turn))?;
         }
-    })
+    }
+    Ok(runs.iter().map(Run::sample).collect())
+}
+
+/// The measurement of an operation on one server.
+struct Run<'a> {
+    server: &'a Server,
+    operation: &'a Operation,
+    /// `None` if the server does not know the command.
+    script: Option<Script<'a>>,
+    pinger: Client,
+    /// `None` if the system does not tell.
+    cpu_ns: Option<u64>,
+    pause_ms: f64,
+}
+
+impl<'a> Run<'a> {
+    fn begin(server: &'a Server, operation: &'a Operation) -> Result<Run<'a>, BenchError> {
+        let (mut script, mut pinger) = (Script::new(server)?, server.client()?);
+        script.set_window(operation.pipeline);
+        // Accepting the connections must not count.
+        pinger.call(&["PING"]).map_err(BenchError::client(&server.name))?;
+        Ok(Run { server, operation, script: Some(script), pinger, cpu_ns: Some(0), pause_ms: 0.0 })
+    }
+
+    /// Sends the commands with these numbers.
+    fn send(&mut self, mut numbers: Range<u64>) -> Result<(), BenchError> {
+        let Some(script) = &mut self.script else { return Ok(()) };
+        let (has_ended, before_ns) = (AtomicBool::new(false), proc::cpu_ns(self.server.pid()));
+        let (result, pause_ms) = thread::scope(|scope| {
+            let pinger = scope.spawn(|| longest_pause_ms(self.server, &mut self.pinger, &has_ended));
+            let result =
+                numbers.try_for_each(|n| (self.operation.step)(script, n)).and_then(|()| script.flush());
+            has_ended.store(true, Relaxed);
+            (result, pinger.join().expect("it does not panic"))
+        });
+        self.pause_ms = self.pause_ms.max(pause_ms?);
+        let after_ns = cpu_ns_when_idle(self.server);
+        self.cpu_ns = self.cpu_ns.and_then(|sum| Some(sum + after_ns?.saturating_sub(before_ns?)));
+        match result {
+            Err(BenchError::Failed(text)) if text.contains("unknown command") => self.script = None,
+            other => other?,
+        }
+        Ok(())
+    }
+
+    fn sample(&self) -> Option<Sample> {
+        let cpu_us = self.cpu_ns.map(|ns| ns as f64 / 1000.0 / self.operation.times as f64);
+        self.script.is_some().then_some(Sample { cpu_us, pause_ms: self.pause_ms })
+    }
+}
+
+/// Returns the CPU time of a server after it has finished its work in the background, such as freeing a large value.
+fn cpu_ns_when_idle(server: &Server) -> Option<u64> {
+    /// A server that needs less in one interval is idle. The kernel updates the figure at least once per interval.
+    const IDLE_NS: u64 = 1_000_000;
+    const INTERVAL_MS: u64 = 12;
+    let mut last_ns = proc::cpu_ns(server.pid())?;
+    loop {
+        sleep_ms(INTERVAL_MS);
+        let now_ns = proc::cpu_ns(server.pid())?;
+        if now_ns < last_ns + IDLE_NS {
+            return Some(now_ns);
+        }
+        last_ns = now_ns;
+    }
 }
 
 /// Sends a PING each millisecond, as another client, and returns how long the slowest one took.
-fn longest_pause_ms(server: &Server, has_ended: &AtomicBool) -> Result<f64, BenchError> {
-    let mut client = server.client()?;
+fn longest_pause_ms(server: &Server, client: &mut Client, has_ended: &AtomicBool) -> Result<f64, BenchError> {
     let mut longest_us = 0;
     while !has_ended.load(Relaxed) {
         let watch = Stopwatch::start();

@@ -224,6 +224,7 @@ pub const GROUPS: &[Group] = &[
         op("LINSERT in the middle of 1 M", 20, 1, words!(|s, _| "LINSERT l BEFORE element:500001 new")),
         op("LPOP", KEYS, 16, words!(|s, _| "LPOP l")),
         op("LMOVE", KEYS, 16, words!(|s, _| "LMOVE l l LEFT RIGHT")),
+        op("DUMP, list of 800 k", 3, 1, words!(|s, _| "DUMP l")),
         op("SORT 100 k", 5, 1, words!(|s, _| "SORT numbers")),
         op("SORT 100 k LIMIT 0 10", 5, 1, words!(|s, _| "SORT numbers LIMIT 0 10")),
         op("LTRIM 800 k to 100", 1, 1, words!(|s, _| "LTRIM l 0 99")),
@@ -253,6 +254,7 @@ pub const GROUPS: &[Group] = &[
         op("XPENDING 100", 5000, 10, words!(|s, _| "XPENDING x g - + 100")),
         op("XAUTOCLAIM 100", 2000, 10, words!(|s, n| "XAUTOCLAIM x g c1 0 {}-0 COUNT 100", 100_000 + n * 37)),
         op("XINFO STREAM", 20_000, 16, words!(|s, _| "XINFO STREAM x")),
+        op("DUMP, stream of 200 k", 3, 1, words!(|s, _| "DUMP x")),
         op("XDEL", 50_000, 16, words!(|s, n| "XDEL x {}-0", n * 3 + 1)),
     ] },
     Group { fill: &[STRINGS], operations: &[
