@@ -156,11 +156,6 @@ impl Param {
         self
     }
 
-    pub fn is_named(&self, name: &str) -> bool {
-        self.name.eq_ignore_ascii_case(name)
-            || self.alias.is_some_and(|alias| alias.eq_ignore_ascii_case(name))
-    }
-
     pub fn default_value(&self) -> Value {
         match self.default {
             Default::Bool(b) => Value::Bool(b),
