@@ -54,7 +54,7 @@ impl ThinBytes {
         // SAFETY: the layout is never empty: a prefix is at least one byte.
         let Some(block) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
         let encoded = prefix.encode();
-        // SAFETY: the block is exactly as long as the number of owners, the prefix and the parts, and
+        // SAFETY: the block has room for exactly the byte for the owners, the prefix and the parts, and
         // nothing else points into fresh memory.
         unsafe {
             block.write(1);

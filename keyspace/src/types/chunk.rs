@@ -11,7 +11,7 @@
 //!
 //! A listpack stores each length twice, so that it can be read backwards. Here, the headers are next to each other, so
 //! one length is enough. A search by index reads only the headers. Elements are added and removed at both ends without
-//! moving the others.
+//! moving the others, as long as there is free memory at that end.
 
 use super::listpack::Element;
 use super::{allocated, copy_text, varint};
@@ -19,7 +19,7 @@ use std::ops::Range;
 
 /// The header of an empty string. Smaller ones belong to integers.
 const EMPTY_STRING: u64 = 9;
-/// The allocator rounds the size of blocks up to this one, so a chunk can use the rest.
+/// Chunks of at most this size are rounded up to the allocator's size classes.
 const ROUNDED_BYTES: usize = 512 << 10;
 
 #[derive(Clone, Default, Debug)]

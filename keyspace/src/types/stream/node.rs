@@ -354,7 +354,7 @@ impl Node {
     }
 
     fn from_listpack(pack: &Listpack) -> Option<Node> {
-        // With damaged IDs, a node can need half as much again as its listpack, and a chunk ends at 4 GB.
+        // With damaged IDs, a node can be 1.5 times as large as its listpack, and a chunk has at most 4 GB.
         if pack.byte_len() > 2 * MAX_NODE_BYTES {
             return None;
         }

@@ -57,7 +57,7 @@ impl ExpiryUnit {
 /// From this length on, the reply is sent from the keyspace's memory. Copying a shorter string takes less time than the
 /// additional system calls.
 const SENT_DIRECTLY_BYTES: usize = 128 * 1024;
-/// A part must also be at least the whole string divided by this, because the client keeps all of it in memory.
+/// Less than an eighth of a string is copied, because sending it directly keeps the whole string in memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
 
 /// Replies with the string at `key`, or null. Returns whether the key exists.
@@ -479,7 +479,7 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
-    // The client would keep the whole string in memory, which is more than its limit expects.
+    // Sending directly keeps the whole string in memory, so the client's limits would count the wrong size.
     let sends_directly = cx.takes_strings() && !has_memory_limit(cx.session, cx.settings);
     let (entry, reply) = (cx.keys.get(key), &mut cx.reply);
     let range = |len| range_of(len, start, end);

@@ -77,7 +77,7 @@ pub struct IoThread {
     unread: Vec<usize>,
     /// IDs of clients whose sockets may accept more of their output. There is no event for this.
     unwritten: BTreeSet<u64>,
-    /// What is left of [`WRITE_BYTES`] for the output buffer of the client that is being served.
+    /// The number of bytes that may still be written to the current client before the others are served.
     writable_bytes: usize,
     /// Tokens of connections that wait for something other than keys.
     waiting: Vec<usize>,
@@ -322,7 +322,7 @@ impl IoThread {
 
     /// Writes the output buffer up to `writable_bytes`. The next batch continues.
     fn flush_part(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> io::Result<usize> {
-        // Output that the socket would accept must not count for a limit.
+        // A client with a memory limit gets all that its socket accepts, because delayed output could exceed the limit.
         let is_limited = has_memory_limit(&conn.session, &turn.batch.settings);
         let written = conn.flush_up_to(if is_limited { usize::MAX } else { self.writable_bytes })?;
         self.executor.stats.net_out_bytes.add(written as u64);
@@ -671,7 +671,7 @@ impl IoThread {
                 shown_offset = shown_offset.max(conn.held_until);
             }
         }
-        // Before the replies are in the output buffer, because each event of the socket can send them from there.
+        // Replies must be marked as held before they enter the output buffer, which any event of the socket can flush.
         if turn.server.disk.replies.holds(shown_offset, node::os::clock::steady_ms) {
             conn.held_until = shown_offset;
             self.awaits_log |= shown_offset > conn.session.last_write_offset;
