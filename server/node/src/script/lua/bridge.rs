@@ -5,9 +5,8 @@ use super::convert::{Names, ReplyReader, to_int, to_integer};
 use super::debug::{format_reply, log_values, with_debugger};
 use super::errors;
 use super::errors::Raised;
-use super::random::Lrand48;
 use super::stack::{Answer, Words};
-use super::strings;
+use super::{numbers, random, strings};
 use crate::os::log;
 use crate::script::cache::Sha;
 use crate::script::engine::{CallResult, Host, Verdict};
@@ -32,7 +31,6 @@ pub const TICK_INSTRUCTIONS: u32 = 100_000;
 pub struct Bridge {
     pub names: Names,
     pub collector: Collector,
-    random: Lrand48,
     /// The library that is being loaded, if any.
     pub loading: RefCell<Option<Loading>>,
     /// Every instruction fails now, to end a script that catches errors.
@@ -52,7 +50,6 @@ impl Bridge {
         Ok(Bridge {
             names: Names::new(lua)?,
             collector: Collector::default(),
-            random: Lrand48::default(),
             loading: RefCell::default(),
             is_ending: Cell::new(false),
             ended_at: Cell::default(),
@@ -64,10 +61,8 @@ impl Bridge {
         let host = lua.create_table()?;
         host.set("redis", self.redis(lua)?)?;
         self.put(lua, &host, "compile", |_, lua, (env, text, name)| compile(lua, env, &text, &name))?;
-        self.put(lua, &host, "random", |bridge, lua, args: MultiValue| bridge.random.random(lua, &args))?;
-        self.put(lua, &host, "randomseed", |bridge, lua, args: MultiValue| {
-            bridge.random.randomseed(lua, &args)
-        })?;
+        host.set("random", numbers::function(lua, random::random)?)?;
+        host.set("randomseed", lua.create_function(random::randomseed)?)?;
         self.put(lua, &host, "register_function", |bridge, lua, args: MultiValue| {
             bridge.register(lua, &args)
         })?;

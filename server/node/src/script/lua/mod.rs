@@ -13,6 +13,7 @@ mod convert;
 mod debug;
 mod errors;
 mod libs;
+mod numbers;
 mod random;
 mod stack;
 mod strings;

@@ -3,70 +3,55 @@
 
 use super::convert::{to_integer, to_number};
 use super::errors;
-use mlua::{Lua, MultiValue, Result};
+use super::numbers::{BadCall, Numbers};
+use mlua::{Lua, MultiValue};
 use std::cell::Cell;
 
 /// Random numbers are smaller than this.
 const RANDOM_END: i64 = i32::MAX as i64;
 
-pub struct Lrand48 {
-    state: Cell<u64>,
+thread_local! {
+    /// The generator of this thread's Lua state. It begins like a drand48 that was never seeded.
+    static STATE: Cell<u64> = const { Cell::new(0x1234_abcd_330e) };
 }
 
-impl Default for Lrand48 {
-    /// The state of a drand48 that was never seeded.
-    fn default() -> Lrand48 {
-        Lrand48 { state: Cell::new(0x1234_abcd_330e) }
-    }
+fn seed(seed: i32) {
+    STATE.set(u64::from(seed as u32) << 16 | 0x330e);
 }
 
-impl Lrand48 {
-    pub fn seed(&self, seed: i32) {
-        self.state.set(u64::from(seed as u32) << 16 | 0x330e);
-    }
-
-    /// Returns 31 random bits.
-    pub fn next(&self) -> i64 {
-        let next = self.state.get().wrapping_mul(0x5_deec_e66d).wrapping_add(0xb) & 0xffff_ffff_ffff;
-        self.state.set(next);
-        (next >> 17) as i64
-    }
-
-    /// math.random
-    pub fn random(&self, lua: &Lua, args: &MultiValue) -> Result<f64> {
-        let r = (self.next() % RANDOM_END) as f64 / RANDOM_END as f64;
-        let interval = |n: usize| errors::argument(lua, n, "random", "interval is empty");
-        match args.len() {
-            0 => Ok(r),
-            1 => {
-                let upper = integer(lua, args, 0, "random")?;
-                if upper < 1 { Err(interval(1)) } else { Ok((r * f64::from(upper)).floor() + 1.0) }
-            }
-            2 => {
-                let (lower, upper) = (integer(lua, args, 0, "random")?, integer(lua, args, 1, "random")?);
-                if lower > upper {
-                    return Err(interval(2));
-                }
-                let span = upper.wrapping_sub(lower).wrapping_add(1);
-                Ok((r * f64::from(span)).floor() + f64::from(lower))
-            }
-            _ => Err(errors::text(lua, "wrong number of arguments")),
-        }
-    }
-
-    /// math.randomseed
-    pub fn randomseed(&self, lua: &Lua, args: &MultiValue) -> Result<()> {
-        self.seed(integer(lua, args, 0, "randomseed")?);
-        Ok(())
-    }
+/// Returns 31 random bits.
+fn next() -> i64 {
+    let next = STATE.get().wrapping_mul(0x5_deec_e66d).wrapping_add(0xb) & 0xffff_ffff_ffff;
+    STATE.set(next);
+    (next >> 17) as i64
 }
 
-/// Converts an argument like `luaL_checkint`: returns the low 32 bits of a number.
-fn integer(lua: &Lua, args: &MultiValue, at: usize, function: &str) -> Result<i32> {
-    let value = args.get(at);
-    let number = to_number(lua, value)?;
-    let number = number.ok_or_else(|| errors::argument_type(lua, at + 1, function, "number", value))?;
-    Ok(to_integer(number) as i32)
+/// math.random
+pub fn random(args: &Numbers) -> Result<f64, BadCall> {
+    let fraction = (next() % RANDOM_END) as f64 / RANDOM_END as f64;
+    let (lower, upper) = match args.count() {
+        0 => return Ok(fraction),
+        1 => (1, integer(args.get(1)?)),
+        2 => (integer(args.get(1)?), integer(args.get(2)?)),
+        _ => return Err(BadCall::Other(c"wrong number of arguments")),
+    };
+    if lower > upper {
+        return Err(BadCall::Argument(args.count(), c"interval is empty"));
+    }
+    let span = upper.wrapping_sub(lower).wrapping_add(1);
+    Ok((fraction * f64::from(span)).floor() + f64::from(lower))
+}
+
+/// math.randomseed
+pub fn randomseed(lua: &Lua, args: MultiValue) -> mlua::Result<()> {
+    let number = to_number(lua, args.front())?;
+    seed(integer(number.ok_or_else(|| errors::argument_type(lua, 1, "randomseed", "number", args.front()))?));
+    Ok(())
+}
+
+/// Converts a number like `luaL_checkint`: returns its low 32 bits.
+fn integer(number: f64) -> i32 {
+    to_integer(number) as i32
 }
 
 #[cfg(test)]
@@ -76,9 +61,8 @@ mod tests {
     /// After `math.randomseed(0)`, Redis gives these numbers, scaled by `math.random(0, 2^30)`.
     #[test]
     fn a_seed_gives_the_draws_of_lrand48() {
-        let generator = Lrand48::default();
-        generator.seed(0);
-        let draws: Vec<i64> = (0..3).map(|_| generator.next()).collect();
+        seed(0);
+        let draws: Vec<i64> = (0..3).map(|_| next()).collect();
         assert_eq!(draws, [366850414, 1610402240, 206956554]);
     }
 }

@@ -167,15 +167,16 @@ impl Plain<'_> {
     }
 }
 
-type State = *mut ffi::lua_State;
+pub type State = *mut ffi::lua_State;
 
 /// Returns `None` if there is a panic, which must not reach Lua.
-fn catch_panic<R>(f: impl FnOnce() -> R) -> Option<R> {
+pub fn catch_panic<R>(f: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(f)).ok()
 }
 
 /// A part of a value that [`build`] creates.
 pub enum Part<'a> {
+    Nil,
     Null,
     Boolean(bool),
     Number(f64),
@@ -229,6 +230,10 @@ unsafe fn push_next(state: State, parts: &mut dyn Parts) -> Pushed {
             Part::Failed => return Pushed::Failed,
             Part::Array => true,
             Part::Object => false,
+            Part::Nil => {
+                ffi::lua_pushnil(state);
+                return Pushed::Value;
+            }
             Part::Null => {
                 ffi::lua_pushlightuserdata(state, ptr::null_mut());
                 return Pushed::Value;
@@ -267,7 +272,7 @@ unsafe fn push_next(state: State, parts: &mut dyn Parts) -> Pushed {
     }
 }
 
-/// A value that is not a table, or a key.
+/// A value that is not a table.
 pub enum Scalar<'a> {
     Nil,
     /// A light userdata without an address.
@@ -295,8 +300,11 @@ pub enum Place {
 
 /// The keys of a table that has only positive integers as keys, or none.
 pub struct Indices {
+    /// The highest key, converted like an `int` in C.
     pub max: i64,
     pub count: i64,
+    /// All keys fit into an `int`.
+    pub are_ints: bool,
 }
 
 /// How to visit a table.
@@ -354,7 +362,7 @@ unsafe fn visit_top(state: State, place: Place, visitor: &mut dyn Visitor) -> bo
                 let mut is_first = true;
                 ffi::lua_pushnil(state);
                 while ffi::lua_next(state, -2) != 0 {
-                    if !show(state, -2, Place::Key { is_first }, visitor)
+                    if !visit_key(state, Place::Key { is_first }, visitor)
                         || !visit_top(state, Place::Field, visitor)
                     {
                         return false;
@@ -368,12 +376,29 @@ unsafe fn visit_top(state: State, place: Place, visitor: &mut dyn Visitor) -> bo
     }
 }
 
+/// Visits the key that is below the top of the stack.
+///
+/// # Safety
+/// As for [`push_next`].
+unsafe fn visit_key(state: State, place: Place, visitor: &mut dyn Visitor) -> bool {
+    // SAFETY: by the contract.
+    unsafe {
+        if ffi::lua_type(state, -2) != ffi::LUA_TTABLE {
+            return show(state, -2, place, visitor);
+        }
+        ffi::lua_pushvalue(state, -2);
+        let is_done = visit_top(state, place, visitor);
+        ffi::lua_pop(state, 1);
+        is_done
+    }
+}
+
 /// Returns what keys the table on top of the stack has.
 ///
 /// # Safety
 /// As for [`push_next`].
 unsafe fn indices_of(state: State) -> Option<Indices> {
-    let mut indices = Indices { max: 0, count: 0 };
+    let mut indices = Indices { max: 0, count: 0, are_ints: true };
     // SAFETY: as in `visit_top`.
     unsafe {
         ffi::lua_pushnil(state);
@@ -386,16 +411,16 @@ unsafe fn indices_of(state: State) -> Option<Indices> {
                 return None;
             }
             if n > indices.max as f64 {
-                // It is an `int` in C.
                 indices.max = to_int(n).into();
             }
+            indices.are_ints &= n <= f64::from(i32::MAX);
             indices.count += 1;
         }
     }
     Some(indices)
 }
 
-/// Shows a value that is not a table, or a key.
+/// Shows a value that is not a table.
 ///
 /// # Safety
 /// As for [`push_next`]; there is a value at this position.
@@ -412,7 +437,6 @@ unsafe fn show(state: State, at: c_int, place: Place, visitor: &mut dyn Visitor)
             ffi::LUA_TBOOLEAN => Scalar::Boolean(ffi::lua_toboolean(state, at) != 0),
             ffi::LUA_TNIL => Scalar::Nil,
             ffi::LUA_TLIGHTUSERDATA if ffi::lua_touserdata(state, at).is_null() => Scalar::Null,
-            ffi::LUA_TTABLE => Scalar::Other("table"),
             ffi::LUA_TFUNCTION => Scalar::Other("function"),
             ffi::LUA_TTHREAD => Scalar::Other("thread"),
             _ => Scalar::Other("userdata"),

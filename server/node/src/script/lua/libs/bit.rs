@@ -1,49 +1,52 @@
 //! `bit`: operations on 32-bit integers, with the semantics of LuaBitOp 1.0.2.
 
 use super::CheckedArgs;
-use mlua::{Lua, MultiValue, Result, Table};
+use crate::script::lua::numbers::{self, BadCall, Calculation, Numbers};
+use mlua::{Lua, MultiValue, Table};
 
-pub fn library(lua: &Lua) -> Result<Table> {
+const FUNCTIONS: &[(&str, Calculation)] = &[
+    ("tobit", |args| unary(args, |bits| bits)),
+    ("bnot", |args| unary(args, |bits| !bits)),
+    ("bswap", |args| unary(args, u32::swap_bytes)),
+    ("band", |args| fold(args, |a, b| a & b)),
+    ("bor", |args| fold(args, |a, b| a | b)),
+    ("bxor", |args| fold(args, |a, b| a ^ b)),
+    ("lshift", |args| shift(args, |bits, n| bits << n)),
+    ("rshift", |args| shift(args, |bits, n| bits >> n)),
+    ("arshift", |args| shift(args, |bits, n| (bits as i32 >> n) as u32)),
+    ("rol", |args| shift(args, u32::rotate_left)),
+    ("ror", |args| shift(args, u32::rotate_right)),
+];
+
+pub fn library(lua: &Lua) -> mlua::Result<Table> {
     let bit = lua.create_table()?;
-    let unary = |name: &'static str, f: fn(u32) -> u32| -> Result<()> {
-        let function = move |lua: &Lua, args: MultiValue| Ok(signed(f(operand(lua, &args, name, 1)?)));
-        bit.set(name, lua.create_function(function)?)
-    };
-    unary("tobit", |b| b)?;
-    unary("bnot", |b| !b)?;
-    unary("bswap", u32::swap_bytes)?;
-    let fold = |name: &'static str, f: fn(u32, u32) -> u32| -> Result<()> {
-        let function = move |lua: &Lua, args: MultiValue| {
-            let mut bits = operand(lua, &args, name, 1)?;
-            for n in 2..=args.len() {
-                bits = f(bits, operand(lua, &args, name, n)?);
-            }
-            Ok(signed(bits))
-        };
-        bit.set(name, lua.create_function(function)?)
-    };
-    fold("band", |a, b| a & b)?;
-    fold("bor", |a, b| a | b)?;
-    fold("bxor", |a, b| a ^ b)?;
-    let shift = |name: &'static str, f: fn(u32, u32) -> u32| -> Result<()> {
-        let function = move |lua: &Lua, args: MultiValue| {
-            Ok(signed(f(operand(lua, &args, name, 1)?, operand(lua, &args, name, 2)? & 31)))
-        };
-        bit.set(name, lua.create_function(function)?)
-    };
-    shift("lshift", |b, n| b << n)?;
-    shift("rshift", |b, n| b >> n)?;
-    shift("arshift", |b, n| (b as i32 >> n) as u32)?;
-    shift("rol", u32::rotate_left)?;
-    shift("ror", u32::rotate_right)?;
+    for &(name, calculation) in FUNCTIONS {
+        bit.set(name, numbers::function(lua, calculation)?)?;
+    }
     bit.set("tohex", lua.create_function(tohex)?)?;
     Ok(bit)
 }
 
-/// Returns the low 32 bits of an argument. Adding 2^52 + 2^51 moves them to the low bits of the double.
-fn operand(lua: &Lua, args: &MultiValue, function: &'static str, n: usize) -> Result<u32> {
-    let number = CheckedArgs { lua, args, function }.number(n)?;
-    Ok((number + 6_755_399_441_055_744.0).to_bits() as u32)
+fn unary(args: &Numbers, f: impl Fn(u32) -> u32) -> Result<f64, BadCall> {
+    Ok(signed(f(low_bits(args.get(1)?))))
+}
+
+fn fold(args: &Numbers, f: impl Fn(u32, u32) -> u32) -> Result<f64, BadCall> {
+    let mut bits = low_bits(args.get(1)?);
+    // In the order of LuaBitOp, so that an error is about the same argument.
+    for n in (2..=args.count()).rev() {
+        bits = f(bits, low_bits(args.get(n)?));
+    }
+    Ok(signed(bits))
+}
+
+fn shift(args: &Numbers, f: impl Fn(u32, u32) -> u32) -> Result<f64, BadCall> {
+    Ok(signed(f(low_bits(args.get(1)?), low_bits(args.get(2)?) & 31)))
+}
+
+/// Returns the low 32 bits of a number. Adding 2^52 + 2^51 moves them to the low bits of the double.
+fn low_bits(number: f64) -> u32 {
+    (number + 6_755_399_441_055_744.0).to_bits() as u32
 }
 
 fn signed(bits: u32) -> f64 {
@@ -51,9 +54,10 @@ fn signed(bits: u32) -> f64 {
 }
 
 /// Returns up to eight digits, the lowest ones. A negative number of digits means upper case.
-fn tohex(lua: &Lua, args: MultiValue) -> Result<String> {
-    let bits = operand(lua, &args, "tohex", 1)?;
-    let digits = if args.len() < 2 { 8 } else { operand(lua, &args, "tohex", 2)? as i32 };
+fn tohex(lua: &Lua, args: MultiValue) -> mlua::Result<String> {
+    let checked = CheckedArgs { lua, args: &args, function: "tohex" };
+    let bits = low_bits(checked.number(1)?);
+    let digits = if args.len() < 2 { 8 } else { low_bits(checked.number(2)?) as i32 };
     let all = if digits < 0 { format!("{bits:08X}") } else { format!("{bits:08x}") };
     let shown = digits.unsigned_abs().min(8) as usize;
     Ok(all[8 - shown..].to_owned())

@@ -272,6 +272,10 @@ impl Visitor for Encoder<'_> {
 
     /// Encodes a table as an array if its keys are positive integers and few are missing.
     fn begin(&mut self, place: Place, indices: Option<Indices>) -> Option<Order> {
+        if let Place::Key { .. } = place {
+            self.key(Scalar::Other("table"));
+            return None;
+        }
         self.separate(place);
         let (s, depth) = (self.settings, self.ends.len() as i32 + 1);
         if depth > s.encode_max_depth.get().min(DEPTH_MAX) {
@@ -279,7 +283,7 @@ impl Visitor for Encoder<'_> {
             return None;
         }
         let ratio = i64::from(s.sparse_ratio.get());
-        let is_sparse = |Indices { max, count }: &Indices| {
+        let is_sparse = |Indices { max, count, .. }: &Indices| {
             ratio > 0 && *max > count.saturating_mul(ratio) && *max > i64::from(s.sparse_safe.get())
         };
         if indices.as_ref().is_some_and(is_sparse) && !s.sparse_convert.get() {

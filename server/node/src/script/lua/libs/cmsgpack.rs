@@ -4,6 +4,7 @@
 use super::CheckedArgs;
 use crate::script::lua::convert::to_integer;
 use crate::script::lua::errors;
+use crate::script::lua::stack::{Indices, Order, Part, Parts, Place, Scalar, Visitor, build, visit};
 use mlua::{Lua, MultiValue, Result, Table, Value};
 
 /// Tables that are nested deeper are packed as nil.
@@ -28,51 +29,72 @@ fn pack(lua: &Lua, args: MultiValue) -> Result<Value> {
     if args.is_empty() {
         return Err(errors::argument(lua, 0, "pack", "MessagePack pack needs input."));
     }
-    let mut out = Vec::new();
-    args.iter().try_for_each(|value| encode(&mut out, value, 0))?;
-    lua.create_string(out).map(Value::String)
-}
-
-fn encode(out: &mut Vec<u8>, value: &Value, level: usize) -> Result<()> {
-    match value {
-        Value::String(text) => encode_bytes(out, &text.as_bytes()),
-        Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
-        Value::Integer(n) => encode_integer(out, *n),
-        Value::Number(n) => encode_number(out, *n),
-        Value::Table(table) if level < NESTING_MAX => return encode_table(out, table, level),
-        _ => out.push(0xc0),
-    }
-    Ok(())
-}
-
-fn encode_table(out: &mut Vec<u8>, table: &Table, level: usize) -> Result<()> {
-    if is_array(table)? {
-        let len = table.raw_len();
-        encode_head(out, len, 0x90, 0xdc);
-        return (1..=len).try_for_each(|i| encode(out, &table.raw_get(i)?, level + 1));
-    }
-    // This iterates twice, because mlua can hold only a limited number of values at once.
-    let len = table.pairs::<Value, Value>().try_fold(0, |len, pair| pair.map(|_| len + 1))?;
-    encode_head(out, len, 0x80, 0xde);
-    for pair in table.pairs::<Value, Value>() {
-        let (key, value) = pair?;
-        encode(out, &key, level + 1)?;
-        encode(out, &value, level + 1)?;
-    }
-    Ok(())
-}
-
-/// Whether the keys are the numbers from 1 to the number of keys. An empty table is an array.
-fn is_array(table: &Table) -> Result<bool> {
-    let (mut count, mut max) = (0, 0);
-    for pair in table.pairs::<Value, Value>() {
-        match pair?.0 {
-            Value::Integer(n) if n > 0 && n <= i64::from(i32::MAX) => max = max.max(n),
-            _ => return Ok(false),
+    let mut writer = Writer { out: Vec::with_capacity(256), tables: Vec::new() };
+    for value in &args {
+        if !visit(lua, value, &mut writer)? {
+            return Err(errors::text(lua, "internal error"));
         }
-        count += 1;
     }
-    Ok(max == count)
+    lua.create_string(writer.out).map(Value::String)
+}
+
+struct Writer {
+    out: Vec<u8>,
+    /// The tables that have begun and not ended. `None` if it is not a map.
+    tables: Vec<Option<Map>>,
+}
+
+/// A map that is being written. Its header is inserted at the end, when its length is known.
+struct Map {
+    start: usize,
+    len: usize,
+}
+
+impl Writer {
+    fn count_key(&mut self, place: Place) {
+        if let (Place::Key { .. }, Some(Some(map))) = (place, self.tables.last_mut()) {
+            map.len += 1;
+        }
+    }
+}
+
+impl Visitor for Writer {
+    fn scalar(&mut self, place: Place, value: Scalar<'_>) -> bool {
+        self.count_key(place);
+        match value {
+            Scalar::Text(text) => encode_bytes(&mut self.out, text),
+            Scalar::Number(n) => encode_number(&mut self.out, n),
+            Scalar::Boolean(value) => self.out.push(if value { 0xc3 } else { 0xc2 }),
+            Scalar::Nil | Scalar::Null | Scalar::Other(_) => self.out.push(0xc0),
+        }
+        true
+    }
+
+    /// Encodes a table as an array if its keys are the numbers from 1 to the number of keys, or if it is empty.
+    fn begin(&mut self, place: Place, indices: Option<Indices>) -> Option<Order> {
+        self.count_key(place);
+        let (map, order) = if self.tables.len() >= NESTING_MAX {
+            self.out.push(0xc0);
+            (None, Order::Elements(0))
+        } else if let Some(Indices { count, .. }) =
+            indices.filter(|indices| indices.are_ints && indices.max == indices.count)
+        {
+            encode_head(&mut self.out, count as usize, 0x90, 0xdc);
+            (None, Order::Elements(count))
+        } else {
+            (Some(Map { start: self.out.len(), len: 0 }), Order::Pairs)
+        };
+        self.tables.push(map);
+        Some(order)
+    }
+
+    fn end(&mut self) {
+        if let Some(Some(Map { start, len })) = self.tables.pop() {
+            let end = self.out.len();
+            encode_head(&mut self.out, len, 0x80, 0xde);
+            self.out[start..].rotate_left(end - start);
+        }
+    }
 }
 
 /// Appends the header of an array or map. Its length has 4, 16 or 32 bits.
@@ -193,7 +215,7 @@ fn unpack_some(
         return Err(errors::text(lua, format!("Start offset {shown} greater than input length {len}.")));
     }
     let all = limit == 0 && offset == 0;
-    let mut reader = Reader { lua, rest: &text[offset as usize..] };
+    let mut reader = Reader { rest: &text[offset as usize..], tables: Vec::new(), refusal: "internal error" };
     let mut values = Vec::new();
     while !reader.rest.is_empty() && (all || (values.len() as i64) < limit) {
         if values.len() >= RESULTS_MAX {
@@ -202,7 +224,7 @@ fn unpack_some(
                 "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)",
             ));
         }
-        values.push(reader.value(0)?);
+        values.push(build(lua, &mut reader)?.ok_or_else(|| errors::text(lua, reader.refusal))?);
     }
     if !all {
         let next = if reader.rest.is_empty() { -1 } else { (text.len() - reader.rest.len()) as i64 };
@@ -214,29 +236,61 @@ fn unpack_some(
 /// The maximum number of values that fit on Lua's stack.
 const RESULTS_MAX: usize = 7900;
 
+/// The error is the text for the script.
+type Read<T> = std::result::Result<T, &'static str>;
+
 struct Reader<'a> {
-    lua: &'a Lua,
     rest: &'a [u8],
+    /// The tables that have begun and not ended.
+    tables: Vec<OpenTable>,
+    /// The reason for [`Part::Failed`].
+    refusal: &'static str,
+}
+
+struct OpenTable {
+    /// The number of elements, or of keys and values, that have not begun.
+    left: u64,
+    is_map: bool,
+}
+
+impl Parts for Reader<'_> {
+    fn next(&mut self) -> Part<'_> {
+        self.part().unwrap_or_else(|refusal| {
+            self.refusal = refusal;
+            Part::Failed
+        })
+    }
 }
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, n: usize) -> Result<&'a [u8]> {
-        match self.rest.split_at_checked(n) {
-            Some((taken, rest)) => {
-                self.rest = rest;
-                Ok(taken)
-            }
-            None => Err(errors::text(self.lua, "Missing bytes in input.")),
+    fn part(&mut self) -> Read<Part<'a>> {
+        if self.tables.pop_if(|table| table.left == 0).is_some() {
+            return Ok(Part::End);
+        }
+        let mut is_key = false;
+        if let Some(table) = self.tables.last_mut() {
+            is_key = table.is_map && table.left.is_multiple_of(2);
+            table.left -= 1;
+        }
+        match self.value()? {
+            Part::Nil if is_key => Err("table index is nil"),
+            Part::Number(n) if is_key && n.is_nan() => Err("table index is NaN"),
+            part => Ok(part),
         }
     }
 
-    fn unsigned(&mut self, bytes: usize) -> Result<u64> {
+    fn take(&mut self, len: usize) -> Read<&'a [u8]> {
+        self.rest.split_off(..len).ok_or("Missing bytes in input.")
+    }
+
+    fn unsigned(&mut self, bytes: usize) -> Read<u64> {
         Ok(self.take(bytes)?.iter().fold(0, |n, &b| n << 8 | u64::from(b)))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value> {
+    /// Reads a value, or the header of a table.
+    fn value(&mut self) -> Read<Part<'a>> {
         let kind = self.take(1)?[0];
-        let number = |n: f64| Ok(Value::Number(n));
+        let number = |n: f64| Ok(Part::Number(n));
         match kind {
             0x00..=0x7f => number(kind.into()),
             0xe0..=0xff => number((kind as i8).into()),
@@ -248,66 +302,46 @@ impl<'a> Reader<'a> {
             0xd1 => number((self.unsigned(2)? as i16).into()),
             0xd2 => number((self.unsigned(4)? as i32).into()),
             0xd3 => number(self.unsigned(8)? as i64 as f64),
-            0xc0 => Ok(Value::Nil),
-            0xc2 | 0xc3 => Ok(Value::Boolean(kind == 0xc3)),
+            0xc0 => Ok(Part::Nil),
+            0xc2 | 0xc3 => Ok(Part::Boolean(kind == 0xc3)),
             0xca => number(f32::from_bits(self.unsigned(4)? as u32).into()),
             0xcb => number(f64::from_bits(self.unsigned(8)?)),
-            0xa0..=0xbf => self.text(usize::from(kind & 0x1f)),
+            0xa0..=0xbf => self.text(u64::from(kind & 0x1f)),
             0xd9 => self.sized(1, Self::text),
             0xda => self.sized(2, Self::text),
             0xdb => self.sized(4, Self::text),
-            0x90..=0x9f => self.array(usize::from(kind & 15), depth),
-            0xdc => self.sized(2, |reader, len| reader.array(len, depth)),
-            0xdd => self.sized(4, |reader, len| reader.array(len, depth)),
-            0x80..=0x8f => self.map(usize::from(kind & 15), depth),
-            0xde => self.sized(2, |reader, len| reader.map(len, depth)),
-            0xdf => self.sized(4, |reader, len| reader.map(len, depth)),
-            _ => Err(errors::text(self.lua, "Bad data format in input.")),
+            0x90..=0x9f => self.array(u64::from(kind & 15)),
+            0xdc => self.sized(2, Self::array),
+            0xdd => self.sized(4, Self::array),
+            0x80..=0x8f => self.map(u64::from(kind & 15)),
+            0xde => self.sized(2, Self::map),
+            0xdf => self.sized(4, Self::map),
+            _ => Err("Bad data format in input."),
         }
     }
 
-    fn sized(&mut self, bytes: usize, f: impl FnOnce(&mut Self, usize) -> Result<Value>) -> Result<Value> {
-        let len = self.unsigned(bytes)? as usize;
+    fn sized(&mut self, bytes: usize, f: impl FnOnce(&mut Self, u64) -> Read<Part<'a>>) -> Read<Part<'a>> {
+        let len = self.unsigned(bytes)?;
         f(self, len)
     }
 
-    fn text(&mut self, len: usize) -> Result<Value> {
-        let text = self.take(len)?;
-        self.lua.create_string(text).map(Value::String)
+    fn text(&mut self, len: u64) -> Read<Part<'a>> {
+        self.take(len as usize).map(Part::Text)
     }
 
-    fn check_depth(&self, depth: usize) -> Result<()> {
-        if depth < DEPTH_MAX {
-            Ok(())
-        } else {
-            Err(errors::text(self.lua, "stack overflow (too deeply nested)"))
-        }
+    fn array(&mut self, len: u64) -> Read<Part<'a>> {
+        self.begin(OpenTable { left: len, is_map: false }).map(|()| Part::Array)
     }
 
-    fn array(&mut self, len: usize, depth: usize) -> Result<Value> {
-        self.check_depth(depth)?;
-        // The input limits the capacity, because the header may be wrong.
-        let table = self.lua.create_table_with_capacity(len.min(self.rest.len()), 0)?;
-        for i in 1..=len {
-            match self.value(depth + 1)? {
-                Value::Nil => {}
-                value => table.raw_set(i, value)?,
-            }
-        }
-        Ok(Value::Table(table))
+    fn map(&mut self, len: u64) -> Read<Part<'a>> {
+        self.begin(OpenTable { left: 2 * len, is_map: true }).map(|()| Part::Object)
     }
 
-    fn map(&mut self, len: usize, depth: usize) -> Result<Value> {
-        self.check_depth(depth)?;
-        let table = self.lua.create_table_with_capacity(0, len.min(self.rest.len() / 2))?;
-        for _ in 0..len {
-            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
-            match &key {
-                Value::Nil => return Err(errors::text(self.lua, "table index is nil")),
-                Value::Number(n) if n.is_nan() => return Err(errors::text(self.lua, "table index is NaN")),
-                _ => table.raw_set(key, value)?,
-            }
+    fn begin(&mut self, table: OpenTable) -> Read<()> {
+        if self.tables.len() >= DEPTH_MAX {
+            return Err("stack overflow (too deeply nested)");
         }
-        Ok(Value::Table(table))
+        self.tables.push(table);
+        Ok(())
     }
 }
