@@ -131,6 +131,11 @@ impl Server {
                 _ => ("bind", "Failed to bind to specified addresses.".into()),
             })?;
         }
+        if let Some(listeners) = self.listeners.get()
+            && new.tcp_keepalive_seconds != old.tcp_keepalive_seconds
+        {
+            listeners.set_keepalive(new.tcp_keepalive_seconds);
+        }
         let is_moving = new.dir != old.dir;
         if is_moving {
             if old.appendonly {

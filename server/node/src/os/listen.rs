@@ -5,11 +5,12 @@ use crate::config::{Settings, strerror};
 use mio::net::{TcpListener, TcpStream, UnixListener};
 use mio::{Interest, Poll, Registry, Token};
 use parking_lot::Mutex;
-use socket2::{Domain, Protocol, Socket as RawSocket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
+use std::time::Duration;
 
 const UNIX: Token = Token(usize::MAX);
 
@@ -81,9 +82,8 @@ impl Listeners {
             if port == 0 {
                 continue;
             }
-            for listener in
-                bind_each(settings, port, if is_tls { "tls" } else { "tcp" }, settings.tcp_backlog)?
-            {
+            let what = if is_tls { "tls" } else { "tcp" };
+            for listener in bind_each(settings, port, what, settings.tcp_backlog)? {
                 let mut listener = TcpListener::from_std(listener);
                 let token = Token(open.tokens);
                 open.tokens += 1;
@@ -92,6 +92,11 @@ impl Listeners {
             }
         }
         Ok(())
+    }
+
+    /// Changes `tcp-keepalive` for new clients.
+    pub fn set_keepalive(&self, seconds: u64) {
+        self.open.lock().tcp.iter().for_each(|port| set_keepalive(&SockRef::from(&port.listener), seconds));
     }
 
     fn is_none_open(&self) -> bool {
@@ -145,7 +150,9 @@ pub fn bind_each(
     let mut bound = Vec::new();
     for name in &settings.bind {
         let (name, optional) = name.strip_prefix('-').map_or((name.as_str(), false), |name| (name, true));
-        match bind_address(name).and_then(|ip| listen(SocketAddr::new(ip, port), backlog)) {
+        match bind_address(name)
+            .and_then(|ip| listen(SocketAddr::new(ip, port), backlog, settings.tcp_keepalive_seconds))
+        {
             Ok(listener) => bound.push(listener),
             Err(error) => {
                 crate::os::log::warning(&format!(
@@ -200,14 +207,49 @@ fn is_family_absent(error: &io::Error) -> bool {
     )
 }
 
-fn listen(addr: SocketAddr, backlog: i32) -> io::Result<std::net::TcpListener> {
+/// Connections inherit the options of this socket, which saves five system calls for each of them.
+fn listen(addr: SocketAddr, backlog: i32, keepalive_seconds: u64) -> io::Result<std::net::TcpListener> {
     let socket = RawSocket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     if addr.is_ipv6() {
         socket.set_only_v6(true)?;
     }
     socket.set_reuse_address(true)?;
+    socket.set_tcp_nodelay(true)?;
+    set_keepalive(&socket, keepalive_seconds);
     socket.bind(&addr.into())?;
     socket.listen(backlog)?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())
+}
+
+/// As in Redis, the first probe is sent after `seconds` without data. After three probes without an answer, which takes as
+/// long again, the connection is closed. 0 means no probes.
+fn set_keepalive(socket: &RawSocket, seconds: u64) {
+    let (idle, interval) = (Duration::from_secs(seconds), Duration::from_secs((seconds / 3).max(1)));
+    let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
+    // Fails if the time exceeds the kernel's maximum. The previous time applies then.
+    let _ = if seconds == 0 { socket.set_keepalive(false) } else { socket.set_tcp_keepalive(&keepalive) };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_inherit_the_options() {
+        let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 8, 60).unwrap();
+        listener.set_nonblocking(false).unwrap();
+        let options = || {
+            let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let socket = RawSocket::from(listener.accept().unwrap().0);
+            assert!(socket.tcp_nodelay().unwrap());
+            let times = [socket.tcp_keepalive_time(), socket.tcp_keepalive_interval()];
+            socket.keepalive().unwrap().then(|| times.map(|time| time.unwrap().as_secs()))
+        };
+        assert_eq!(options(), Some([60, 20]));
+        for (seconds, expected) in [(0, None), (2, Some([2, 1]))] {
+            set_keepalive(&SockRef::from(&listener), seconds);
+            assert_eq!(options(), expected);
+        }
+    }
 }

@@ -11,7 +11,6 @@ use node::config::strerror;
 use node::os::clock;
 use node::os::listen::{Accepted, AcceptedStream};
 use node::server::Server;
-use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -122,18 +121,6 @@ impl Acceptor<'_> {
 fn open_connection(server: &Arc<Server>, mut socket: Socket, ends: Ends) -> Option<Box<Conn>> {
     let Ends { peer, local, ip } = ends;
     let settings = server.config.settings_shared();
-    if let Socket::Tcp(stream) | Socket::Tls(stream, _) = &socket {
-        let socket = SockRef::from(stream);
-        let _ = socket.set_tcp_nodelay(true);
-        if settings.tcp_keepalive_seconds > 0 {
-            // As in Redis, the first probe is sent after the configured time without data. After three probes without
-            // an answer, which takes as long again, the connection is closed.
-            let idle = Duration::from_secs(settings.tcp_keepalive_seconds);
-            let interval = Duration::from_secs((settings.tcp_keepalive_seconds / 3).max(1));
-            let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
-            let _ = socket.set_tcp_keepalive(&keepalive);
-        }
-    }
     let admission = match admit(server, &settings, ip) {
         Ok(admission) => admission,
         Err(error) => {
