@@ -320,17 +320,27 @@ impl IoThread {
         Ok(())
     }
 
-    /// Writes the output buffer up to `writable_bytes`. The next batch continues.
+    /// Writes the output buffer up to the [limit](IoThread::write_limit).
     fn flush_part(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> io::Result<usize> {
+        let written = conn.flush_up_to(self.write_limit(turn, conn))?;
+        self.count_written(conn, written);
+        Ok(written)
+    }
+
+    /// Returns the number of bytes that may be written to a client now. The next batch continues.
+    #[inline]
+    fn write_limit(&self, turn: &Turn<'_>, conn: &Conn) -> usize {
         // A client with a memory limit gets all that its socket accepts, because delayed output could exceed the limit.
-        let is_limited = has_memory_limit(&conn.session, &turn.batch.settings);
-        let written = conn.flush_up_to(if is_limited { usize::MAX } else { self.writable_bytes })?;
-        self.executor.stats.net_out_bytes.add(written as u64);
-        self.writable_bytes = self.writable_bytes.saturating_sub(written);
+        if has_memory_limit(&conn.session, &turn.batch.settings) { usize::MAX } else { self.writable_bytes }
+    }
+
+    #[inline]
+    fn count_written(&mut self, conn: &Conn, bytes: usize) {
+        self.executor.stats.net_out_bytes.add(bytes as u64);
+        self.writable_bytes = self.writable_bytes.saturating_sub(bytes);
         if self.writable_bytes == 0 {
             self.unwritten.insert(conn.session.id);
         }
-        Ok(written)
     }
 
     fn continue_writing(&mut self, turn: &mut Turn<'_>) {
@@ -694,21 +704,18 @@ impl IoThread {
         if closing && !is_held {
             conn.socket.cork();
         }
+        // During a long pipeline, the replies must be written as fast as they are produced.
+        self.writable_bytes += self.out.len().min(WRITE_BYTES);
         if is_held || !conn.output.is_empty() {
-            // During a long pipeline, the output buffer must be written as fast as it is filled.
-            self.writable_bytes += self.out.len().min(WRITE_BYTES);
             conn.output.append(&mut self.out);
             if !is_held {
                 self.flush(turn, conn)?;
                 self.executor.stats.writes.add(1);
             }
         } else if !self.out.is_empty() {
-            let part = &self.out[..self.out.len().min(WRITE_BYTES)];
+            let part = &self.out[..self.out.len().min(self.write_limit(turn, conn))];
             let written = write_some(&mut conn.socket, part).map_err(|_| Closed)?;
-            if written == WRITE_BYTES {
-                self.unwritten.insert(conn.session.id);
-            }
-            self.executor.stats.net_out_bytes.add(written as u64);
+            self.count_written(conn, written);
             self.executor.stats.writes.add(1);
             conn.session.last_used_ms = turn.batch.now_ms;
             if self.out.capacity() <= 4 * FLUSH_BYTES {
