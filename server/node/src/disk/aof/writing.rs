@@ -426,8 +426,8 @@ impl Core {
 
     fn synced(&mut self, disk: &Disk, offset: u64) {
         disk.aof.set_synced(offset);
-        release_replies(disk, &disk.data.settings(), Some(self));
-        // Clients may wait for the sync with WAITAOF.
+        // Even if no reply waits, clients may wait for the sync with WAITAOF.
+        let _is_awaited = open_gate(disk, &disk.data.settings(), Some(self));
         disk.data.mailboxes.post_all(|| Mail::LogMoved);
     }
 
@@ -462,22 +462,28 @@ fn failed(disk: &Disk, what: &str, error: &io::Error) {
 ///
 /// Requires: `core` of [`Aof`] is locked.
 pub(super) fn release_replies(disk: &Disk, settings: &Settings, core: Option<&Core>) {
+    if open_gate(disk, settings, core) {
+        disk.data.mailboxes.post_all(|| Mail::LogMoved);
+    }
+}
+
+/// Like [`release_replies`], but does not wake the IO threads. Returns whether this is necessary.
+#[must_use]
+fn open_gate(disk: &Disk, settings: &Settings, core: Option<&Core>) -> bool {
     let has_failed = !disk.saves.aof_write_ok.load(Ordering::Relaxed);
     let up_to = match (settings.appendfsync, core) {
         _ if !settings.appendonly => u64::MAX,
-        (AppendFsync::Always, _) if has_failed => return,
+        (AppendFsync::Always, _) if has_failed => return false,
         // As in Redis, the data that could not be written is kept and tried again, and new writes fail.
         _ if has_failed => disk.data.log.end(),
         (_, None) => u64::MAX,
         (AppendFsync::Always, Some(_)) if !avoids_syncs(disk, settings) => {
             disk.aof.synced_offset().unwrap_or(u64::MAX)
         }
-        (AppendFsync::Everysec, Some(core)) if core.is_overdue() => return,
+        (AppendFsync::Everysec, Some(core)) if core.is_overdue() => return false,
         (_, Some(core)) => core.written_offset,
     };
-    if disk.replies.open(up_to) {
-        disk.data.mailboxes.post_all(|| Mail::LogMoved);
-    }
+    disk.replies.open(up_to)
 }
 
 /// Handles a change of `appendfsync`. Replies that wait because of `always` are released after one more sync.
