@@ -419,15 +419,23 @@ impl ZSetValue {
     }
 
     /// Visits a part of the elements, for ZSCAN. Returns the next cursor, or 0 at the end.
-    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, f64)) -> u64 {
+    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, StoredScore<'_>)) -> u64 {
         match &self.repr {
-            Repr::Listpack(_) => {
-                self.iter().for_each(|(member, score)| visit(member, score));
+            Repr::Listpack(pack) => {
+                Pairs::of(pack).for_each(|(member, score)| visit(member, StoredScore::Text(score)));
                 0
             }
-            Repr::Tree(tree) => tree.scan(cursor, |member, score| visit(Element::Bytes(member), score)),
+            Repr::Tree(tree) => {
+                tree.scan(cursor, |member, score| visit(Element::Bytes(member), StoredScore::Number(score)))
+            }
         }
     }
+}
+
+/// A score as it is stored: small sorted sets have its text.
+pub enum StoredScore<'a> {
+    Text(Element<'a>),
+    Number(f64),
 }
 
 /// An iterator over members and scores, in both directions.

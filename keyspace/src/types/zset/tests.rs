@@ -115,7 +115,13 @@ fn check(zset: &ZSetValue, model: &Model, rng: &mut fastrand::Rng) {
     let mut scanned = BTreeMap::new();
     let mut cursor = 0;
     loop {
-        cursor = zset.scan(cursor, |member, score| assert!(scanned.insert(member.to_vec(), score).is_none()));
+        cursor = zset.scan(cursor, |member, score| {
+            let score = match score {
+                StoredScore::Text(text) => pack::score_of(text),
+                StoredScore::Number(score) => score,
+            };
+            assert!(scanned.insert(member.to_vec(), score).is_none());
+        });
         if cursor == 0 {
             break;
         }

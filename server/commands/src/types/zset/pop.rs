@@ -6,8 +6,7 @@ use crate::common::{
     Draw, ScanOptions, ScanTarget, count_to_pop, deadline_ms, element, keys_to_pop, positive, random_rounds,
     reply_empty_scan, reply_scan, scan_cursor, score,
 };
-use keyspace::types::number::append_double;
-use keyspace::types::zset::{ZSetEncoding, ZSetValue};
+use keyspace::types::zset::{StoredScore, ZSetValue};
 use node::client::wait::BlockedOn;
 use protocol::{Reply, Resp};
 
@@ -239,16 +238,14 @@ pub fn zscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     let options = ScanOptions::parse(args, ScanTarget::Elements)?;
-    // As in Redis, ZSCAN shows the scores of large sorted sets with 17 digits.
-    let is_large = matches!(zset.encoding(), ZSetEncoding::Tree);
     let mut text = Vec::new();
     reply_scan(reply, &options, cursor, |cursor, show| {
-        zset.scan(cursor, |member, value| {
+        zset.scan(cursor, |member, score| {
             text.clear();
-            if is_large {
-                append_17_digits(&mut text, value);
-            } else {
-                append_double(&mut text, value);
+            match score {
+                StoredScore::Text(score) => score.append_to(&mut text),
+                // As in Redis, ZSCAN shows the scores of large sorted sets with 17 digits.
+                StoredScore::Number(score) => append_17_digits(&mut text, score),
             }
             show(member.text(&mut itoa::Buffer::new()), Some(&text));
         })
