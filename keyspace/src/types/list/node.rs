@@ -13,7 +13,7 @@ pub struct Node(Repr);
 
 #[derive(Clone, Debug)]
 enum Repr {
-    Packed(Packed),
+    Packed(PackedNode),
     /// A single large element.
     Plain(Arc<Box<[u8]>>),
 }
@@ -22,7 +22,7 @@ const _: () = assert!(size_of::<Node>() == 16);
 
 impl Node {
     pub fn packed(pack: &Listpack) -> Self {
-        Packed::of(pack.iter(), pack.byte_len() - listpack::EMPTY_BYTES - pack.len()).into()
+        PackedNode::of(pack.iter(), pack.byte_len() - listpack::EMPTY_BYTES - pack.len()).into()
     }
 
     pub fn plain(element: &[u8]) -> Self {
@@ -35,7 +35,7 @@ impl Node {
 
     /// Returns the number of elements.
     pub fn len(&self) -> usize {
-        self.as_packed().map_or(1, Packed::len)
+        self.as_packed().map_or(1, PackedNode::len)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -50,14 +50,14 @@ impl Node {
         }
     }
 
-    pub(super) fn as_packed(&self) -> Option<&Packed> {
+    pub(super) fn as_packed(&self) -> Option<&PackedNode> {
         match &self.0 {
             Repr::Packed(packed) => Some(packed),
             Repr::Plain(_) => None,
         }
     }
 
-    pub(super) fn as_packed_mut(&mut self) -> Option<&mut Packed> {
+    pub(super) fn as_packed_mut(&mut self) -> Option<&mut PackedNode> {
         match &mut self.0 {
             Repr::Packed(packed) => Some(packed),
             Repr::Plain(_) => None,
@@ -94,15 +94,15 @@ impl Node {
     }
 }
 
-impl From<Packed> for Node {
-    fn from(packed: Packed) -> Node {
+impl From<PackedNode> for Node {
+    fn from(packed: PackedNode) -> Node {
         Node(Repr::Packed(packed))
     }
 }
 
 /// A node that can have several elements.
 #[derive(Clone, Debug)]
-pub struct Packed {
+pub struct PackedNode {
     chunk: Arc<Chunk>,
     /// The number of elements. It is not in the chunk, so that a search by index reads only one chunk.
     len: u32,
@@ -110,14 +110,14 @@ pub struct Packed {
     listpack_bytes: u32,
 }
 
-impl Packed {
-    pub fn with_capacity(bytes: usize) -> Packed {
+impl PackedNode {
+    pub fn with_capacity(bytes: usize) -> PackedNode {
         let chunk = Arc::new(Chunk::with_capacity(bytes));
-        Packed { chunk, len: 0, listpack_bytes: listpack::EMPTY_BYTES as u32 }
+        PackedNode { chunk, len: 0, listpack_bytes: listpack::EMPTY_BYTES as u32 }
     }
 
     /// `expected_bytes` is an estimate of the memory that the elements need.
-    pub fn of<'a>(elements: impl Iterator<Item = Element<'a>>, expected_bytes: usize) -> Packed {
+    pub fn of<'a>(elements: impl Iterator<Item = Element<'a>>, expected_bytes: usize) -> PackedNode {
         let (mut chunk, mut len, mut listpack_bytes) =
             (Chunk::with_capacity(expected_bytes), 0, listpack::EMPTY_BYTES);
         for element in elements {
@@ -126,7 +126,7 @@ impl Packed {
             listpack_bytes += listpack::element_len(element);
         }
         chunk.shrink_to_fit();
-        Packed { chunk: Arc::new(chunk), len, listpack_bytes: listpack_bytes as u32 }
+        PackedNode { chunk: Arc::new(chunk), len, listpack_bytes: listpack_bytes as u32 }
     }
 
     pub fn len(&self) -> usize {
@@ -194,8 +194,8 @@ impl Packed {
     }
 
     /// Keeps the first `index` elements, and returns the others.
-    pub fn split_off(&mut self, index: usize) -> Packed {
-        let tail = Packed::of(self.chunk.range(self.positions(index..self.len())), self.byte_len());
+    pub fn split_off(&mut self, index: usize) -> PackedNode {
+        let tail = PackedNode::of(self.chunk.range(self.positions(index..self.len())), self.byte_len());
         self.remove(index..self.len());
         self.shrink_to_fit();
         tail

@@ -4,7 +4,7 @@
 //! `listpack`). So the rules for filling, splitting and merging nodes are those of Redis, except for
 //! [`NodeLimit::memory_bytes`].
 
-use super::node::{Node, Packed};
+use super::node::{Node, PackedNode};
 use super::{End, Place};
 use crate::types::listpack::{self, Element, Listpack};
 use crate::types::{Limits, chunk};
@@ -77,7 +77,7 @@ fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
     if is_plain(element, limits) {
         return Node::plain(element);
     }
-    let mut packed = Packed::with_capacity(room_bytes);
+    let mut packed = PackedNode::with_capacity(room_bytes);
     packed.insert(0, Element::of(element));
     packed.into()
 }
@@ -385,7 +385,7 @@ impl Quicklist {
             return false;
         }
         self.nodes[node] =
-            Packed::of(left.iter().chain(right.iter()), left.byte_len() + right.byte_len()).into();
+            PackedNode::of(left.iter().chain(right.iter()), left.byte_len() + right.byte_len()).into();
         self.nodes.remove(node + 1);
         true
     }
@@ -417,8 +417,11 @@ fn remove_from_node(node: &mut Node, from: End, most: usize, text: &[u8]) -> usi
         packed.remove(index..index + 1);
     } else {
         let kept = node.iter().enumerate().filter(|(index, _)| indices.binary_search(index).is_err());
-        *node =
-            Packed::of(kept.map(|(_, element)| element), node.as_packed().map_or(0, Packed::byte_len)).into();
+        *node = PackedNode::of(
+            kept.map(|(_, element)| element),
+            node.as_packed().map_or(0, PackedNode::byte_len),
+        )
+        .into();
     }
     indices.len()
 }
