@@ -22,9 +22,11 @@ use crate::census::{Census, Counts, GROUP, GROUPS, new_counts};
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
 use crate::entry::Entry;
+use crate::object::Object;
 use crate::prefetch::prefetch;
 use crate::reserve::Reserve;
 use crate::table::Table;
+use crate::types::listpack::Element;
 
 /// The low bits of a SCAN cursor are the slot. The higher bits are the position in the slot's table.
 const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
@@ -122,16 +124,25 @@ impl Keyspace {
     pub fn swap(&self, a: usize, b: usize) -> bool {
         let (low, high) = (a.min(b), a.max(b));
         let (Some(first), Some(second)) = (self.db(low), self.db(high)) else { return false };
-        if low == high || first.is_empty() && second.is_empty() {
-            return true;
-        }
-        for slot in Slot::all() {
-            if first.key_count(slot) + second.key_count(slot) > 0 {
-                let (mut one, mut other) = (first.lock_write(slot), second.lock_write(slot));
-                one.swap_entries(&mut other);
+        if low != high {
+            for slot in self.used_slots(&[low, high]) {
+                first.lock_write(slot).swap_entries(&mut second.lock_write(slot));
             }
         }
         true
+    }
+
+    /// Returns the slots in which one of `dbs` has keys, in order. The caller may change the last returned slot.
+    pub fn used_slots(&self, dbs: &[usize]) -> impl Iterator<Item = Slot> {
+        let censuses = dbs.iter().filter_map(|&db| self.db(db)?.keys_census());
+        let mut ahead: Vec<_> = censuses.map(|census| (census, census.next(0))).collect();
+        std::iter::from_fn(move || {
+            let slot = ahead.iter().filter_map(|&(_, next)| next).min()?;
+            for (census, next) in ahead.iter_mut().filter(|(_, next)| *next == Some(slot)) {
+                *next = census.next(slot.index() + 1);
+            }
+            Some(slot)
+        })
     }
 }
 
@@ -242,6 +253,16 @@ impl Db {
         keys.iter().for_each(|&(slot, _)| self.prefetch_slot(slot));
         keys.iter().for_each(|&(slot, hash)| self.prefetch_bucket(slot, hash));
         keys.iter().for_each(|&(slot, hash)| self.prefetch_entry(slot, hash));
+    }
+
+    /// Prefetches members of a set, or fields of a hash. Does nothing for other types, or if the slot is locked.
+    pub fn prefetch_members<'m>(&self, slot: Slot, key: &[u8], members: impl Iterator<Item = &'m [u8]>) {
+        let Some(data) = self.used_cell(slot).and_then(|cell| cell.0.try_lock()) else { return };
+        match data.get(key).and_then(Entry::object_arc).map(Deref::deref) {
+            Some(Object::Set(set)) => set.prefetch(members.map(Element::Bytes)),
+            Some(Object::Hash(hash)) => hash.prefetch(members),
+            _ => {}
+        }
     }
 
     /// Locks a slot for writing. A running snapshot saves it first.

@@ -14,7 +14,7 @@
 //! ```
 //!
 //! There are four kinds of values: a string of up to [`INLINE_MAX`] bytes after the key; a collection in the same
-//! place, if it is one listpack or intset of this size; an integer in the word, for a string that is the decimal text
+//! place, if it is one block of this size; an integer in the word, for a string that is the decimal text
 //! of an `i64`; and a `SharedObject` in the word, for everything else. If a key has [`WIDE_KEY`] bytes or more, its
 //! length is in a separate word. The size of the block follows from the lengths, so no capacity is stored. A new value
 //! is written in place if the size of the block stays the same.

@@ -70,7 +70,7 @@ impl Object {
         }
     }
 
-    /// Returns the encoding and bytes of a collection that is one listpack or intset.
+    /// Returns the encoding and bytes of a collection that is one block of memory.
     pub(crate) fn pack(&self) -> Option<(Packing, &PackBytes)> {
         match self {
             Object::Str(_) | Object::Patched(_) | Object::Stream(_) => None,

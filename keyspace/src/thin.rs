@@ -26,7 +26,7 @@ use std::ptr::{self, NonNull};
 use std::slice;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use crate::prefetch::prefetch;
+use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::table::Item;
 
 const OWNERS_BYTES: usize = size_of::<AtomicU8>();
@@ -71,8 +71,8 @@ impl ThinBytes {
 
     /// Prefetches the beginning of the bytes.
     #[inline]
-    pub(crate) fn prefetch(&self) {
-        prefetch(self.0.as_ptr());
+    pub(crate) fn prefetch(&self, cache_lines: usize) {
+        (0..cache_lines).for_each(|line| prefetch(self.0.as_ptr().wrapping_add(line * CACHE_LINE)));
     }
 
     /// Returns the allocated memory.

@@ -1,4 +1,4 @@
-//! `PackBytes`: the bytes of a listpack or an intset, its own or borrowed ones.
+//! `PackBytes`: the bytes of a small collection, its own or borrowed ones.
 //!
 //! A small collection is stored in its entry, without memory of its own (`entry.rs`). Commands use it with the same
 //! types as a larger one. These borrow the bytes of the entry, and the first change copies them.
@@ -54,6 +54,13 @@ impl PackBytes {
         let bytes = self.0.to_mut();
         grow_for(bytes, extra_bytes);
         bytes
+    }
+
+    /// Frees unused memory, if it is more than half.
+    pub fn shrink_if_sparse(&mut self) {
+        if self.capacity() > 2 * self.len() + 32 {
+            self.0.to_mut().shrink_to_fit();
+        }
     }
 
     /// Returns the size of the memory, which is 0 for borrowed bytes.

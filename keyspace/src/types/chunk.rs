@@ -350,12 +350,12 @@ pub fn header_of(element: Element<'_>) -> u64 {
 }
 
 #[inline(always)]
-fn data_len(header: u64) -> usize {
+pub fn data_len(header: u64) -> usize {
     header.checked_sub(EMPTY_STRING).unwrap_or(header) as usize
 }
 
 #[inline(always)]
-fn write_data(data: &mut [u8], element: Element<'_>) {
+pub fn write_data(data: &mut [u8], element: Element<'_>) {
     match element {
         Element::Bytes(text) => copy_text(data, text),
         Element::Int(value) => (0..8).zip(data).for_each(|(at, byte)| *byte = (value >> (8 * at)) as u8),
@@ -363,7 +363,7 @@ fn write_data(data: &mut [u8], element: Element<'_>) {
 }
 
 #[inline(always)]
-fn decode(header: u64, data: &[u8]) -> Element<'_> {
+pub fn decode(header: u64, data: &[u8]) -> Element<'_> {
     if header >= EMPTY_STRING { Element::Bytes(data) } else { Element::Int(integer(data)) }
 }
 

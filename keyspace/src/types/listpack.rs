@@ -421,7 +421,7 @@ impl Listpack {
         bytes.copy_within(stop.., start);
         bytes.truncate(bytes.len() - (stop - start));
         self.write_header(-(removed as i64));
-        self.shrink_if_sparse();
+        self.bytes.shrink_if_sparse();
         self.pos(start)
     }
 
@@ -454,7 +454,7 @@ impl Listpack {
         bytes.truncate(to);
         bytes.push(END);
         self.write_header(-removed);
-        self.shrink_if_sparse();
+        self.bytes.shrink_if_sparse();
     }
 
     /// Replaces `removed_len` bytes at `at` (nothing or one entry) with an entry for `element`.
@@ -481,12 +481,6 @@ impl Listpack {
         if count != COUNT_UNKNOWN {
             let count = (i64::from(count) + change).clamp(0, i64::from(COUNT_UNKNOWN)) as u16;
             bytes[4..HEADER_LEN].copy_from_slice(&count.to_le_bytes());
-        }
-    }
-
-    fn shrink_if_sparse(&mut self) {
-        if self.bytes.capacity() > 2 * self.bytes.len() + 32 {
-            self.bytes.edit(0).shrink_to_fit();
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bytes;
 mod chunk;
+pub mod flat;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;

@@ -285,7 +285,10 @@ impl<const PARTS: usize> Packed<PARTS> {
     pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         const CACHED_BYTES: usize = 256 << 10;
         if self.bytes > CACHED_BYTES {
-            hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()).for_each(ThinBytes::prefetch);
+            for block in hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()) {
+                // The blocks of hashes are about twice as long as those of sets.
+                block.prefetch(2 * PARTS);
+            }
         }
     }
 
@@ -433,7 +436,7 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
             if self.next < self.buckets.len()
                 && let Some(next) = &self.buckets[self.next]
             {
-                next.prefetch();
+                next.prefetch(1);
             }
         }
         let (parts, len) = split_record(self.records);

@@ -1,4 +1,4 @@
-//! Listpacks that contain pairs: fields and values of a hash, or members and scores of a sorted set.
+//! Listpacks that contain pairs: the members and scores of a sorted set.
 
 use super::Corrupt;
 use crate::hash::hash;

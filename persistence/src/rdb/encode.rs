@@ -188,7 +188,9 @@ impl Encoder {
     fn set(&self, out: &mut Pieces<'_, '_>, set: &SetValue) {
         match set.encoding() {
             SetEncoding::Intset(ints) => self.blob(out, ints.as_bytes()),
-            SetEncoding::Listpack(pack) if self.options.version >= RdbVersion::V11 => self.pack(out, pack),
+            SetEncoding::Listpack(members) if self.options.version >= RdbVersion::V11 => {
+                self.pack(out, &members.to_listpack())
+            }
             SetEncoding::Listpack(_) | SetEncoding::Table => {
                 put_len(out, set.len() as u64);
                 for member in set.iter() {
@@ -217,7 +219,7 @@ impl Encoder {
 
     fn hash(&self, out: &mut Pieces<'_, '_>, hash: &HashValue) {
         match hash.encoding() {
-            HashEncoding::Listpack(pack) => self.pack(out, pack),
+            HashEncoding::Listpack(fields) => self.pack(out, &fields.to_listpack()),
             HashEncoding::Timed { first_ms } => self.timed_hash(out, hash, first_ms),
             HashEncoding::Table => {
                 put_len(out, hash.len() as u64);

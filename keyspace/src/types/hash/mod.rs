@@ -2,7 +2,7 @@
 //!
 //! | encoding | data | used |
 //! |---|---|---|
-//! | `listpack` | field, value, field, value … | within the hash-max-listpack limits, unless they were exceeded before |
+//! | `listpack` | field, value, field, value … ([`Flat`]) | within the hash-max-listpack limits, unless they were exceeded before |
 //! | `hashtable` | a table of fields and values | otherwise |
 //! | `listpackex` | a `listpack`, and a separate table of expiries | if fields of a `listpack` have an expiry |
 //!
@@ -17,6 +17,7 @@ pub use plain::Fields;
 
 use super::{Corrupt, Limits};
 use crate::types::bytes::PackBytes;
+use crate::types::flat::Flat;
 use crate::types::listpack::{Element, Listpack};
 use plain::PlainHash;
 use times::Times;
@@ -42,7 +43,7 @@ struct Timed {
 /// The encoding, for the RDB format. The fields of a table are returned by [`HashValue::iter`], and their
 /// expiries by [`HashValue::expires_at`].
 pub enum HashEncoding<'a> {
-    Listpack(&'a Listpack),
+    Listpack(&'a Flat<2>),
     Table,
     /// Some fields have an expiry. `first_ms` is the earliest one, in milliseconds since the Unix epoch.
     Timed {
@@ -64,7 +65,7 @@ impl HashValue {
         Self::default()
     }
 
-    /// Returns the bytes of a listpack without expiries.
+    /// Returns the bytes of a small hash without expiries.
     pub(crate) fn pack(&self) -> Option<&PackBytes> {
         match &self.repr {
             Repr::Plain(fields) => fields.pack(),
@@ -164,6 +165,11 @@ impl HashValue {
     pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
         self.persist(name);
         self.fields_mut().set(name, value, limits)
+    }
+
+    /// Prefetches what the lookups of these fields will read.
+    pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
+        self.fields().prefetch(names);
     }
 
     /// Like [`HashValue::set`], but keeps the expiry.

@@ -2,9 +2,10 @@
 
 use super::{HashEncoding, Pair};
 use crate::types::bytes::PackBytes;
+use crate::types::flat::{self, Flat};
 use crate::types::listpack::{Element, Listpack};
 use crate::types::packed::{self, Builder, Packed};
-use crate::types::pairs::{Pairs, check_unique};
+use crate::types::pairs::check_unique;
 use crate::types::random::{Selection, distinct_indices};
 use crate::types::{Corrupt, Limits};
 use std::collections::BTreeMap;
@@ -16,13 +17,13 @@ pub struct PlainHash {
 
 #[derive(Clone, Debug)]
 enum Repr {
-    Listpack(Listpack),
+    Flat(Flat<2>),
     Table(Box<Packed<2>>),
 }
 
 impl Default for PlainHash {
     fn default() -> Self {
-        PlainHash { repr: Repr::Listpack(Listpack::new()) }
+        PlainHash { repr: Repr::Flat(Flat::default()) }
     }
 }
 
@@ -33,14 +34,14 @@ impl PlainHash {
 
     pub fn encoding(&self) -> HashEncoding<'_> {
         match &self.repr {
-            Repr::Listpack(pack) => HashEncoding::Listpack(pack),
+            Repr::Flat(flat) => HashEncoding::Listpack(flat),
             Repr::Table(_) => HashEncoding::Table,
         }
     }
 
     pub fn encoding_name(&self) -> &'static str {
         match self.repr {
-            Repr::Listpack(_) => "listpack",
+            Repr::Flat(_) => "listpack",
             Repr::Table(_) => "hashtable",
         }
     }
@@ -48,14 +49,14 @@ impl PlainHash {
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
         match &self.repr {
-            Repr::Listpack(pack) => pack.len() / 2,
+            Repr::Flat(flat) => flat.len(),
             Repr::Table(table) => table.len(),
         }
     }
 
     pub fn is_empty(&self) -> bool {
         match &self.repr {
-            Repr::Listpack(pack) => pack.is_empty(),
+            Repr::Flat(flat) => flat.is_empty(),
             Repr::Table(table) => table.is_empty(),
         }
     }
@@ -63,7 +64,7 @@ impl PlainHash {
     /// Returns the memory in use.
     pub fn memory_bytes(&self) -> usize {
         match &self.repr {
-            Repr::Listpack(pack) => pack.capacity(),
+            Repr::Flat(flat) => flat.capacity(),
             Repr::Table(table) => table.memory_bytes(),
         }
     }
@@ -71,7 +72,7 @@ impl PlainHash {
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
         match &self.repr {
-            Repr::Listpack(_) => 1,
+            Repr::Flat(_) => 1,
             Repr::Table(table) => table.block_count(),
         }
     }
@@ -82,13 +83,13 @@ impl PlainHash {
 impl PlainHash {
     pub fn pack(&self) -> Option<&PackBytes> {
         match &self.repr {
-            Repr::Listpack(pack) => Some(pack.pack_bytes()),
+            Repr::Flat(flat) => Some(flat.pack_bytes()),
             Repr::Table(_) => None,
         }
     }
 
     pub fn from_pack(bytes: PackBytes) -> Self {
-        PlainHash { repr: Repr::Listpack(Listpack::from_valid(bytes)) }
+        PlainHash { repr: Repr::Flat(Flat::from_valid(bytes)) }
     }
 
     /// Creates an empty hash for `len` fields from an RDB file.
@@ -102,8 +103,8 @@ impl PlainHash {
     /// listpack is an error.
     pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 2)?;
-        let mut hash = PlainHash { repr: Repr::Listpack(pack) };
-        hash.convert_if(|pack| pack.len() / 2 > limits.hash_max_listpack_entries);
+        let mut hash = PlainHash { repr: Repr::Flat(Flat::from_listpack(&pack)) };
+        hash.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
         Ok(hash)
     }
 }
@@ -111,11 +112,11 @@ impl PlainHash {
 // ---- Conversions -----------------------------------------------------------------------------------------
 
 impl PlainHash {
-    fn convert_if(&mut self, is_too_large: impl FnOnce(&Listpack) -> bool) {
-        let Repr::Listpack(pack) = &self.repr else { return };
-        if is_too_large(pack) {
+    fn convert_if(&mut self, is_too_large: impl FnOnce(&Flat<2>) -> bool) {
+        let Repr::Flat(flat) = &self.repr else { return };
+        if is_too_large(flat) {
             let mut table = Builder::default();
-            for (name, value) in Pairs::of(pack) {
+            for [name, value] in flat.iter() {
                 let (mut name_text, mut value_text) = (itoa::Buffer::new(), itoa::Buffer::new());
                 table.push([name.text(&mut name_text), value.text(&mut value_text)]);
             }
@@ -141,7 +142,7 @@ impl PlainHash {
             bytes = bytes.saturating_add(name.as_ref().len()).saturating_add(value.as_ref().len());
             any_long |= is_long(name.as_ref()) || is_long(value.as_ref());
         }
-        self.convert_if(|pack| any_long || !pack.has_room_for(bytes));
+        self.convert_if(|flat| any_long || !flat.has_room_for(bytes));
         let is_new = |(name, value): &&(F, V)| self.set(name.as_ref(), value.as_ref(), limits);
         fields.iter().filter(is_new).count()
     }
@@ -149,20 +150,20 @@ impl PlainHash {
     /// Sets a field. Returns `true` if it is new.
     pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
         let longest = name.len().max(value.len());
-        self.convert_if(|pack| {
-            longest > limits.hash_max_listpack_value_bytes || !pack.has_room_for(name.len() + value.len())
+        self.convert_if(|flat| {
+            longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
         });
         let is_new = match &mut self.repr {
-            Repr::Listpack(pack) => set_in_pack(pack, name, value),
+            Repr::Flat(flat) => flat.insert([name, value]),
             Repr::Table(table) => return table.insert([name, value]),
         };
-        self.convert_if(|pack| pack.len() / 2 > limits.hash_max_listpack_entries);
+        self.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
         is_new
     }
 
     pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
         match &self.repr {
-            Repr::Listpack(pack) => pack.next(pack.find(name, 2)?).map(|pos| pack.at(pos)),
+            Repr::Flat(flat) => flat.find(name).map(|[_, value]| value),
             Repr::Table(table) => table.find(name).map(|[_, value]| Element::Bytes(value)),
         }
     }
@@ -171,23 +172,23 @@ impl PlainHash {
         self.get(name).is_some()
     }
 
+    pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
+        if let Repr::Table(table) = &self.repr {
+            table.prefetch(names.map(crate::hash::hash));
+        }
+    }
+
     /// Removes a field. Returns `false` if it does not exist.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         match &mut self.repr {
-            Repr::Listpack(pack) => match pack.find(name, 2) {
-                Some(pos) => {
-                    pack.delete_many(pos, 2);
-                    true
-                }
-                None => false,
-            },
+            Repr::Flat(flat) => flat.remove(name),
             Repr::Table(table) => table.remove(name),
         }
     }
 
     pub fn iter(&self) -> Fields<'_> {
         Fields(match &self.repr {
-            Repr::Listpack(pack) => FieldsRepr::Listpack(Pairs::of(pack)),
+            Repr::Flat(flat) => FieldsRepr::Flat(flat.iter()),
             Repr::Table(table) => FieldsRepr::Table(table.iter()),
         })
     }
@@ -195,8 +196,8 @@ impl PlainHash {
     /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
     pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
         match &self.repr {
-            Repr::Listpack(pack) => {
-                Pairs::of(pack).for_each(|(name, value)| visit(name, value));
+            Repr::Flat(flat) => {
+                flat.iter().for_each(|[name, value]| visit(name, value));
                 0
             }
             Repr::Table(table) => {
@@ -211,11 +212,7 @@ impl PlainHash {
 impl PlainHash {
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
         match &self.repr {
-            Repr::Listpack(pack) => {
-                let index = rng.usize(..(pack.len() / 2).max(1));
-                let pos = pack.seek(2 * index as i64)?;
-                Some((pack.at(pos), pack.at(pack.next(pos)?)))
-            }
+            Repr::Flat(flat) => flat.random(rng).map(Pair::from),
             Repr::Table(table) => table.random(rng).map(pair),
         }
     }
@@ -223,8 +220,8 @@ impl PlainHash {
     /// Returns `count` random fields, which can include duplicates.
     pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         match &self.repr {
-            Repr::Listpack(pack) => {
-                let pairs: Vec<_> = Pairs::of(pack).collect();
+            Repr::Flat(flat) => {
+                let pairs: Vec<_> = flat.iter().map(Pair::from).collect();
                 (0..count).filter_map(|_| rng.choice(&pairs).copied()).collect()
             }
             Repr::Table(_) => (0..count).filter_map(|_| self.random(rng)).collect(),
@@ -234,10 +231,10 @@ impl PlainHash {
     /// Returns up to `count` different random fields.
     pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         let table = match &self.repr {
-            Repr::Listpack(pack) => {
-                let chosen = distinct_indices(pack.len() / 2, count, rng);
+            Repr::Flat(flat) => {
+                let chosen = distinct_indices(flat.len(), count, rng);
                 let mut chosen = chosen.into_iter().peekable();
-                let pairs = Pairs::of(pack).enumerate();
+                let pairs = flat.iter().map(Pair::from).enumerate();
                 return pairs
                     .filter(|(index, _)| chosen.next_if_eq(index).is_some())
                     .map(|(_, pair)| pair)
@@ -262,7 +259,7 @@ impl PlainHash {
 pub struct Fields<'a>(FieldsRepr<'a>);
 
 enum FieldsRepr<'a> {
-    Listpack(Pairs<'a>),
+    Flat(flat::Iter<'a, 2>),
     Table(packed::Iter<'a, 2>),
 }
 
@@ -271,7 +268,7 @@ impl<'a> Iterator for Fields<'a> {
 
     fn next(&mut self) -> Option<Pair<'a>> {
         match &mut self.0 {
-            FieldsRepr::Listpack(iter) => iter.next(),
+            FieldsRepr::Flat(iter) => iter.next().map(Pair::from),
             FieldsRepr::Table(iter) => iter.next().map(pair),
         }
     }
@@ -279,18 +276,4 @@ impl<'a> Iterator for Fields<'a> {
 
 fn pair<'a>([name, value]: [&'a [u8]; 2]) -> Pair<'a> {
     (Element::Bytes(name), Element::Bytes(value))
-}
-
-fn set_in_pack(pack: &mut Listpack, name: &[u8], value: &[u8]) -> bool {
-    match pack.find(name, 2).and_then(|pos| pack.next(pos)) {
-        Some(pos) => {
-            pack.replace(pos, Element::of(value));
-            false
-        }
-        None => {
-            pack.push_back(name);
-            pack.push_back(value);
-            true
-        }
-    }
 }

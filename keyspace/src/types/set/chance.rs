@@ -2,8 +2,9 @@
 
 use super::{Repr, SetValue};
 use crate::types::Limits;
+use crate::types::flat::Flat;
 use crate::types::intset::Intset;
-use crate::types::listpack::{Element, Listpack};
+use crate::types::listpack::Element;
 use crate::types::random::{Selection, distinct_indices};
 use std::collections::BTreeSet;
 
@@ -15,15 +16,15 @@ impl SetValue {
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Element<'_>> {
         match &self.repr {
             Repr::Intset(ints) => ints.get(rng.usize(..ints.len().max(1))).map(Element::Int),
-            Repr::Listpack(pack) => pack.get(rng.usize(..pack.len().max(1)) as i64),
+            Repr::Flat(flat) => flat.random(rng).map(|[member]| member),
             Repr::Table(table) => table.random(rng).map(|[member]| Element::Bytes(member)),
         }
     }
 
     /// Returns `count` random members, which can include duplicates.
     pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Element<'_>> {
-        if let Repr::Listpack(pack) = &self.repr {
-            let members: Vec<_> = pack.iter().collect();
+        if let Repr::Flat(flat) = &self.repr {
+            let members: Vec<_> = flat.iter().map(|[member]| member).collect();
             return (0..count).filter_map(|_| rng.choice(&members).copied()).collect();
         }
         (0..count).filter_map(|_| self.random(rng)).collect()
@@ -36,9 +37,9 @@ impl SetValue {
                 let chosen = distinct_indices(ints.len(), count, rng);
                 chosen.into_iter().filter_map(|index| ints.get(index)).map(Element::Int).collect()
             }
-            Repr::Listpack(pack) => {
-                let mut selection = Selection::new(pack.len(), count);
-                pack.iter().filter(|_| selection.takes_next(rng)).collect()
+            Repr::Flat(flat) => {
+                let mut selection = Selection::new(flat.len(), count);
+                flat.iter().map(|[member]| member).filter(|_| selection.takes_next(rng)).collect()
             }
             Repr::Table(table) if count >= table.len() / 4 => {
                 let mut selection = Selection::new(table.len(), count);
@@ -94,7 +95,7 @@ impl SetValue {
                     ints.remove(value);
                 });
             }
-            Repr::Listpack(pack) => pack.retain(|_, member| !is_chosen(member)),
+            Repr::Flat(flat) => *flat = flat.iter().flatten().filter(|&member| !is_chosen(member)).collect(),
             Repr::Table(_) => {}
         }
     }
@@ -104,7 +105,7 @@ impl SetValue {
         let mut rest = SetValue {
             repr: match &self.repr {
                 Repr::Intset(_) => Repr::Intset(Intset::new()),
-                _ => Repr::Listpack(Listpack::new()),
+                _ => Repr::Flat(Flat::default()),
             },
         };
         for member in &kept {

@@ -3,20 +3,21 @@
 //! | encoding | data | used |
 //! |---|---|---|
 //! | `intset` | sorted integers | for integers, up to set-max-intset-entries |
-//! | `listpack` | member, member … | within the set-max-listpack limits |
+//! | `listpack` | member, member … ([`Flat`]) | within the set-max-listpack limits |
 //! | `hashtable` | a table of members | otherwise |
 //!
 //! The first member determines the encoding of an empty set.
 
 mod chance;
 
+use super::flat::{self, Flat};
 use super::number::{i64_text_len, parse_i64};
 use super::packed::{self, Builder, Packed};
 use super::pairs::check_unique;
 use super::{Corrupt, Limits};
 use crate::types::bytes::{PackBytes, Packing};
 use crate::types::intset::Intset;
-use crate::types::listpack::{self, Element, Listpack, MAX_SAFE_BYTES, int_entry_len};
+use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES, int_entry_len};
 
 #[derive(Clone, Debug)]
 pub struct SetValue {
@@ -26,14 +27,14 @@ pub struct SetValue {
 #[derive(Clone, Debug)]
 enum Repr {
     Intset(Intset),
-    Listpack(Listpack),
+    Flat(Flat<1>),
     Table(Box<Packed<1>>),
 }
 
 /// The encoding, for the RDB format. The members of a table are returned by [`SetValue::iter`].
 pub enum SetEncoding<'a> {
     Intset(&'a Intset),
-    Listpack(&'a Listpack),
+    Listpack(&'a Flat<1>),
     Table,
 }
 
@@ -51,7 +52,7 @@ impl SetValue {
     pub fn encoding(&self) -> SetEncoding<'_> {
         match &self.repr {
             Repr::Intset(ints) => SetEncoding::Intset(ints),
-            Repr::Listpack(pack) => SetEncoding::Listpack(pack),
+            Repr::Flat(flat) => SetEncoding::Listpack(flat),
             Repr::Table(_) => SetEncoding::Table,
         }
     }
@@ -59,7 +60,7 @@ impl SetValue {
     pub fn encoding_name(&self) -> &'static str {
         match self.repr {
             Repr::Intset(_) => "intset",
-            Repr::Listpack(_) => "listpack",
+            Repr::Flat(_) => "listpack",
             Repr::Table(_) => "hashtable",
         }
     }
@@ -67,7 +68,7 @@ impl SetValue {
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Intset(ints) => ints.len(),
-            Repr::Listpack(pack) => pack.len(),
+            Repr::Flat(flat) => flat.len(),
             Repr::Table(table) => table.len(),
         }
     }
@@ -75,7 +76,7 @@ impl SetValue {
     pub fn is_empty(&self) -> bool {
         match &self.repr {
             Repr::Intset(ints) => ints.is_empty(),
-            Repr::Listpack(pack) => pack.is_empty(),
+            Repr::Flat(flat) => flat.is_empty(),
             Repr::Table(table) => table.is_empty(),
         }
     }
@@ -84,7 +85,7 @@ impl SetValue {
     pub fn memory_bytes(&self) -> usize {
         match &self.repr {
             Repr::Intset(ints) => ints.capacity(),
-            Repr::Listpack(pack) => pack.capacity(),
+            Repr::Flat(flat) => flat.capacity(),
             Repr::Table(table) => table.memory_bytes(),
         }
     }
@@ -92,7 +93,7 @@ impl SetValue {
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
         match &self.repr {
-            Repr::Intset(_) | Repr::Listpack(_) => 1,
+            Repr::Intset(_) | Repr::Flat(_) => 1,
             Repr::Table(table) => table.block_count(),
         }
     }
@@ -101,11 +102,11 @@ impl SetValue {
 // ---- Loading ---------------------------------------------------------------------------------------------
 
 impl SetValue {
-    /// Returns the bytes of an intset or a listpack.
+    /// Returns the bytes of a small set.
     pub(crate) fn pack(&self) -> Option<(Packing, &PackBytes)> {
         match &self.repr {
             Repr::Intset(ints) => Some((Packing::Intset, ints.pack_bytes())),
-            Repr::Listpack(pack) => Some((Packing::Set, pack.pack_bytes())),
+            Repr::Flat(flat) => Some((Packing::Set, flat.pack_bytes())),
             Repr::Table(_) => None,
         }
     }
@@ -114,7 +115,7 @@ impl SetValue {
     pub(crate) fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
         let repr = match packing {
             Packing::Intset => Repr::Intset(Intset::from_valid(bytes)),
-            _ => Repr::Listpack(Listpack::from_valid(bytes)),
+            _ => Repr::Flat(Flat::from_valid(bytes)),
         };
         SetValue { repr }
     }
@@ -140,7 +141,7 @@ impl SetValue {
     pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 1)?;
         let is_too_large = pack.len() > limits.set_max_listpack_entries;
-        let mut set = SetValue { repr: Repr::Listpack(pack) };
+        let mut set = SetValue { repr: Repr::Flat(Flat::from_listpack(&pack)) };
         if is_too_large {
             set.convert_to_table();
         }
@@ -197,7 +198,7 @@ impl SetValue {
         self.repr = if hint <= limits.set_max_intset_entries && parse_i64(first).is_some() {
             Repr::Intset(Intset::new())
         } else if hint <= limits.set_max_listpack_entries {
-            Repr::Listpack(Listpack::new())
+            Repr::Flat(Flat::default())
         } else {
             Repr::Table(Box::default())
         };
@@ -207,7 +208,7 @@ impl SetValue {
     fn expect(&mut self, count: usize, limits: &Limits) {
         let is_too_large = match &self.repr {
             Repr::Intset(_) => count > limits.set_max_intset_entries,
-            Repr::Listpack(_) => count > limits.set_max_listpack_entries,
+            Repr::Flat(_) => count > limits.set_max_listpack_entries,
             Repr::Table(_) => false,
         };
         if is_too_large {
@@ -229,9 +230,7 @@ impl SetValue {
         if !fits {
             return self.convert_to_table();
         }
-        let mut pack = Listpack::with_capacity(7 + entry_bytes * ints.len() + member.len() + 2);
-        ints.iter().for_each(|value| pack.push_back_int(value));
-        self.repr = Repr::Listpack(pack);
+        self.repr = Repr::Flat(ints.iter().map(Element::Int).collect());
     }
 }
 
@@ -268,21 +267,21 @@ impl SetValue {
             self.leave_intset(member, limits);
             // The limits were checked with this member, so it is added without another check.
             match &mut self.repr {
-                Repr::Listpack(pack) => pack.push_back(member),
+                Repr::Flat(flat) => flat.push([Element::of(member)]),
                 Repr::Table(table) => return insert_in_table(table, member),
                 Repr::Intset(_) => {}
             }
             return true;
         }
-        if let Repr::Listpack(pack) = &mut self.repr {
-            if pack.find(member, 1).is_some() {
+        if let Repr::Flat(flat) = &mut self.repr {
+            if flat.contains(member) {
                 return false;
             }
-            let fits = pack.len() < limits.set_max_listpack_entries
+            let fits = flat.len() < limits.set_max_listpack_entries
                 && member.len() <= limits.set_max_listpack_value_bytes
-                && pack.has_room_for(member.len());
+                && flat.has_room_for(member.len());
             if fits {
-                pack.push_back(member);
+                flat.push([Element::of(member)]);
                 return true;
             }
             self.convert_to_table();
@@ -296,7 +295,7 @@ impl SetValue {
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.repr {
             Repr::Intset(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
-            Repr::Listpack(pack) => pack.find(member, 1).is_some(),
+            Repr::Flat(flat) => flat.contains(member),
             Repr::Table(table) => table.find(member).is_some(),
         }
     }
@@ -320,13 +319,7 @@ impl SetValue {
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.repr {
             Repr::Intset(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
-            Repr::Listpack(pack) => match pack.find(member, 1) {
-                Some(pos) => {
-                    pack.delete(pos);
-                    true
-                }
-                None => false,
-            },
+            Repr::Flat(flat) => flat.remove(member),
             Repr::Table(table) => table.remove(member),
         }
     }
@@ -334,7 +327,7 @@ impl SetValue {
     pub fn iter(&self) -> Members<'_> {
         Members(match &self.repr {
             Repr::Intset(ints) => MembersRepr::Intset(ints, 0),
-            Repr::Listpack(pack) => MembersRepr::Listpack(pack.iter()),
+            Repr::Flat(flat) => MembersRepr::Flat(flat.iter()),
             Repr::Table(table) => MembersRepr::Table(table.iter()),
         })
     }
@@ -356,7 +349,7 @@ pub struct Members<'a>(MembersRepr<'a>);
 
 enum MembersRepr<'a> {
     Intset(&'a Intset, usize),
-    Listpack(listpack::Iter<'a>),
+    Flat(flat::Iter<'a, 1>),
     Table(packed::Iter<'a, 1>),
 }
 
@@ -369,7 +362,7 @@ impl<'a> Iterator for Members<'a> {
                 *index += 1;
                 ints.get(*index - 1).map(Element::Int)
             }
-            MembersRepr::Listpack(iter) => iter.next(),
+            MembersRepr::Flat(iter) => iter.next().map(|[member]| member),
             MembersRepr::Table(iter) => iter.next().map(|[member]| Element::Bytes(member)),
         }
     }

@@ -7,6 +7,8 @@ use protocol::{Argv, Slot};
 
 /// The maximum number of commands parsed ahead. A processor core can load about that much memory in parallel.
 const DEPTH: usize = 16;
+/// If this many consecutive commands use one slot, they probably name members of one collection, which are prefetched too.
+const MIN_RUN: usize = 4;
 /// Larger argument lists are freed after use.
 const KEPT_RANGES: usize = 64;
 
@@ -22,6 +24,8 @@ pub struct Lookahead {
 #[derive(Default)]
 pub struct ParsedCommand {
     pub consumed: usize,
+    /// The offset in the input of [`Lookahead::fill`].
+    start: usize,
     progress: Progress,
     /// The slot of the first argument, if it is known.
     pub slot: Option<Slot>,
@@ -34,6 +38,13 @@ impl ParsedCommand {
     #[inline]
     pub fn argv<'a>(&'a self, data: &'a [u8]) -> Argv<'a> {
         Argv::new(data, &self.progress.ranges)
+    }
+
+    /// Returns an argument. `input` is that of [`Lookahead::fill`].
+    #[inline]
+    fn argument<'a>(&self, input: &'a [u8], index: usize) -> Option<&'a [u8]> {
+        let &(start, end) = self.progress.ranges.get(index)?;
+        Some(&input[self.start + start as usize..self.start + end as usize])
     }
 }
 
@@ -67,7 +78,7 @@ impl Lookahead {
                 command.progress.ranges = Vec::new();
             }
             let Ok(Step::Command { consumed }) = command.progress.advance(&data[at..], limits) else { break };
-            (command.consumed, command.slot, command.key) = (consumed, None, None);
+            (command.start, command.consumed, command.slot, command.key) = (at, consumed, None, None);
             at += consumed;
             self.len += 1;
         }
@@ -81,10 +92,9 @@ impl Lookahead {
     /// Prefetches the memory of the probable key of each command.
     fn prefetch(&mut self, data: &[u8], db: &Db, key_index: usize) {
         let commands = &mut self.commands[..self.len];
-        let (mut at, mut last) = (0, None);
+        let mut last = None;
         for command in commands.iter_mut() {
-            if let Some(&(start, end)) = command.progress.ranges.get(key_index) {
-                let key = &data[at + start as usize..at + end as usize];
+            if let Some(key) = command.argument(data, key_index) {
                 let slot = Slot::of(key);
                 command.slot = (key_index == 1).then_some(slot);
                 // If consecutive commands use one slot, its memory is in the cache already.
@@ -94,11 +104,17 @@ impl Lookahead {
                 }
                 last = Some(slot);
             }
-            at += command.consumed;
         }
         let keys = || commands.iter().filter_map(|command| command.key);
         keys().for_each(|(slot, hash)| db.prefetch_bucket(slot, hash));
         keys().for_each(|(slot, hash)| db.prefetch_entry(slot, hash));
+        for run in commands.chunk_by(|a, b| a.slot == b.slot).filter(|run| run.len() >= MIN_RUN) {
+            if let (Some(slot), Some(key), Some(_)) =
+                (run[0].slot, run[0].argument(data, 1), run[0].argument(data, 2))
+            {
+                db.prefetch_members(slot, key, run.iter().filter_map(|command| command.argument(data, 2)));
+            }
+        }
     }
 }
 

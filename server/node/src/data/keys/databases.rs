@@ -1,10 +1,9 @@
 //! Operations on whole databases.
 
 use super::guards::database;
-use crate::data::{Dataset, Keys};
+use crate::data::Keys;
 use keyspace::table::Table;
 use keyspace::{Entry, SlotGuard};
-use protocol::Slot;
 
 /// Operations on whole databases.
 ///
@@ -36,7 +35,7 @@ impl Keys<'_> {
     fn expire_watched(&mut self, dbs: &[usize]) {
         let mut watched: Vec<Box<[u8]>> = Vec::new();
         for db in dbs.iter().map(|&db| database(self.data, db)) {
-            for slot in used_slots(self.data, dbs) {
+            for slot in self.data.keyspace.used_slots(dbs) {
                 let guard = db.lock(slot);
                 watched.extend(
                     guard.side().into_iter().flat_map(|side| side.watched.iter()).map(|(key, _)| key.into()),
@@ -51,7 +50,10 @@ impl Keys<'_> {
     /// Signals a change of all keys that clients watch or are blocked on in `watched_db`, if they exist in
     /// one of `dbs`.
     fn signal_all(&mut self, watched_db: usize, dbs: &[usize]) {
-        for slot in used_slots(self.data, dbs) {
+        for slot in self.data.keyspace.used_slots(dbs) {
+            if database(self.data, watched_db).lock(slot).side().is_none() {
+                continue;
+            }
             let guards: Vec<_> = dbs.iter().map(|&db| (db, database(self.data, db).lock(slot))).collect();
             let Some((_, watched)) = guards.iter().find(|(db, _)| *db == watched_db) else { continue };
             let Some(side) = watched.side() else { continue };
@@ -74,15 +76,4 @@ impl Keys<'_> {
         self.guards.each_mut(SlotGuard::update_census);
         database(self.data, self.db).len()
     }
-}
-
-/// Returns the slots in which one of `dbs` has keys.
-fn used_slots(data: &Dataset, dbs: &[usize]) -> impl Iterator<Item = Slot> {
-    let mut from = 0;
-    std::iter::from_fn(move || {
-        let next_of = |&db: &usize| database(data, db).keys_census()?.next(from);
-        let next = dbs.iter().filter_map(next_of).min()?;
-        from = next.index() + 1;
-        Some(next)
-    })
 }

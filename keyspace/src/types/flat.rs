@@ -1,0 +1,322 @@
+//! The records of a small set or hash, one after the other in one block of memory, in the order of insertion.
+//!
+//! ```text
+//!  │ count │ record │ record │ …                       the count is a varint
+//!  record  │ header of each part │ data of each part │  set: member · hash: name, value
+//! ```
+//!
+//! Headers and data are those of a [`chunk`](super::chunk). Users see this encoding as `listpack`, and it is a listpack
+//! in RDB files. But sets and hashes are never read backwards, so they do without the second length of each element.
+//!
+//! **Invariant:** the canonical text of an `i64` is stored as an integer, so equal keys have equal bytes.
+
+use super::bytes::PackBytes;
+use super::chunk::{data_len, decode, element_len, header_of, write_data};
+use super::listpack::{self, Element, Listpack, MAX_SAFE_BYTES};
+use super::{allocated, varint};
+use std::array;
+use std::ops::Range;
+
+/// In a listpack, an element needs at most this many bytes more.
+const LISTPACK_EXTRA_BYTES: usize = 6;
+
+/// Records with `PARTS` parts. The first part is the key.
+#[derive(Clone, Debug)]
+pub struct Flat<const PARTS: usize> {
+    bytes: PackBytes,
+}
+
+impl<const PARTS: usize> Default for Flat<PARTS> {
+    fn default() -> Self {
+        Flat { bytes: PackBytes::borrowed(&[0]) }
+    }
+}
+
+// ---- Conversions -----------------------------------------------------------------------------------------
+
+impl<const PARTS: usize> Flat<PARTS> {
+    /// Requires: the bytes are from [`Flat::pack_bytes`].
+    pub(super) fn from_valid(bytes: PackBytes) -> Self {
+        Flat { bytes }
+    }
+
+    pub(super) fn pack_bytes(&self) -> &PackBytes {
+        &self.bytes
+    }
+
+    /// Requires: the listpack consists of whole records with unique keys.
+    pub(super) fn from_listpack(pack: &Listpack) -> Self {
+        let count = pack.len() / PARTS;
+        // No element is longer than in a listpack.
+        let mut bytes = vec![0; pack.byte_len()];
+        let mut len = write_varint(&mut bytes, count as u64);
+        let mut elements = pack.iter();
+        for _ in 0..count {
+            let mut record = [Element::Int(0); PARTS];
+            for (part, element) in record.iter_mut().zip(&mut elements) {
+                *part = element.as_i64().map_or(element, Element::Int);
+            }
+            len += write_record(&mut bytes[len..], record);
+        }
+        let mut fitted = Vec::with_capacity(allocated(len));
+        fitted.extend_from_slice(&bytes[..len]);
+        Flat { bytes: fitted.into() }
+    }
+
+    pub fn to_listpack(&self) -> Listpack {
+        let mut builder = listpack::Builder::with_capacity(self.max_listpack_bytes());
+        for record in self.iter() {
+            for part in record {
+                builder.push(part);
+            }
+        }
+        builder.build()
+    }
+
+    fn max_listpack_bytes(&self) -> usize {
+        listpack::EMPTY_BYTES + self.bytes.len() + self.len() * PARTS * LISTPACK_EXTRA_BYTES
+    }
+
+    /// Whether the records can grow by `extra_bytes`, and still be saved as a listpack.
+    pub(super) fn has_room_for(&self, extra_bytes: usize) -> bool {
+        self.max_listpack_bytes().saturating_add(extra_bytes) <= MAX_SAFE_BYTES
+    }
+}
+
+// ---- Reading ---------------------------------------------------------------------------------------------
+
+impl<const PARTS: usize> Flat<PARTS> {
+    /// Returns the number of records.
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        varint::take(&mut &*self.bytes).unwrap_or(0) as usize
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the allocated memory.
+    pub(super) fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    #[inline]
+    pub(super) fn iter(&self) -> Iter<'_, PARTS> {
+        let mut records = &*self.bytes;
+        varint::take(&mut records);
+        Iter(records)
+    }
+
+    pub(super) fn find(&self, key: &[u8]) -> Option<[Element<'_>; PARTS]> {
+        Iter(&self.bytes[self.range_of(Element::of(key))?]).next()
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.range_of(Element::of(key)).is_some()
+    }
+
+    pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<[Element<'_>; PARTS]> {
+        self.iter().nth(rng.usize(..self.len().max(1)))
+    }
+
+    /// Returns where the record with this key is.
+    fn range_of(&self, key: Element<'_>) -> Option<Range<usize>> {
+        let header = header_of(key);
+        let key = match key {
+            Element::Bytes(text) => text,
+            Element::Int(value) => &value.to_le_bytes()[..data_len(header)],
+        };
+        let mut rest = self.iter();
+        loop {
+            let start = self.bytes.len() - rest.0.len();
+            let (headers, data) = rest.next_encoded()?;
+            // Similar keys mostly differ at the end, and this comparison needs no call.
+            if headers[0] == header && data[..key.len()].last() == key.last() && data.starts_with(key) {
+                return Some(start..self.bytes.len() - rest.0.len());
+            }
+        }
+    }
+}
+
+/// An iterator over records.
+pub struct Iter<'a, const PARTS: usize>(&'a [u8]);
+
+impl<'a, const PARTS: usize> Iter<'a, PARTS> {
+    /// Returns the headers of the next record, and the data of all its parts.
+    #[inline(always)]
+    fn next_encoded(&mut self) -> Option<([u64; PARTS], &'a [u8])> {
+        let (mut headers, mut len) = ([0; PARTS], 0);
+        for header in &mut headers {
+            *header = varint::take(&mut self.0)?;
+            len += data_len(*header);
+        }
+        Some((headers, self.0.split_off(..len)?))
+    }
+}
+
+impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
+    type Item = [Element<'a>; PARTS];
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        let (headers, mut data) = self.next_encoded()?;
+        let mut record = [Element::Int(0); PARTS];
+        for (part, header) in record.iter_mut().zip(headers) {
+            *part = decode(header, data.split_off(..data_len(header))?);
+        }
+        Some(record)
+    }
+}
+
+// ---- Changes ---------------------------------------------------------------------------------------------
+
+impl<const PARTS: usize> Flat<PARTS> {
+    /// Appends a record, or replaces the one with the same key. Returns `true` if it was appended.
+    pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
+        let record = parts.map(Element::of);
+        let Some(range) = self.range_of(record[0]) else {
+            self.push(record);
+            return true;
+        };
+        write_record(self.resize(range, record_len(record)), record);
+        false
+    }
+
+    /// Appends a record.
+    ///
+    /// Requires: its key is new, and no text of it is an integer.
+    pub(super) fn push(&mut self, record: [Element<'_>; PARTS]) {
+        let end = self.bytes.len();
+        write_record(self.resize(end..end, record_len(record)), record);
+        self.set_len(self.len() + 1);
+    }
+
+    /// Removes a record. Returns `false` if it does not exist.
+    pub(super) fn remove(&mut self, key: &[u8]) -> bool {
+        let Some(range) = self.range_of(Element::of(key)) else { return false };
+        self.resize(range, 0);
+        self.set_len(self.len() - 1);
+        self.bytes.shrink_if_sparse();
+        true
+    }
+
+    fn set_len(&mut self, len: usize) {
+        let old = varint::len_of(self.len() as u64);
+        write_varint(self.resize(0..old, varint::len_of(len as u64)), len as u64);
+    }
+
+    /// Replaces `range` by `len` bytes, and returns them to be filled.
+    #[inline]
+    fn resize(&mut self, range: Range<usize>, len: usize) -> &mut [u8] {
+        let extra = len.saturating_sub(range.len());
+        let bytes = self.bytes.edit(extra);
+        if len != range.len() {
+            let end = bytes.len();
+            bytes.resize(end + extra, 0);
+            bytes.copy_within(range.end..end, range.start + len);
+            bytes.truncate(end + len - range.len());
+        }
+        &mut bytes[range.start..][..len]
+    }
+}
+
+/// Requires: as for [`Flat::push`].
+impl<'a> FromIterator<Element<'a>> for Flat<1> {
+    fn from_iter<I: IntoIterator<Item = Element<'a>>>(members: I) -> Self {
+        let mut flat = Flat::default();
+        members.into_iter().for_each(|member| flat.push([member]));
+        flat
+    }
+}
+
+fn record_len<const PARTS: usize>(record: [Element<'_>; PARTS]) -> usize {
+    record.into_iter().map(element_len).sum()
+}
+
+/// Writes a record to the beginning of `out`, and returns its length.
+#[inline(always)]
+fn write_record<const PARTS: usize>(out: &mut [u8], record: [Element<'_>; PARTS]) -> usize {
+    let headers: [u64; PARTS] = array::from_fn(|part| header_of(record[part]));
+    let mut len = 0;
+    for header in headers {
+        len += write_varint(&mut out[len..], header);
+    }
+    for (part, header) in record.into_iter().zip(headers) {
+        write_data(&mut out[len..][..data_len(header)], part);
+        len += data_len(header);
+    }
+    len
+}
+
+/// Writes a number to the beginning of `out`, and returns its length.
+#[inline(always)]
+fn write_varint(out: &mut [u8], number: u64) -> usize {
+    let mut len = 0;
+    varint::write(number, |byte| {
+        out[len] = byte;
+        len += 1;
+    });
+    len
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn random_text(rng: &mut fastrand::Rng) -> Vec<u8> {
+        match rng.u8(..40) {
+            0 => vec![b'x'; rng.usize(16_370..16_380)],
+            1..5 => vec![b'x'; rng.usize(..130)],
+            5..20 => (0..rng.usize(..4)).map(|_| rng.u8(..3)).collect(),
+            _ => (rng.i64(..) >> rng.u8(..64)).to_string().into_bytes(),
+        }
+    }
+
+    #[test]
+    fn behaves_like_a_listpack() {
+        for seed in 0..10 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            // About half of them exist, so the count often changes between one byte and two.
+            let names: Vec<_> = (0..450).map(|_| random_text(&mut rng)).collect();
+            let (mut flat, mut model) = (Flat::<2>::default(), Listpack::new());
+            for _ in 0..2000 {
+                let (name, value) = (&names[rng.usize(..names.len())], random_text(&mut rng));
+                let found = model.find(name, 2);
+                let value_pos = found.and_then(|pos| model.next(pos));
+                let expected = value_pos.map(|pos| [Element::of(name), model.at(pos)]);
+                assert_eq!(flat.find(name), expected, "seed {seed}");
+                if rng.bool() {
+                    assert_eq!(flat.remove(name), found.is_some(), "seed {seed}");
+                    found.map(|pos| model.delete_many(pos, 2));
+                } else {
+                    assert_eq!(flat.insert([name, &value]), found.is_none(), "seed {seed}");
+                    match value_pos {
+                        Some(pos) => model.replace(pos, Element::of(&value)),
+                        None => [name, &value].into_iter().for_each(|text| model.push_back(text)),
+                    }
+                }
+                assert!(flat.to_listpack() == model, "seed {seed}");
+                assert!(Flat::<2>::from_listpack(&model).bytes == flat.bytes, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_number_is_found_if_the_listpack_had_it_as_text() {
+        let mut pack = Listpack::new();
+        pack.push_back_element(Element::Bytes(b"12"));
+        assert!(Flat::<1>::from_listpack(&pack).contains(b"12"));
+    }
+
+    #[test]
+    fn the_size_as_a_listpack_is_not_underestimated() {
+        // The pages of this text are never touched.
+        let text = vec![0; (1 << 28) + 16];
+        let lens = (4..=28).flat_map(|bits| (1 << bits) - 16..(1 << bits) + 16);
+        let integers = (0..64).flat_map(|bits| [i64::MAX >> bits, i64::MIN >> bits]).map(Element::Int);
+        for element in lens.map(|len| Element::Bytes(&text[..len])).chain(integers) {
+            assert!(listpack::element_len(element) <= element_len(element) + LISTPACK_EXTRA_BYTES);
+        }
+    }
+}
