@@ -199,6 +199,9 @@ fn add_finite(left: (bool, u64, i32), right: (bool, u64, i32)) -> LongDouble {
 fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     let digits = split_digits(text, |byte| byte.is_ascii_digit())?;
     let exponent = split_exponent(digits.rest, *b"eE")? - digits.fraction.len() as i32;
+    if let Some(magnitude) = parse_short(digits.integer.iter().chain(digits.fraction), exponent) {
+        return Some(magnitude);
+    }
     let mut dividend = Big::from_digits(digits.integer.iter().chain(digits.fraction));
     if dividend.is_zero() {
         return Some(Magnitude::Finite { mantissa: 0, exponent: 0 });
@@ -215,6 +218,19 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
         divisor.multiply_by_power_of_ten(exponent.unsigned_abs());
     }
     in_range(divide(dividend, divisor))
+}
+
+/// Returns `digits` × 10^`exponent`, if 128 bits are enough to calculate it. They are for the usual counters.
+fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> Option<Magnitude> {
+    let dividend =
+        digits.try_fold(0u128, |n, digit| n.checked_mul(10)?.checked_add(u128::from(digit - b'0')))?;
+    if dividend == 0 || !(-18..=0).contains(&exponent) {
+        return None;
+    }
+    // The divisor has at most 60 bits, so the quotient has more bits than the mantissa.
+    let (divisor, shift) = (10u128.pow(exponent.unsigned_abs()), dividend.leading_zeros());
+    let scaled = dividend << shift;
+    Some(round(scaled / divisor, !scaled.is_multiple_of(divisor), -(shift as i32)))
 }
 
 /// Returns the rounded quotient of two nonzero numbers.

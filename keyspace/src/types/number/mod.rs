@@ -77,7 +77,7 @@ fn is_c_space(byte: u8) -> bool {
 
 fn strtod(text: &[u8]) -> Option<Strtod> {
     let (negative, magnitude) = split_sign(text);
-    let parsed = if let Some(value) = short_integer(magnitude) {
+    let parsed = if let Some(value) = short_decimal(magnitude) {
         Strtod { value, out_of_range: false }
     } else if let Some(value) = special(magnitude) {
         Strtod { value, out_of_range: false }
@@ -89,15 +89,23 @@ fn strtod(text: &[u8]) -> Option<Strtod> {
     Some(Strtod { value: if negative { -parsed.value } else { parsed.value }, ..parsed })
 }
 
-/// Parses integers of up to 15 digits, which `f64` represents exactly. Most scores are such numbers.
-fn short_integer(text: &[u8]) -> Option<f64> {
-    const DIGITS_MAX: usize = 15;
-    if text.is_empty() || text.len() > DIGITS_MAX {
+/// Parses up to 15 digits, with or without a point. Most scores are such numbers. An `f64` represents the digits and the
+/// power of ten exactly, so their quotient is rounded correctly.
+fn short_decimal(text: &[u8]) -> Option<f64> {
+    const LEN_MAX: usize = 15;
+    if text.len() > LEN_MAX || !text.first()?.is_ascii_digit() {
         return None;
     }
-    let digits = text.iter().map(|byte| byte.is_ascii_digit().then(|| u64::from(byte - b'0')));
-    let value = digits.into_iter().try_fold(0, |value, digit| Some(value * 10 + digit?))?;
-    Some(value as f64)
+    // The divisor is 0 before the point.
+    let (mut digits, mut divisor) = (0i64, 0i64);
+    for &byte in text {
+        match byte {
+            b'0'..=b'9' => (digits, divisor) = (digits * 10 + i64::from(byte - b'0'), divisor * 10),
+            b'.' if divisor == 0 => divisor = 1,
+            _ => return None,
+        }
+    }
+    Some(if divisor == 0 { digits as f64 } else { digits as f64 / divisor as f64 })
 }
 
 fn split_sign(text: &[u8]) -> (bool, &[u8]) {

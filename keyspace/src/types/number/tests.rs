@@ -186,3 +186,16 @@ proptest! {
         let _ = (parse_double(text.as_bytes()), parse_double_bound(text.as_bytes()), LongDouble::parse(text.as_bytes()));
     }
 }
+
+/// Zeros at the end make a text too long for the short calculations.
+#[test]
+fn short_decimals_are_parsed_like_long_ones() {
+    let mut rng = fastrand::Rng::with_seed(5);
+    for _ in 0..50_000 {
+        let mut digits = || (0..rng.usize(..22)).map(|_| rng.digit(10)).collect::<String>();
+        let short = format!("{}.{}1", digits(), digits());
+        let long = short.clone() + &"0".repeat(20);
+        assert_eq!(parse_stored_double(short.as_bytes()), long.parse::<f64>().unwrap(), "{short}");
+        assert_eq!(LongDouble::parse(short.as_bytes()), LongDouble::parse(long.as_bytes()), "{short}");
+    }
+}
