@@ -53,7 +53,8 @@ impl<const PARTS: usize> Flat<PARTS> {
         let mut elements = pack.iter();
         for _ in 0..count {
             let mut record = [Element::Int(0); PARTS];
-            for (part, element) in record.iter_mut().zip(&mut elements) {
+            for part in &mut record {
+                let Some(element) = elements.next() else { break };
                 *part = element.as_i64().map_or(element, Element::Int);
             }
             len += write_record(&mut bytes[len..], record);

@@ -51,11 +51,7 @@ pub fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
     if pack.is_empty() || !pack.len().is_multiple_of(stride) {
         return Err(Corrupt { offset: 4 });
     }
-    // Sorting hashes is faster than sorting texts.
-    let mut hashes = Vec::with_capacity(pack.len() / stride);
-    hashes.extend(pack.iter().step_by(stride).map(|key| hash(key.text(&mut itoa::Buffer::new()))));
-    hashes.sort_unstable();
-    if hashes.is_sorted_by(|a, b| a < b) {
+    if has_distinct_hashes(pack, stride) {
         return Ok(());
     }
     let mut seen = BTreeSet::new();
@@ -65,4 +61,26 @@ pub fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
         }
     }
     Ok(())
+}
+
+/// Whether the keys are unique because their hashes are. This is faster than comparing texts.
+fn has_distinct_hashes(pack: &Listpack, stride: usize) -> bool {
+    // A table with open addressing, in which 0 is a free place.
+    let mut places = vec![0u32; (4 * pack.len() / stride).next_power_of_two()];
+    let mut elements = pack.iter();
+    while let Some(key) = elements.next() {
+        for _ in 1..stride {
+            elements.next();
+        }
+        let hash = hash(key.text(&mut itoa::Buffer::new()));
+        let (mut at, mark) = (hash as usize & (places.len() - 1), (hash >> 32) as u32 | 1);
+        while places[at] != 0 {
+            if places[at] == mark {
+                return false;
+            }
+            at = (at + 1) & (places.len() - 1);
+        }
+        places[at] = mark;
+    }
+    true
 }
