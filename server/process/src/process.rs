@@ -156,7 +156,7 @@ fn seed_hash() {
 fn run(config: Config, users: &[Vec<String>]) -> io::Result<i32> {
     let settings = config.settings_shared();
     seed_hash();
-    memory::purge_only_on_request();
+    memory::configure();
     let server = Arc::new(Server::new(config)?);
     let (listeners, poll) = Listeners::bind(&settings)?;
     restrict_unix_socket(&server.config)?;

@@ -233,13 +233,23 @@ pub fn used_bytes() -> u64 {
 /// The option of mimalloc for how many milliseconds free memory is kept (`mi_option_purge_delay`).
 const PURGE_DELAY: mi::mi_option_t = 15;
 
-/// Keeps free memory until [`purge`] is called. Otherwise, a thread that serves clients would return it to the operating
-/// system, and they would wait: for 140 MB, this can take 50 milliseconds.
-pub fn purge_only_on_request() {
-    // SAFETY: these functions have no preconditions, and there are no other threads yet.
+/// The option for how many pages of one block size a thread may own, and still take back a page in which it frees a block
+/// (`mi_option_page_max_reclaim`).
+const PAGE_MAX_RECLAIM: mi::mi_option_t = 41;
+
+/// Sets the options of the allocator, so that threads that serve clients do not pause for it.
+///
+/// Requires: there are no other threads yet.
+pub fn configure() {
+    // SAFETY: these functions have no other preconditions.
     unsafe {
-        debug_assert_eq!(mi::mi_option_get(PURGE_DELAY), 1000, "another version has other options");
+        let defaults = [mi::mi_option_get(PURGE_DELAY), mi::mi_option_get(PAGE_MAX_RECLAIM)];
+        debug_assert_eq!(defaults, [1000, -1], "another version has other options");
+        // Only `purge` returns memory to the operating system. For 140 MB, this can take 50 milliseconds.
         mi::mi_option_set(PURGE_DELAY, i32::MAX.into());
+        // The owner of a page must visit each block that another thread has freed in it. Without a limit, an IO thread owns
+        // most pages of a large value, and pauses after the value was freed in the background.
+        mi::mi_option_set(PAGE_MAX_RECLAIM, 4);
     }
 }
 
