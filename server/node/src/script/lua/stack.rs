@@ -272,7 +272,7 @@ unsafe fn push_next(state: State, parts: &mut dyn Parts) -> Pushed {
     }
 }
 
-/// A value that is not a table.
+/// A value whose contents are not visited.
 pub enum Scalar<'a> {
     Nil,
     /// A light userdata without an address.
@@ -320,6 +320,10 @@ pub trait Visitor {
     /// Begins a table. `indices` is `None` if there are other keys.
     fn begin(&mut self, place: Place, indices: Option<Indices>) -> Option<Order>;
     fn end(&mut self);
+    /// Whether a table at the next place is visited. Otherwise, it is a [`Scalar::Other`].
+    fn enters_table(&self) -> bool {
+        true
+    }
 }
 
 /// Shows a Lua value to a visitor. Returns false if the visitor has stopped.
@@ -342,7 +346,9 @@ pub fn visit(lua: &Lua, value: &Value, visitor: &mut dyn Visitor) -> Result<bool
 unsafe fn visit_top(state: State, place: Place, visitor: &mut dyn Visitor) -> bool {
     // SAFETY: by the contract. `lua_next` gets keys that it has returned, and nobody changes the table.
     unsafe {
-        if ffi::lua_type(state, -1) != ffi::LUA_TTABLE {
+        if ffi::lua_type(state, -1) != ffi::LUA_TTABLE
+            || catch_panic(|| visitor.enters_table()) == Some(false)
+        {
             return show(state, -1, place, visitor);
         }
         ffi::luaL_checkstack(state, 3, ptr::null());
@@ -379,7 +385,7 @@ unsafe fn visit_top(state: State, place: Place, visitor: &mut dyn Visitor) -> bo
 /// Visits the key that is below the top of the stack.
 ///
 /// # Safety
-/// As for [`push_next`].
+/// As for [`push_next`]; there are two values on the stack.
 unsafe fn visit_key(state: State, place: Place, visitor: &mut dyn Visitor) -> bool {
     // SAFETY: by the contract.
     unsafe {
@@ -396,7 +402,7 @@ unsafe fn visit_key(state: State, place: Place, visitor: &mut dyn Visitor) -> bo
 /// Returns what keys the table on top of the stack has.
 ///
 /// # Safety
-/// As for [`push_next`].
+/// As for [`push_next`], but the stack has room for two values.
 unsafe fn indices_of(state: State) -> Option<Indices> {
     let mut indices = Indices { max: 0, count: 0, are_ints: true };
     // SAFETY: as in `visit_top`.
@@ -420,7 +426,7 @@ unsafe fn indices_of(state: State) -> Option<Indices> {
     Some(indices)
 }
 
-/// Shows a value that is not a table.
+/// Shows a value as a [`Scalar`].
 ///
 /// # Safety
 /// As for [`push_next`]; there is a value at this position.
@@ -437,6 +443,7 @@ unsafe fn show(state: State, at: c_int, place: Place, visitor: &mut dyn Visitor)
             ffi::LUA_TBOOLEAN => Scalar::Boolean(ffi::lua_toboolean(state, at) != 0),
             ffi::LUA_TNIL => Scalar::Nil,
             ffi::LUA_TLIGHTUSERDATA if ffi::lua_touserdata(state, at).is_null() => Scalar::Null,
+            ffi::LUA_TTABLE => Scalar::Other("table"),
             ffi::LUA_TFUNCTION => Scalar::Other("function"),
             ffi::LUA_TTHREAD => Scalar::Other("thread"),
             _ => Scalar::Other("userdata"),

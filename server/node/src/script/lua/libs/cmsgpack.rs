@@ -40,11 +40,11 @@ fn pack(lua: &Lua, args: MultiValue) -> Result<Value> {
 
 struct Writer {
     out: Vec<u8>,
-    /// The tables that have begun and not ended. `None` if it is not a map.
+    /// The tables that have begun and not ended. Arrays are `None`.
     tables: Vec<Option<Map>>,
 }
 
-/// A map that is being written. Its header is inserted at the end, when its length is known.
+/// A map that is being written. Its header is inserted at `start` when its length is known.
 struct Map {
     start: usize,
     len: usize,
@@ -73,19 +73,17 @@ impl Visitor for Writer {
     /// Encodes a table as an array if its keys are the numbers from 1 to the number of keys, or if it is empty.
     fn begin(&mut self, place: Place, indices: Option<Indices>) -> Option<Order> {
         self.count_key(place);
-        let (map, order) = if self.tables.len() >= NESTING_MAX {
-            self.out.push(0xc0);
-            (None, Order::Elements(0))
-        } else if let Some(Indices { count, .. }) =
-            indices.filter(|indices| indices.are_ints && indices.max == indices.count)
-        {
-            encode_head(&mut self.out, count as usize, 0x90, 0xdc);
-            (None, Order::Elements(count))
-        } else {
-            (Some(Map { start: self.out.len(), len: 0 }), Order::Pairs)
+        let Some(array) = indices.filter(|indices| indices.are_ints && indices.max == indices.count) else {
+            self.tables.push(Some(Map { start: self.out.len(), len: 0 }));
+            return Some(Order::Pairs);
         };
-        self.tables.push(map);
-        Some(order)
+        encode_head(&mut self.out, array.count as usize, 0x90, 0xdc);
+        self.tables.push(None);
+        Some(Order::Elements(array.count))
+    }
+
+    fn enters_table(&self) -> bool {
+        self.tables.len() < NESTING_MAX
     }
 
     fn end(&mut self) {
@@ -215,7 +213,7 @@ fn unpack_some(
         return Err(errors::text(lua, format!("Start offset {shown} greater than input length {len}.")));
     }
     let all = limit == 0 && offset == 0;
-    let mut reader = Reader { rest: &text[offset as usize..], tables: Vec::new(), refusal: "internal error" };
+    let mut reader = Reader { rest: &text[offset as usize..], left: Vec::new(), error: "internal error" };
     let mut values = Vec::new();
     while !reader.rest.is_empty() && (all || (values.len() as i64) < limit) {
         if values.len() >= RESULTS_MAX {
@@ -224,7 +222,7 @@ fn unpack_some(
                 "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)",
             ));
         }
-        values.push(build(lua, &mut reader)?.ok_or_else(|| errors::text(lua, reader.refusal))?);
+        values.push(build(lua, &mut reader)?.ok_or_else(|| errors::text(lua, reader.error))?);
     }
     if !all {
         let next = if reader.rest.is_empty() { -1 } else { (text.len() - reader.rest.len()) as i64 };
@@ -241,44 +239,28 @@ type Read<T> = std::result::Result<T, &'static str>;
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// The tables that have begun and not ended.
-    tables: Vec<OpenTable>,
+    /// For each table that has begun and not ended, the number of elements, or of keys and values, that follow.
+    left: Vec<u64>,
     /// The reason for [`Part::Failed`].
-    refusal: &'static str,
-}
-
-struct OpenTable {
-    /// The number of elements, or of keys and values, that have not begun.
-    left: u64,
-    is_map: bool,
+    error: &'static str,
 }
 
 impl Parts for Reader<'_> {
     fn next(&mut self) -> Part<'_> {
-        self.part().unwrap_or_else(|refusal| {
-            self.refusal = refusal;
+        if self.left.pop_if(|left| *left == 0).is_some() {
+            return Part::End;
+        }
+        if let Some(left) = self.left.last_mut() {
+            *left -= 1;
+        }
+        self.value().unwrap_or_else(|error| {
+            self.error = error;
             Part::Failed
         })
     }
 }
 
 impl<'a> Reader<'a> {
-    fn part(&mut self) -> Read<Part<'a>> {
-        if self.tables.pop_if(|table| table.left == 0).is_some() {
-            return Ok(Part::End);
-        }
-        let mut is_key = false;
-        if let Some(table) = self.tables.last_mut() {
-            is_key = table.is_map && table.left.is_multiple_of(2);
-            table.left -= 1;
-        }
-        match self.value()? {
-            Part::Nil if is_key => Err("table index is nil"),
-            Part::Number(n) if is_key && n.is_nan() => Err("table index is NaN"),
-            part => Ok(part),
-        }
-    }
-
     fn take(&mut self, len: usize) -> Read<&'a [u8]> {
         self.rest.split_off(..len).ok_or("Missing bytes in input.")
     }
@@ -330,18 +312,18 @@ impl<'a> Reader<'a> {
     }
 
     fn array(&mut self, len: u64) -> Read<Part<'a>> {
-        self.begin(OpenTable { left: len, is_map: false }).map(|()| Part::Array)
+        self.begin(len).map(|()| Part::Array)
     }
 
     fn map(&mut self, len: u64) -> Read<Part<'a>> {
-        self.begin(OpenTable { left: 2 * len, is_map: true }).map(|()| Part::Object)
+        self.begin(2 * len).map(|()| Part::Object)
     }
 
-    fn begin(&mut self, table: OpenTable) -> Read<()> {
-        if self.tables.len() >= DEPTH_MAX {
+    fn begin(&mut self, values: u64) -> Read<()> {
+        if self.left.len() >= DEPTH_MAX {
             return Err("stack overflow (too deeply nested)");
         }
-        self.tables.push(table);
+        self.left.push(values);
         Ok(())
     }
 }
