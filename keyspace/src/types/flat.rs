@@ -121,6 +121,12 @@ impl<const PARTS: usize> Flat<PARTS> {
         self.iter().nth(rng.usize(..self.len().max(1)))
     }
 
+    /// Returns where the next record of an iterator begins.
+    #[inline]
+    fn offset_of(&self, rest: &Iter<'_, PARTS>) -> usize {
+        self.bytes.len() - rest.0.len()
+    }
+
     /// Returns where the record with this key is.
     fn range_of(&self, key: Element<'_>) -> Option<Range<usize>> {
         let header = header_of(key);
@@ -130,11 +136,11 @@ impl<const PARTS: usize> Flat<PARTS> {
         };
         let mut rest = self.iter();
         loop {
-            let start = self.bytes.len() - rest.0.len();
+            let start = self.offset_of(&rest);
             let (headers, data) = rest.next_encoded()?;
-            // Similar keys mostly differ at the end, and this comparison needs no call.
+            // Similar keys mostly differ at the end, and this comparison needs no call of `memcmp`.
             if headers[0] == header && data[..key.len()].last() == key.last() && data.starts_with(key) {
-                return Some(start..self.bytes.len() - rest.0.len());
+                return Some(start..self.offset_of(&rest));
             }
         }
     }
@@ -186,7 +192,7 @@ impl<const PARTS: usize> Flat<PARTS> {
 
     /// Appends a record.
     ///
-    /// Requires: its key is new, and no text of it is an integer.
+    /// Requires: its key is new, and integers are passed as [`Element::Int`].
     pub(super) fn push(&mut self, record: [Element<'_>; PARTS]) {
         let end = self.bytes.len();
         write_record(self.resize(end..end, record_len(record)), record);
@@ -200,6 +206,24 @@ impl<const PARTS: usize> Flat<PARTS> {
         self.set_len(self.len() - 1);
         self.bytes.shrink_if_sparse();
         true
+    }
+
+    /// Keeps only the records for which `keep` returns true.
+    pub(super) fn retain(&mut self, mut keep: impl FnMut([Element<'_>; PARTS]) -> bool) {
+        // The records between two removed ones are copied together. The first part includes the count.
+        let (mut kept, mut from) = (Vec::with_capacity(allocated(self.bytes.len())), 0);
+        let (mut rest, mut len) = (self.iter(), self.len());
+        while let (start, Some(record)) = (self.offset_of(&rest), rest.next()) {
+            if !keep(record) {
+                kept.extend_from_slice(&self.bytes[from..start]);
+                from = self.offset_of(&rest);
+                len -= 1;
+            }
+        }
+        kept.extend_from_slice(&self.bytes[from..]);
+        self.bytes = kept.into();
+        self.set_len(len);
+        self.bytes.shrink_if_sparse();
     }
 
     fn set_len(&mut self, len: usize) {
@@ -219,15 +243,6 @@ impl<const PARTS: usize> Flat<PARTS> {
             bytes.truncate(end + len - range.len());
         }
         &mut bytes[range.start..][..len]
-    }
-}
-
-/// Requires: as for [`Flat::push`].
-impl<'a> FromIterator<Element<'a>> for Flat<1> {
-    fn from_iter<I: IntoIterator<Item = Element<'a>>>(members: I) -> Self {
-        let mut flat = Flat::default();
-        members.into_iter().for_each(|member| flat.push([member]));
-        flat
     }
 }
 
@@ -287,7 +302,12 @@ mod tests {
                 let value_pos = found.and_then(|pos| model.next(pos));
                 let expected = value_pos.map(|pos| [Element::of(name), model.at(pos)]);
                 assert_eq!(flat.find(name), expected, "seed {seed}");
-                if rng.bool() {
+                if rng.u8(..50) == 0 {
+                    let keeps: Vec<_> = (0..flat.len()).map(|_| rng.u8(..100) > 0).collect();
+                    model.retain(|index, _| keeps[index / 2]);
+                    let mut keeps = keeps.into_iter();
+                    flat.retain(|_| keeps.next().unwrap());
+                } else if rng.bool() {
                     assert_eq!(flat.remove(name), found.is_some(), "seed {seed}");
                     found.map(|pos| model.delete_many(pos, 2));
                 } else {

@@ -95,7 +95,7 @@ impl SetValue {
                     ints.remove(value);
                 });
             }
-            Repr::Flat(flat) => *flat = flat.iter().flatten().filter(|&member| !is_chosen(member)).collect(),
+            Repr::Flat(flat) => flat.retain(|[member]| !is_chosen(member)),
             Repr::Table(_) => {}
         }
     }

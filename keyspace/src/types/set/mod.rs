@@ -230,7 +230,9 @@ impl SetValue {
         if !fits {
             return self.convert_to_table();
         }
-        self.repr = Repr::Flat(ints.iter().map(Element::Int).collect());
+        let mut flat = Flat::default();
+        ints.iter().for_each(|value| flat.push([Element::Int(value)]));
+        self.repr = Repr::Flat(flat);
     }
 }
 
