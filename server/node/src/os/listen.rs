@@ -225,9 +225,11 @@ fn listen(addr: SocketAddr, backlog: i32, keepalive_seconds: u64) -> io::Result<
 /// As in Redis, the first probe is sent after `seconds` without data. After three probes without an answer, which takes as
 /// long again, the connection is closed. 0 means no probes.
 fn set_keepalive(socket: &RawSocket, seconds: u64) {
+    const KERNEL_MAX: u64 = 32_767;
+    let seconds = seconds.min(KERNEL_MAX);
     let (idle, interval) = (Duration::from_secs(seconds), Duration::from_secs((seconds / 3).max(1)));
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
-    // Fails if the time exceeds the kernel's maximum. The previous time applies then.
+    // Connections also work without probes.
     let _ = if seconds == 0 { socket.set_keepalive(false) } else { socket.set_tcp_keepalive(&keepalive) };
 }
 
@@ -247,7 +249,7 @@ mod tests {
             socket.keepalive().unwrap().then(|| times.map(|time| time.unwrap().as_secs()))
         };
         assert_eq!(options(), Some([60, 20]));
-        for (seconds, expected) in [(0, None), (2, Some([2, 1]))] {
+        for (seconds, expected) in [(0, None), (2, Some([2, 1])), (40_000, Some([32_767, 10_922]))] {
             set_keepalive(&SockRef::from(&listener), seconds);
             assert_eq!(options(), expected);
         }
