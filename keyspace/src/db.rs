@@ -132,7 +132,8 @@ impl Keyspace {
         true
     }
 
-    /// Returns the slots in which one of `dbs` has keys, in order. The caller may change the last returned slot.
+    /// Returns the slots in which one of `dbs` has keys, in order. The caller may add or remove keys in the slot just
+    /// returned.
     pub fn used_slots(&self, dbs: &[usize]) -> impl Iterator<Item = Slot> {
         let censuses = dbs.iter().filter_map(|&db| self.db(db)?.keys_census());
         let mut ahead: Vec<_> = censuses.map(|census| (census, census.next(0))).collect();

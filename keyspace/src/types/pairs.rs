@@ -1,4 +1,4 @@
-//! Listpacks that contain pairs: the members and scores of a sorted set.
+//! Reads a listpack as pairs, such as members and scores, and checks listpacks from RDB files for duplicates.
 
 use super::Corrupt;
 use crate::hash::hash;

@@ -220,7 +220,8 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     in_range(divide(dividend, divisor))
 }
 
-/// Returns `digits` × 10^`exponent`, if 128 bits are enough to calculate it. They are for the usual counters.
+/// Returns `digits` × 10^`exponent` without big numbers. Works for the usual counters: nonzero, with up to 18 digits
+/// after the point, and 38 in all.
 fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> Option<Magnitude> {
     let dividend =
         digits.try_fold(0u128, |n, digit| n.checked_mul(10)?.checked_add(u128::from(digit - b'0')))?;

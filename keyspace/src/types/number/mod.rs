@@ -89,7 +89,7 @@ fn strtod(text: &[u8]) -> Option<Strtod> {
     Some(Strtod { value: if negative { -parsed.value } else { parsed.value }, ..parsed })
 }
 
-/// Parses up to 15 digits, with or without a point. Most scores are such numbers. An `f64` represents the digits and the
+/// Parses up to 15 bytes: digits, and at most one point. Most scores are such numbers. An `f64` represents the digits and the
 /// power of ten exactly, so their quotient is rounded correctly.
 fn short_decimal(text: &[u8]) -> Option<f64> {
     const LEN_MAX: usize = 15;

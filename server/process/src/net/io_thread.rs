@@ -49,7 +49,7 @@ const OUT_BYTES: usize = 64 * 1024;
 /// Replies are written before the end of the batch if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
 /// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
-/// occupy the thread until the end of the reply.
+/// occupy the thread until the end of the reply. The batch that produces the reply may write twice as much.
 const WRITE_BYTES: usize = 2 << 20;
 /// The maximum size of replies that wait for those to other clients. Copying more costs more than it saves.
 const COLLECTED_BYTES: usize = 1024;
@@ -327,7 +327,7 @@ impl IoThread {
         Ok(written)
     }
 
-    /// Returns the number of bytes that may be written to a client now. The next batch continues.
+    /// Returns the number of bytes that may be written to a client now. The rest is written in the next batch.
     #[inline]
     fn write_limit(&self, turn: &Turn<'_>, conn: &Conn) -> usize {
         // A client with a memory limit gets all that its socket accepts, because delayed output could exceed the limit.

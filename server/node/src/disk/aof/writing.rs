@@ -427,7 +427,7 @@ impl Core {
     fn synced(&mut self, disk: &Disk, offset: u64) {
         disk.aof.set_synced(offset);
         // Even if no reply waits, clients may wait for the sync with WAITAOF.
-        let _is_awaited = open_gate(disk, &disk.data.settings(), Some(self));
+        let _is_awaited = open_reply_gate(disk, &disk.data.settings(), Some(self));
         disk.data.mailboxes.post_all(|| Mail::LogMoved);
     }
 
@@ -462,14 +462,14 @@ fn failed(disk: &Disk, what: &str, error: &io::Error) {
 ///
 /// Requires: `core` of [`Aof`] is locked.
 pub(super) fn release_replies(disk: &Disk, settings: &Settings, core: Option<&Core>) {
-    if open_gate(disk, settings, core) {
+    if open_reply_gate(disk, settings, core) {
         disk.data.mailboxes.post_all(|| Mail::LogMoved);
     }
 }
 
-/// Like [`release_replies`], but does not wake the IO threads. Returns whether this is necessary.
+/// Like [`release_replies`], but does not wake the IO threads. Returns whether they must be woken.
 #[must_use]
-fn open_gate(disk: &Disk, settings: &Settings, core: Option<&Core>) -> bool {
+fn open_reply_gate(disk: &Disk, settings: &Settings, core: Option<&Core>) -> bool {
     let has_failed = !disk.saves.aof_write_ok.load(Ordering::Relaxed);
     let up_to = match (settings.appendfsync, core) {
         _ if !settings.appendonly => u64::MAX,
