@@ -9,14 +9,11 @@
 //! Variables that own memory are only in [`search`] and [`make`], where nothing raises an error.
 #![allow(unsafe_code)]
 
-use super::stack::Plain;
+use super::stack::{Plain, State, catch_panic};
 use crate::script::patterns::{Capture, Failure, Matcher, Pulse, Workspace, is_plain};
 use mlua::{Function, Lua, Result, Table, ffi};
 use std::cell::RefCell;
 use std::ffi::c_int;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-type State = *mut ffi::lua_State;
 
 /// Copying or comparing this many bytes takes as long as one step of a matcher.
 const BYTES_PER_STEP: usize = 64;
@@ -150,8 +147,7 @@ impl Pulse for Tick {
 
 /// Runs code that owns memory. Catches panics, because they must not reach Lua.
 fn catch_panics(f: impl FnOnce(&mut Work) -> Outcome) -> Outcome {
-    let run = || WORK.with_borrow_mut(f);
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or(Outcome::Wrong("internal error"))
+    catch_panic(|| WORK.with_borrow_mut(f)).unwrap_or(Outcome::Wrong("internal error"))
 }
 
 /// Searches for a match from `from` on.
