@@ -286,7 +286,7 @@ impl<const PARTS: usize> Packed<PARTS> {
         const CACHED_BYTES: usize = 256 << 10;
         if self.bytes > CACHED_BYTES {
             for block in hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()) {
-                // The blocks of hashes are about twice as long as those of sets.
+                // The records of a hash include their values, so more cache lines are needed.
                 block.prefetch(2 * PARTS);
             }
         }

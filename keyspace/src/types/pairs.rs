@@ -63,7 +63,7 @@ pub fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
     Ok(())
 }
 
-/// Whether the keys are unique because their hashes are. This is faster than comparing texts.
+/// Compares only the hashes of the keys. If this returns `false`, the keys may still be unique.
 fn has_distinct_hashes(pack: &Listpack, stride: usize) -> bool {
     // A table with open addressing, in which 0 is a free place.
     let mut places = vec![0u32; (4 * pack.len() / stride).next_power_of_two()];

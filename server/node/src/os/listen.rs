@@ -229,7 +229,7 @@ fn set_keepalive(socket: &RawSocket, seconds: u64) {
     let seconds = seconds.min(KERNEL_MAX);
     let (idle, interval) = (Duration::from_secs(seconds), Duration::from_secs((seconds / 3).max(1)));
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
-    // Connections also work without probes.
+    // An error is ignored, because connections also work without probes.
     let _ = if seconds == 0 { socket.set_keepalive(false) } else { socket.set_tcp_keepalive(&keepalive) };
 }
 

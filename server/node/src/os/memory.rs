@@ -233,8 +233,8 @@ pub fn used_bytes() -> u64 {
 /// The option of mimalloc for how many milliseconds free memory is kept (`mi_option_purge_delay`).
 const PURGE_DELAY: mi::mi_option_t = 15;
 
-/// The option for how many pages of one block size a thread may own, and still take back a page in which it frees a block
-/// (`mi_option_page_max_reclaim`).
+/// `mi_option_page_max_reclaim`. A thread gives up its full pages, and owns one again when it frees a block in it, unless it
+/// already owns more than this many pages for that block size.
 const PAGE_MAX_RECLAIM: mi::mi_option_t = 41;
 
 /// Sets the options of the allocator, so that threads that serve clients do not pause for it.

@@ -177,6 +177,7 @@ pub fn catch_panic<R>(f: impl FnOnce() -> R) -> Option<R> {
 /// A part of a value that [`build`] creates.
 pub enum Part<'a> {
     Nil,
+    /// `cjson.null`: a light userdata without an address.
     Null,
     Boolean(bool),
     Number(f64),
