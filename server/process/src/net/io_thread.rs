@@ -30,6 +30,7 @@ use node::client::{Conn, IoState, write_some};
 use node::client::{Session, SessionFlags};
 use node::command::spec::Flags;
 use node::config::AppendFsync;
+use node::os::clock;
 use node::server::Server;
 use parking_lot::MutexGuard;
 use protocol::request::{Limits, Progress, Step};
@@ -73,8 +74,8 @@ pub struct IoThread {
     progress: Progress,
     ahead: Lookahead,
     mail: Vec<Mail>,
-    /// Tokens of connections whose sockets may have more data.
-    unread: Vec<usize>,
+    /// Tokens of connections whose sockets may have more data. They are read in the next batch, and not before.
+    unread: BTreeSet<usize>,
     /// IDs of clients whose sockets may accept more of their output. There is no event for this.
     unwritten: BTreeSet<u64>,
     /// The number of bytes that may still be written to the current client before the others are served.
@@ -151,7 +152,7 @@ impl IoThread {
             progress: Progress::default(),
             ahead: Lookahead::default(),
             mail: Vec::new(),
-            unread: Vec::new(),
+            unread: BTreeSet::new(),
             unwritten: BTreeSet::new(),
             writable_bytes: WRITE_BYTES,
             waiting: Vec::new(),
@@ -195,23 +196,8 @@ impl IoThread {
             // With `maxmemory-clients`, a client could be disconnected because its reply waits.
             self.collects_replies = turn.batch.settings.client_memory_limit_bytes == 0
                 && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some();
-            if !self.unwritten.is_empty() {
-                self.continue_writing(&mut turn);
-            }
-            for token in std::mem::take(&mut self.unread) {
-                self.serve(&mut turn, token, Ready { readable: true, ..Ready::default() });
-            }
-            // A client may know of a write by the reply of the master, which sent it here first.
-            let link = match server.replication.link() {
-                0 => None,
-                client => turn.state().token_of(client).map(Token),
-            };
-            for event in events.iter().filter(|event| Some(event.token()) == link) {
-                self.serve(&mut turn, event.token().0, Ready::from(event));
-            }
-            for event in events.iter().filter(|event| event.token() != WAKER && Some(event.token()) != link) {
-                self.serve(&mut turn, event.token().0, Ready::from(event));
-            }
+            let unwritten = self.unwritten.clone();
+            self.serve_sockets(&mut turn, &events);
             if !self.waiting.is_empty() {
                 self.check_waiting(&mut turn);
             }
@@ -234,9 +220,41 @@ impl IoThread {
             if !self.pushed.is_empty() {
                 self.write_pushed(&mut turn);
             }
+            // After the short replies, so that they do not wait for the long ones.
+            if !unwritten.is_empty() {
+                self.continue_writing(&mut turn, unwritten);
+            }
             if !self.held.is_empty() {
                 self.release_held(&mut turn);
             }
+        }
+    }
+
+    /// Serves the connections that have an event, or data left from the last batch.
+    fn serve_sockets(&mut self, turn: &mut Turn<'_>, events: &Events) {
+        let mut unread = std::mem::take(&mut self.unread);
+        let link = match turn.server.replication.link() {
+            0 => None,
+            client => turn.state().token_of(client).map(Token),
+        };
+        // A client may know of a write by the reply of the master, which sent it here first.
+        let behind_since = link.and_then(|Token(link)| {
+            if unread.remove(&link) {
+                self.serve(turn, link, Ready::READABLE);
+            }
+            for event in events.iter().filter(|event| event.token().0 == link) {
+                self.serve(turn, link, Ready::from(event));
+            }
+            self.unread.contains(&link).then(clock::monotonic)
+        });
+        while let Some(token) = unread.pop_first() {
+            self.serve(turn, token, Ready::READABLE);
+        }
+        for event in events.iter().filter(|event| event.token() != WAKER && Some(event.token()) != link) {
+            self.serve(turn, event.token().0, Ready::from(event));
+        }
+        if let Some((Token(link), since)) = link.zip(behind_since) {
+            self.catch_up(turn, link, since.elapsed());
         }
     }
 
@@ -289,7 +307,7 @@ impl IoThread {
         if ready.writable && conn.feed.is_some() {
             self.feed_replicas(turn);
         }
-        if result.is_ok() && (ready.readable || ready.closed) {
+        if result.is_ok() && (ready.readable && !self.unread.contains(&token) || ready.closed) {
             result = self.read_and_run(turn, token, &mut conn);
         }
         if result.is_ok() && conn.waiting.is_some() && !self.waiting.contains(&token) {
@@ -301,7 +319,10 @@ impl IoThread {
 
     /// Whether there is output that waits only for the socket, and not for the AOF or the end of the batch.
     fn may_flush(&self, turn: &Turn<'_>, token: usize, conn: &Conn) -> bool {
-        !conn.is_sent() && !conn.is_held(&turn.server.disk.replies) && !self.pushed.contains(&token)
+        !conn.is_sent()
+            && !conn.is_held(&turn.server.disk.replies)
+            && !self.unwritten.contains(&conn.session.id)
+            && !self.pushed.contains(&token)
     }
 
     /// Writes the output buffer, as far as the socket accepts it.
@@ -343,10 +364,12 @@ impl IoThread {
         }
     }
 
-    fn continue_writing(&mut self, turn: &mut Turn<'_>) {
-        for client in std::mem::take(&mut self.unwritten) {
+    /// Writes the next part of the long replies to these clients.
+    fn continue_writing(&mut self, turn: &mut Turn<'_>, clients: BTreeSet<u64>) {
+        for client in clients {
+            self.unwritten.remove(&client);
             if let Some(token) = turn.state().token_of(client) {
-                self.serve(turn, token, Ready { writable: true, ..Ready::default() });
+                self.serve(turn, token, Ready::WRITABLE);
             }
         }
     }
@@ -366,14 +389,14 @@ impl IoThread {
             Ok(received) => received,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Received { bytes: 0, more: false },
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-                self.unread.push(token);
+                self.unread.insert(token);
                 return Ok(());
             }
             Err(_) => return Err(Closed),
         };
         // There is no other event for the rest of the data or the end of the stream.
         if more || conn.peer_closed && n > 0 {
-            self.unread.push(token);
+            self.unread.insert(token);
         }
         self.executor.stats.net_in_bytes.add(n as u64);
         self.executor.stats.reads.add(1);
@@ -682,7 +705,7 @@ impl IoThread {
             }
         }
         // Replies must be marked as held before they enter the output buffer, which any event of the socket can flush.
-        if turn.server.disk.replies.holds(shown_offset, node::os::clock::steady_ms) {
+        if turn.server.disk.replies.holds(shown_offset, clock::steady_ms) {
             conn.held_until = shown_offset;
             self.awaits_log |= shown_offset > conn.session.last_write_offset;
         }
@@ -740,12 +763,17 @@ impl IoThread {
 }
 
 /// The events of a socket.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct Ready {
     readable: bool,
     writable: bool,
     /// The peer has closed its side, or there was an error.
     closed: bool,
+}
+
+impl Ready {
+    const READABLE: Ready = Ready { readable: true, writable: false, closed: false };
+    const WRITABLE: Ready = Ready { readable: false, writable: true, closed: false };
 }
 
 impl From<&Event> for Ready {

@@ -158,7 +158,7 @@ impl IoThread {
         self.executor.stats.connections.add(1);
         // There is an event for the data in the socket, but none for what was read from it already.
         if !conn.input.is_empty() || conn.session.is(SessionFlags::TLS) {
-            self.unread.push(token);
+            self.unread.insert(token);
         }
         turn.state().put(token, conn);
     }

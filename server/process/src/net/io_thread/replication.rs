@@ -1,13 +1,27 @@
 //! Connections to the master and to replicas.
 
-use super::Turn;
+use super::{Ready, Turn};
 use crate::net::IoThread;
 use node::client::Conn;
+use node::os::clock;
 use node::server::Server;
 use protocol::Argv;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// The longest time for which [`IoThread::catch_up`] makes clients wait.
+const MAX_CATCH_UP: Duration = Duration::from_millis(100);
 
 impl IoThread {
+    /// Continues to read from the master, for as long as the clients of this batch took. With one read per batch, a
+    /// replica with many or slow readers would fall behind.
+    pub(super) fn catch_up(&mut self, turn: &mut Turn<'_>, link: usize, clients_took: Duration) {
+        let begin = clock::monotonic();
+        while begin.elapsed() < clients_took.min(MAX_CATCH_UP) && self.unread.remove(&link) {
+            self.serve(turn, link, Ready::READABLE);
+        }
+    }
+
     /// Sends the write log to all replicas. This must happen before the replies to writes.
     pub(super) fn feed_replicas(&self, turn: &Turn<'_>) {
         let server = turn.server;

@@ -89,7 +89,7 @@ impl IoThread {
             turn.batch.writes_paused = turn.server.data.are_writes_paused();
             turn.batch.all_paused = turn.server.data.pause.holds_all();
             if conn.input.len() >= MOST_WAITING_BYTES {
-                self.unread.push(token);
+                self.unread.insert(token);
             }
             let result = self.run_pending_input(turn, &mut conn);
             if result.is_ok() && conn.waiting.is_some() {
@@ -143,7 +143,7 @@ impl IoThread {
         self.out.extend_from_slice(reply);
         self.executor.has_read_keys = true;
         if conn.input.len() >= MOST_WAITING_BYTES || wait.is_some_and(|wait| wait.stops_reading()) {
-            self.unread.push(token);
+            self.unread.insert(token);
         }
         settle_reply(&mut conn.session, &mut self.out, start);
         let result = self.run_pending_input(turn, &mut conn);
