@@ -40,7 +40,7 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 const PLAIN_ALIGN: usize = 8;
 
 /// Blocks of at least this size are *large*: they begin [`LARGE_OFFSET`] bytes after their allocation.
-const LARGE_BYTES: usize = 1 << 20;
+const LARGE_BYTES: usize = 128 << 10;
 /// If a large string began at a page, sending it as a reply could take twice as long: on AMD processors, the kernel copies
 /// slowly if the source begins at a page and the destination a few bytes after one.
 const LARGE_OFFSET: usize = 256;
