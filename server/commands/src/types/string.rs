@@ -2,10 +2,10 @@
 
 use crate::common::prelude::*;
 use keyspace::types::number::LongDouble;
-use node::client::Session;
 use node::client::output::SharedString;
 use node::client::session::Request;
 use node::client::view::has_memory_limit;
+use node::client::{Session, SessionFlags};
 use protocol::Reply;
 use protocol::number::parse_i64;
 use std::ops::Range;
@@ -54,9 +54,10 @@ impl ExpiryUnit {
     }
 }
 
-/// From this length on, the reply is sent from the keyspace's memory. Copying a shorter string takes less time than the
-/// additional system calls.
-const SENT_DIRECTLY_BYTES: usize = 128 * 1024;
+/// From this length on, the reply is sent from the keyspace's memory. For a shorter string, this saves no time.
+const SENT_DIRECTLY_BYTES: usize = 32 * 1024;
+/// The same with TLS, where the lines before and after the string need system calls of their own.
+const SENT_DIRECTLY_TLS_BYTES: usize = 128 * 1024;
 /// Less than an eighth of a string is copied, because sending it directly keeps the whole string in memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
 
@@ -78,7 +79,7 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
         ValueRef::Bytes(bytes) => reply.bulk(bytes),
         ValueRef::Int(n) => reply.bulk_integer(n),
         ValueRef::Object(object) => {
-            if sends_directly && let Some(string) = large_part(entry, |len| 0..len) {
+            if sends_directly && let Some(string) = large_part(entry, cx.session, |len| 0..len) {
                 send_directly(reply, cx.session, string);
                 return Ok(true);
             }
@@ -93,11 +94,16 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
 }
 
 /// Returns a part of a string if it is long enough to be sent directly. `range` gets the length of the string.
-fn large_part(entry: &Entry, range: impl FnOnce(usize) -> Range<usize>) -> Option<SharedString> {
+fn large_part(
+    entry: &Entry,
+    session: &Session,
+    range: impl FnOnce(usize) -> Range<usize>,
+) -> Option<SharedString> {
     let object = entry.object_arc()?;
     let Object::Str(bytes) = &**object else { return None };
     let range = range(bytes.len());
-    (range.len() >= SENT_DIRECTLY_BYTES.max(bytes.len() / SENT_DIRECTLY_DIVISOR))
+    let min_bytes = if session.is(SessionFlags::TLS) { SENT_DIRECTLY_TLS_BYTES } else { SENT_DIRECTLY_BYTES };
+    (range.len() >= min_bytes.max(bytes.len() / SENT_DIRECTLY_DIVISOR))
         .then(|| SharedString { object: object.clone(), range })
 }
 
@@ -483,7 +489,7 @@ fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sends_directly = cx.takes_strings() && !has_memory_limit(cx.session, cx.settings);
     let (entry, reply) = (cx.keys.get(key), &mut cx.reply);
     let range = |len| range_of(len, start, end);
-    if sends_directly && let Some(string) = entry.and_then(|entry| large_part(entry, range)) {
+    if sends_directly && let Some(string) = entry.and_then(|entry| large_part(entry, cx.session, range)) {
         send_directly(reply, cx.session, string);
         return Ok(());
     }

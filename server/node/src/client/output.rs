@@ -6,6 +6,9 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::ops::Range;
 
+/// The maximum number of pieces in one write: 32 strings, with the lines before and after them.
+const MAX_PARTS: usize = 65;
+
 /// Replies that wait for the socket.
 #[derive(Default)]
 pub struct Output {
@@ -15,6 +18,10 @@ pub struct Output {
     sent: usize,
     /// Large strings between the bytes. They are sent from the keyspace's memory, without a copy.
     strings: VecDeque<LargeString>,
+    /// The length of the unsent parts of `strings`.
+    unsent_string_bytes: usize,
+    /// The whole length of `strings`, which stay in memory until they are sent.
+    whole_string_bytes: usize,
 }
 
 /// A part of a string of the keyspace. If a command changes the string before it was sent, the keyspace gets a copy.
@@ -55,13 +62,14 @@ impl Output {
     }
 
     pub fn append_string(&mut self, string: SharedString) {
+        self.unsent_string_bytes += string.range.len();
+        self.whole_string_bytes += string.object.len();
         self.strings.push_back(LargeString { at: self.bytes.len(), rest: string });
     }
 
     /// Returns the number of bytes that were not sent yet.
     pub fn len(&self) -> usize {
-        let strings: usize = self.strings.iter().map(|string| string.unsent().len()).sum();
-        self.bytes.len() - self.sent + strings
+        self.bytes.len() - self.sent + self.unsent_string_bytes
     }
 
     pub fn is_empty(&self) -> bool {
@@ -93,10 +101,12 @@ impl Output {
             rest -= before;
             let taken = rest.min(string.unsent().len());
             string.rest.range.start += taken;
+            self.unsent_string_bytes -= taken;
             rest -= taken;
             if self.sent < string.at || !string.unsent().is_empty() {
                 break;
             }
+            self.whole_string_bytes -= string.rest.object.len();
             self.strings.pop_front();
         }
         self.sent += rest;
@@ -122,13 +132,13 @@ impl Output {
                 self.remove_sent(taken);
                 return Ok(written + taken);
             }
-            // A string with the line before it and the one after it.
-            let mut parts = [IoSlice::new(&[]); 3];
+            let (mut parts, mut count) = ([IoSlice::new(&[]); MAX_PARTS], 0);
             for (slice, part) in parts.iter_mut().zip(self.parts()) {
                 *slice = IoSlice::new(&part[..part.len().min(left)]);
                 left -= slice.len();
+                count += 1;
             }
-            match socket.write_vectored(&parts) {
+            match socket.write_vectored(&parts[..count]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(taken) => {
                     self.remove_sent(taken);
@@ -144,7 +154,7 @@ impl Output {
 
     /// Returns the size of the buffer's memory, with all strings. Often, nobody else needs them any more.
     pub fn capacity(&self) -> usize {
-        self.bytes.capacity() + self.strings.iter().map(|string| string.rest.object.len()).sum::<usize>()
+        self.bytes.capacity() + self.whole_string_bytes
     }
 
     pub fn shrink_to_fit(&mut self) {
@@ -205,5 +215,6 @@ mod tests {
             output.write_to(&mut socket, usize::MAX).unwrap();
         }
         assert!(socket.0 == expected);
+        assert_eq!(output.capacity(), 0);
     }
 }
