@@ -23,11 +23,17 @@ use transport::Received;
 /// buffer of this size.
 pub const SMALL_REPLIES_BYTES: usize = 16 * 1024;
 
+/// How much is read beyond the end of a large argument. Often, another one follows, and [`Conn::receive_large`] reads
+/// the rest of it without a copy.
+const BEYOND_LARGE_BYTES: usize = 1024;
+
 pub struct Conn {
     pub socket: Socket,
     pub session: Box<Session>,
     /// The query buffer: bytes that were read, but are no complete command yet.
     pub input: Vec<u8>,
+    /// A pipeline was interrupted for other work. Its commands in `input` must run before more is read.
+    pub is_interrupted: bool,
     /// The state of parsing the command at the beginning of `input`.
     pub progress: Option<Box<Progress>>,
     /// Its large arguments, which are not in `input`.
@@ -85,6 +91,7 @@ impl Conn {
             socket,
             session: Box::new(session),
             input: Vec::new(),
+            is_interrupted: false,
             progress: None,
             large: None,
             output: Output::default(),
@@ -108,6 +115,18 @@ impl Conn {
             Socket::Unix(stream) => large.read_from(stream),
             Socket::Tls(..) => None,
         }
+    }
+
+    /// Reads from the socket into `buffer`.
+    #[inline]
+    pub fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+        let mut len = buffer.len();
+        if let Some(missing) = self.large.as_ref().and_then(|large| large.missing_at(self.input.len()))
+            && !matches!(self.socket, Socket::Tls(..))
+        {
+            len = len.min(missing + BEYOND_LARGE_BYTES);
+        }
+        self.socket.receive(&mut buffer[..len])
     }
 
     /// Keeps bytes that were read, for a large argument that is arriving or behind the others.

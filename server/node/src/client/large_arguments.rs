@@ -201,6 +201,14 @@ impl LargeInput {
         }
     }
 
+    /// If the last argument belongs at `at` among the command's other bytes, returns how many of its bytes are missing.
+    pub fn missing_at(&self, at: usize) -> Option<usize> {
+        match &self.arriving {
+            Some(arriving) => (arriving.at == at).then(|| arriving.len - arriving.bytes.len()),
+            None => (self.whole.bytes_at(at) > 0).then_some(0),
+        }
+    }
+
     /// Frees memory that is not used yet.
     pub fn shrink(&mut self) {
         if let Some(arriving) = &mut self.arriving {
@@ -372,6 +380,21 @@ mod tests {
         server.read_exact(&mut rest).unwrap();
         assert_eq!(input.receive(&rest), b"\r\n");
         assert!(input.whole.bytes(0) == text);
+    }
+
+    #[test]
+    fn little_is_read_beyond_an_argument() {
+        let (ours, mut client) = UnixStream::pair().expect("two sockets");
+        let mut conn = Conn { socket: Socket::Unix(ours), ..connection() };
+        conn.keep(b"*9\r\n$4\r\nMSET\r\n$40000\r\n");
+        take_commands(&mut conn, &mut Vec::new());
+        client.write_all(&[0; 30_000]).unwrap();
+        // Before the end of the argument, at its end, and after it.
+        let read = [39_000, 1000, 1].map(|len| {
+            conn.keep(&vec![0; len]);
+            conn.receive(&mut [0; 10_000]).unwrap().bytes
+        });
+        assert_eq!(read, [2024, 1024, 10_000]);
     }
 
     #[test]

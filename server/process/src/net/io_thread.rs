@@ -49,8 +49,10 @@ const READ_BYTES: usize = 64 * 1024;
 const OUT_BYTES: usize = 64 * 1024;
 /// Replies are written before the end of the batch if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
+/// After this many bytes of replies, the rest of a pipeline runs in the next batch.
+const PIPELINE_REPLY_BYTES: usize = 1 << 20;
 /// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
-/// occupy the thread until the end of the reply. The batch that produces the reply may write twice as much.
+/// occupy the thread until the end of the reply.
 const WRITE_BYTES: usize = 2 << 20;
 /// The maximum size of replies that wait for those to other clients. Copying more costs more than it saves.
 const COLLECTED_BYTES: usize = 1024;
@@ -69,7 +71,7 @@ pub struct IoThread {
     executor: Executor,
     inbuf: Box<[u8]>,
     out: Vec<u8>,
-    /// The length of the large strings that are a part of the replies, but not in `out`.
+    /// The length of the new replies that are not in `out`: large strings, and what came before them.
     string_bytes: usize,
     progress: Progress,
     ahead: Lookahead,
@@ -381,9 +383,14 @@ impl IoThread {
         {
             return if conn.peer_closed { Err(Closed) } else { Ok(()) };
         }
+        if std::mem::take(&mut conn.is_interrupted) {
+            self.unread.insert(token);
+            conn.session.last_used_ms = turn.batch.now_ms;
+            return self.run_pending_input(turn, conn);
+        }
         let large = conn.receive_large();
         let is_in_place = large.is_some();
-        let received = large.unwrap_or_else(|| conn.socket.receive(&mut self.inbuf));
+        let received = large.unwrap_or_else(|| conn.receive(&mut self.inbuf));
         let Received { bytes: n, more } = match received {
             Ok(Received { bytes: 0, .. }) => return Err(Closed),
             Ok(received) => received,
@@ -440,7 +447,7 @@ impl IoThread {
 
     /// Runs the commands in `data`. Returns the number of bytes they took.
     fn run_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
-        let mut at = 0;
+        let (mut at, mut reply_bytes) = (0, 0);
         self.check_link(turn.server, conn);
         if conn.session.is(SessionFlags::MASTER) && turn.server.data.busy.is_any() && conn.waiting.is_none() {
             self.start_waiting(turn, conn, Wait::Unpaused);
@@ -462,8 +469,13 @@ impl IoThread {
             };
             let buf = &data[at..];
             if self.out.len() + self.string_bytes >= FLUSH_BYTES {
+                reply_bytes += self.out.len() + self.string_bytes;
                 self.send(turn, conn)?;
-                if self.is_client_limit_reached(turn, conn) {
+                if self.is_client_limit_reached(turn, conn)
+                    || reply_bytes >= PIPELINE_REPLY_BYTES && !buf.is_empty()
+                {
+                    conn.is_interrupted = true;
+                    self.unread.extend(turn.state().token_of(conn.session.id));
                     break;
                 }
             }
@@ -665,9 +677,9 @@ impl IoThread {
             // From now on, other threads write to the socket, too.
             Some(request) if request.is_sync() => conn.output.append(&mut self.out),
             Some(Request::SendString(string)) => {
+                self.string_bytes += self.out.len() + string.range.len();
                 conn.output.append(&mut self.out);
                 conn.output.append_string(string.clone());
-                self.string_bytes += string.range.len();
                 self.out.extend_from_slice(b"\r\n");
             }
             _ => {}
@@ -727,8 +739,6 @@ impl IoThread {
         if closing && !is_held {
             conn.socket.cork();
         }
-        // During a long pipeline, the replies must be written as fast as they are produced.
-        self.writable_bytes += self.out.len().min(WRITE_BYTES);
         if is_held || !conn.output.is_empty() {
             conn.output.append(&mut self.out);
             if !is_held {

@@ -88,11 +88,7 @@ impl IoThread {
             return false;
         }
         turn.server.client_memory.count(self.index, conn);
-        let is_reached = turn.server.client_memory.is_over(limit_bytes);
-        if is_reached {
-            self.unread.extend(turn.state().token_of(conn.session.id));
-        }
-        is_reached
+        turn.server.client_memory.is_over(limit_bytes)
     }
 
     /// Disconnects clients if all together exceed `maxmemory-clients`.

@@ -246,10 +246,6 @@ impl IoThread {
         // The replies may have been large, so the rates are checked before the next command.
         self.tally.check_at = 0;
         self.finish_limited(turn, conn);
-        let is_reached = conn.session.membership.as_ref().is_some_and(|own| own.usage.is_over_memory());
-        if is_reached {
-            self.unread.extend(turn.state().token_of(conn.session.id));
-        }
-        is_reached
+        conn.session.membership.as_ref().is_some_and(|own| own.usage.is_over_memory())
     }
 }
