@@ -254,3 +254,31 @@ fn long_replies_arrive_completely_before_the_connection_ends() {
         assert_eq!(client.receive().to_string(), "OK");
     }
 }
+
+#[test]
+fn long_and_short_messages_reach_each_subscriber_in_order() {
+    let node = Server::start(Kind::Balas, &["io-threads 2"]);
+    let mut subscribers = [("2", '*'), ("3", '>'), ("3", '>'), ("2", '*')].map(|(protocol, kind)| {
+        let mut client = node.client();
+        client.call(&["HELLO", protocol]);
+        (client, kind)
+    });
+    for (client, _) in subscribers.iter_mut().rev() {
+        client.call(&["SUBSCRIBE", "news"]);
+    }
+    let [(leaving, _), subscribers @ ..] = &mut subscribers;
+    leaving.call(&["UNSUBSCRIBE"]);
+    let messages =
+        [1, 40_000, 9_000_000, 5, 200_000].map(|len| (0..len).map(|i| (i % 251) as u8).collect::<Vec<_>>());
+    let mut publisher = node.client();
+    for message in &messages {
+        assert_eq!(publisher.ask(&[&b"PUBLISH"[..], b"news", message]), "3");
+    }
+    for (client, kind) in subscribers {
+        for message in &messages {
+            let received = client.receive();
+            assert_eq!(received.kind(), *kind);
+            assert!(received.items()[2].bytes() == Some(message));
+        }
+    }
+}

@@ -2,10 +2,10 @@
 
 use crate::common::prelude::*;
 use keyspace::types::number::LongDouble;
-use node::client::output::SharedString;
+use node::client::Session;
+use node::client::output::{SharedString, min_shared_bytes};
 use node::client::session::Request;
 use node::client::view::has_memory_limit;
-use node::client::{Session, SessionFlags};
 use protocol::Reply;
 use protocol::number::parse_i64;
 use std::ops::Range;
@@ -54,10 +54,6 @@ impl ExpiryUnit {
     }
 }
 
-/// From this length on, the reply is sent from the keyspace's memory. For a shorter string, this saves no time.
-const SENT_DIRECTLY_BYTES: usize = 32 * 1024;
-/// The same with TLS, where the lines before and after the string need system calls of their own.
-const SENT_DIRECTLY_TLS_BYTES: usize = 128 * 1024;
 /// Less than an eighth of a string is copied, because sending it directly keeps the whole string in memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
 
@@ -102,8 +98,7 @@ fn large_part(
     let object = entry.object_arc()?;
     let Object::Str(bytes) = &**object else { return None };
     let range = range(bytes.len());
-    let min_bytes = if session.is(SessionFlags::TLS) { SENT_DIRECTLY_TLS_BYTES } else { SENT_DIRECTLY_BYTES };
-    (range.len() >= min_bytes.max(bytes.len() / SENT_DIRECTLY_DIVISOR))
+    (range.len() >= min_shared_bytes(session).max(bytes.len() / SENT_DIRECTLY_DIVISOR))
         .then(|| SharedString { object: object.clone(), range })
 }
 

@@ -1,5 +1,6 @@
 //! The output buffer of a connection.
 
+use super::{Session, SessionFlags};
 use crate::os::socket::write_some;
 use keyspace::{Object, SharedObject};
 use std::collections::VecDeque;
@@ -16,7 +17,7 @@ pub struct Output {
     /// The length of the beginning that was sent. It is removed later, because moving the rest after each partial write
     /// would take longer than sending it.
     sent: usize,
-    /// Large strings between the bytes. They are sent from the keyspace's memory, without a copy.
+    /// Large strings between the bytes. They are sent without a copy.
     strings: VecDeque<LargeString>,
     /// The length of the unsent parts of `strings`.
     unsent_string_bytes: usize,
@@ -24,11 +25,19 @@ pub struct Output {
     whole_string_bytes: usize,
 }
 
-/// A part of a string of the keyspace. If a command changes the string before it was sent, the keyspace gets a copy.
+/// A part of a published message, or of a string of the keyspace. If a command changes the string before it was sent, the
+/// keyspace gets a copy.
 #[derive(Clone)]
 pub struct SharedString {
     pub object: SharedObject,
     pub range: Range<usize>,
+}
+
+/// Returns the length from which it is faster to send a [`SharedString`] than to copy it.
+#[inline]
+pub fn min_shared_bytes(session: &Session) -> usize {
+    // With TLS, the lines before and after the string need system calls of their own.
+    if session.is(SessionFlags::TLS) { 128 * 1024 } else { 32 * 1024 }
 }
 
 struct LargeString {

@@ -1,7 +1,9 @@
 //! The subscriptions of one client, and messages to it.
 
 use super::Session;
+use super::output::{Output, SharedString, min_shared_bytes};
 use foldhash::HashSet;
+use keyspace::{Object, SharedObject};
 use protocol::Resp;
 use std::sync::Arc;
 
@@ -88,21 +90,44 @@ pub struct Delivery {
     pub space: SubscriptionKind,
     /// The channel or pattern of the subscription.
     pub name: Arc<[u8]>,
-    /// The message in RESP2. In RESP3, only the first byte is different.
-    pub bytes: Arc<[u8]>,
+    /// A string with the message in RESP2. In RESP3, only the first byte is different.
+    pub message: SharedObject,
 }
 
 impl Delivery {
-    /// Appends the message to a client's output, if it is still subscribed.
+    /// Appends the message to a client's replies, if it is still subscribed.
     pub fn give(&self, session: &Session, out: &mut Vec<u8>) {
-        let is_subscribed =
-            session.subscriptions.as_ref().is_some_and(|all| all.of(self.space).contains(&self.name));
-        if is_subscribed {
+        if self.is_for(session) {
             let at = out.len();
-            out.extend_from_slice(&self.bytes);
-            if session.resp == Resp::V3 {
-                out[at] = b'>';
-            }
+            out.extend_from_slice(self.bytes());
+            out[at] = first_byte(session.resp);
         }
     }
+
+    /// Like [`Delivery::give`], but a long message is not copied.
+    pub fn share(&self, session: &Session, output: &mut Output) {
+        let len = self.bytes().len();
+        if len < min_shared_bytes(session) {
+            self.give(session, output.for_appending());
+        } else if self.is_for(session) {
+            output.extend_from_slice(&[first_byte(session.resp)]);
+            output.append_string(SharedString { object: self.message.clone(), range: 1..len });
+        }
+    }
+
+    fn is_for(&self, session: &Session) -> bool {
+        session.subscriptions.as_ref().is_some_and(|all| all.of(self.space).contains(&self.name))
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match &*self.message {
+            Object::Str(bytes) => bytes,
+            _ => unreachable!("a message is a string"),
+        }
+    }
+}
+
+/// Returns the first byte of a message, which is an array or a push.
+fn first_byte(resp: Resp) -> u8 {
+    if resp == Resp::V3 { b'>' } else { b'*' }
 }

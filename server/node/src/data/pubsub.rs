@@ -17,12 +17,14 @@ use crate::client::Session;
 use crate::client::SessionFlags;
 use crate::client::subscriptions::{Delivery, SubscriptionKind};
 use foldhash::HashMap;
+use keyspace::{Object, SharedObject};
 use parking_lot::RwLock;
 use protocol::{Reply, Slot, glob};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The subscribers of a channel or pattern, by thread. Messages that are being delivered share the lists.
+/// The subscribers of a channel or pattern, by thread. The lists are sorted, and messages that are being delivered
+/// share them.
 #[derive(Default)]
 struct Subscribers {
     by_thread: Vec<(usize, Arc<Vec<u64>>)>,
@@ -31,7 +33,10 @@ struct Subscribers {
 impl Subscribers {
     fn add(&mut self, thread: usize, client: u64) {
         match self.by_thread.iter_mut().find(|(other, _)| *other == thread) {
-            Some((_, clients)) => Arc::make_mut(clients).push(client),
+            Some((_, clients)) => {
+                let index = clients.partition_point(|&other| other < client);
+                Arc::make_mut(clients).insert(index, client);
+            }
             None => self.by_thread.push((thread, Arc::new(vec![client]))),
         }
     }
@@ -39,7 +44,9 @@ impl Subscribers {
     fn remove(&mut self, thread: usize, client: u64) {
         let Some(at) = self.by_thread.iter().position(|(other, _)| *other == thread) else { return };
         let clients = Arc::make_mut(&mut self.by_thread[at].1);
-        clients.retain(|&other| other != client);
+        if let Ok(index) = clients.binary_search(&client) {
+            clients.remove(index);
+        }
         if clients.is_empty() {
             self.by_thread.swap_remove(at);
         }
@@ -217,13 +224,13 @@ fn deliver(
 ) -> usize {
     let mut bytes = Vec::with_capacity(parts.iter().map(|part| part.len() + 16).sum());
     protocol::reply::write_command(&mut bytes, parts.iter().copied());
-    let bytes: Arc<[u8]> = bytes.into();
+    let message = SharedObject::new(Object::Str(bytes));
     deliveries.extend(listeners.by_thread.iter().map(|(thread, clients)| Delivery {
         thread: *thread,
         clients: clients.clone(),
         space,
         name: name.clone(),
-        bytes: bytes.clone(),
+        message: message.clone(),
     }));
     listeners.count()
 }

@@ -4,6 +4,7 @@ use super::{Closed, Turn};
 use crate::net::IoThread;
 use commands::exec::Batch;
 use mio::{Interest, Token};
+use node::client::output::Output;
 use node::client::{Conn, Mail};
 use node::client::{Session, SessionFlags};
 use node::data::pubsub::shard_channel_gone;
@@ -32,7 +33,7 @@ impl IoThread {
                 }
                 Mail::Deliver { delivery, served } => {
                     for &client in delivery.clients.iter().filter(|client| !served.contains(client)) {
-                        self.push(turn, client, |session, out| delivery.give(session, out));
+                        self.push_to_output(turn, client, |session, output| delivery.share(session, output));
                     }
                 }
                 Mail::ShardChannelGone { name, clients } => {
@@ -98,10 +99,20 @@ impl IoThread {
     /// Appends data to the output of a client that has not sent a command. It is written after the whole
     /// mailbox was read.
     fn push(&mut self, turn: &mut Turn<'_>, client: u64, append: impl FnOnce(&mut Session, &mut Vec<u8>)) {
+        self.push_to_output(turn, client, |session, output| append(session, output.for_appending()));
+    }
+
+    /// Like [`IoThread::push`], for data that can contain shared strings.
+    fn push_to_output(
+        &mut self,
+        turn: &mut Turn<'_>,
+        client: u64,
+        append: impl FnOnce(&mut Session, &mut Output),
+    ) {
         let Some(token) = turn.state().token_of(client) else { return };
         let Some(mut conn) = turn.state().take(token) else { return };
         let was_empty = conn.output.is_empty();
-        append(&mut conn.session, conn.output.for_appending());
+        append(&mut conn.session, &mut conn.output);
         // Output that was there before is written when the socket accepts it. But if there is too much, the
         // client is disconnected.
         if was_empty && !conn.output.is_empty() || !was_empty && self.over_limit(turn, &mut conn) {
