@@ -63,13 +63,13 @@ impl Waiters {
     pub fn remove(&mut self, key: &[u8], client: ClientId) -> bool {
         let hash = hash(key);
         let Some(Waiting(waiting)) = self.by_key.find_mut(hash, key) else { return false };
-        let before = waiting.1.len();
-        waiting.1.retain(|&other| other != client);
-        let (after, was_there) = (waiting.1.len(), waiting.1.len() < before);
-        if after == 0 {
+        let clients = &mut waiting.1;
+        let Some(index) = clients.iter().position(|&other| other == client) else { return false };
+        clients.remove(index);
+        if clients.is_empty() {
             self.by_key.remove(hash, key);
         }
-        was_there
+        true
     }
 
     /// Removes and returns all clients of a key.
