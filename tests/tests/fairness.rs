@@ -75,6 +75,21 @@ fn other_clients_are_served_during_a_pipeline_with_long_replies() {
 }
 
 #[test]
+fn other_clients_are_served_during_a_pipeline_of_slow_commands() {
+    let server = Server::start(Kind::Balas, DIRECTIVES);
+    let (mut writer, observer) = (server.accepted_client(), server.accepted_client());
+    let push = encode_lines(&[&format!("RPUSH done {}", "x".repeat(1000)), "DEBUG SLEEP 0.001"]);
+    server.pause();
+    let observer = Observer::start(observer);
+    // All of them fit into one read.
+    writer.send_bytes(&push.repeat(55));
+    server.resume();
+    let steps = observer.steps();
+    assert!((1..=32).contains(steps.iter().max().unwrap()), "{steps:?}");
+    wait_until("all commands have run", SOON, || server.ask(&["LLEN", "done"]) == "55");
+}
+
+#[test]
 fn an_interrupted_pipeline_is_finished_if_its_client_closes_the_sending_half() {
     let server = Server::start(Kind::Balas, DIRECTIVES);
     server.ok(&["SET", "key", &"x".repeat(500_000)]);

@@ -4,6 +4,7 @@ mod held;
 mod limits;
 mod login;
 mod mail;
+mod pipeline;
 mod replication;
 mod users;
 mod waiting;
@@ -33,6 +34,7 @@ use node::config::AppendFsync;
 use node::os::clock;
 use node::server::Server;
 use parking_lot::MutexGuard;
+use pipeline::PipelineLimit;
 use protocol::request::{Limits, Progress, Step};
 use protocol::{Argv, Reply, ReplyError};
 use std::collections::BTreeSet;
@@ -42,6 +44,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use transport::Received;
 use users::{DelayedClients, Tally};
+use waiting::PolledClients;
 
 /// The maximum size of one read from a socket.
 const READ_BYTES: usize = 64 * 1024;
@@ -49,8 +52,6 @@ const READ_BYTES: usize = 64 * 1024;
 const OUT_BYTES: usize = 64 * 1024;
 /// Replies are written before the end of the batch if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
-/// After this many bytes of replies, the rest of a pipeline runs in the next batch.
-const PIPELINE_REPLY_BYTES: usize = 1 << 20;
 /// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
 /// occupy the thread until the end of the reply.
 const WRITE_BYTES: usize = 2 << 20;
@@ -82,8 +83,7 @@ pub struct IoThread {
     unwritten: BTreeSet<u64>,
     /// The number of bytes that may still be written to the current client before the others are served.
     writable_bytes: usize,
-    /// Tokens of connections that wait for something other than keys.
-    waiting: Vec<usize>,
+    waiting: PolledClients,
     /// Tokens of connections whose output is written at the end of the batch, or after the mailbox was read.
     pushed: Vec<usize>,
     /// Small replies are written at the end of the batch, because several clients have sent commands. A client on the
@@ -157,7 +157,7 @@ impl IoThread {
             unread: BTreeSet::new(),
             unwritten: BTreeSet::new(),
             writable_bytes: WRITE_BYTES,
-            waiting: Vec::new(),
+            waiting: PolledClients::default(),
             pushed: Vec::new(),
             collects_replies: false,
             held: Vec::new(),
@@ -287,7 +287,7 @@ impl IoThread {
             self.send_last(turn, token, &mut conn);
         }
         let _ = self.poll.registry().deregister(conn.socket.source());
-        self.waiting.retain(|&other| other != token);
+        self.waiting.remove(token);
         turn.state().release(token, conn.session.id);
         turn.server.data.forget_waiter(&mut conn.session);
         self.stop_waiting(turn.server, &mut conn);
@@ -312,8 +312,8 @@ impl IoThread {
         if result.is_ok() && (ready.readable && !self.unread.contains(&token) || ready.closed) {
             result = self.read_and_run(turn, token, &mut conn);
         }
-        if result.is_ok() && conn.waiting.is_some() && !self.waiting.contains(&token) {
-            self.note_waiting(token, &conn);
+        if result.is_ok() {
+            self.waiting.add(token, &conn);
         }
         self.put_back(turn, token, conn, result);
         self.limit_clients(turn);
@@ -447,7 +447,8 @@ impl IoThread {
 
     /// Runs the commands in `data`. Returns the number of bytes they took.
     fn run_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
-        let (mut at, mut reply_bytes) = (0, 0);
+        let mut at = 0;
+        let mut limit = PipelineLimit::new(conn, data.len());
         self.check_link(turn.server, conn);
         if conn.session.is(SessionFlags::MASTER) && turn.server.data.busy.is_any() && conn.waiting.is_none() {
             self.start_waiting(turn, conn, Wait::Unpaused);
@@ -469,15 +470,16 @@ impl IoThread {
             };
             let buf = &data[at..];
             if self.out.len() + self.string_bytes >= FLUSH_BYTES {
-                reply_bytes += self.out.len() + self.string_bytes;
+                limit.count_replies(self.out.len() + self.string_bytes);
                 self.send(turn, conn)?;
-                if self.is_client_limit_reached(turn, conn)
-                    || reply_bytes >= PIPELINE_REPLY_BYTES && !buf.is_empty()
-                {
-                    conn.is_interrupted = true;
-                    self.unread.extend(turn.state().token_of(conn.session.id));
+                if self.is_client_limit_reached(turn, conn) {
+                    self.interrupt(turn, conn);
                     break;
                 }
+            }
+            if limit.is_reached(at) && !buf.is_empty() {
+                self.interrupt(turn, conn);
+                break;
             }
             let parsed = match ahead.pop() {
                 Some(parsed) => Some(parsed),

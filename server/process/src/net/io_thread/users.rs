@@ -209,8 +209,8 @@ impl IoThread {
             result = self.run_pending_input(turn, &mut conn);
         }
         let continues = result.is_ok() && conn.waiting.is_none();
-        if result.is_ok() && conn.waiting.is_some() {
-            self.note_waiting(token, &conn);
+        if result.is_ok() {
+            self.waiting.add(token, &conn);
         }
         self.put_back(turn, token, conn, result);
         if continues {

@@ -10,10 +10,55 @@ use node::os::clock;
 use node::replication::{no_aof, on_disks, reply_on_disks};
 use node::server::Server;
 use protocol::Reply;
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The interval at which waiting clients are checked, in milliseconds.
 const TICK_MS: u64 = 100;
+
+/// The tokens of connections whose wait is [polled](Wait::is_polled), in the order of arrival.
+#[derive(Default)]
+pub(super) struct PolledClients {
+    /// Those that wait for the end of a pause. They cost no time until then.
+    paused: VecDeque<usize>,
+    others: VecDeque<usize>,
+}
+
+impl PolledClients {
+    pub(super) fn is_empty(&self) -> bool {
+        self.paused.is_empty() && self.others.is_empty()
+    }
+
+    /// Adds a connection if its wait is polled, and it was not added before.
+    #[inline]
+    pub(super) fn add(&mut self, token: usize, conn: &Conn) {
+        let tokens = match conn.waiting.as_ref().map(|waiting| waiting.wait) {
+            Some(Wait::Unpaused) => &mut self.paused,
+            Some(wait) if wait.is_polled() => &mut self.others,
+            _ => return,
+        };
+        if !tokens.contains(&token) {
+            tokens.push_back(token);
+        }
+    }
+
+    pub(super) fn remove(&mut self, token: usize) {
+        for tokens in [&mut self.paused, &mut self.others] {
+            if let Some(index) = tokens.iter().position(|&other| other == token) {
+                tokens.remove(index);
+            }
+        }
+    }
+
+    /// Returns the connections whose wait may be over.
+    fn candidates(&self, server: &Server) -> Vec<usize> {
+        let mut tokens = Vec::from(self.others.clone());
+        if !self.paused.is_empty() && !server.data.are_writes_paused() {
+            tokens.extend(&self.paused);
+        }
+        tokens
+    }
+}
 
 impl IoThread {
     pub(super) fn start_waiting(&mut self, turn: &Turn<'_>, conn: &mut Conn, wait: Wait) {
@@ -27,12 +72,6 @@ impl IoThread {
         };
         self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, conn.session.id)));
         conn.waiting = Some(Waiting::new(wait, deadline_ms));
-    }
-
-    pub(super) fn note_waiting(&mut self, token: usize, conn: &Conn) {
-        if conn.waiting.as_ref().is_some_and(|waiting| waiting.wait.is_polled()) {
-            self.waiting.push(token);
-        }
     }
 
     pub(super) fn stop_waiting(&mut self, server: &Server, conn: &mut Conn) -> Option<Wait> {
@@ -58,14 +97,15 @@ impl IoThread {
 
     /// Replies to clients whose wait for replicas, a snapshot or the end of a pause is over.
     pub(super) fn check_waiting(&mut self, turn: &mut Turn<'_>) {
-        for token in self.waiting.clone() {
+        let mut check = WaitCheck { server: turn.server, now_ms: clock::steady_ms(), unmet: None };
+        for token in self.waiting.candidates(turn.server) {
             let Some(mut conn) = turn.state().take(token) else { continue };
-            let over = conn.waiting.as_ref().is_none_or(|waiting| wait_is_over(turn.server, &waiting.wait));
+            let over = conn.waiting.as_ref().is_none_or(|waiting| check.is_over(&waiting.wait));
             if !over {
                 turn.state().put(token, conn);
                 continue;
             }
-            self.waiting.retain(|&other| other != token);
+            self.waiting.remove(token);
             self.work_for(&conn.session);
             let wait = self.stop_waiting(turn.server, &mut conn);
             let mut reply = Reply::new(&mut self.out, conn.session.resp);
@@ -92,8 +132,8 @@ impl IoThread {
                 self.unread.insert(token);
             }
             let result = self.run_pending_input(turn, &mut conn);
-            if result.is_ok() && conn.waiting.is_some() {
-                self.note_waiting(token, &conn);
+            if result.is_ok() {
+                self.waiting.add(token, &conn);
             }
             self.put_back(turn, token, conn, result);
         }
@@ -135,7 +175,7 @@ impl IoThread {
         let Some(mut conn) = turn.state().take(token) else { return };
         self.work_for(&conn.session);
         let wait = self.stop_waiting(turn.server, &mut conn);
-        self.waiting.retain(|&other| other != token);
+        self.waiting.remove(token);
         if let Some(offset) = write_offset {
             conn.session.last_write_offset = offset;
         }
@@ -147,8 +187,8 @@ impl IoThread {
         }
         settle_reply(&mut conn.session, &mut self.out, start);
         let result = self.run_pending_input(turn, &mut conn);
-        if result.is_ok() && conn.waiting.is_some() && !self.waiting.contains(&token) {
-            self.note_waiting(token, &conn);
+        if result.is_ok() {
+            self.waiting.add(token, &conn);
         }
         self.put_back(turn, token, conn, result);
     }
@@ -165,24 +205,47 @@ impl IoThread {
     }
 }
 
-fn wait_is_over(server: &Server, wait: &Wait) -> bool {
-    match wait {
-        Wait::Replicas { replicas, offset, deadline_ms, disks } => {
-            let enough = match disks {
-                None => server.replication.acked_by(*offset) >= *replicas,
-                Some(disks) => {
-                    let (own, others) = on_disks(&server.replication, *offset);
-                    let is_impossible = disks.own && !server.settings().appendonly;
-                    is_impossible || others >= *replicas && own >= usize::from(disks.own)
-                }
-            };
-            enough || deadline_ms.is_some_and(|deadline_ms| clock::steady_ms() >= deadline_ms)
+/// Checks the waits of many clients.
+struct WaitCheck<'s> {
+    server: &'s Server,
+    now_ms: i64,
+    /// A number of replicas and an offset that fewer replicas have acknowledged.
+    unmet: Option<(usize, u64)>,
+}
+
+impl WaitCheck<'_> {
+    fn is_over(&mut self, wait: &Wait) -> bool {
+        let server = self.server;
+        match wait {
+            Wait::Replicas { replicas, offset, deadline_ms, disks } => {
+                let enough = match disks {
+                    None => self.is_acked(*replicas, *offset),
+                    Some(disks) => {
+                        let (own, others) = on_disks(&server.replication, *offset);
+                        let is_impossible = disks.own && !server.settings().appendonly;
+                        is_impossible || others >= *replicas && own >= usize::from(disks.own)
+                    }
+                };
+                enough || deadline_ms.is_some_and(|deadline_ms| self.now_ms >= deadline_ms)
+            }
+            Wait::Snapshot { taken } => {
+                // A save that has failed does not begin.
+                server.disk.snapshots.taken() > *taken || !server.disk.saves.saving.load(Relaxed)
+            }
+            Wait::Unpaused => !server.data.are_writes_paused(),
+            Wait::Keys | Wait::Exclusive | Wait::Delayed | Wait::LoginFailed => false,
         }
-        Wait::Snapshot { taken } => {
-            // A save that has failed does not begin.
-            server.disk.snapshots.taken() > *taken || !server.disk.saves.saving.load(Relaxed)
+    }
+
+    /// Whether so many replicas have acknowledged the log up to `offset`.
+    fn is_acked(&mut self, replicas: usize, offset: u64) -> bool {
+        if self.unmet.is_some_and(|(fewer, earlier)| fewer <= replicas && earlier <= offset) {
+            return false;
         }
-        Wait::Unpaused => !server.data.are_writes_paused(),
-        Wait::Keys | Wait::Exclusive | Wait::Delayed | Wait::LoginFailed => false,
+        let is_acked = self.server.replication.acked_by(offset) >= replicas;
+        if !is_acked {
+            self.unmet = Some((replicas, offset));
+        }
+        is_acked
     }
 }
