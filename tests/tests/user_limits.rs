@@ -295,3 +295,14 @@ fn replicas_are_not_limited() {
     assert_eq!(replica.ask(&["DBSIZE"]), "20");
     assert_eq!((master.info_number("sync_full"), master.info_number("sync_partial_ok")), (syncs, 0));
 }
+
+#[test]
+fn a_command_that_arrives_during_a_delay_runs_after_a_blocking_command() {
+    let server = Server::start(Kind::Balas, &["io-threads 1"]);
+    create_alice(&server, "limit:ops=100");
+    let mut client = log_in(&server);
+    client.send_bytes(("PING\r\n".repeat(200) + "BLPOP nothing 0.01\r\n").as_bytes());
+    client.receive();
+    client.send(&["INCR", "late"]);
+    wait_until("the command has run", SOON, || server.ask(&["EXISTS", "late"]) == "1");
+}

@@ -209,8 +209,10 @@ impl IoThread {
             result = self.run_pending_input(turn, &mut conn);
         }
         let continues = result.is_ok() && conn.waiting.is_none();
-        if result.is_ok() {
+        if result.is_ok() && conn.waiting.as_ref().is_some_and(|waiting| !waiting.wait.stops_reading()) {
             self.waiting.add(token, &conn);
+            // There is no new event for what has arrived during the delay.
+            self.unread.insert(token);
         }
         self.put_back(turn, token, conn, result);
         if continues {
