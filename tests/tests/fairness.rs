@@ -1,6 +1,6 @@
 //! A connection with much work shares its IO thread with the others.
 //!
-//! The tests count the commands that run between those of another client. They do not measure time.
+//! The tests count the commands that run between those of another client.
 
 use balas_tests::resp::{Client, encode, split_line};
 use balas_tests::server::{Kind, Server};
@@ -47,7 +47,7 @@ fn other_clients_are_served_during_a_mass_insertion() {
     let writer = std::thread::spawn(move || while writer.socket().write_all(&push).is_ok() {});
     wait_until("the insertion runs", SOON, || server.ask(&["EXISTS", "done"]) == "1");
     let steps = Observer::start(server.client()).steps();
-    assert!(steps.iter().all(|&step| step <= 16), "{steps:?}");
+    assert!((1..=16).contains(steps.iter().max().unwrap()), "{steps:?}");
     drop(server);
     writer.join().unwrap();
 }
@@ -90,16 +90,22 @@ fn other_clients_are_served_during_a_pipeline_of_slow_commands() {
 }
 
 #[test]
-fn an_interrupted_pipeline_is_finished_if_its_client_closes_the_sending_half() {
+fn an_interrupted_pipeline_is_finished_if_its_client_closes() {
     let server = Server::start(Kind::Balas, DIRECTIVES);
     server.ok(&["SET", "key", &"x".repeat(500_000)]);
-    let mut client = server.accepted_client();
-    server.pause();
-    client.send_bytes(&encode_lines(&["GET key", "INCR done"]).repeat(50));
-    client.socket().shutdown(Shutdown::Write).unwrap();
-    server.resume();
-    wait_until("it is disconnected", SOON, || server.info_number("connected_clients") == 1);
-    assert_eq!(server.ask(&["GET", "done"]), "50");
+    let exists = format!("EXISTS {}", "x".repeat(1000));
+    for how in [Shutdown::Write, Shutdown::Both] {
+        for work in ["GET key", "MGET key", "DEBUG SLEEP 0.001"] {
+            let mut client = server.accepted_client();
+            server.pause();
+            client.send_bytes(&encode_lines(&[work, &exists, "INCR done"]).repeat(40));
+            client.send(&["BLPOP", "nothing", "0"]);
+            client.socket().shutdown(how).unwrap();
+            server.resume();
+            wait_until("it is disconnected", SOON, || server.info_number("connected_clients") == 1);
+            assert_eq!(server.ask(&["GETDEL", "done"]), "40", "{work}, {how:?}");
+        }
+    }
 }
 
 #[test]
@@ -124,5 +130,6 @@ fn a_replica_with_a_slow_client_catches_up() {
     replica.resume();
     reader.send_bytes(&sample.repeat(19));
     let lengths = [(); 20].map(|()| [(); 3].map(|()| reader.receive())[0].as_i64().expect("a length"));
+    // This is more than two reads from the master for each sample.
     assert!(lengths[19] > 20 * 8, "{lengths:?}");
 }

@@ -30,7 +30,7 @@ const BEYOND_LARGE_BYTES: usize = 1024;
 pub struct Conn {
     pub socket: Socket,
     pub session: Box<Session>,
-    /// The query buffer: bytes that were read, but are no complete command yet.
+    /// The query buffer: bytes that were read, but have not run yet.
     pub input: Vec<u8>,
     /// A pipeline was interrupted for other work. Its commands in `input` must run before more is read.
     pub is_interrupted: bool,

@@ -72,12 +72,13 @@ pub struct IoThread {
     executor: Executor,
     inbuf: Box<[u8]>,
     out: Vec<u8>,
-    /// The length of the new replies that are not in `out`: large strings, and what came before them.
+    /// The length of the new replies up to the end of the last large string. They are in the connection, and not in `out`.
     string_bytes: usize,
     progress: Progress,
     ahead: Lookahead,
     mail: Vec<Mail>,
-    /// Tokens of connections whose sockets may have more data. They are read in the next batch, and not before.
+    /// Tokens of connections with an interrupted pipeline, or whose sockets may have more data. The next batch serves them,
+    /// so an event for new data does not cause another read.
     unread: BTreeSet<usize>,
     /// IDs of clients whose sockets may accept more of their output. There is no event for this.
     unwritten: BTreeSet<u64>,
@@ -198,6 +199,7 @@ impl IoThread {
             // With `maxmemory-clients`, a client could be disconnected because its reply waits.
             self.collects_replies = turn.batch.settings.client_memory_limit_bytes == 0
                 && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some();
+            // Long replies that begin in this batch continue only in the next one.
             let unwritten = self.unwritten.clone();
             self.serve_sockets(&mut turn, &events);
             if !self.waiting.is_empty() {
@@ -319,7 +321,8 @@ impl IoThread {
         self.limit_clients(turn);
     }
 
-    /// Whether there is output that waits only for the socket, and not for the AOF or the end of the batch.
+    /// Whether there is output that waits only for the socket, and not for the AOF or the end of the batch (`pushed`,
+    /// `unwritten`).
     fn may_flush(&self, turn: &Turn<'_>, token: usize, conn: &Conn) -> bool {
         !conn.is_sent()
             && !conn.is_held(&turn.server.disk.replies)
@@ -333,7 +336,8 @@ impl IoThread {
             true => self.flush_limited(conn),
             false => self.flush_part(turn, conn),
         };
-        if written.map_err(|_| Closed)? > 0 {
+        let Ok(written) = written else { return self.handle_write_error(conn) };
+        if written > 0 {
             conn.session.last_used_ms = turn.batch.now_ms;
         }
         if conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) && conn.is_sent() {
@@ -376,7 +380,7 @@ impl IoThread {
         }
     }
 
-    /// Reads once from the client's socket, and runs the commands that are complete.
+    /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
     fn read_and_run(&mut self, turn: &mut Turn<'_>, token: usize, conn: &mut Conn) -> Result<(), Closed> {
         if let Some(waiting) = &conn.waiting
             && (conn.input.len() >= MOST_WAITING_BYTES || waiting.wait.stops_reading())
@@ -471,7 +475,7 @@ impl IoThread {
             let buf = &data[at..];
             if self.out.len() + self.string_bytes >= FLUSH_BYTES {
                 limit.count_replies(self.out.len() + self.string_bytes);
-                self.send(turn, conn)?;
+                self.send_between_commands(turn, conn)?;
                 if self.is_client_limit_reached(turn, conn) {
                     self.interrupt(turn, conn);
                     break;
@@ -749,7 +753,9 @@ impl IoThread {
             }
         } else if !self.out.is_empty() {
             let part = &self.out[..self.out.len().min(self.write_limit(turn, conn))];
-            let written = write_some(&mut conn.socket, part).map_err(|_| Closed)?;
+            let Ok(written) = write_some(&mut conn.socket, part) else {
+                return self.handle_write_error(conn);
+            };
             self.count_written(conn, written);
             self.executor.stats.writes.add(1);
             conn.session.last_used_ms = turn.batch.now_ms;

@@ -1,8 +1,9 @@
 //! Divides a long pipeline among several batches, so that the other clients are served in between.
 
-use super::Turn;
+use super::{Closed, Turn};
 use crate::net::IoThread;
 use node::client::Conn;
+use node::client::output::Output;
 use node::os::clock;
 use std::time::{Duration, Instant};
 
@@ -17,16 +18,15 @@ const CHECK_BYTES: usize = 16 * 1024;
 pub(super) struct PipelineLimit {
     reply_bytes: usize,
     deadline: Option<Instant>,
-    /// The offset in the input before which the limit is not reached.
+    /// The offset in the input at which the limit is checked next.
     check_at: usize,
 }
 
 impl PipelineLimit {
     #[inline]
     pub(super) fn new(conn: &Conn, input_bytes: usize) -> PipelineLimit {
-        // Clients should see all that the master has sent. A client that has closed would lose its remaining commands when
-        // a reply cannot be written.
-        let is_timed = input_bytes > CHECK_BYTES && conn.master.is_none() && !conn.peer_closed;
+        // There is no time limit for the master, because clients may know of its writes already.
+        let is_timed = input_bytes > CHECK_BYTES && conn.master.is_none();
         let deadline = is_timed.then(|| clock::monotonic() + MAX_TIME);
         PipelineLimit { reply_bytes: 0, deadline, check_at: CHECK_BYTES }
     }
@@ -56,5 +56,32 @@ impl IoThread {
     pub(super) fn interrupt(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) {
         conn.is_interrupted = true;
         self.unread.extend(turn.state().token_of(conn.session.id));
+    }
+
+    /// Sends the replies so far, in the middle of a pipeline.
+    pub(super) fn send_between_commands(
+        &mut self,
+        turn: &mut Turn<'_>,
+        conn: &mut Conn,
+    ) -> Result<(), Closed> {
+        conn.is_interrupted = true;
+        let result = self.send(turn, conn);
+        conn.is_interrupted = false;
+        result
+    }
+
+    /// Closes the connection, unless it is in the middle of a pipeline. Then the replies are discarded, and the commands
+    /// that were read still run, as in Redis.
+    #[cold]
+    pub(super) fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
+        if !conn.is_interrupted {
+            return Err(Closed);
+        }
+        // If the error was temporary, later replies would take the place of the discarded ones.
+        conn.socket.shutdown();
+        conn.peer_closed = true;
+        conn.output = Output::default();
+        self.out.clear();
+        Ok(())
     }
 }

@@ -19,7 +19,7 @@ const TICK_MS: u64 = 100;
 /// The tokens of connections whose wait is [polled](Wait::is_polled), in the order of arrival.
 #[derive(Default)]
 pub(super) struct PolledClients {
-    /// Those that wait for the end of a pause. They cost no time until then.
+    /// Those that wait for the end of a pause. They are not checked until then.
     paused: VecDeque<usize>,
     others: VecDeque<usize>,
 }
@@ -48,15 +48,6 @@ impl PolledClients {
                 tokens.remove(index);
             }
         }
-    }
-
-    /// Returns the connections whose wait may be over.
-    fn candidates(&self, server: &Server) -> Vec<usize> {
-        let mut tokens = Vec::from(self.others.clone());
-        if !self.paused.is_empty() && !server.data.are_writes_paused() {
-            tokens.extend(&self.paused);
-        }
-        tokens
     }
 }
 
@@ -97,8 +88,15 @@ impl IoThread {
 
     /// Replies to clients whose wait for replicas, a snapshot or the end of a pause is over.
     pub(super) fn check_waiting(&mut self, turn: &mut Turn<'_>) {
+        self.check_waits_of(turn, self.waiting.others.clone());
+        if !self.waiting.paused.is_empty() && !turn.server.data.are_writes_paused() {
+            self.check_waits_of(turn, self.waiting.paused.clone());
+        }
+    }
+
+    fn check_waits_of(&mut self, turn: &mut Turn<'_>, tokens: VecDeque<usize>) {
         let mut check = WaitCheck { server: turn.server, now_ms: clock::steady_ms(), unmet: None };
-        for token in self.waiting.candidates(turn.server) {
+        for token in tokens {
             let Some(mut conn) = turn.state().take(token) else { continue };
             let over = conn.waiting.as_ref().is_none_or(|waiting| check.is_over(&waiting.wait));
             if !over {
@@ -193,7 +191,7 @@ impl IoThread {
         self.put_back(turn, token, conn, result);
     }
 
-    /// Runs the commands that have arrived while the client was waiting, and sends the replies.
+    /// Runs the commands that were read while the client was waiting, or before it was interrupted, and sends the replies.
     pub(super) fn run_pending_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         let input = std::mem::take(&mut conn.input);
         let used = self.run_input(turn, conn, &input)?;
@@ -209,7 +207,7 @@ impl IoThread {
 struct WaitCheck<'s> {
     server: &'s Server,
     now_ms: i64,
-    /// A number of replicas and an offset that fewer replicas have acknowledged.
+    /// The last number of replicas and offset that were not reached. Waits for at least as much need no check.
     unmet: Option<(usize, u64)>,
 }
 
