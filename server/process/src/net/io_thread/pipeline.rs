@@ -64,6 +64,7 @@ impl IoThread {
         turn: &mut Turn<'_>,
         conn: &mut Conn,
     ) -> Result<(), Closed> {
+        // Tells `handle_write_error` that commands remain.
         conn.is_interrupted = true;
         let result = self.send(turn, conn);
         conn.is_interrupted = false;
