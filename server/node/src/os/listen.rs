@@ -7,7 +7,7 @@ use mio::{Interest, Poll, Registry, Token};
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, TcpKeepalive, Type};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::time::Duration;
@@ -170,19 +170,18 @@ pub fn bind_each(
     Ok(bound)
 }
 
-/// Returns the IP address for a word of `bind`.
+/// Returns the IP address for a word of `bind`. As in Redis, a host name stands for its IPv4 address. Only if it has none,
+/// it stands for its IPv6 address.
 pub fn bind_address(name: &str) -> io::Result<IpAddr> {
     match name {
         "*" => Ok(Ipv4Addr::UNSPECIFIED.into()),
         "::*" => Ok(Ipv6Addr::UNSPECIFIED.into()),
-        name => match name.parse() {
-            Ok(ip) => Ok(ip),
-            Err(_) => std::net::ToSocketAddrs::to_socket_addrs(&(name, 0))?
-                .next()
-                .map(|addr| addr.ip())
-                .ok_or_else(|| io::ErrorKind::NotFound.into()),
-        },
+        name => first_ipv4((name, 0).to_socket_addrs()?).ok_or_else(|| io::ErrorKind::NotFound.into()),
     }
+}
+
+fn first_ipv4(addresses: impl Iterator<Item = SocketAddr>) -> Option<IpAddr> {
+    addresses.map(|address| address.ip()).min_by_key(IpAddr::is_ipv6)
 }
 
 /// Returns the text of an error. As in Redis, errors of the kernel are attributed to `bind`.
@@ -236,6 +235,17 @@ fn set_keepalive(socket: &RawSocket, seconds: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_stands_for_its_first_ipv4_address() {
+        let chosen = |addresses: &[&str]| {
+            first_ipv4(addresses.iter().map(|address| address.parse().unwrap())).unwrap().to_string()
+        };
+        assert_eq!(chosen(&["[::1]:0", "127.0.0.2:0", "127.0.0.1:0"]), "127.0.0.2");
+        assert_eq!(chosen(&["[::2]:0", "[::1]:0"]), "::2");
+        assert_eq!(bind_address("localhost").unwrap(), Ipv4Addr::LOCALHOST);
+        assert_eq!(bind_address("::1").unwrap(), Ipv6Addr::LOCALHOST);
+    }
 
     #[test]
     fn connections_inherit_the_options() {
