@@ -4,7 +4,7 @@ use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 use transport::rustls::{AlertDescription, CertificateError, ClientConfig, Error as Fault};
-use transport::{Stream, TlsContext, TlsError, TlsOptions};
+use transport::{Failure, Stream, TlsContext, TlsError, TlsOptions};
 
 /// How to encrypt the connections to the nodes of a cluster, and which nodes to trust.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub fn open(socket: TcpStream, tls: Option<&Tls>, host: &str) -> io::Result<Stre
 
 /// Describes an error of a connection. If an option can correct it, the text names the option.
 pub fn describe(error: &io::Error) -> String {
-    let Some(fault) = error.get_ref().and_then(|inner| inner.downcast_ref::<Fault>()) else {
+    let Some(Failure(fault)) = error.get_ref().and_then(|inner| inner.downcast_ref()) else {
         return error.to_string();
     };
     let text = match fault {
@@ -56,7 +56,7 @@ pub fn describe(error: &io::Error) -> String {
         Fault::AlertReceived(AlertDescription::UnknownCA | AlertDescription::BadCertificate) => {
             "the node does not accept the certificate in --cert"
         }
-        other => return other.to_string(),
+        _ => return error.to_string(),
     };
     text.to_owned()
 }

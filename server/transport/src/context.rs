@@ -14,8 +14,9 @@ use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// The protocol that two Balas nodes speak on the cluster bus inside TLS. Redis offers none.
-pub const BUS_PROTOCOL: &[u8] = b"balas-bus/1";
+/// The protocols that two Balas nodes speak on the cluster bus inside TLS. Redis offers none. A node that offers the first
+/// one connects again in another way if its secret is refused.
+pub const BUS_PROTOCOLS: [&[u8]; 2] = [b"balas-bus/2", b"balas-bus/1"];
 
 /// `tls-auth-clients`: whether clients must have a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -95,8 +96,8 @@ impl TlsContext {
         if !trusted.is_empty() {
             bus_server = base.server(options, &identity, trusted, ClientAuth::Required)?;
         }
-        bus_server.alpn_protocols = vec![BUS_PROTOCOL.to_vec()];
-        bus_client.alpn_protocols = vec![BUS_PROTOCOL.to_vec()];
+        bus_server.alpn_protocols = BUS_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        bus_client.alpn_protocols = bus_server.alpn_protocols.clone();
         Ok(TlsContext {
             server: Arc::new(server),
             client: Arc::new(client),

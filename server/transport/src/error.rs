@@ -16,7 +16,7 @@ pub enum TlsError {
     File { directive: &'static str, path: String, reason: String },
     #[error("{directive} '{value}': {reason}")]
     Value { directive: &'static str, value: String, reason: String },
-    #[error("{0}")]
+    #[error("{}", crate::failure::describe(.0))]
     Tls(#[from] rustls::Error),
 }
 

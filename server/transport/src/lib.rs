@@ -8,6 +8,7 @@
 //!
 //! A [`TlsContext`] never changes. New certificates make a new context, and existing connections keep theirs.
 
+mod failure;
 mod error;
 mod names;
 mod files;
@@ -19,6 +20,7 @@ mod stream;
 
 pub use context::{ClientAuth, TlsContext, TlsOptions};
 pub use error::TlsError;
+pub use failure::{Failure, explained};
 pub use peers::{CertificateName, CertificateSummary};
 pub use rustls;
 pub use session::{Received, TlsSession, write_some};

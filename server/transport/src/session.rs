@@ -8,6 +8,7 @@
 //! An idle connection has no buffers: the connections of a thread share its buffers, and keep only what is left over.
 //! A session works with blocking and with non-blocking sockets.
 
+use crate::failure::fault;
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::UnbufferedServerConnection;
@@ -379,10 +380,6 @@ pub fn write_some(socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
         }
     }
     Ok(written)
-}
-
-fn fault(error: rustls::Error) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 fn server_name(host: &str) -> ServerName<'static> {

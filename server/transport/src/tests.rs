@@ -209,7 +209,7 @@ fn a_server_of_another_authority_is_refused() {
     let serving = std::thread::spawn(move || echo(&context, server));
     let error =
         Stream::connect(client, Some(&trusting.client), "127.0.0.1").err().expect("an unknown issuer");
-    assert!(error.to_string().contains("UnknownIssuer"), "{error}");
+    assert!(error.to_string().contains("its issuer is not in tls-ca-cert-file"), "{error}");
     serving.join().expect("no panic").expect_err("the client has refused the certificate");
 }
 

@@ -1,0 +1,92 @@
+//! Describes in words why a connection has failed. rustls itself shows the names of its types.
+
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use std::fmt::Debug;
+use std::io;
+
+/// An error of rustls, as the cause of an [`io::Error`].
+#[derive(Debug, thiserror::Error)]
+#[error("{}", describe(.0))]
+pub struct Failure(pub Error);
+
+pub fn fault(error: Error) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, Failure(error))
+}
+
+/// Replaces the text of an error of `tokio-rustls`, if TLS is its cause.
+pub fn explained(error: io::Error) -> io::Error {
+    error.downcast().map_or_else(|other| other, fault)
+}
+
+pub fn describe(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(reason) => format!("certificate verify failed: {}", of_certificate(reason)),
+        Error::NoCertificatesPresented => "peer did not return a certificate".into(),
+        Error::AlertReceived(AlertDescription::UnknownCA) => {
+            "the peer does not trust the issuer of our certificate (alert: unknown ca)".into()
+        }
+        Error::AlertReceived(alert) => format!("the peer has ended the connection (alert: {})", words(alert)),
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) => "the peer does not speak TLS".into(),
+        Error::InvalidMessage(reason) => format!("invalid message: {}", words(reason)),
+        Error::InappropriateMessage { .. } | Error::InappropriateHandshakeMessage { .. } => {
+            "unexpected message".into()
+        }
+        Error::PeerIncompatible(reason) => of_incompatible_peer(reason),
+        Error::PeerMisbehaved(reason) => format!("the peer violates the protocol: {}", words(reason)),
+        other => other.to_string(),
+    }
+}
+
+fn of_certificate(reason: &CertificateError) -> String {
+    match reason {
+        CertificateError::Expired => "certificate has expired".into(),
+        CertificateError::NotValidYet => "certificate is not yet valid".into(),
+        CertificateError::UnknownIssuer => "its issuer is not in tls-ca-cert-file or tls-ca-cert-dir".into(),
+        CertificateError::Other(reason) => reason.to_string(),
+        other => words(other),
+    }
+}
+
+fn of_incompatible_peer(reason: &PeerIncompatible) -> String {
+    use PeerIncompatible as Reason;
+    match reason {
+        Reason::NoCipherSuitesInCommon => "no shared cipher (see tls-ciphers and tls-ciphersuites)".into(),
+        Reason::NoKxGroupsInCommon => "the peer offers neither X25519 nor P-256 for the key exchange".into(),
+        Reason::NoSignatureSchemesInCommon | Reason::NoCertificateRequestSignatureSchemesInCommon => {
+            "no shared signature algorithm".into()
+        }
+        Reason::ServerDoesNotSupportTls12Or13
+        | Reason::ServerTlsVersionIsDisabledByOurConfig
+        | Reason::SignatureAlgorithmsExtensionRequired
+        | Reason::SupportedVersionsExtensionRequired
+        | Reason::Tls12NotOffered
+        | Reason::Tls12NotOfferedOrEnabled => "unsupported protocol version (see tls-protocols)".into(),
+        other => format!("the peer is incompatible: {}", words(other)),
+    }
+}
+
+/// Returns the name of a variant as words, without its fields: `BadRecordMac` becomes `bad record mac`.
+fn words(variant: &impl Debug) -> String {
+    let (mut text, mut follows_lowercase) = (String::new(), false);
+    for letter in format!("{variant:?}").chars().take_while(char::is_ascii_alphanumeric) {
+        if follows_lowercase && letter.is_ascii_uppercase() {
+            text.push(' ');
+        }
+        follows_lowercase = !letter.is_ascii_uppercase();
+        text.push(letter.to_ascii_lowercase());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rare_errors_are_words_too() {
+        let alert = Error::AlertReceived(AlertDescription::BadRecordMac);
+        assert_eq!(describe(&alert), "the peer has ended the connection (alert: bad record mac)");
+        let message = io::Error::other(Error::InvalidMessage(InvalidMessage::MissingData("u8")));
+        assert_eq!(explained(message).to_string(), "invalid message: missing data");
+    }
+}
