@@ -4,14 +4,15 @@ use super::Cluster;
 use super::frames::{READ_BYTES, transfer};
 use super::identity::HandshakeError;
 use super::link_states::{Protection, Unsent};
-use super::secure::{LinkError, Opened, Security, TIME_LIMIT};
+use super::renewal::Proof;
+use super::secure::{FailedAddresses, LinkError, Opened, Security};
 use crate::client::Mail;
 use crate::config::Settings;
 use crate::os::clock;
 use crate::os::log;
 use cluster_bus::wire::raw_sender;
 use cluster_bus::{Action, Event, LinkId, MasterLink, NodeId, NodeIp, ReplicationFacts};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -38,12 +39,14 @@ enum LinkMessage {
     /// Messages can be sent. Contains the ID that the other node has proved.
     Open {
         peer: Option<NodeId>,
-        has_tls: bool,
+        proof: Proof,
+        /// Set if this node has connected.
+        address: Option<SocketAddr>,
     },
+    /// A probe has shown that the node at the other end has the same security settings as this one.
+    Probed(NodeId, Proof),
     Frame(Vec<u8>),
     Refused,
-    /// The other node did not answer the handshake as a Balas node does.
-    NotAuthenticated(SocketAddr),
     Down,
 }
 
@@ -85,8 +88,7 @@ struct Bus<'s> {
     from_links: mpsc::UnboundedReceiver<(LinkId, LinkMessage)>,
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
     accepted: u64,
-    /// Addresses where the next link is tried without authentication, because a stock node may be there.
-    maybe_stock: HashSet<SocketAddr>,
+    failed_addresses: Arc<FailedAddresses>,
     /// The running or last save of nodes.conf.
     saving: Option<JoinHandle<()>>,
 }
@@ -102,7 +104,7 @@ impl<'s> Bus<'s> {
             from_links,
             to_thread,
             accepted: 0,
-            maybe_stock: HashSet::new(),
+            failed_addresses: Arc::default(),
             saving: None,
         })
     }
@@ -133,6 +135,7 @@ impl<'s> Bus<'s> {
             tokio::select! {
                 _ = tick.tick() => {
                     self.save_conf();
+                    self.renew_links();
                     let facts = facts(self.cluster);
                     self.cluster.event(Event::Replication(facts));
                     self.cluster.event(Event::Tick);
@@ -199,29 +202,35 @@ impl<'s> Bus<'s> {
     fn handle_message(&mut self, link: LinkId, message: LinkMessage) {
         let Some(open) = self.links.get_mut(&link) else { return };
         match message {
-            LinkMessage::Open { peer, has_tls } => {
+            LinkMessage::Open { peer, proof, address } => {
                 open.peer = peer;
-                let protection = Protection { is_authenticated: peer.is_some(), has_tls };
+                let opening = open.opening.take();
+                let protection = Protection { is_authenticated: peer.is_some(), has_tls: proof.has_tls };
                 self.cluster.links.set_protection(link, protection);
-                self.cluster.event(match open.opening.take() {
+                self.cluster.renewal.lock().add(link, peer, proof, address, clock::steady_ms());
+                if let Some(peer) = peer {
+                    self.close_outdated(peer, proof);
+                }
+                self.cluster.event(match opening {
                     Some((peer_ip, local_ip)) => Event::IncomingOpened { link, peer_ip, local_ip },
                     None => Event::LinkUp { link },
                 });
             }
+            LinkMessage::Probed(peer, proof) => self.close_outdated(peer, proof),
             LinkMessage::Frame(frame) if self.is_dropped(&frame) => {}
             LinkMessage::Frame(frame) if !self.is_from_its_sender(link, &frame) => {
                 self.remove(link);
                 self.cluster.event(Event::LinkDown { link });
             }
-            LinkMessage::Frame(frame) => self.cluster.event(Event::Packet { link, frame: &frame }),
+            LinkMessage::Frame(frame) => {
+                if let Some(sender) = raw_sender(&frame) {
+                    self.cluster.renewal.lock().note_sender(link, sender);
+                }
+                self.cluster.event(Event::Packet { link, frame: &frame });
+            }
             LinkMessage::Refused => {
                 self.remove(link);
                 self.cluster.event(Event::ConnectRefused { link });
-            }
-            LinkMessage::NotAuthenticated(address) => {
-                self.maybe_stock.insert(address);
-                self.remove(link);
-                self.cluster.event(Event::LinkDown { link });
             }
             LinkMessage::Down => {
                 self.remove(link);
@@ -250,6 +259,41 @@ impl<'s> Bus<'s> {
     fn remove(&mut self, link: LinkId) {
         self.links.remove(&link);
         self.cluster.links.forget(link);
+        self.cluster.renewal.lock().remove(link);
+    }
+
+    /// Closes the links that the security settings forbid, and starts the probes that are due.
+    fn renew_links(&mut self) {
+        let due = self.cluster.renewal.lock().tick(clock::steady_ms());
+        self.close_all(due.close, "the security settings do not allow them any more");
+        for (link, address) in due.probe {
+            let probe = self.open_link(address, self.security().without_fallback());
+            let to_thread = self.to_thread.clone();
+            tokio::spawn(async move {
+                if let Ok(opened) = probe.await
+                    && let Some(peer) = &opened.peer
+                {
+                    // Fails only if the process is ending.
+                    let _ = to_thread.send((link, LinkMessage::Probed(peer.node, opened.proof())));
+                }
+            });
+        }
+    }
+
+    /// Closes the outdated links of a node, if it has shown that it has the present security settings.
+    fn close_outdated(&mut self, peer: NodeId, proof: Proof) {
+        let links = self.cluster.renewal.lock().replaced_by(peer, proof);
+        self.close_all(links, format_args!("node {peer} has the present security settings too"));
+    }
+
+    fn close_all(&mut self, links: Vec<LinkId>, reason: impl std::fmt::Display) {
+        if !links.is_empty() {
+            log::notice(&format!("Closing {} outdated cluster links: {reason}.", links.len()));
+        }
+        for link in links {
+            self.remove(link);
+            self.cluster.event(Event::LinkDown { link });
+        }
     }
 
     /// DEBUG DROP-CLUSTER-PACKET-FILTER: ignores messages of one type, or all.
@@ -273,28 +317,32 @@ impl<'s> Bus<'s> {
             self.cluster.event(Event::LinkDown { link });
             return;
         };
-        let timeout = Duration::from_millis(self.cluster.data.settings().cluster_node_timeout_ms.max(500));
         let address = SocketAddr::new(ip, port);
-        let security = self.security();
-        let greets = security.greets_plain_links()
-            && (security.is_auth_required() || !self.maybe_stock.remove(&address));
+        let open = self.open_link(address, self.security());
         self.start(link, None, async move {
-            let stream = match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => stream,
-                Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    return Err(LinkMessage::Refused);
+            match open.await {
+                Ok(opened) => Ok((opened, Some(address))),
+                Err(LinkError::Connect(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                    Err(LinkMessage::Refused)
                 }
-                _ => return Err(LinkMessage::Down),
-            };
-            let _ = stream.set_nodelay(true);
-            match limited(security.connect(stream, address, greets)).await {
-                Ok(opened) => Ok(opened),
+                Err(LinkError::Connect(_)) => Err(LinkMessage::Down),
                 Err(error) => {
                     log_failure("to", &address, &error);
-                    Err(if greets { LinkMessage::NotAuthenticated(address) } else { LinkMessage::Down })
+                    Err(LinkMessage::Down)
                 }
             }
         });
+    }
+
+    /// Connects to another node, for a link or for a probe.
+    fn open_link(
+        &self,
+        address: SocketAddr,
+        security: Security,
+    ) -> impl Future<Output = Result<Opened, LinkError>> + Send + use<> {
+        let timeout = Duration::from_millis(self.cluster.data.settings().cluster_node_timeout_ms.max(500));
+        let dial = move || async move { tokio::time::timeout(timeout, TcpStream::connect(address)).await? };
+        async move { security.connect(dial).await }
     }
 
     fn accept(&mut self, stream: TcpStream, peer: SocketAddr) {
@@ -305,20 +353,20 @@ impl<'s> Bus<'s> {
         self.accepted += 1;
         let link = LinkId::incoming(self.accepted);
         let ips = (NodeIp::from(peer.ip().to_canonical()), NodeIp::from(local.ip().to_canonical()));
-        let security = self.security();
+        let (security, failed) = (self.security(), self.failed_addresses.clone());
         self.start(link, Some(ips), async move {
-            let _ = stream.set_nodelay(true);
-            limited(security.accept(stream)).await.map_err(|error| {
+            security.accept(stream, &failed).await.map(|opened| (opened, None)).map_err(|error| {
                 log_failure("from", &peer, &error);
                 LinkMessage::Down
             })
         });
     }
 
-    /// Starts the task of a link: `open` opens it, and then it sends and receives messages.
+    /// Starts the task of a link: `open` opens it and returns the address that it has connected to. Then the task sends
+    /// and receives messages.
     fn start<F>(&mut self, link: LinkId, opening: Option<(NodeIp, NodeIp)>, open: F)
     where
-        F: Future<Output = Result<Opened, LinkMessage>> + Send + 'static,
+        F: Future<Output = Result<(Opened, Option<SocketAddr>), LinkMessage>> + Send + 'static,
     {
         let (frames, to_send) = mpsc::unbounded_channel();
         let unsent = self.cluster.links.unsent(link);
@@ -327,12 +375,12 @@ impl<'s> Bus<'s> {
         let task = tokio::spawn(async move {
             // Sending fails only if the process is ending.
             let send = |message| drop(to_thread.send((link, message)));
-            let opened = match open.await {
+            let (opened, address) = match open.await {
                 Ok(opened) => opened,
                 Err(message) => return send(message),
             };
             let peer = opened.peer.as_ref().map(|peer| peer.node);
-            send(LinkMessage::Open { peer, has_tls: opened.has_tls });
+            send(LinkMessage::Open { peer, proof: opened.proof(), address });
             let receive = |frame: &[u8]| send(LinkMessage::Frame(frame.to_vec()));
             if let Err(error) = transfer(opened, to_send, &counter, receive).await {
                 log::debug(&format!("I/O error on a cluster link: {error}"));
@@ -341,11 +389,6 @@ impl<'s> Bus<'s> {
         });
         self.links.insert(link, Link { frames, unsent, task, opening, peer: None });
     }
-}
-
-async fn limited(open: impl Future<Output = Result<Opened, LinkError>>) -> Result<Opened, LinkError> {
-    let timed_out = |_| LinkError::Io(io::ErrorKind::TimedOut.into());
-    tokio::time::timeout(TIME_LIMIT, open).await.map_err(timed_out)?
 }
 
 /// Logs why a link could not be opened: at most one line per second, because anybody can cause them.

@@ -40,6 +40,16 @@ const TAG_BYTES: usize = 16;
 
 type Key = [u8; KEY_BYTES];
 
+/// The key that all nodes with the same `cluster-secret` share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Secret(Key);
+
+impl Secret {
+    pub fn new(text: &str) -> Secret {
+        Secret(Sha256::new().chain_update("balas cluster-secret ").chain_update(text).finalize().into())
+    }
+}
+
 /// The reason why a handshake failed.
 #[derive(Debug, Error)]
 pub enum HandshakeError {
@@ -185,45 +195,48 @@ fn parse(text: &str) -> Option<Keys> {
 /// An authenticated connection: the ID of the node at its other end, and the keys for the messages.
 pub struct Authenticated {
     pub node: NodeId,
+    /// The secret that both nodes know.
+    pub secret: Secret,
     pub cipher: StatelessTransportState,
 }
 
 /// Performs the handshake of the connecting node, after [`GREETING`].
 pub async fn connect(
     identities: &Identities,
-    secret: &str,
+    secret: Secret,
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<Authenticated, HandshakeError> {
-    let (private, secret) = (identities.keys.lock().private, shared_key(secret));
-    let mut noise = builder(&secret).prologue(GREETING)?.local_private_key(&private)?.build_initiator()?;
+    let private = identities.keys.lock().private;
+    let mut noise = builder(&secret.0).prologue(GREETING)?.local_private_key(&private)?.build_initiator()?;
     send(stream, &mut noise, &[]).await?;
-    let node = receive(stream, &mut noise).await?;
+    let node = decrypt(&mut noise, &receive(stream).await?)?;
     let node = checked(identities, &noise, &node)?;
     send(stream, &mut noise, own_id.as_bytes()).await?;
-    Ok(Authenticated { node, cipher: noise.into_stateless_transport_mode()? })
+    Ok(Authenticated { node, secret, cipher: noise.into_stateless_transport_mode()? })
 }
 
-/// Performs the handshake of the accepting node, after [`GREETING`].
+/// Performs the handshake of the accepting node, after [`GREETING`]. The other node must know one of the secrets.
 pub async fn accept(
     identities: &Identities,
-    secret: &str,
+    secrets: &[Secret],
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<Authenticated, HandshakeError> {
-    let (private, secret) = (identities.keys.lock().private, shared_key(secret));
-    let mut noise = builder(&secret).prologue(GREETING)?.local_private_key(&private)?.build_responder()?;
-    receive(stream, &mut noise).await?;
-    send(stream, &mut noise, own_id.as_bytes()).await?;
-    let node = receive(stream, &mut noise).await?;
-    let node = checked(identities, &noise, &node)?;
-    Ok(Authenticated { node, cipher: noise.into_stateless_transport_mode()? })
-}
-
-/// Returns the key that all nodes with the same `cluster-secret` share.
-fn shared_key(secret: &str) -> Key {
-    let hash = Sha256::new().chain_update("balas cluster-secret ").chain_update(secret).finalize();
-    hash.into()
+    let private = identities.keys.lock().private;
+    let first = receive(stream).await?;
+    for &secret in secrets {
+        let mut noise =
+            builder(&secret.0).prologue(GREETING)?.local_private_key(&private)?.build_responder()?;
+        if decrypt(&mut noise, &first).is_err() {
+            continue;
+        }
+        send(stream, &mut noise, own_id.as_bytes()).await?;
+        let node = decrypt(&mut noise, &receive(stream).await?)?;
+        let node = checked(identities, &noise, &node)?;
+        return Ok(Authenticated { node, secret, cipher: noise.into_stateless_transport_mode()? });
+    }
+    Err(snow::Error::Decrypt.into())
 }
 
 fn checked(identities: &Identities, noise: &HandshakeState, id: &[u8]) -> Result<NodeId, HandshakeError> {
@@ -246,17 +259,19 @@ async fn send(
     Ok(stream.flush().await?)
 }
 
-async fn receive(
-    stream: &mut (impl AsyncRead + Unpin),
-    noise: &mut HandshakeState,
-) -> Result<Vec<u8>, HandshakeError> {
+async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, HandshakeError> {
     let len = usize::from(stream.read_u16().await?);
     if len > HANDSHAKE_BYTES_MAX {
         return Err(HandshakeError::Length(len));
     }
-    let (mut message, mut payload) = ([0; HANDSHAKE_BYTES_MAX], [0; HANDSHAKE_BYTES_MAX]);
-    stream.read_exact(&mut message[..len]).await?;
-    let len = noise.read_message(&message[..len], &mut payload)?;
+    let mut message = vec![0; len];
+    stream.read_exact(&mut message).await?;
+    Ok(message)
+}
+
+fn decrypt(noise: &mut HandshakeState, message: &[u8]) -> Result<Vec<u8>, HandshakeError> {
+    let mut payload = [0; HANDSHAKE_BYTES_MAX];
+    let len = noise.read_message(message, &mut payload)?;
     Ok(payload[..len].to_vec())
 }
 
@@ -322,12 +337,12 @@ mod tests {
         let (mut to_b, mut to_a) = tokio::io::duplex(1 << 16);
         runtime.block_on(async {
             let connecting = async move {
-                let result = connect(a.0, a.2, a.1, &mut to_b).await;
+                let result = connect(a.0, Secret::new(a.2), a.1, &mut to_b).await;
                 drop(to_b);
                 result
             };
             let accepting = async move {
-                let result = accept(b.0, b.2, b.1, &mut to_a).await;
+                let result = accept(b.0, &[Secret::new(b.2)], b.1, &mut to_a).await;
                 drop(to_a);
                 result
             };

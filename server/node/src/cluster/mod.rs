@@ -18,6 +18,7 @@ mod frames;
 pub mod endpoint;
 pub mod identity;
 pub mod link_states;
+mod renewal;
 mod secure;
 
 pub use apply::{run as run_applier, settle};
@@ -38,6 +39,7 @@ use conf_file::{ConfFile, Draft};
 use identity::Identities;
 use link_states::LinkStates;
 use parking_lot::Mutex;
+use renewal::Renewal;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -56,6 +58,7 @@ pub struct Cluster {
     bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<Action>>>,
     pub links: LinkStates,
     pub identities: Arc<Identities>,
+    pub renewal: Mutex<Renewal>,
     /// Decisions that concern the dataset or the role.
     decisions: Decisions,
     conf: ConfFile,
@@ -141,6 +144,7 @@ impl Cluster {
             bus_end: Mutex::new(Some(bus_end)),
             links: LinkStates::default(),
             identities,
+            renewal: Mutex::new(Renewal::new(settings)),
             decisions: Decisions::default(),
             conf,
             bus_port,
@@ -220,6 +224,7 @@ impl Cluster {
     }
 
     pub fn reconfigure(&self, settings: &Settings) {
+        self.renewal.lock().reconfigure(settings, clock::steady_ms());
         let config = bus_config(settings, self.bus_port);
         self.with(|machine, cx| machine.reconfigure(cx, config));
     }

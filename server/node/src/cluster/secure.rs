@@ -3,26 +3,33 @@
 //! ```text
 //!  first bytes          with authentication     without (stock nodes)
 //!  plain link           BALASBUS …              RCmb …
-//!  inside of TLS        both offer the protocol balas-bus/1; stock nodes offer none
+//!  inside of TLS        both offer a protocol balas-bus/…; stock nodes offer none
 //! ```
+//!
+//! A node that refuses a handshake closes the connection. The connecting node then connects again, and tries the next
+//! way that its [`Policy`] allows.
 
-use super::identity::{self, Authenticated, GREETING, HandshakeError, Identities};
-use crate::config::{ClusterAuth, Settings};
+use super::identity::{self, Authenticated, GREETING, HandshakeError, Identities, Secret};
+use super::renewal::{Policy, Proof};
+use crate::config::Settings;
 use crate::os::tls::Tls;
 use cluster_bus::NodeId;
+use parking_lot::Mutex;
+use std::collections::HashSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
-use transport::context::BUS_PROTOCOL;
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
+use transport::context::BUS_PROTOCOLS;
 
 /// A link that has not proved its identity after this time is closed.
-pub const TIME_LIMIT: Duration = Duration::from_secs(5);
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// A connected socket, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -39,8 +46,17 @@ pub struct Opened {
     pub has_tls: bool,
 }
 
+impl Opened {
+    pub fn proof(&self) -> Proof {
+        Proof { secret: self.peer.as_ref().map(|peer| peer.secret), has_tls: self.has_tls }
+    }
+}
+
 #[derive(Debug, Error)]
 pub enum LinkError {
+    /// There is no TCP connection.
+    #[error("{0}")]
+    Connect(io::Error),
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("{0}")]
@@ -53,90 +69,139 @@ pub enum LinkError {
     NoTls,
 }
 
+/// The addresses of nodes that speak only `balas-bus/1`, and have failed to authenticate inside of TLS. Such a node tries
+/// no other way. So its next connection is offered no protocol, and it treats this node as a stock node.
+#[derive(Default)]
+pub struct FailedAddresses(Mutex<HashSet<IpAddr>>);
+
+impl FailedAddresses {
+    const MOST: usize = 1024;
+
+    fn add(&self, ip: IpAddr) {
+        let mut addresses = self.0.lock();
+        if addresses.len() >= Self::MOST {
+            addresses.clear();
+        }
+        addresses.insert(ip);
+    }
+
+    fn take(&self, ip: IpAddr) -> bool {
+        self.0.lock().remove(&ip)
+    }
+}
+
 /// How this node opens links at the moment.
 pub struct Security {
-    pub identities: Arc<Identities>,
-    pub own_id: NodeId,
-    secret: String,
+    identities: Arc<Identities>,
+    own_id: NodeId,
+    policy: Policy,
     tls: Option<(Arc<ClientConfig>, Arc<ServerConfig>)>,
-    is_tls_wanted: bool,
-    is_auth_required: bool,
 }
 
 impl Security {
     pub fn new(settings: &Settings, tls: &Tls, identities: Arc<Identities>, own_id: NodeId) -> Security {
-        let has_secret = !settings.cluster_secret.is_empty();
         let context = tls.context().filter(|_| settings.tls.cluster);
-        Security {
-            identities,
-            own_id,
-            secret: settings.cluster_secret.clone(),
-            tls: context.map(|context| (context.bus_client.clone(), context.bus_server.clone())),
-            is_tls_wanted: settings.tls.cluster,
-            is_auth_required: match settings.cluster_auth {
-                ClusterAuth::Auto => has_secret,
-                ClusterAuth::Optional => false,
-                ClusterAuth::Required => true,
-            },
+        let tls = context.map(|context| (context.bus_client.clone(), context.bus_server.clone()));
+        Security { identities, own_id, policy: Policy::new(settings), tls }
+    }
+
+    /// Allows only the best way to open a link.
+    pub fn without_fallback(self) -> Security {
+        Security { policy: self.policy.without_fallback(), ..self }
+    }
+
+    /// Opens a link to another node. `dial` creates a TCP connection to it.
+    pub async fn connect<F>(&self, dial: impl Fn() -> F) -> Result<Opened, LinkError>
+    where
+        F: Future<Output = io::Result<TcpStream>>,
+    {
+        let mut result = Err(LinkError::Unauthenticated);
+        for secret in self.policy.ways() {
+            let stream = dial().await.map_err(LinkError::Connect)?;
+            result = limited(self.connect_with(stream, secret)).await;
+            if !matches!(result, Err(LinkError::Handshake(HandshakeError::Io(_)))) {
+                break;
+            }
         }
+        result
     }
 
-    /// Whether to authenticate on a plain link that this node opens. A stock node would close it.
-    pub fn greets_plain_links(&self) -> bool {
-        !self.secret.is_empty()
-    }
-
-    pub fn is_auth_required(&self) -> bool {
-        self.is_auth_required
-    }
-
-    /// Opens a link on a socket that this node has connected. `greets` decides about a plain link.
-    pub async fn connect(
-        &self,
-        stream: TcpStream,
-        to: SocketAddr,
-        greets: bool,
-    ) -> Result<Opened, LinkError> {
-        let (mut stream, greets) = match &self.tls {
-            None if self.is_tls_wanted => return Err(LinkError::NoTls),
-            None => (Box::new(stream) as Box<dyn Stream>, greets),
+    async fn connect_with(&self, stream: TcpStream, secret: Option<Secret>) -> Result<Opened, LinkError> {
+        stream.set_nodelay(true)?;
+        let (mut stream, secret) = match &self.tls {
+            None if self.policy.has_tls => return Err(LinkError::NoTls),
+            None => (Box::new(stream) as Box<dyn Stream>, secret),
             Some((client, _)) => {
-                let stream = TlsConnector::from(client.clone()).connect(to.ip().into(), stream).await?;
-                let greets = stream.get_ref().1.alpn_protocol() == Some(BUS_PROTOCOL);
-                (Box::new(stream) as Box<dyn Stream>, greets)
+                let name = stream.peer_addr()?.ip().into();
+                let stream = TlsConnector::from(client.clone()).connect(name, stream).await;
+                let stream = stream.map_err(transport::explained)?;
+                let is_balas = stream.get_ref().1.alpn_protocol().is_some();
+                (Box::new(stream) as Box<dyn Stream>, secret.filter(|_| is_balas))
             }
         };
         let mut peer = None;
-        if greets {
+        if let Some(secret) = secret {
             stream.write_all(GREETING).await?;
-            peer = Some(identity::connect(&self.identities, &self.secret, self.own_id, &mut stream).await?);
-        } else if self.is_auth_required {
+            peer = Some(identity::connect(&self.identities, secret, self.own_id, &mut stream).await?);
+        } else if self.policy.is_auth_required {
             return Err(LinkError::Unauthenticated);
         }
-        Ok(Opened { stream, peer, first: Vec::new(), has_tls: self.is_tls_wanted })
+        Ok(Opened { stream, peer, first: Vec::new(), has_tls: self.policy.has_tls })
     }
 
     /// Opens a link on a socket that this node has accepted.
-    pub async fn accept(&self, stream: TcpStream) -> Result<Opened, LinkError> {
-        let mut stream = match &self.tls {
-            None if self.is_tls_wanted => return Err(LinkError::NoTls),
-            None => Box::new(stream) as Box<dyn Stream>,
-            Some((_, server)) => Box::new(TlsAcceptor::from(server.clone()).accept(stream).await?),
-        };
-        let mut first = vec![0; GREETING.len()];
-        stream.read_exact(&mut first).await?;
-        let has_tls = self.is_tls_wanted;
-        if first == GREETING {
-            // Without a secret and without certificates, everybody could authenticate, under any number of node IDs.
-            if self.secret.is_empty() && !has_tls {
-                return Err(LinkError::NoSecret);
-            }
-            let peer = identity::accept(&self.identities, &self.secret, self.own_id, &mut stream).await?;
-            return Ok(Opened { stream, peer: Some(peer), first: Vec::new(), has_tls });
-        }
-        match self.is_auth_required {
-            true => Err(LinkError::Unauthenticated),
-            false => Ok(Opened { stream, peer: None, first, has_tls }),
+    pub async fn accept(&self, stream: TcpStream, failed: &FailedAddresses) -> Result<Opened, LinkError> {
+        stream.set_nodelay(true)?;
+        match &self.tls {
+            None if self.policy.has_tls => Err(LinkError::NoTls),
+            None => limited(self.identify(Box::new(stream))).await,
+            Some((_, server)) => limited(self.accept_tls(stream, server.clone(), failed)).await,
         }
     }
+
+    async fn accept_tls(
+        &self,
+        stream: TcpStream,
+        mut config: Arc<ServerConfig>,
+        failed: &FailedAddresses,
+    ) -> Result<Opened, LinkError> {
+        let ip = stream.peer_addr()?.ip();
+        let begun =
+            LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(transport::explained)?;
+        let [_, without_fallback] = BUS_PROTOCOLS;
+        let needs_help = !self.policy.is_auth_required
+            && begun.client_hello().alpn().is_some_and(|offered| offered.eq([without_fallback]));
+        if needs_help && failed.take(ip) {
+            Arc::make_mut(&mut config).alpn_protocols.clear();
+        }
+        let stream = begun.into_stream(config).await.map_err(transport::explained)?;
+        let result = self.identify(Box::new(stream)).await;
+        if needs_help && matches!(result, Err(LinkError::Handshake(HandshakeError::Noise(_)))) {
+            failed.add(ip);
+        }
+        result
+    }
+
+    /// Finds out whether the connecting node authenticates, and who it is.
+    async fn identify(&self, mut stream: Box<dyn Stream>) -> Result<Opened, LinkError> {
+        let Policy { secrets, has_tls, is_auth_required } = &self.policy;
+        let mut first = vec![0; GREETING.len()];
+        stream.read_exact(&mut first).await?;
+        if first == GREETING {
+            if secrets.is_empty() {
+                return Err(LinkError::NoSecret);
+            }
+            let peer = identity::accept(&self.identities, secrets, self.own_id, &mut stream).await?;
+            return Ok(Opened { stream, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
+        }
+        match is_auth_required {
+            true => Err(LinkError::Unauthenticated),
+            false => Ok(Opened { stream, peer: None, first, has_tls: *has_tls }),
+        }
+    }
+}
+
+async fn limited(open: impl Future<Output = Result<Opened, LinkError>>) -> Result<Opened, LinkError> {
+    let timed_out = |_| LinkError::Io(io::ErrorKind::TimedOut.into());
+    tokio::time::timeout(TIME_LIMIT, open).await.map_err(timed_out)?
 }

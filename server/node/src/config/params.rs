@@ -122,6 +122,7 @@ pub const PARAMS: &[Param] = &[
     Param::int("cluster-announce-bus-port", 0, 0..=65535),
     Param::int("cluster-announce-port", 0, 0..=65535),
     Param::text("cluster-secret", "").hidden().sensitive(),
+    Param::text("cluster-old-secret", "").hidden().sensitive(),
     Param::choice("cluster-auth", &["auto", "optional", "required"], "auto").hidden(),
     Param::int("cluster-announce-tls-port", 0, 0..=65535),
     Param::int("repl-timeout", 60, 1..=i32::MAX as i64),

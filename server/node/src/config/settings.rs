@@ -187,6 +187,7 @@ pub struct Settings {
     pub cluster_port: u16,
     /// Nodes with the same secret accept each other's links.
     pub cluster_secret: String,
+    pub cluster_old_secret: String,
     pub cluster_auth: ClusterAuth,
     pub cluster_announce_ip: String,
     pub cluster_announce_port: u16,
@@ -387,6 +388,7 @@ impl Settings {
             cluster_ping_interval_ms: uint("cluster-ping-interval"),
             cluster_port: v.int("cluster-port") as u16,
             cluster_secret: text("cluster-secret"),
+            cluster_old_secret: text("cluster-old-secret"),
             cluster_auth: match v.text("cluster-auth") {
                 "optional" => ClusterAuth::Optional,
                 "required" => ClusterAuth::Required,

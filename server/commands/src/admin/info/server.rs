@@ -89,8 +89,10 @@ pub fn bus(text: &mut Text, cx: &Cx<'_>) {
         let (protection, direction) =
             (cluster.links.protection(link.link), if link.link.is_incoming() { "from" } else { "to" });
         let (authenticated, tls) = (u8::from(protection.is_authenticated), u8::from(protection.has_tls));
-        let line =
-            format_args!("node={},direction={direction},authenticated={authenticated},tls={tls}", link.node);
+        let (node, outdated) = (link.node, u8::from(cluster.renewal.lock().is_outdated(link.link)));
+        let line = format!(
+            "node={node},direction={direction},authenticated={authenticated},tls={tls},outdated={outdated}"
+        );
         text.field(&format!("bus_link{number}"), line);
     }
 }
