@@ -92,6 +92,14 @@ pub fn without_times(value: &Value) -> Value {
     Value::List(*kind, kept.into_iter().map(without_times).collect())
 }
 
+/// A reply of XINFO without these fields and their values, at any depth.
+pub fn without_fields(value: &Value, names: &[&str]) -> Value {
+    let Value::List(kind, items) = value else { return value.clone() };
+    let is_named = |item: &Value| names.iter().any(|name| item.bytes() == Some(name.as_bytes()));
+    let kept = items.chunks(2).filter(|pair| !is_named(&pair[0])).flatten();
+    Value::List(*kind, kept.map(|item| without_fields(item, names)).collect())
+}
+
 /// Groups of `size` items, sorted.
 pub fn sorted(items: &[Value], size: usize) -> Vec<&[Value]> {
     let mut groups: Vec<_> = items.chunks(size).collect();

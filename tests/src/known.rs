@@ -1,10 +1,14 @@
 //! The accepted differences between replies of stock Redis 7.0 and of Balas, which behaves like Redis 7.2.
 
-use crate::compare::{sorted, without_times};
+use crate::compare::{sorted, without_fields, without_times};
 use crate::resp::Value;
 
 /// Directives of Redis 7.2 that 7.0 does not have.
 pub const BALAS_ONLY: &[&str] = &["set-max-listpack-entries 8", "set-max-listpack-value 16"];
+
+/// Fields of a consumer group that are wrong in Redis 7.0 and 7.2 if unread entries were removed.
+/// `tests/tests/consumer_groups.rs` checks them.
+const COUNTERS: [&str; 2] = ["entries-read", "lag"];
 
 /// Whether the arguments came with Redis 7.2. In a transaction, stock 7.0 refuses such a command instead of queueing
 /// it.
@@ -30,7 +34,9 @@ pub fn is_known(argv: &[Vec<u8>], stock: &Value, balas: &Value) -> bool {
         // With two errors in the arguments, 7.2 reports the other one.
         b"xsetid" => both_begin(stock, balas, b"-ERR The ID specified in XSETID is smaller than "),
         b"xinfo" => {
-            without_idle_consumers(&without_times(stock)) == without_idle_consumers(&without_times(balas))
+            let comparable =
+                |reply| without_idle_consumers(&without_fields(&without_times(reply), &COUNTERS));
+            comparable(stock) == comparable(balas)
         }
         b"object" => encodings(stock, balas),
         _ if is_newer(argv) => stock.is_error(),

@@ -1,7 +1,7 @@
 //! Consumer groups: the consumers, the last delivered ID, and the entries that were delivered but not
 //! acknowledged.
 
-use super::StreamId;
+use super::{MAX_COUNT, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -74,17 +74,10 @@ impl Group {
         self.entries_read
     }
 
-    /// Sets the last delivered ID, for XGROUP SETID.
+    /// Sets the last delivered ID, and the number of entries up to it.
     pub fn set_id(&mut self, last_id: StreamId, entries_read: Option<i64>) {
         self.last_id = last_id;
         self.entries_read = entries_read;
-    }
-
-    /// Sets the last delivered ID to a later one. Returns `false` if it is not later.
-    pub fn advance_to(&mut self, id: StreamId) -> bool {
-        let is_later = id > self.last_id;
-        self.last_id = self.last_id.max(id);
-        is_later
     }
 }
 
@@ -230,7 +223,7 @@ impl Group {
     pub(super) fn deliver_again(&mut self, id: StreamId, now_ms: i64) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.delivery_time_ms = now_ms;
-            pending.delivery_count = pending.delivery_count.saturating_add(1);
+            pending.delivery_count = (pending.delivery_count + 1).min(MAX_COUNT);
         }
     }
 
@@ -275,7 +268,7 @@ impl GroupLoader {
         delivery_time_ms: i64,
         delivery_count: u64,
     ) -> Result<(), GroupCorrupt> {
-        match self.unowned.insert(id, (delivery_time_ms, delivery_count)) {
+        match self.unowned.insert(id, (delivery_time_ms, delivery_count.min(MAX_COUNT))) {
             Some(_) => Err(GroupCorrupt::DuplicateEntry),
             None => Ok(()),
         }

@@ -2,12 +2,13 @@
 //!
 //! Entries are stored in [`node`]s with up to stream-node-max-entries entries. A tree contains
 //! these nodes by the ID of the first entry that was added to each. Consumer groups ([`Group`]) contain only
-//! IDs. Reading and claiming for a group is in [`read`].
+//! IDs. Reading and claiming for a group is in [`read`], and its lag in [`lag`].
 //!
 //! A stream without entries is not removed.
 
 mod group;
 mod id;
+mod lag;
 mod node;
 mod radix;
 mod read;
@@ -15,7 +16,7 @@ mod read;
 pub use group::{Consumer, ConsumerId, Group, GroupCorrupt, GroupLoader, Pending};
 pub use id::{IdError, NewId, StreamId};
 pub use node::{Entry, Fields, Node};
-pub use read::{AutoClaim, AutoClaimed, Claim, Claimed, Delivered, Gone};
+pub use read::{AutoClaim, AutoClaimed, Claim, Claimed, Gone};
 
 use super::{Corrupt, Limits};
 use crate::types::listpack::Listpack;
@@ -27,6 +28,8 @@ use triomphe::Arc;
 
 /// The maximum total length of the fields and values of an entry.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
+/// The maximum of counters. Replicas and the AOF get them as arguments, which are signed.
+const MAX_COUNT: u64 = i64::MAX as u64;
 /// The maximum memory that is allocated for a node in advance.
 const MAX_RESERVED_BYTES: usize = 4096;
 
@@ -260,7 +263,7 @@ impl StreamValue {
         }
         let marks = &mut self.inner.marks;
         marks.len += 1;
-        marks.entries_added = marks.entries_added.saturating_add(1);
+        marks.entries_added = marks.entries_added.min(MAX_COUNT - 1) + 1;
         marks.last_id = id;
         if marks.len == 1 {
             marks.first_id = id;
@@ -349,13 +352,14 @@ impl StreamValue {
         removed
     }
 
-    /// Sets the metadata, for XSETID.
+    /// Sets the metadata, for XSETID. Returns whether the groups have forgotten how many entries they have
+    /// read, because these numbers may not fit the new metadata.
     pub fn set_id(
         &mut self,
         last_id: StreamId,
         entries_added: Option<u64>,
         max_deleted_id: Option<StreamId>,
-    ) -> Result<(), SetIdError> {
+    ) -> Result<bool, SetIdError> {
         let top = self.last_entry().map(|entry| entry.id);
         let marks = &mut self.inner.marks;
         if last_id < marks.max_deleted_id {
@@ -367,11 +371,18 @@ impl StreamValue {
         if top.is_some() && entries_added.is_some_and(|added| added < marks.len) {
             return Err(SetIdError::AddedBelowLen);
         }
+        let before = *marks;
         marks.last_id = last_id;
         marks.entries_added = entries_added.unwrap_or(marks.entries_added);
         marks.max_deleted_id =
             max_deleted_id.filter(|&id| id != StreamId::MIN).unwrap_or(marks.max_deleted_id);
-        Ok(())
+        let forgets = marks.entries_added != before.entries_added
+            || marks.last_id < before.last_id
+            || marks.max_deleted_id < before.max_deleted_id;
+        if forgets {
+            self.inner.groups.values_mut().for_each(|group| group.entries_read = None);
+        }
+        Ok(forgets)
     }
 }
 
@@ -551,53 +562,6 @@ impl StreamValue {
     /// Removes a group. Returns `false` if it does not exist.
     pub fn destroy_group(&mut self, name: &[u8]) -> bool {
         self.inner.groups.remove(name).is_some()
-    }
-
-    /// Returns the number of entries that were added up to an ID, if it is known without counting.
-    pub fn entries_added_up_to(&self, id: StreamId) -> Option<i64> {
-        self.inner.marks.entries_added_up_to(id)
-    }
-
-    /// Returns the number of entries that a group has not read, if it is known without counting.
-    pub fn lag(&self, group: &Group) -> Option<i64> {
-        let marks = &self.inner.marks;
-        if marks.entries_added == 0 {
-            return Some(0);
-        }
-        let read = match group.entries_read {
-            Some(read) if !marks.has_deleted_from(group.last_id) => Some(read),
-            _ => marks.entries_added_up_to(group.last_id),
-        };
-        read.map(|read| (marks.entries_added as i64).wrapping_sub(read))
-    }
-}
-
-impl StreamMarks {
-    /// Whether an entry from `start` on may have been deleted.
-    fn has_deleted_from(&self, start: StreamId) -> bool {
-        self.len > 0
-            && self.max_deleted_id != StreamId::MIN
-            && self.first_id <= self.max_deleted_id
-            && start <= self.max_deleted_id
-    }
-
-    fn entries_added_up_to(&self, id: StreamId) -> Option<i64> {
-        let (added, len) = (self.entries_added as i64, self.len as i64);
-        if self.entries_added == 0 {
-            return Some(0);
-        }
-        if (self.len == 0 && id <= self.last_id) || id == self.last_id {
-            return Some(added);
-        }
-        if id > self.last_id {
-            return None;
-        }
-        let is_whole = self.max_deleted_id == StreamId::MIN || self.max_deleted_id < self.first_id;
-        match id.cmp(&self.first_id) {
-            std::cmp::Ordering::Less if is_whole => Some(added.wrapping_sub(len)),
-            std::cmp::Ordering::Equal if is_whole => Some(added.wrapping_sub(len).wrapping_add(1)),
-            _ => None,
-        }
     }
 }
 

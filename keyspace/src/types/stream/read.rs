@@ -3,18 +3,10 @@
 //! The results are replicated as XCLAIM commands, so each operation returns all entries that it has changed.
 
 use super::group::{ConsumerId, Group};
-use super::{Entry, Finder, Inner, StreamId, StreamMarks, StreamValue, forward};
+use super::{Entry, Finder, Inner, MAX_COUNT, StreamId, StreamValue, forward};
 
 /// XAUTOCLAIM checks at most this many pending entries for each entry that it may return.
 const ATTEMPTS_PER_ENTRY: usize = 10;
-
-/// The result of XREADGROUP.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Delivered {
-    pub count: usize,
-    /// The last delivered ID has changed. With NOACK, there are no XCLAIM commands that replicate it.
-    pub advanced: bool,
-}
 
 /// The options of XCLAIM.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -72,8 +64,7 @@ impl StreamValue {
     /// Delivers new entries to a consumer, at most `count` (0 means all). If `ack` is `false` (NOACK), they
     /// do not become pending. Calls `visit` for each entry.
     ///
-    /// Returns `None` if the group or consumer does not exist.
-    /// `None` if there is no such group or consumer.
+    /// Returns the group afterwards; `None` if the group or consumer does not exist.
     pub fn deliver(
         &mut self,
         group: &[u8],
@@ -82,26 +73,27 @@ impl StreamValue {
         ack: bool,
         now_ms: i64,
         mut visit: impl FnMut(&Entry<'_>),
-    ) -> Option<Delivered> {
+    ) -> Option<&Group> {
         let Inner { nodes, groups, marks, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
-        let mut delivered = Delivered::default();
-        let Some(start) = group.last_id.next() else { return Some(delivered) };
+        let Some(start) = group.last_id.next() else { return Some(group) };
+        let (mut delivered, mut last_id) = (0, start);
         for entry in forward(nodes, start).filter(|entry| entry.id >= start && !entry.is_deleted()) {
-            group.advance_over(entry.id, marks);
-            delivered.advanced = true;
             visit(&entry);
             if ack {
                 group.assign(entry.id, consumer, now_ms, 1);
                 group.set_active(consumer, now_ms);
             }
-            delivered.count += 1;
-            if delivered.count == count {
+            (delivered, last_id) = (delivered + 1, entry.id);
+            if delivered == count {
                 break;
             }
         }
-        Some(delivered)
+        if delivered > 0 {
+            group.advance(last_id, delivered, marks);
+        }
+        Some(group)
     }
 
     /// Delivers the pending entries of a consumer again: those after `after`, at most `count` (0 means all).
@@ -192,16 +184,6 @@ impl StreamValue {
 }
 
 impl Group {
-    /// Updates the group for the first delivery of an entry.
-    fn advance_over(&mut self, id: StreamId, marks: &StreamMarks) {
-        self.entries_read = match self.entries_read {
-            Some(read) if !marks.has_deleted_from(id) => Some(read.wrapping_add(1)),
-            _ if marks.entries_added > 0 => marks.entries_added_up_to(id),
-            unknown => unknown,
-        };
-        self.last_id = id;
-    }
-
     /// Assigns a pending entry to another consumer. `is_there` says whether the stream still contains it.
     fn claim(
         &mut self,
@@ -226,7 +208,7 @@ impl Group {
             None if claim.force => 1,
             None => return Claimed::Left,
         };
-        let once_more = before.saturating_add(u64::from(!claim.just_id));
+        let once_more = (before + u64::from(!claim.just_id)).min(MAX_COUNT);
         let delivery_count = claim.delivery_count.unwrap_or(once_more);
         self.assign(id, consumer, claim.delivery_time_ms, delivery_count);
         self.set_active(consumer, now_ms);

@@ -195,7 +195,7 @@ fn setting_the_last_id() {
     stream.delete_all(&[id(3, 0)]);
     assert_eq!(stream.set_id(id(2, 5), None, None), Err(SetIdError::BelowMaxDeleted));
     assert_eq!(stream.set_id(id(9, 0), Some(1), None), Err(SetIdError::AddedBelowLen));
-    assert_eq!(stream.set_id(id(9, 0), Some(20), Some(id(4, 0))), Ok(()));
+    assert_eq!(stream.set_id(id(9, 0), Some(20), Some(id(4, 0))), Ok(true));
     let marks = stream.marks();
     assert_eq!((marks.last_id, marks.entries_added, marks.max_deleted_id), (id(9, 0), 20, id(4, 0)));
     assert_eq!(stream.append(NewId::Auto, &[("f", "v")], 5, &Limits::default()), Ok(id(9, 1)));
@@ -225,9 +225,7 @@ fn pending(stream: &StreamValue) -> Vec<(u64, String, i64, u64)> {
 
 fn delivered(stream: &mut StreamValue, consumer: &str, count: usize, ack: bool, now_ms: i64) -> Vec<u64> {
     let mut ids = Vec::new();
-    let delivered =
-        stream.deliver(b"g", consumer.as_bytes(), count, ack, now_ms, |entry| ids.push(entry.id.ms)).unwrap();
-    assert_eq!((delivered.count, delivered.advanced), (ids.len(), !ids.is_empty()));
+    stream.deliver(b"g", consumer.as_bytes(), count, ack, now_ms, |entry| ids.push(entry.id.ms)).unwrap();
     ids
 }
 

@@ -3,8 +3,8 @@
 use crate::client::large_arguments::LargeArguments;
 use crate::client::subscriptions::Delivery;
 use crate::threads::write_log::{Audience, Part, WriteLog};
-use protocol::Argv;
 use protocol::reply::write_command;
+use protocol::{Argv, Reply, Resp};
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -29,6 +29,8 @@ pub struct Effects {
     pub large: LargeArguments,
     /// The number of commands in `stream`.
     commands: usize,
+    /// The range in `stream` of the last command that [`Effects::follow_up`] has added.
+    follow_up: Range<usize>,
     /// The databases of the first and the last command in `stream`.
     databases: Option<(usize, usize)>,
     /// The command is not logged as it was sent.
@@ -66,6 +68,37 @@ impl Effects {
         self.push(db, args.iter().copied());
     }
 
+    /// Logs a command that only completes what the one before it has done in the same database. If no other
+    /// command comes after it, it is not a part of the transaction, and one command with its follow-up needs none.
+    pub fn follow_up(&mut self, db: usize, args: &[&[u8]]) {
+        let start = self.stream.len();
+        self.also(db, args);
+        self.follow_up = start..self.stream.len();
+    }
+
+    /// Removes the last command if it is a follow-up whose first arguments are `head`.
+    ///
+    /// Requires: the log is active, and the caller logs a command and a follow-up that replaces this one.
+    #[inline]
+    pub fn withdraw_follow_up(&mut self, db: usize, head: &[&[u8]]) {
+        if !self.follow_up.is_empty() && self.ends_with_follow_up(db, head) {
+            self.stream.truncate(std::mem::take(&mut self.follow_up).start);
+            self.commands -= 1;
+        }
+    }
+
+    #[cold]
+    fn ends_with_follow_up(&self, db: usize, head: &[&[u8]]) -> bool {
+        let mut encoded = Vec::new();
+        head.iter().for_each(|arg| Reply::new(&mut encoded, Resp::V2).bulk(arg));
+        let args = self.stream[self.follow_up.clone()].splitn(2, |&b| b == b'\n').nth(1);
+        self.follow_up.end == self.stream.len()
+            && self.parts.is_empty()
+            && self.audience == Audience::All
+            && self.databases.is_some_and(|(_, last)| last == db)
+            && args.is_some_and(|args| args.starts_with(&encoded))
+    }
+
     /// Does not log the current command.
     pub fn keep_out_of_log(&mut self) {
         self.rewritten = true;
@@ -76,6 +109,7 @@ impl Effects {
         self.stream.clear();
         self.parts.clear();
         self.commands = 0;
+        self.follow_up = 0..0;
         self.databases = None;
         self.rewritten = true;
     }
@@ -152,9 +186,10 @@ impl Effects {
         let is_transaction = commands != 1 || first != last;
         let end = match () {
             () if !self.parts.is_empty() => {
+                self.follow_up = 0..0;
                 log.append_parts((first, last), is_transaction, &self.stream, self.parts.drain(..))
             }
-            () if is_transaction => log.append_transaction(first, last, &self.stream),
+            () if is_transaction => self.append_several(log, first, last, commands),
             () => log.append(first, first, &self.stream),
         };
         self.stream.clear();
@@ -162,5 +197,17 @@ impl Effects {
             self.stream = Vec::new();
         }
         end
+    }
+
+    fn append_several(&mut self, log: &WriteLog, first: usize, last: usize, commands: usize) -> u64 {
+        let follow_up = std::mem::take(&mut self.follow_up);
+        if follow_up.end != self.stream.len() {
+            return log.append_transaction(first, last, &self.stream);
+        }
+        if commands == 2 {
+            return log.append(first, last, &self.stream);
+        }
+        log.append_transaction(first, last, &self.stream[..follow_up.start]);
+        log.append(last, last, &self.stream[follow_up])
     }
 }

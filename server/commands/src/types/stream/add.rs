@@ -210,7 +210,12 @@ pub(super) fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     let stream = cx.keys.stream_mut(key)?.ok_or(ReplyError::NO_SUCH_KEY)?;
-    stream.set_id(last_id, entries_added, max_deleted).map_err(stream_error)?;
+    let groups_changed = stream.set_id(last_id, entries_added, max_deleted).map_err(stream_error)?;
+    if groups_changed {
+        // Redis does not change the groups by itself.
+        cx.keys.effects.rewrite(cx.keys.db, &args.argv().iter().collect::<Vec<_>>());
+        super::log::progress_of_all(cx, key);
+    }
     // No entry has changed, so WATCH does not notice this.
     cx.keys.effects.dirty += 1;
     cx.keys.event(Classes::STREAM, "xsetid", key);

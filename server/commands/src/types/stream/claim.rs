@@ -2,7 +2,7 @@
 
 use super::group::touch_consumer;
 use super::log;
-use super::log::Owned;
+use super::log::{Owned, Progress};
 use super::*;
 use keyspace::types::stream::{AutoClaim, Claim, Claimed};
 
@@ -42,9 +42,16 @@ impl<'a> Target<'a> {
         cx.keys.stream_mut(self.key)?.ok_or_else(|| no_key_or_group(self.key, self.group))
     }
 
-    fn last_id(&self, cx: &Cx<'_>) -> StreamId {
-        let stream = cx.keys.held_stream(self.key);
-        stream.and_then(|stream| stream.group(self.group)).map_or(StreamId::MIN, |group| group.last_id())
+    fn progress(&self, cx: &Cx<'_>) -> Result<Progress, ReplyError> {
+        let group = cx.keys.held_stream(self.key).and_then(|stream| stream.group(self.group));
+        group.map(Progress::of).ok_or_else(|| no_key_or_group(self.key, self.group))
+    }
+
+    /// Records the attempt to claim. Creates the consumer if necessary.
+    fn touch_consumer(&self, cx: &mut Cx<'_>) {
+        if touch_consumer(cx, self.key, self.group, self.consumer) {
+            log::new_consumer(cx, self.key, self.group, self.consumer);
+        }
     }
 
     /// Replies with a claimed entry, or with its ID for JUSTID.
@@ -82,7 +89,7 @@ impl Options {
                 options.just_id = true;
             } else if option(args, "IDLE") {
                 let idle_ms = integer(args, "ERR Invalid IDLE option argument for XCLAIM")?;
-                options.delivery_time_ms = Some(now_ms.wrapping_sub(idle_ms));
+                options.delivery_time_ms = Some(now_ms.saturating_sub(idle_ms));
             } else if option(args, "TIME") {
                 options.delivery_time_ms =
                     Some(integer(args, "ERR Invalid TIME option argument for XCLAIM")?);
@@ -128,25 +135,22 @@ pub(super) fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let now_ms = cx.now_ms;
     let options = Options::parse(args, now_ms)?;
     let claim = options.claim(min_idle_ms, now_ms);
-    let group = target.stream(cx)?.group_mut(target.group);
-    let mut advanced = group.is_some_and(|group| group.advance_to(options.last_id));
-    let last_id = target.last_id(cx);
-    touch_consumer(cx, target.key, target.group, target.consumer);
+    let advanced = target.stream(cx)?.advance_group(target.group, options.last_id);
+    let progress = target.progress(cx)?;
+    target.touch_consumer(cx);
     let start = cx.reply.out.len();
     let mut taken = 0;
     for id in ids {
         let claimed = target.stream(cx)?.claim(target.group, target.consumer, id, &claim, now_ms);
         let claimed = claimed.unwrap_or(Claimed::Left);
-        target.log(cx, id, &claimed, last_id);
-        // The XCLAIM in the log includes the group's last ID, so this needs no command of its own.
-        advanced &= claimed == Claimed::Left;
+        target.log(cx, id, &claimed, progress.last_id);
         if let Claimed::Taken { .. } = claimed {
             target.reply(cx, id, options.just_id);
             taken += 1;
         }
     }
     if advanced {
-        log::group_id(cx, target.key, target.group);
+        log::progress(cx, target.key, target.group, progress);
         cx.keys.effects.dirty += 1;
     }
     insert_header(&mut cx.reply, start, |reply| reply.array(taken));
@@ -171,8 +175,8 @@ pub(super) fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult 
         }
     }
     target.check(cx)?;
-    touch_consumer(cx, target.key, target.group, target.consumer);
-    let (last_id, now_ms) = (target.last_id(cx), cx.now_ms);
+    target.touch_consumer(cx);
+    let (last_id, now_ms) = (target.progress(cx)?.last_id, cx.now_ms);
     let claimed = target.stream(cx)?.claim_idle(target.group, target.consumer, &how, now_ms);
     let claimed = claimed.ok_or_else(|| no_key_or_group(target.key, target.group))?;
     for (id, outcome) in &claimed.entries {

@@ -2,7 +2,7 @@
 //! on the time when they run.
 
 use super::*;
-use keyspace::types::stream::Group as ConsumerGroup;
+use keyspace::types::stream::{Group as ConsumerGroup, Pending};
 
 /// The state of a pending entry after a command.
 pub(super) struct Owned<'a> {
@@ -12,6 +12,26 @@ pub(super) struct Owned<'a> {
     pub delivery_count: u64,
     /// The group's last ID.
     pub last_id: StreamId,
+}
+
+/// How far a group has read.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    pub last_id: StreamId,
+    entries_read: Option<i64>,
+}
+
+impl Progress {
+    pub fn of(group: &ConsumerGroup) -> Progress {
+        Progress { last_id: group.last_id(), entries_read: group.entries_read() }
+    }
+
+    /// Calls `log` with the command that sets this progress.
+    fn with_command(self, key: &[u8], group: &[u8], log: impl FnOnce(&[&[u8]])) {
+        let (mut id, mut read) = ([0; StreamId::TEXT_LEN], itoa::Buffer::new());
+        let read = read.format(self.entries_read.unwrap_or(-1).max(-1)).as_bytes();
+        log(&[b"XGROUP", b"SETID", key, group, self.last_id.text(&mut id), b"ENTRIESREAD", read]);
+    }
 }
 
 /// Logs which consumer an entry is pending for. If the stream has deleted the entry, the logged command
@@ -28,31 +48,64 @@ pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &Owned<'_>
             group,
             owned.consumer,
             b"0",
-            owned.id.to_string().as_bytes(),
+            owned.id.text(&mut [0; StreamId::TEXT_LEN]),
             b"TIME",
-            owned.delivery_time_ms.to_string().as_bytes(),
+            itoa::Buffer::new().format(owned.delivery_time_ms).as_bytes(),
             b"RETRYCOUNT",
-            owned.delivery_count.to_string().as_bytes(),
+            itoa::Buffer::new().format(owned.delivery_count).as_bytes(),
             b"FORCE",
             b"JUSTID",
             b"LASTID",
-            owned.last_id.to_string().as_bytes(),
+            owned.last_id.text(&mut [0; StreamId::TEXT_LEN]),
         ],
     );
 }
 
-/// Logs the last ID of a group, and how many entries it has read.
-pub(super) fn group_id(cx: &mut Cx<'_>, key: &[u8], name: &[u8]) {
-    let found = cx.keys.held_stream(key).and_then(|stream| stream.group(name));
-    let Some(marks) = found.map(|group: &ConsumerGroup| (group.last_id(), group.entries_read())) else {
-        return;
-    };
-    let (last_id, entries_read) = (marks.0.to_string(), marks.1.unwrap_or(-1).to_string());
-    let args: [&[u8]; 7] =
-        [b"XGROUP", b"SETID", key, name, last_id.as_bytes(), b"ENTRIESREAD", entries_read.as_bytes()];
-    cx.keys.effects.also(cx.keys.db, &args);
+/// Logs the first delivery of entries that are pending from now on.
+///
+/// Balas counts them as read by their XCLAIM commands. Redis does not, so the group's progress follows.
+pub(super) fn delivery(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    (group, consumer): (&[u8], &[u8]),
+    ids: &[StreamId],
+    progress: Progress,
+) {
+    let db = cx.keys.db;
+    cx.keys.effects.withdraw_follow_up(db, &[b"XGROUP", b"SETID", key, group]);
+    for &id in ids {
+        let owned = Owned { consumer, id, delivery_time_ms: cx.now_ms, delivery_count: 1, last_id: id };
+        claim(cx, key, group, &owned);
+    }
+    progress.with_command(key, group, |command| cx.keys.effects.follow_up(db, command));
 }
 
+/// Logs the delivery times and counts of entries that were delivered again.
+pub(super) fn redelivery(cx: &mut Cx<'_>, key: &[u8], (name, consumer): (&[u8], &[u8]), ids: &[StreamId]) {
+    let Some(group) = cx.keys.held_stream(key).and_then(|stream| stream.group(name)) else { return };
+    let state = |&id: &StreamId| {
+        let &Pending { delivery_time_ms, delivery_count, .. } = group.pending(id)?;
+        Some(Owned { consumer, id, delivery_time_ms, delivery_count, last_id: group.last_id() })
+    };
+    let states: Vec<Owned<'_>> = ids.iter().filter_map(state).collect();
+    states.iter().for_each(|owned| claim(cx, key, name, owned));
+}
+
+/// Logs how far a group has read.
+pub(super) fn progress(cx: &mut Cx<'_>, key: &[u8], group: &[u8], progress: Progress) {
+    if cx.keys.effects.logged {
+        progress.with_command(key, group, |command| cx.keys.effects.also(cx.keys.db, command));
+    }
+}
+
+/// Logs how far each group of a stream has read.
+pub(super) fn progress_of_all(cx: &mut Cx<'_>, key: &[u8]) {
+    let groups = cx.keys.held_stream(key).into_iter().flat_map(StreamValue::groups);
+    let groups: Vec<_> = groups.map(|(name, group)| (name.to_vec(), Progress::of(group))).collect();
+    groups.into_iter().for_each(|(name, group)| progress(cx, key, &name, group));
+}
+
+/// Logs a new consumer. Not necessary if an entry is logged as pending for it, which creates it too.
 pub(super) fn new_consumer(cx: &mut Cx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
     cx.keys.effects.also(cx.keys.db, &[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
 }

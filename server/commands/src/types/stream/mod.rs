@@ -1,7 +1,7 @@
 //! The stream commands.
 //!
 //! What a command does to a consumer group is logged as its result ([`log`]): XCLAIM for entries that were
-//! delivered or claimed, XGROUP SETID if only the group's position has changed.
+//! delivered or claimed, XGROUP SETID for how far the group has read, and XGROUP CREATECONSUMER.
 
 mod add;
 mod claim;

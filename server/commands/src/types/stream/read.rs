@@ -2,7 +2,7 @@
 
 use super::group::touch_consumer;
 use super::log;
-use super::log::Owned;
+use super::log::Progress;
 use super::*;
 use crate::common::deadline;
 use node::client::wait::BlockedOn;
@@ -212,7 +212,8 @@ fn serve_group(
     let had =
         stream.and_then(|stream| Some((stream.last_entry()?.id, stream.group(reader.group)?.last_id())));
     let has_new = had.is_some_and(|(top, last_id)| top > last_id);
-    if touch_consumer(cx, key, reader.group, reader.consumer) && !query.ack {
+    let gets_pending = after == NEW && has_new && query.ack;
+    if touch_consumer(cx, key, reader.group, reader.consumer) && !gets_pending {
         log::new_consumer(cx, key, reader.group, reader.consumer);
     }
     if after == NEW && !has_new {
@@ -232,24 +233,19 @@ fn deliver(cx: &mut Cx<'_>, key: &[u8], reader: Reader<'_>, query: &Query<'_>) -
     let now_ms = cx.now_ms;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
-    let (mut ids, mut advanced) = (Vec::new(), false);
+    let (mut ids, mut progress) = (Vec::new(), None);
     reply_counted(reply, |reply| {
-        let delivered = stream.deliver(group, consumer, query.count, query.ack, now_ms, |entry| {
+        let after = stream.deliver(group, consumer, query.count, query.ack, now_ms, |entry| {
             reply_entry(reply, entry);
             ids.push(entry.id);
         });
-        advanced = delivered.is_some_and(|delivered| delivered.advanced);
+        progress = after.map(Progress::of);
         ids.len()
     });
-    if !query.ack {
-        if advanced {
-            log::group_id(cx, key, group);
-        }
-        return Ok(());
-    }
-    for id in ids {
-        let owned = Owned { consumer, id, delivery_time_ms: now_ms, delivery_count: 1, last_id: id };
-        log::claim(cx, key, group, &owned);
+    match progress.filter(|_| cx.keys.effects.logged) {
+        Some(progress) if query.ack => log::delivery(cx, key, (group, consumer), &ids, progress),
+        Some(progress) => log::progress(cx, key, group, progress),
+        None => {}
     }
     Ok(())
 }
@@ -261,12 +257,18 @@ fn deliver_again(
     after: StreamId,
     count: usize,
 ) -> HandlerResult {
-    let now_ms = cx.now_ms;
+    let (now_ms, is_logged) = (cx.now_ms, cx.keys.effects.logged);
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
+    let mut logged_ids = Vec::new();
     reply_counted(reply, |reply| {
         let visit = |id, entry: Option<&StreamEntry<'_>>| match entry {
-            Some(entry) => reply_entry(reply, entry),
+            Some(entry) => {
+                reply_entry(reply, entry);
+                if is_logged {
+                    logged_ids.push(id);
+                }
+            }
             None => {
                 reply.array(2);
                 reply_id(reply, id);
@@ -275,6 +277,9 @@ fn deliver_again(
         };
         stream.deliver_again(reader.group, reader.consumer, after, count, now_ms, visit).unwrap_or(0)
     });
+    if !logged_ids.is_empty() {
+        log::redelivery(cx, key, (reader.group, reader.consumer), &logged_ids);
+    }
     Ok(())
 }
 

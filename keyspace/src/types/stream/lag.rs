@@ -1,0 +1,90 @@
+//! How far a consumer group has read: `entries-read` and `lag` of XINFO GROUPS.
+//!
+//! The *position* of an ID is the number of entries that were ever added, less those after the ID that still
+//! exist. A group stores the position of its last delivered ID, so that its lag is known without counting.
+//! Removing an entry after that ID makes the stored position wrong, and it is not used then.
+//!
+//! **Invariant:** the lag is the number of entries that the group can still read, or unknown. Only ENTRIESREAD
+//! with a wrong number can break this, until the group has read the last entry.
+
+use super::{Group, Inner, StreamId, StreamMarks, StreamValue, forward};
+
+impl StreamValue {
+    /// Returns the position of an ID, if it is known without counting.
+    pub fn entries_added_up_to(&self, id: StreamId) -> Option<i64> {
+        self.inner.marks.position_of(id)
+    }
+
+    /// Returns the number of entries that a group has not read, if it is known without counting.
+    pub fn lag(&self, group: &Group) -> Option<i64> {
+        if self.last_entry().is_none_or(|last| last.id <= group.last_id) {
+            return Some(0);
+        }
+        let marks = &self.inner.marks;
+        Some(marks.added() - group.position(marks)?)
+    }
+
+    /// Sets the last delivered ID of a group to a later one, for LASTID of XCLAIM. Returns `false` if it is not
+    /// later, or if the group does not exist.
+    ///
+    /// If it is the ID of the next entry, this counts as a read: Redis 7.2 tells replicas nothing else of one.
+    pub fn advance_group(&mut self, group: &[u8], id: StreamId) -> bool {
+        let Inner { nodes, groups, marks, .. } = &mut *self.inner;
+        let Some(group) = groups.get_mut(group).filter(|group| id > group.last_id) else { return false };
+        let before = group.last_id;
+        let next = forward(nodes, before).find(|entry| entry.id > before && !entry.is_deleted());
+        if next.is_some_and(|next| next.id == id) {
+            group.advance(id, 1, marks);
+        } else {
+            group.set_id(id, marks.position_of(id));
+        }
+        true
+    }
+}
+
+impl Group {
+    /// Records that the group has read its next `count` entries, of which `id` is the last.
+    pub(super) fn advance(&mut self, id: StreamId, count: usize, marks: &StreamMarks) {
+        let position = if id == marks.last_id {
+            Some(marks.added())
+        } else {
+            self.position(marks).map(|position| position.saturating_add(count as i64))
+        };
+        self.set_id(id, position);
+    }
+
+    /// Returns the position of the last delivered ID, if it is known without counting.
+    fn position(&self, marks: &StreamMarks) -> Option<i64> {
+        let has_lost_unread = self.last_id < marks.first_id || self.last_id < marks.max_deleted_id;
+        let possible = marks.removed()..=marks.added();
+        let stored = self.entries_read.filter(|read| !has_lost_unread && possible.contains(read));
+        stored.or_else(|| marks.position_of(self.last_id))
+    }
+}
+
+impl StreamMarks {
+    fn added(&self) -> i64 {
+        i64::try_from(self.entries_added).unwrap_or(i64::MAX)
+    }
+
+    /// Returns the number of entries that were deleted or trimmed.
+    fn removed(&self) -> i64 {
+        (self.added() - self.len as i64).max(0)
+    }
+
+    /// Returns the position of an ID at an end of the stream.
+    fn position_of(&self, id: StreamId) -> Option<i64> {
+        if self.entries_added == 0 {
+            return Some(0);
+        }
+        if id > self.last_id {
+            return None;
+        }
+        if self.len == 0 || id == self.last_id {
+            return Some(self.added());
+        }
+        // As in Redis, only the end of a stream with gaps has a known position.
+        let has_gaps = self.max_deleted_id != StreamId::MIN && self.max_deleted_id >= self.first_id;
+        (id <= self.first_id && !has_gaps).then(|| self.removed() + i64::from(id == self.first_id))
+    }
+}
