@@ -88,6 +88,24 @@ fn all_checks(c: &Checked<'_>) -> Result<(), ReplyError> {
     not_replica_or_monitor(c)
 }
 
+/// Runs the checks whose result can have changed while a client was blocked, except for its permissions.
+/// `exists` looks up a key, because the slots of the command are locked.
+pub fn after_blocking(c: &Checked<'_>, exists: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), ReplyError> {
+    if let Some(routing) = &c.batch.routing {
+        crate::exec::route::check_within(routing, c, exists)?;
+    }
+    if c.batch.is_plain {
+        return Ok(());
+    }
+    // Keys cannot be evicted while slots are locked. The next command does it.
+    if c.does(Flags::DENYOOM) && node::data::evict::is_full(&c.server.data, &c.batch.settings) {
+        return Err(ReplyError::OOM);
+    }
+    disk_healthy(c)?;
+    enough_replicas(c)?;
+    writable(c)
+}
+
 impl Checked<'_> {
     /// Whether the command, or one of the commands that EXEC is about to run, has this flag.
     #[inline]

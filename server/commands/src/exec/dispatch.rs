@@ -236,26 +236,11 @@ impl Executor {
         if session.is(SessionFlags::ASKING) {
             end_asking(session, outcome);
         }
-        let is_over = matches!(outcome, Outcome::Done)
-            || matches!(outcome, Outcome::Wait(wait) if !matches!(wait, Wait::Keys));
-        if is_over {
-            settle_reply(session, out, start);
-            if session.is(SessionFlags::TRACKING) {
-                self.end_tracked(session);
-            }
+        if matches!(outcome, Outcome::Done) {
+            end_command(session, out, start);
         }
         if !self.pushes.is_empty() {
             out.append(&mut self.pushes);
-        }
-    }
-
-    /// Ends a command of a client with client-side caching.
-    #[cold]
-    fn end_tracked(&mut self, session: &mut Session) {
-        let is_queueing = session.multi.is_some();
-        let is_of_client = session.last_command.is_some_and(|last| last.full_name.starts_with("client|"));
-        if let Some(options) = &mut session.tracking {
-            options.end_command(is_queueing, is_of_client);
         }
     }
 
@@ -453,6 +438,9 @@ impl Executor {
                     cx.keys.effects.ready.clear();
                 } else {
                     let (server, stats, timer) = (&self.server, &self.stats, &mut self.timer);
+                    // With exclusive access, the command may have changed settings or routing.
+                    let changed = is_exclusive.then(|| Batch::begin(server));
+                    let batch = changed.as_ref().unwrap_or(batch);
                     serve(ServeContext { server, batch, stats, timer }, cx.keys);
                 }
             }
@@ -876,9 +864,28 @@ fn end_asking(session: &mut Session, outcome: &Outcome) {
     }
 }
 
+/// Ends a command whose reply begins at `start`. A command that waits ends when it gets its reply.
+#[inline]
+pub fn end_command(session: &mut Session, out: &mut Vec<u8>, start: usize) {
+    settle_reply(session, out, start);
+    if session.is(SessionFlags::TRACKING) {
+        end_tracked(session);
+    }
+}
+
+/// Ends a command of a client with client-side caching.
+#[cold]
+fn end_tracked(session: &mut Session) {
+    let is_queueing = session.multi.is_some();
+    let is_of_client = session.last_command.is_some_and(|last| last.full_name.starts_with("client|"));
+    if let Some(options) = &mut session.tracking {
+        options.end_command(is_queueing, is_of_client);
+    }
+}
+
 /// Removes a reply that the client does not want (CLIENT REPLY).
 #[inline]
-pub fn settle_reply(session: &mut Session, out: &mut Vec<u8>, start: usize) {
+fn settle_reply(session: &mut Session, out: &mut Vec<u8>, start: usize) {
     const ANY: SessionFlags =
         SessionFlags::REPLY_OFF.union(SessionFlags::REPLY_SKIP).union(SessionFlags::REPLY_SKIP_NEXT);
     if session.flags.intersects(ANY) {

@@ -1,18 +1,19 @@
 //! Runs the commands of blocked clients whose keys have become ready. See [`node::data::waiters`].
 
+use super::checks::{self, Checked};
 use super::dispatch::{Timer, call, rules};
 use crate::exec::Batch;
 use crate::exec::Cx;
 use crate::exec::rights;
 use node::client::Mail;
-use node::client::Session;
 use node::client::wait::Waiter;
-use node::command::places::DbSlot;
+use node::client::{Session, SessionFlags};
+use node::command::places::{DbSlot, Target};
 use node::data::Keys;
 use node::os::clock;
 use node::server::Server;
 use node::stats::ThreadStats;
-use protocol::{Reply, Slot};
+use protocol::{Reply, ReplyError, Slot};
 use std::sync::Arc;
 
 /// The parts of an [`Executor`](super::Executor) that this module needs.
@@ -66,8 +67,7 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 busy_server: None,
             };
             let argv = waiter.argv.as_argv();
-            // The ACL rules may have changed while the client was blocked.
-            match rights::check_permission_now(server, cx.session, waiter.command, argv) {
+            match check_again(&mut cx, waiter) {
                 Ok(()) => call(&mut cx, waiter.command, argv, timer),
                 Err(error) => {
                     server.stats.count_error(error.code());
@@ -106,6 +106,32 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     if !keys.effects.tracked.is_empty() {
         server.data.tracking.tell(&server.mailboxes, &mut keys.effects.tracked, None, &mut Vec::new());
     }
+}
+
+/// Checks a blocked command like a new one. While it was blocked, ACL rules and settings may have changed, and
+/// its keys may have moved to another node.
+fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
+    let (command, argv) = (cx.command, cx.argv);
+    rights::check_permission_now(cx.server, cx.session, command, argv)?;
+    if cx.batch.is_plain && cx.batch.routing.is_none() {
+        return Ok(());
+    }
+    let checked = Checked {
+        server: cx.server,
+        batch: cx.batch,
+        session: cx.session,
+        command,
+        flags: command.spec.flags,
+        argv,
+        target: match waiter.places[..] {
+            [(_, slot)] => Target::One(slot),
+            _ => Target::Keys,
+        },
+        asking: cx.session.is(SessionFlags::ASKING),
+        evicted: Default::default(),
+        is_out_of_memory: Default::default(),
+    };
+    checks::after_blocking(&checked, &mut |key| cx.keys.exists(key))
 }
 
 /// Returns the first waiter from `at` on that can use the type of the key's value, with all slots of its

@@ -130,6 +130,13 @@ fn may_evict(data: &Dataset, settings: &Settings) -> bool {
     !leaves_it_to_master && !data.loading.is_alone() && !data.are_writes_paused()
 }
 
+/// Whether memory is over the limit, and the policy allows no eviction.
+pub fn is_full(data: &Dataset, settings: &Settings) -> bool {
+    settings.maxmemory_policy == Policy::NoEviction
+        && (1..crate::os::memory::used_bytes()).contains(&settings.maxmemory_bytes)
+        && may_evict(data, settings)
+}
+
 /// Evicts keys until memory is below the limit. Returns false if a command that needs memory must fail with
 /// OOM.
 ///

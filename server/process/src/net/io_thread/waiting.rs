@@ -2,7 +2,7 @@
 
 use super::{Closed, MOST_WAITING_BYTES, Turn};
 use crate::net::IoThread;
-use commands::exec::dispatch::settle_reply;
+use commands::exec::dispatch::end_command;
 use node::client::Conn;
 use node::client::conn::Waiting;
 use node::client::wait::Wait;
@@ -106,6 +106,7 @@ impl IoThread {
             self.waiting.remove(token);
             self.work_for(&conn.session);
             let wait = self.stop_waiting(turn.server, &mut conn);
+            let start = self.out.len();
             let mut reply = Reply::new(&mut self.out, conn.session.resp);
             match wait {
                 Some(Wait::Replicas { offset, disks: None, .. }) => {
@@ -122,6 +123,10 @@ impl IoThread {
                 }
                 Some(Wait::Snapshot { .. }) => reply.simple("Background saving started"),
                 _ => {}
+            }
+            // A command that has waited for the end of a pause has not run yet.
+            if self.out.len() > start {
+                end_command(&mut conn.session, &mut self.out, start);
             }
             // Commands that have arrived meanwhile are run now.
             turn.batch.writes_paused = turn.server.data.are_writes_paused();
@@ -183,7 +188,7 @@ impl IoThread {
         if conn.input.len() >= MOST_WAITING_BYTES || wait.is_some_and(|wait| wait.stops_reading()) {
             self.unread.insert(token);
         }
-        settle_reply(&mut conn.session, &mut self.out, start);
+        end_command(&mut conn.session, &mut self.out, start);
         let result = self.run_pending_input(turn, &mut conn);
         if result.is_ok() {
             self.waiting.add(token, &conn);
