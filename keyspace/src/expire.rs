@@ -36,6 +36,10 @@ pub struct Step {
     pub met: usize,
     /// The number of expired keys.
     pub expired: usize,
+    /// The database of the visited keys.
+    pub db: usize,
+    /// The total time to live of the visited keys that have not expired.
+    pub ttl_sum_ms: u128,
     /// This step has started a new round over all slots.
     pub is_new_lap: bool,
 }
@@ -52,7 +56,7 @@ impl ExpireCycle {
         mut on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
     ) -> Option<Step> {
         let (mut guard, is_new_lap) = self.next_slot(keyspace)?;
-        let mut step = Step { is_new_lap, ..Step::default() };
+        let mut step = Step { is_new_lap, db: self.db, ..Step::default() };
         let mut visited = Vec::with_capacity(2 * entries);
         loop {
             self.cursor = guard.scan(self.cursor, |entry| {
@@ -63,7 +67,10 @@ impl ExpireCycle {
                 break;
             }
         }
-        step.met = visited.iter().filter(|entry| entry.expire_at_ms().is_some()).count();
+        for at_ms in visited.iter().filter_map(|entry| entry.expire_at_ms()) {
+            step.met += 1;
+            step.ttl_sum_ms += at_ms.saturating_sub(now_ms).max(0) as u128;
+        }
         visited.retain(|entry| entry.is_expired(now_ms));
         let expired: Vec<Box<[u8]>> = visited.iter().map(|entry| entry.key().into()).collect();
         if self.cursor == 0 {

@@ -241,6 +241,7 @@ pub fn reply_scan(
     let (mut found, mut items) = (Vec::new(), 0);
     let next = options.run(cursor, |cursor, seen| {
         visit(cursor, &mut |name, value| {
+            *seen += 1;
             if options.admits(name) {
                 let mut out = Reply::new(&mut found, Resp::V2);
                 out.bulk(name);
@@ -249,7 +250,6 @@ pub fn reply_scan(
                     out.bulk(value);
                     items += 1;
                 }
-                *seen += 1;
             }
         })
     });

@@ -178,8 +178,8 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.data.pubsub.forget(cx.session);
     cx.server.data.tracking.end(cx.session);
     cx.server.monitors.remove(cx.session);
-    // Removes all other flags. This one says how the client is connected, which RESET does not change.
-    cx.session.flags &= SessionFlags::UNIX_SOCKET;
+    // Removes all other flags. These say how the client is connected, which RESET does not change.
+    cx.session.flags &= SessionFlags::UNIX_SOCKET | SessionFlags::TLS;
     cx.session.log_out(&cx.server.acl);
     cx.session.request = Some(Box::new(Request::UserChanged));
     cx.session.resp = Resp::V2;

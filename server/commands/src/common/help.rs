@@ -12,7 +12,7 @@ pub fn help(cx: &mut Cx<'_>, lines: &[&str]) -> HandlerResult {
         cx.reply.simple(line);
     }
     cx.reply.simple("HELP");
-    cx.reply.simple("    Prints this help.");
+    cx.reply.simple("    Print this help.");
     Ok(())
 }
 

@@ -22,6 +22,9 @@ use transport::rustls::ClientConfig;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The maximum length of a target's reply.
 const REPLY_LINE_MAX: usize = 64 * 1024;
+/// MIGRATE sends an expiry from this time on as an absolute time. The target's clock can be later, and Redis
+/// drops a key if the sum of its clock and the time to live overflows.
+const VERY_LATE_MS: i64 = i64::MAX / 2;
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let compress = cx.settings.rdb_compression;
@@ -87,8 +90,8 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let at_ms = match ttl_ms {
         0 => None,
         ttl_ms if o.absolute => Some(ttl_ms),
-        // If the sum overflows, the key has already expired, as in Redis.
-        ttl_ms => Some(cx.now_ms.wrapping_add(ttl_ms)),
+        // MIGRATE of Redis sends a time that overflows here if a key has the latest possible expiry.
+        ttl_ms => Some(cx.now_ms.saturating_add(ttl_ms)),
     };
     let existed = cx.keys.remove(key).is_some();
     if at_ms.is_some_and(|at_ms| at_ms <= cx.now_ms) && !cx.batch.role_is_replica && !cx.session.must_obey() {
@@ -249,12 +252,19 @@ impl<'a> Migration<'a> {
         let mut present = Vec::new();
         for &key in &self.keys {
             let Some(entry) = cx.keys.peek(key) else { continue };
-            let ttl_ms = entry.expire_at_ms().map_or(0, |at_ms| (at_ms - now_ms).max(1));
+            let (ttl_ms, is_absolute) = match entry.expire_at_ms() {
+                None => (0, false),
+                Some(at_ms @ VERY_LATE_MS..) => (at_ms, true),
+                Some(at_ms) => (at_ms.saturating_sub(now_ms).max(1), false),
+            };
             let payload = dump(entry.value(), cx.settings.rdb_compression);
             let ttl = ttl_ms.to_string();
             let mut words = vec![verb, entry.key(), ttl.as_bytes(), &payload];
             if self.replace {
                 words.push(b"REPLACE");
+            }
+            if is_absolute {
+                words.push(b"ABSTTL");
             }
             write_command(&mut out, words.into_iter());
             present.push(key);

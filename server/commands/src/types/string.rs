@@ -38,6 +38,11 @@ impl ExpiryUnit {
         WORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())).map(|(_, unit)| *unit)
     }
 
+    /// Whether this option may be given after an `earlier` one. It replaces one with the same unit.
+    fn may_follow(self, earlier: Option<(ExpiryUnit, &[u8])>) -> bool {
+        earlier.is_none_or(|(unit, _)| unit == self)
+    }
+
     /// Converts an expiry argument to an absolute time. `command` is named in the error.
     fn at_ms(self, text: &[u8], now_ms: i64, command: &str) -> Result<i64, ReplyError> {
         let n = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
@@ -180,7 +185,9 @@ impl<'a> SetOptions<'a> {
                 o.get = true;
             } else if is("KEEPTTL") && o.expiry.is_none() {
                 o.keep_ttl = true;
-            } else if let (Some(unit), false, None) = (ExpiryUnit::of(word), o.keep_ttl, o.expiry) {
+            } else if let Some(unit) =
+                ExpiryUnit::of(word).filter(|unit| !o.keep_ttl && unit.may_follow(o.expiry))
+            {
                 o.expiry = Some((unit, args.bytes()?));
             } else {
                 return Err(ReplyError::SYNTAX);
@@ -283,25 +290,25 @@ fn getdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let mut expiry = Expiry::Keep;
-    if let Some(word) = args.next_opt() {
-        expiry = match ExpiryUnit::of(word) {
-            Some(unit) => {
-                let text = args.bytes()?;
-                args.finish()?;
-                // A missing key and a wrong type are reported before an invalid time.
-                if cx.keys.peek(key).is_none() {
-                    reply_value(cx, key)?;
-                    return Ok(());
-                }
-                with_bytes(cx.keys.peek(key).map(Entry::value), |_| ())?;
-                Expiry::At(unit.at_ms(text, cx.now_ms, cx.name())?)
-            }
-            None if word.eq_ignore_ascii_case(b"PERSIST") => Expiry::Remove,
-            None => return Err(ReplyError::SYNTAX),
-        };
-        args.finish()?;
+    let (mut time, mut persist) = (None, false);
+    while let Some(word) = args.next_opt() {
+        if let Some(unit) = ExpiryUnit::of(word).filter(|unit| !persist && unit.may_follow(time)) {
+            time = Some((unit, args.bytes()?));
+        } else if word.eq_ignore_ascii_case(b"PERSIST") && time.is_none() {
+            persist = true;
+        } else {
+            return Err(ReplyError::SYNTAX);
+        }
     }
+    let expiry = match time {
+        // A missing key and a wrong type are reported before an invalid time.
+        Some((unit, text)) if cx.keys.exists(key) => {
+            with_bytes(cx.keys.peek(key).map(Entry::value), |_| ())?;
+            Expiry::At(unit.at_ms(text, cx.now_ms, cx.name())?)
+        }
+        _ if persist => Expiry::Remove,
+        _ => Expiry::Keep,
+    };
     if !reply_value(cx, key)? {
         return Ok(());
     }
