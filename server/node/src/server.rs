@@ -8,7 +8,7 @@ use crate::client::monitor::Monitors;
 use crate::client::{Gate, Mailboxes};
 use crate::cluster::Cluster;
 use crate::config::{Config, Settings};
-use crate::data::Dataset;
+use crate::data::{Dataset, Loading};
 use crate::disk::Disk;
 use crate::os::listen::Listeners;
 use crate::os::shutdown::Shutdown;
@@ -19,7 +19,7 @@ use crate::script::Scripts;
 use crate::sentinel::Sentinel;
 use crate::stats::Stats;
 use std::io;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 /// Each part uses only parts above it.
@@ -102,6 +102,42 @@ impl Server {
             active_expire: AtomicBool::new(true),
             listeners: OnceLock::new(),
         })
+    }
+
+    /// Creates a server with the same settings and users, but without keys, clients, threads or other nodes.
+    /// Nothing that happens to its keys leaves it.
+    pub fn empty_twin(&self) -> Server {
+        let (config, stats) = (self.config.clone(), Arc::new(Stats::default()));
+        let (gate, mailboxes) = (Arc::new(Gate::new(1)), Arc::new(Mailboxes::default()));
+        let data = Dataset::new(config.clone(), stats.clone(), mailboxes.clone(), gate.clone(), &self.run_id);
+        data.loading.set(Loading::No);
+        let (data, scripts) = (Arc::new(data), Arc::new(Scripts::default()));
+        let disk = Arc::new(Disk::new(data.clone(), scripts.clone(), self.started_ms));
+        let replication = Arc::new(Replication::new(disk.clone(), self.tls.clone()));
+        replication.good_replicas.store(self.replication.good_replicas.load(Relaxed), Relaxed);
+        Server {
+            acl: self.acl.clone(),
+            audit: Audit::default(),
+            monitors: Default::default(),
+            client_memory: ClientMemory::new(1),
+            addresses: Default::default(),
+            config,
+            stats,
+            tls: self.tls.clone(),
+            gate,
+            mailboxes,
+            data,
+            scripts,
+            disk,
+            replication,
+            cluster: None,
+            sentinel: None,
+            shutdown: Default::default(),
+            run_id: self.run_id.clone(),
+            started_ms: self.started_ms,
+            active_expire: AtomicBool::new(false),
+            listeners: OnceLock::new(),
+        }
     }
 
     pub fn settings(&self) -> Arc<Settings> {

@@ -1,5 +1,6 @@
 //! Statistics. Each thread has its own counters, so that threads share no cache lines. INFO adds them up.
 
+pub mod expiry;
 pub mod histogram;
 pub mod latency;
 pub mod slowlog;
@@ -179,6 +180,15 @@ pub struct Stats {
     pub sync_partial_err: AtomicU64,
     /// The number of errors in commands from the master.
     pub unexpected_errors: AtomicU64,
+    /// The number of payloads of RESTORE. Each is checked.
+    pub checked_payloads: AtomicU64,
+    /// The number of snapshots that were begun.
+    pub snapshots: AtomicU64,
+    /// How long commands had to wait while the last snapshot began.
+    pub snapshot_pause_micros: AtomicU64,
+    /// The number of AOF rewrites that have failed since the last one that has not.
+    pub failed_rewrites: AtomicU64,
+    pub expiry: expiry::ExpiryStats,
     pub peak_memory_bytes: AtomicU64,
     /// The memory in use after the start.
     pub startup_memory_bytes: AtomicU64,
@@ -242,6 +252,18 @@ impl Stats {
         self.threads.lock().iter().map(|thread| counter(thread).get()).max().unwrap_or(0)
     }
 
+    /// Records the beginning of a snapshot, for which commands had to wait.
+    pub fn count_snapshot(&self, pause: Duration) {
+        self.snapshots.fetch_add(1, Ordering::Relaxed);
+        self.snapshot_pause_micros.store(pause.as_nanos().div_ceil(1000) as u64, Ordering::Relaxed);
+    }
+
+    /// Records the end of an AOF rewrite.
+    pub fn count_rewrite(&self, has_failed: bool) {
+        let failures = if has_failed { self.failed_rewrites.load(Ordering::Relaxed) + 1 } else { 0 };
+        self.failed_rewrites.store(failures, Ordering::Relaxed);
+    }
+
     pub fn count_error(&self, code: &[u8]) {
         let mut errors = self.errors.lock();
         if let Some(count) = errors.get_mut(code) {
@@ -294,9 +316,14 @@ impl Stats {
             &self.sync_partial_ok,
             &self.sync_partial_err,
             &self.unexpected_errors,
+            &self.checked_payloads,
+            &self.snapshots,
+            &self.snapshot_pause_micros,
+            &self.failed_rewrites,
         ] {
             counter.store(0, Ordering::Relaxed);
         }
+        self.expiry.reset();
         *self.rates.lock() = Rates::default();
     }
 }

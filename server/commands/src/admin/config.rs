@@ -141,6 +141,11 @@ fn config_resetstat(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.acl.users().iter().for_each(|user| user.usage.totals.reset());
     cx.server.data.eviction.reset();
     cx.server.client_memory.evicted.store(0, Ordering::Relaxed);
+    cx.server.scripts.cache.evicted.store(0, Ordering::Relaxed);
+    let disk = &cx.server.disk;
+    for counter in [&disk.saves.saves, &disk.aof.rewrites, &disk.aof.delayed_syncs] {
+        counter.store(0, Ordering::Relaxed);
+    }
     node::data::lazyfree::reset();
     cx.server.stats.peak_memory_bytes.store(node::os::memory::used_bytes(), Ordering::Relaxed);
     cx.reply.ok();

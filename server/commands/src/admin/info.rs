@@ -10,6 +10,8 @@ mod stats;
 mod users;
 
 use crate::exec::Cx;
+use node::os::text::{breaks_line, one_line};
+use std::borrow::Cow;
 use std::fmt::{Display, Write};
 
 pub use memory::{Usage, functions_bytes};
@@ -91,10 +93,15 @@ impl Text {
         let _ = write!(self.0, "# {title}\r\n");
     }
 
+    /// Writes one line, even if the value contains text of clients. If the name does, see [`safe_name`].
     fn field(&mut self, name: &str, value: impl Display) {
         self.0.push_str(name);
         self.0.push(':');
+        let start = self.0.len();
         let _ = write!(self.0, "{value}");
+        if let Cow::Owned(escaped) = one_line(&self.0[start..]) {
+            self.0.replace_range(start.., &escaped);
+        }
         self.0.push_str("\r\n");
     }
 
@@ -115,6 +122,11 @@ impl Text {
     fn ok_or_err(&mut self, name: &str, ok: bool) {
         self.field(name, if ok { "ok" } else { "err" });
     }
+}
+
+/// Returns text of a client as a part of a field's name. As in Redis, `_` replaces what has a meaning in INFO.
+fn safe_name(text: &[u8]) -> String {
+    String::from_utf8_lossy(text).replace(|c| matches!(c, ':' | '#') || breaks_line(c), "_")
 }
 
 /// The sections that a Sentinel has.

@@ -88,6 +88,9 @@ fn lolwut(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn slowlog_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     const COUNT_DEFAULT: i64 = 10;
+    if args.left() > 1 {
+        return Err(ReplyError::subcommand_syntax(cx.argv.get(0), cx.argv.get(1)));
+    }
     let count = match args.peek() {
         None => COUNT_DEFAULT,
         Some(_) => args
@@ -96,7 +99,6 @@ fn slowlog_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             .filter(|&count| count >= -1)
             .ok_or(ReplyError::fixed("ERR count should be greater than or equal to -1"))?,
     };
-    args.finish()?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let reply = &mut cx.reply;
     cx.server.stats.slowlog.show(count, |count, entries| {

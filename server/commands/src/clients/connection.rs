@@ -178,8 +178,8 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.data.pubsub.forget(cx.session);
     cx.server.data.tracking.end(cx.session);
     cx.server.monitors.remove(cx.session);
-    // Removes all other flags. These say how the client is connected, which RESET does not change.
-    cx.session.flags &= SessionFlags::UNIX_SOCKET | SessionFlags::TLS;
+    // Removes all other flags. RESET changes neither how the client is connected, nor SCRIPT DEBUG.
+    cx.session.flags &= SessionFlags::UNIX_SOCKET | SessionFlags::TLS | SessionFlags::DEBUGS_ON_COPY;
     cx.session.log_out(&cx.server.acl);
     cx.session.request = Some(Box::new(Request::UserChanged));
     cx.session.resp = Resp::V2;

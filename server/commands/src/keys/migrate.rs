@@ -11,7 +11,6 @@ use protocol::number::parse_i64;
 use protocol::reply::write_command;
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -78,6 +77,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if ttl_ms < 0 {
         return Err(ReplyError::fixed("ERR Invalid TTL value, must be >= 0"));
     }
+    cx.server.stats.checked_payloads.fetch_add(1, Ordering::Relaxed);
     let unverified = cx.server.config.switches.skip_checksums.load(Ordering::Relaxed);
     let restore = if unverified { restore_unverified } else { restore };
     let value = restore(payload, &cx.settings.limits).map_err(|error| match error {
@@ -163,12 +163,11 @@ struct Target {
 impl Target {
     fn connect(
         tls: Option<&Arc<ClientConfig>>,
-        host: &str,
-        port: u16,
+        (host, port): (&str, u16),
+        source: &str,
         timeout: Duration,
     ) -> io::Result<Target> {
-        let address = (host, port).to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
-        let stream = TcpStream::connect_timeout(&address, timeout)?;
+        let stream = node::os::connect::to_host(host, port, source, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
@@ -282,7 +281,8 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let host = String::from_utf8_lossy(migration.host).into_owned();
     let port = parse_i64(migration.port).and_then(|port| u16::try_from(port).ok());
     let port = port.ok_or(ReplyError::NOT_INTEGER)?;
-    let name = format!("{host}:{port}");
+    let source = &cx.settings.bind_source_addr;
+    let name = format!("{host}:{port} from {source}");
     let now = node::os::clock::monotonic();
     // The target may have closed a cached connection in the meantime. In this case, a new one is used.
     if let Some(target) = CACHE.take(&name, now)
@@ -291,7 +291,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return outcome;
     }
     let tls = cx.server.tls.client(cx.settings.tls.cluster);
-    let target = tls.and_then(|tls| Target::connect(tls.as_ref(), &host, port, migration.timeout));
+    let target = tls.and_then(|tls| Target::connect(tls.as_ref(), (&host, port), source, migration.timeout));
     let target = target.map_err(|error| {
         // Redis connects without waiting, so it reports a refused connection as an error while writing.
         ReplyError::fixed(match error.kind() {

@@ -2,9 +2,10 @@
 
 use crate::common::help::{container, help};
 use crate::common::prelude::*;
+use crate::scripting::debug_session;
 use crate::scripting::run::{Task, run};
 use node::client::session::Request;
-use node::script::cache::{Script, Sha};
+use node::script::cache::{Retention, Script, Sha};
 use node::script::engine::Code;
 use protocol::Argv;
 use std::sync::Arc;
@@ -31,6 +32,9 @@ fn run_script(
     let (text, numkeys) = (args.bytes()?, args.i64()?);
     let (keys, args) = keys_and_args(argv, numkeys)?;
     let script = find(cx, text)?;
+    if cx.session.is(SessionFlags::DEBUGS_ON_COPY) {
+        return debug_session::start(cx, script, argv, keys.len(), read_only);
+    }
     let task = Task {
         code: Code::Script(&script),
         flags: script.flags,
@@ -39,12 +43,18 @@ fn run_script(
         argv,
         keys,
         args,
+        sandbox: None,
     };
     run(cx, &task)
 }
 
-fn load(cx: &Cx<'_>, body: &[u8]) -> Result<Arc<Script>, ReplyError> {
-    cx.server.scripts.load(body).map_err(|text| ReplyError::new([b"ERR ", &text[..]].concat()))
+fn load(cx: &Cx<'_>, body: &[u8], retention: Retention) -> Result<Arc<Script>, ReplyError> {
+    cx.server.scripts.load(body, retention).map_err(|text| ReplyError::new([b"ERR ", &text[..]].concat()))
+}
+
+fn by_text(cx: &Cx<'_>, body: &[u8]) -> Result<Arc<Script>, ReplyError> {
+    // Masters before Redis 7 can send EVALSHA for any script that they have sent before.
+    load(cx, body, if cx.session.must_obey() { Retention::Pinned } else { Retention::Evictable })
 }
 
 fn by_sha(cx: &Cx<'_>, sha: &[u8]) -> Result<Arc<Script>, ReplyError> {
@@ -55,11 +65,11 @@ fn by_sha(cx: &Cx<'_>, sha: &[u8]) -> Result<Arc<Script>, ReplyError> {
 }
 
 fn eval(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    run_script(cx, args, false, load)
+    run_script(cx, args, false, by_text)
 }
 
 fn eval_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    run_script(cx, args, true, load)
+    run_script(cx, args, true, by_text)
 }
 
 fn evalsha(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -71,7 +81,7 @@ fn evalsha_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn script_load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let script = load(cx, args.bytes()?)?;
+    let script = load(cx, args.bytes()?, Retention::Pinned)?;
     cx.reply.bulk(script.sha.as_bytes());
     Ok(())
 }
@@ -79,7 +89,7 @@ fn script_load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn script_exists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.array(args.left());
     for sha in args.rest() {
-        let exists = Sha::parse(sha).is_some_and(|sha| cx.server.scripts.cache.get(&sha).is_some());
+        let exists = Sha::parse(sha).is_some_and(|sha| cx.server.scripts.cache.contains(&sha));
         cx.reply.integer(i64::from(exists));
     }
     Ok(())
@@ -103,24 +113,18 @@ fn script_kill(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Only SYNC is supported, which keeps a script's changes. YES would need a fork to discard them.
 fn script_debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    if args.flag("NO") {
-        cx.session.debugger = None;
-        cx.reply.ok();
-        return Ok(());
-    }
-    if args.flag("SYNC") {
+    let on_copy = args.flag("YES");
+    if on_copy || args.flag("SYNC") {
         cx.session.request = Some(Box::new(Request::Debug));
-        cx.reply.ok();
-        return Ok(());
+    } else if args.flag("NO") {
+        cx.session.debugger = None;
+    } else {
+        return Err(ReplyError::fixed("ERR Use SCRIPT DEBUG YES/SYNC/NO"));
     }
-    if args.flag("YES") {
-        return Err(ReplyError::fixed(
-            "ERR Scripts can be debugged with SYNC only, as there is no fork here",
-        ));
-    }
-    Err(ReplyError::fixed("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
+    cx.session.flags.set(SessionFlags::DEBUGS_ON_COPY, on_copy);
+    cx.reply.ok();
+    Ok(())
 }
 
 fn script_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -128,7 +132,7 @@ fn script_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "DEBUG (YES|SYNC|NO)",
-            "    Debugs the next script, with SYNC: what it changes stays. There is no YES, which would need a fork.",
+            "    Debugs the next script: with YES on a copy of its keys, with SYNC on the dataset.",
             "EXISTS <sha1> [<sha1> ...]",
             "    Tells for each script whether it is in the cache.",
             "FLUSH [ASYNC|SYNC]",

@@ -27,6 +27,7 @@ fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult 
         argv,
         keys,
         args,
+        sandbox: None,
     };
     run(cx, &task)
 }

@@ -1,5 +1,7 @@
 //! EVAL, FCALL, FUNCTION, SCRIPT, and the commands that scripts call.
 
+mod debug_session;
 pub mod eval;
 pub mod function;
 pub mod run;
+mod sandbox;

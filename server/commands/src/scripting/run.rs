@@ -5,6 +5,7 @@ use crate::exec::checks::Checked;
 use crate::exec::dispatch::{Timer, call};
 use crate::exec::rights;
 use crate::exec::route;
+use crate::scripting::sandbox::Sandbox;
 use node::acl::Context;
 use node::client::SessionFlags;
 use node::client::conn::ExclusiveAccess;
@@ -42,6 +43,8 @@ pub struct Task<'a> {
     pub argv: Argv<'a>,
     pub keys: Argv<'a>,
     pub args: Argv<'a>,
+    /// Set if the script is debugged on a copy of the keys.
+    pub sandbox: Option<&'a Sandbox>,
 }
 
 impl Task<'_> {
@@ -256,7 +259,9 @@ impl<'r, 'c> Run<'r, 'c> {
             self.cx.session.debugger = self.debugger.take();
         } else if let Some(debugger) = &mut self.debugger {
             debugger.end();
-            log::notice("Redis synchronous debugging eval session ended");
+            if self.task.sandbox.is_none() {
+                log::notice("Redis synchronous debugging eval session ended");
+            }
             // The closed connection tells the client that the session has ended.
             self.cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
         }
@@ -501,6 +506,10 @@ impl Host for Run<'_, '_> {
             return CallResult::Abort;
         }
         let checked = self.check_call(argv).and_then(|command| {
+            if let Some(sandbox) = self.task.sandbox {
+                let prepared = sandbox.prepare(&mut self.cx.keys, command, argv);
+                prepared.map_err(|reason| CallResult::Refused(reason.text()))?;
+            }
             self.check_and_lock_keys(command, argv)?;
             Ok(command)
         });
@@ -552,6 +561,15 @@ impl Host for Run<'_, '_> {
     fn tick(&mut self) -> Verdict {
         if self.stop_reason.is_some() {
             return Verdict::Abort;
+        }
+        if let (Some(debugger), Some(_)) = (&mut self.debugger, self.task.sandbox) {
+            // Nobody waits for this script, and SCRIPT KILL does not reach it.
+            debugger.stop_if_slow(self.cx.settings.busy_reply_threshold_ms);
+            if debugger.is_disconnected() {
+                self.stop_reason = Some(StopReason::Killed);
+                return Verdict::Abort;
+            }
+            return Verdict::Continue;
         }
         if let Some(debugger) = &mut self.debugger
             && self.cx.server.shutdown.is_asked()

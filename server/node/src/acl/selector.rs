@@ -300,7 +300,7 @@ impl Selector {
         args.iter().any(|arg| arg.as_bytes().eq_ignore_ascii_case(argv.get(1)))
     }
 
-    fn allows_key(&self, key: &[u8], flags: KeyFlags) -> bool {
+    pub(super) fn allows_key(&self, key: &[u8], flags: KeyFlags) -> bool {
         let needed = KeyRights::needed(flags);
         self.keys.iter().any(|known| known.rights.cover(needed) && glob::matches(&known.pattern, key))
     }

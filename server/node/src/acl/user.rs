@@ -4,6 +4,7 @@ use super::error::RuleError;
 use super::limits::Limits;
 use super::selector::{DenialReason, Selector};
 use super::usage::Usage;
+use crate::command::spec::KeyFlags;
 use crate::command::table::{Command, table};
 use crate::config::bytes::bytes_of;
 use arc_swap::ArcSwap;
@@ -236,6 +237,11 @@ impl Rules {
             }
         }
         Err(denied)
+    }
+
+    /// Whether one selector allows reading a key, with whatever command.
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        self.selectors().any(|s| s.reads_all_keys() || s.allows_key(key, KeyFlags::ACCESS))
     }
 
     /// Whether one selector allows the command and allows reading all keys.

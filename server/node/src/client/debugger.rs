@@ -1,4 +1,4 @@
-//! A debugging session: SCRIPT DEBUG SYNC, then EVAL. While the script is stopped at a line, the debugger
+//! A debugging session: SCRIPT DEBUG YES or SYNC, then EVAL. While the script is stopped at a line, the debugger
 //! reads commands from the client's socket. They are RESP arrays, and the replies are arrays of status lines.
 //!
 //! Commands that need the interpreter are returned to it as an [`Act`].
@@ -6,7 +6,7 @@
 use crate::client::Socket;
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The number of lines that `list` shows before and after the current one.
 const CONTEXT: i64 = 5;
@@ -18,6 +18,8 @@ const WORD_BYTES: usize = 1024;
 const WORDS: usize = 1024;
 /// How long to wait for a client that does not read.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time after which a script counts as slow if `busy-reply-threshold` is 0.
+const SLOW_MS: u64 = 5000;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub struct Debugger {
@@ -28,8 +30,10 @@ pub struct Debugger {
     current: usize,
     /// Stop at the next line.
     steps: bool,
-    /// Stop because redis.breakpoint() was called.
-    asked: bool,
+    /// Stop at the next line for this reason.
+    stop_reason: Option<&'static str>,
+    /// When the script last began to run. `None` while it is stopped.
+    running_since: Option<Instant>,
     logs: Vec<Vec<u8>>,
     /// 0 for no limit.
     len_max: usize,
@@ -65,7 +69,8 @@ impl Debugger {
             breakpoints: BTreeSet::new(),
             current: 0,
             steps: true,
-            asked: false,
+            stop_reason: None,
+            running_since: None,
             logs: Vec::new(),
             len_max: LEN_MAX,
             knows_maxlen: false,
@@ -94,7 +99,19 @@ impl Debugger {
     }
 
     pub fn ask_to_stop(&mut self) {
-        self.asked = true;
+        self.stop_reason = Some("redis.breakpoint() called");
+    }
+
+    /// Stops the script at the next line if it has run for more than `threshold_ms` since its last stop.
+    pub fn stop_if_slow(&mut self, threshold_ms: u64) {
+        let threshold = Duration::from_millis(if threshold_ms == 0 { SLOW_MS } else { threshold_ms });
+        if self.running_since.is_some_and(|since| since.elapsed() > threshold) {
+            self.stop_reason = Some("timeout reached, infinite loop?");
+        }
+    }
+
+    pub fn is_disconnected(&self) -> bool {
+        self.disconnected
     }
 
     /// Sets whether the commands that the script calls are shown.
@@ -106,17 +123,12 @@ impl Debugger {
     pub fn arrive(&mut self, line: usize) -> bool {
         self.current = line;
         let at_breakpoint = self.breakpoints.contains(&line);
-        if self.disconnected || !(self.steps || at_breakpoint || self.asked) {
+        if self.disconnected || !(self.steps || at_breakpoint || self.stop_reason.is_some()) {
             return false;
         }
-        let reason = if self.asked {
-            "redis.breakpoint() called"
-        } else if at_breakpoint {
-            "break point"
-        } else {
-            "step over"
-        };
-        (self.steps, self.asked) = (false, false);
+        let reason =
+            self.stop_reason.take().unwrap_or(if at_breakpoint { "break point" } else { "step over" });
+        (self.steps, self.running_since) = (false, None);
         self.log(&format!("* Stopped at {line}, stop reason = {reason}"));
         self.log_source(line);
         self.send();
@@ -194,8 +206,10 @@ impl Debugger {
             }
         };
         let act = self.act(&words);
-        if matches!(act, Act::Done) {
-            self.send();
+        match act {
+            Act::Done => self.send(),
+            Act::Resume => self.running_since = Some(crate::os::clock::monotonic()),
+            _ => {}
         }
         act
     }
@@ -339,7 +353,7 @@ const HELP: &[&str] = &[
     "[e]val <code>        Run some Lua code.",
     "[r]edis <cmd>        Run a command of the server.",
     "[m]axlen [len]       Cut off values and replies at this length; 0 for no limit.",
-    "[a]bort              End the script. What it has changed stays so.",
+    "[a]bort              End the script. With SYNC, its changes stay.",
     "",
     "A script can call:",
     "redis.debug()        Shows values here.",

@@ -49,6 +49,8 @@ bitflags::bitflags! {
         const LIMITED = 1 << 19;
         /// The connection was accepted above `maxclients`, and its user has not been checked yet.
         const RESERVED = 1 << 20;
+        /// SCRIPT DEBUG YES: no script of EVAL may run on the dataset.
+        const DEBUGS_ON_COPY = 1 << 21;
     }
 }
 
@@ -106,7 +108,7 @@ pub enum Request {
     FullSync { needs_length: bool, expects_fullresync: bool },
     /// Handles REPLCONF ACK of a replica.
     Ack { offset: u64, on_disk: Option<u64> },
-    /// Handles SCRIPT DEBUG SYNC.
+    /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,
     /// Handles REPLCONF GETACK of the master, which gets a reply.
     AckMaster,

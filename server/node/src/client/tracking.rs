@@ -36,9 +36,12 @@ impl TrackingOptions {
 }
 
 /// An invalidation message.
+#[derive(Clone)]
 pub struct Invalidation {
     /// The keys as a RESP array; `None` means that all keys are invalid.
     pub keys: Option<Arc<[u8]>>,
+    /// For BCAST, the same keys one by one. The client has not read them, so its user may lack the permission.
+    pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::client::SessionFlags;
 use crate::client::memory::Footprint;
 use crate::client::subscriptions::SubscriptionKind;
 use crate::config::{BufferLimit, Settings};
+use crate::os::text::one_line;
 use protocol::Argv;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -133,7 +134,7 @@ impl<'a> View<'a> {
         line.number(" tot-mem=", held.total);
         line.text(" events=", events);
         line.text(" cmd=", command);
-        line.text(" user=", &String::from_utf8_lossy(s.user_name()));
+        line.text(" user=", &one_line(&String::from_utf8_lossy(s.user_name())));
         line.number(" redir=", redirect(s));
         line.number(" resp=", s.resp.number());
         line.text(" lib-name=", &s.lib_name);

@@ -25,6 +25,8 @@ pub enum Wait {
     Delayed,
     /// The client has sent a wrong password, and gets the reply later.
     LoginFailed,
+    /// Another thread runs the client's script in the debugger, reads from its socket, and sends the last reply.
+    Debugged,
 }
 
 impl Wait {
@@ -35,7 +37,7 @@ impl Wait {
 
     /// Whether nothing is read from the client's socket meanwhile.
     pub fn stops_reading(&self) -> bool {
-        matches!(self, Wait::Delayed | Wait::LoginFailed)
+        matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Debugged)
     }
 }
 

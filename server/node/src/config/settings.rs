@@ -32,7 +32,7 @@ impl BufferLimit {
             *soft_since_ms = None;
             return false;
         }
-        now_ms - *soft_since_ms.get_or_insert(now_ms) > self.soft_seconds as i64 * 1000
+        now_ms - *soft_since_ms.get_or_insert(now_ms) > (self.soft_seconds as i64).saturating_mul(1000)
     }
 
     /// Returns the same limits, but none below `bytes`.

@@ -6,6 +6,7 @@ use super::keys::remove_fields;
 use super::lazyfree::drop_entry;
 use super::removed::RemovalReason;
 use crate::os::clock;
+use crate::stats::expiry::Sample;
 use crate::stats::latency::Event;
 use crate::threads::sync::MutexGuard;
 use keyspace::expire::{ExpireCycle, FieldCycle, Step};
@@ -45,18 +46,23 @@ impl Dataset {
         let started = clock::monotonic();
         let mut effects = Effects::default();
         effects.begin(self.log.is_active());
+        let mut sample = Sample::default();
         run_cycle(started, budget, || {
             let now_ms = self.batch_clocks.earliest(&self.gate, now_ms);
-            cycle.step(&self.keyspace, now_ms, STEP, |slot, key| {
+            let step = cycle.step(&self.keyspace, now_ms, STEP, |slot, key| {
                 let entry = slot.remove(key);
                 if RemovalReason::Expired.is_lazy(&settings) {
                     entry.into_iter().for_each(drop_entry);
                 }
                 self.removed(slot, key, RemovalReason::Expired, &mut effects);
                 self.publish_effects(slot, &mut effects);
-            })
+            });
+            step.inspect(|step| sample.add(step))
         });
-        let micros = started.elapsed().as_micros() as u64;
+        let took = started.elapsed();
+        let has_expiries = |db| self.keyspace.db(db).is_some_and(|db| db.expires() > 0);
+        self.stats.expiry.note(&sample, took, budget, has_expiries);
+        let micros = took.as_micros() as u64;
         self.stats.latency.note(settings.latency_monitor_threshold_ms, Event::ExpireCycle, micros);
         effects.expired
     }

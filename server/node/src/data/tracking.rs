@@ -226,12 +226,14 @@ impl Tracking {
                 let keys = latest.take().filter(|_| is_same).unwrap_or_else(|| array([&**key].into_iter()));
                 latest_key = Some(key);
                 latest = Some(keys.clone());
-                invalidated.push((*client, thread, Invalidation { keys: Some(keys) }));
+                invalidated.push((*client, thread, Invalidation { keys: Some(keys), unread: None }));
             }
         }
         if changes.flushed {
             invalidated.extend(
-                clients.iter().map(|(&client, &(thread, _))| (client, thread, Invalidation { keys: None })),
+                clients.iter().map(|(&client, &(thread, _))| {
+                    (client, thread, Invalidation { keys: None, unread: None })
+                }),
             );
         }
         drop(clients);
@@ -263,26 +265,18 @@ impl Tracking {
         invalidated: &mut Vec<(u64, usize, Invalidation)>,
     ) {
         for (prefix, listeners) in self.prefixes.read().iter() {
-            let mut keys: BTreeMap<&[u8], bool> = BTreeMap::new();
+            let mut keys: BTreeMap<&Arc<[u8]>, bool> = BTreeMap::new();
             for (key, by_client) in changes.all.iter().filter(|(key, _)| key.starts_with(prefix)) {
                 keys.insert(key, *by_client);
             }
-            if keys.is_empty() {
-                continue;
-            }
-            let all = array(keys.keys().copied());
+            let Some(all) = broadcast(keys.keys().copied()) else { continue };
             for listener in listeners {
-                let keys = if listener.no_loop && listener.client == id {
-                    let others: Vec<&[u8]> =
-                        keys.iter().filter(|(_, by_client)| !**by_client).map(|(key, _)| *key).collect();
-                    if others.is_empty() {
-                        continue;
-                    }
-                    array(others.into_iter())
+                let message = if listener.no_loop && listener.client == id {
+                    broadcast(keys.iter().filter(|(_, by_client)| !**by_client).map(|(key, _)| *key))
                 } else {
-                    all.clone()
+                    Some(all.clone())
                 };
-                invalidated.push((listener.client, listener.thread, Invalidation { keys: Some(keys) }));
+                invalidated.extend(message.map(|message| (listener.client, listener.thread, message)));
             }
         }
     }
@@ -346,16 +340,36 @@ fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
     bytes.into()
 }
 
-/// Sends an invalidation to a client with tracking, or to the client that it redirects to.
+/// Creates a message for clients in BCAST mode. `None` if there are no keys.
+fn broadcast<'a>(keys: impl Iterator<Item = &'a Arc<[u8]>>) -> Option<Invalidation> {
+    let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
+    let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;
+    Some(Invalidation { keys: Some(encoded), unread: Some(Arc::new(keys)) })
+}
+
+/// Sends an invalidation to a client with tracking, or to the client that it redirects to. It names only keys
+/// that the client's user has read or may read.
 pub fn give(mailboxes: &Mailboxes, session: &mut Session, invalidation: &Invalidation, out: &mut Vec<u8>) {
     let Some(options) = &session.tracking else { return };
     let null = if session.resp == Resp::V3 { b"_\r\n".as_slice() } else { b"$-1\r\n" };
+    let mut keys = invalidation.keys.clone();
+    if let (Some(unread), Some(user)) = (&invalidation.unread, &session.user)
+        && session.is(SessionFlags::RESTRICTED)
+    {
+        let rules = user.rules();
+        let readable: Vec<&[u8]> =
+            unread.iter().map(|key| &**key).filter(|key| rules.may_read(key)).collect();
+        if readable.is_empty() {
+            return;
+        }
+        keys = Some(array(readable.into_iter()));
+    }
     if let Some((target, thread)) = options.redirect {
-        let keys = invalidation.keys.clone().unwrap_or_else(|| null.into());
+        let keys = keys.unwrap_or_else(|| null.into());
         let origin = (session.id, session.thread);
         mailboxes.post(thread, Mail::Redirected { client: target, origin, keys });
     } else if session.resp == Resp::V3 {
-        write_push(out, invalidation.keys.as_deref().unwrap_or(null));
+        write_push(out, keys.as_deref().unwrap_or(null));
     }
 }
 

@@ -128,8 +128,10 @@ pub fn cron(disk: &Arc<Disk>, settings: &Settings, now_ms: i64) {
     let retried = persistence.last_try_ms.load(Ordering::Relaxed);
     let may_try =
         persistence.last_bgsave_ok.load(Ordering::Relaxed) || clock::steady_ms() - retried > RETRY_MS;
-    let due =
-        settings.save.iter().find(|save| changes >= save.changes.max(1) && since_ms > save.seconds * 1000);
+    let due = settings
+        .save
+        .iter()
+        .find(|save| changes >= save.changes.max(1) && since_ms > save.seconds.saturating_mul(1000));
     let may_try = may_try && !disk.data.loading.is_alone() && !disk.aof.is_rewriting();
     if let Some(save) = due.filter(|_| may_try) {
         crate::os::log::notice(&format!("{} changes in {} seconds. Saving...", save.changes, save.seconds));

@@ -1,5 +1,5 @@
 //! The log. Lines have the format of Redis, `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, and its texts, because tools
-//! search for them.
+//! search for them. A message is one line, whatever text of clients it contains.
 //!
 //! Messages are events of the crate `tracing`, which three formatters receive:
 //!
@@ -10,6 +10,7 @@
 //! | syslog, besides | `syslog-enabled` |
 
 use crate::os::clock;
+use crate::os::text::one_line;
 use parking_lot::RwLock;
 use std::ffi::CString;
 use std::fmt;
@@ -174,11 +175,11 @@ impl<S: Subscriber> Layer<S> for Formatter {
         raw(&if self.is_json {
             json_line(now_ms, role, level, &message.0)
         } else {
-            redis_line(now_ms, role, level, &message.0)
+            redis_line(now_ms, role, level, &one_line(&message.0))
         });
         if let Some(syslog) = SYSLOG.get() {
             // An error of the log cannot be logged.
-            let _ = syslog.make_writer_for(event.metadata()).write_all(message.0.as_bytes());
+            let _ = syslog.make_writer_for(event.metadata()).write_all(one_line(&message.0).as_bytes());
         }
     }
 }

@@ -2,6 +2,7 @@
 //! process.
 
 pub mod clock;
+pub mod connect;
 pub mod crash;
 pub mod files;
 pub mod limits;
@@ -14,5 +15,6 @@ pub mod shutdown;
 pub mod socket;
 pub mod supervised;
 pub mod surplus;
+pub mod text;
 pub mod title;
 pub mod tls;

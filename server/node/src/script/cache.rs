@@ -9,6 +9,10 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+/// The maximum number of scripts that only EVAL has added, as in Valkey 8. Clients that write values into their
+/// scripts would otherwise fill the memory.
+const EVICTABLE_MAX: usize = 500;
+
 /// The SHA1 of a script, as 40 hex digits in lower case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Sha([u8; 40]);
@@ -91,49 +95,112 @@ pub struct Script {
     /// The length of the first line if that is not Lua code.
     pub head_len: usize,
     pub reach: KeyAccess,
+    /// The number of its last use among those of evictable scripts. 0 if it never was one.
+    last_use: AtomicU64,
 }
 
 impl Script {
     pub fn new(body: &[u8], sha: Sha) -> Result<Script, Vec<u8>> {
         let (flags, head_len) = flags::of_script(body)?;
         let reach = KeyAccess::of(&body[head_len..]);
-        Ok(Script { sha, body: body.into(), flags, head_len, reach })
+        Ok(Script { sha, body: body.into(), flags, head_len, reach, last_use: AtomicU64::new(0) })
     }
 
     pub fn code(&self) -> &[u8] {
         &self.body[self.head_len..]
     }
+
+    fn memory_bytes(&self) -> u64 {
+        (size_of::<Script>() + self.body.len()) as u64
+    }
+}
+
+/// How long a script stays in the cache.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Retention {
+    /// Until SCRIPT FLUSH.
+    Pinned,
+    /// Until [`EVICTABLE_MAX`] other such scripts were used more recently.
+    Evictable,
 }
 
 #[derive(Default)]
 pub struct ScriptCache {
-    scripts: RwLock<HashMap<Sha, Arc<Script>>>,
+    entries: RwLock<Entries>,
+    /// Counts the uses of evictable scripts.
+    uses: AtomicU64,
     /// Incremented by each flush. Threads then drop the scripts they have compiled.
     epoch: AtomicU64,
     bytes: AtomicU64,
+    /// The number of evicted scripts, for INFO.
+    pub evicted: AtomicU64,
+}
+
+#[derive(Default)]
+struct Entries {
+    by_sha: HashMap<Sha, Arc<Script>>,
+    evictable: Vec<Arc<Script>>,
 }
 
 impl ScriptCache {
+    /// Returns a script that is about to run.
     pub fn get(&self, sha: &Sha) -> Option<Arc<Script>> {
-        self.scripts.read().get(sha).cloned()
-    }
-
-    /// As [`ScriptCache::get`], but returns only the flags.
-    pub fn flags_of(&self, sha: &Sha) -> Option<ScriptFlags> {
-        self.scripts.read().get(sha).map(|script| script.flags)
-    }
-
-    pub fn add(&self, script: Arc<Script>) {
-        let bytes = (size_of::<Script>() + script.body.len()) as u64;
-        if self.scripts.write().insert(script.sha, script).is_none() {
-            self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let script = self.entries.read().by_sha.get(sha).cloned()?;
+        let last_use = script.last_use.load(Ordering::Relaxed);
+        if last_use != 0 && last_use != self.uses.load(Ordering::Relaxed) {
+            self.note_use(&script);
         }
+        Some(script)
+    }
+
+    fn note_use(&self, script: &Script) {
+        script.last_use.store(self.uses.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
+
+    pub fn contains(&self, sha: &Sha) -> bool {
+        self.entries.read().by_sha.contains_key(sha)
+    }
+
+    pub fn flags_of(&self, sha: &Sha) -> Option<ScriptFlags> {
+        self.entries.read().by_sha.get(sha).map(|script| script.flags)
+    }
+
+    /// Adds a script. If the cache has it already, this can only pin it.
+    pub fn add(&self, script: Arc<Script>, retention: Retention) {
+        let mut entries = self.entries.write();
+        if entries.by_sha.contains_key(&script.sha) {
+            if retention == Retention::Pinned {
+                entries.evictable.retain(|other| other.sha != script.sha);
+            }
+            return;
+        }
+        if retention == Retention::Evictable {
+            if entries.evictable.len() >= EVICTABLE_MAX {
+                self.evict(&mut entries);
+            }
+            self.note_use(&script);
+            entries.evictable.push(script.clone());
+        }
+        self.bytes.fetch_add(script.memory_bytes(), Ordering::Relaxed);
+        entries.by_sha.insert(script.sha, script);
+    }
+
+    /// Removes the evictable script that was used least recently.
+    fn evict(&self, entries: &mut Entries) {
+        let last_use = |&at: &usize| entries.evictable[at].last_use.load(Ordering::Relaxed);
+        let Some(oldest) = (0..entries.evictable.len()).min_by_key(last_use) else { return };
+        let script = entries.evictable.swap_remove(oldest);
+        entries.by_sha.remove(&script.sha);
+        self.bytes.fetch_sub(script.memory_bytes(), Ordering::Relaxed);
+        self.evicted.fetch_add(1, Ordering::Relaxed);
     }
 
     pub fn flush(&self) {
-        let flushed = std::mem::take(&mut *self.scripts.write());
+        let mut entries = self.entries.write();
+        let flushed = std::mem::take(&mut *entries);
         self.epoch.fetch_add(1, Ordering::Release);
         self.bytes.store(0, Ordering::Relaxed);
+        drop(entries);
         drop(flushed);
     }
 
@@ -143,7 +210,7 @@ impl ScriptCache {
     }
 
     pub fn len(&self) -> usize {
-        self.scripts.read().len()
+        self.entries.read().by_sha.len()
     }
 
     pub fn is_empty(&self) -> bool {

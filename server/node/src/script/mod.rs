@@ -21,7 +21,7 @@ mod lua;
 mod patterns;
 pub mod reach;
 
-use cache::{Script, ScriptCache, Sha};
+use cache::{Retention, Script, ScriptCache, Sha};
 use libraries::Libraries;
 use std::sync::Arc;
 
@@ -36,14 +36,17 @@ pub struct Scripts {
 
 impl Scripts {
     /// Compiles a script and adds it to the cache. The error has no error code yet.
-    pub fn load(&self, body: &[u8]) -> Result<Arc<Script>, Vec<u8>> {
+    pub fn load(&self, body: &[u8], retention: Retention) -> Result<Arc<Script>, Vec<u8>> {
         let sha = Sha::of(body);
         if let Some(script) = self.cache.get(&sha) {
+            if retention == Retention::Pinned {
+                self.cache.add(script.clone(), retention);
+            }
             return Ok(script);
         }
         let script = Arc::new(Script::new(body, sha)?);
         engine::with(self, |engine| engine.compile(&script))?;
-        self.cache.add(script.clone());
+        self.cache.add(script.clone(), retention);
         Ok(script)
     }
 }

@@ -8,7 +8,9 @@ pub fn clients(text: &mut Text, cx: &Cx<'_>) {
     let stats = &cx.server.stats;
     let replicas = cx.server.replication.replicas().len() as i64;
     text.field("connected_clients", stats.connected.load(Relaxed) - replicas);
-    text.field("cluster_connections", 0);
+    // As in Redis, two for each other node, whether they are connected or not.
+    let nodes = cx.server.cluster.as_ref().map_or(1, |cluster| cluster.view(|machine| machine.known_nodes()));
+    text.field("cluster_connections", 2 * nodes.saturating_sub(1));
     text.field("maxclients", cx.settings.maxclients);
     let (input_max, output_max) = cx.server.client_memory.recent_max();
     text.field("client_recent_max_input_buffer", input_max);

@@ -106,7 +106,7 @@ pub fn memory(text: &mut Text, cx: &Cx<'_>) {
     text.field("mem_clients_slaves", usage.replicas(cx));
     text.field("mem_clients_normal", usage.clients);
     text.field("mem_cluster_links", usage.links);
-    text.zeros(&["mem_aof_buffer"]);
+    text.field("mem_aof_buffer", cx.server.data.aof_behind_bytes());
     text.field("mem_allocator", ALLOCATOR);
     text.field("active_defrag_running", 0);
     text.field("lazyfree_pending_objects", node::data::lazyfree::pending_objects());

@@ -39,14 +39,14 @@ pub fn persistence(text: &mut Text, cx: &Cx<'_>) {
     text.field("aof_current_rewrite_time_sec", if aof.is_rewriting() { snapshot.seconds } else { -1 });
     text.ok_or_err("aof_last_bgrewrite_status", !aof.last_rewrite_failed.load(Relaxed));
     text.field("aof_rewrites", aof.rewrites.load(Relaxed));
-    text.field("aof_rewrites_consecutive_failures", 0);
+    text.field("aof_rewrites_consecutive_failures", cx.server.stats.failed_rewrites.load(Relaxed));
     text.ok_or_err("aof_last_write_status", persistence.aof_write_ok.load(Relaxed));
     text.field("aof_last_cow_size", copied_bytes);
     text.zeros(&["module_fork_in_progress", "module_fork_last_cow_size"]);
     if cx.settings.appendonly {
         text.field("aof_current_size", aof.current_bytes.load(Relaxed));
         text.field("aof_base_size", aof.base_bytes.load(Relaxed));
-        text.field("aof_pending_rewrite", 0);
+        text.flag("aof_pending_rewrite", aof.is_scheduled(cx.settings));
         text.field("aof_buffer_length", cx.server.data.aof_behind_bytes());
         text.flag("aof_pending_bio_fsync", aof.is_syncing());
         text.field("aof_delayed_fsync", aof.delayed_syncs.load(Relaxed));

@@ -1,9 +1,10 @@
 //! The sections Stats, Commandstats, Latencystats, Errorstats and Debug.
 
-use super::Text;
+use super::{Text, safe_name};
 use crate::exec::Cx;
 use node::client::subscriptions::SubscriptionKind;
 use node::command::table::table;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub fn stats(text: &mut Text, cx: &Cx<'_>) {
@@ -17,8 +18,8 @@ pub fn stats(text: &mut Text, cx: &Cx<'_>) {
     text.field("total_net_output_bytes", stats.sum(|t| &t.net_out_bytes) + repl_out);
     text.field("total_net_repl_input_bytes", repl_in);
     text.field("total_net_repl_output_bytes", repl_out);
-    text.decimals("instantaneous_input_kbps", bytes_in as f64 / 1024.0, 2);
-    text.decimals("instantaneous_output_kbps", bytes_out as f64 / 1024.0, 2);
+    text.decimals("instantaneous_input_kbps", (bytes_in + repl_in_rate) as f64 / 1024.0, 2);
+    text.decimals("instantaneous_output_kbps", (bytes_out + repl_out_rate) as f64 / 1024.0, 2);
     text.decimals("instantaneous_input_repl_kbps", repl_in_rate as f64 / 1024.0, 2);
     text.decimals("instantaneous_output_repl_kbps", repl_out_rate as f64 / 1024.0, 2);
     text.field("rejected_connections", stats.rejected_connections.load(Relaxed));
@@ -26,8 +27,10 @@ pub fn stats(text: &mut Text, cx: &Cx<'_>) {
     text.field("sync_partial_ok", stats.sync_partial_ok.load(Relaxed));
     text.field("sync_partial_err", stats.sync_partial_err.load(Relaxed));
     text.field("expired_keys", stats.sum(|t| &t.expired));
-    text.field("expired_stale_perc", "0.00");
-    text.zeros(&["expired_time_cap_reached_count", "expire_cycle_cpu_milliseconds"]);
+    let expiry = stats.expiry.totals();
+    text.decimals("expired_stale_perc", expiry.stale_share * 100.0, 2);
+    text.field("expired_time_cap_reached_count", expiry.time_cap_reached);
+    text.field("expire_cycle_cpu_milliseconds", expiry.time.as_millis());
     text.field("evicted_keys", cx.server.data.eviction.evicted.load(Relaxed));
     text.field("evicted_clients", cx.server.client_memory.evicted.load(Relaxed));
     let (total_micros, current_micros) = cx.server.data.eviction.exceeded_micros();
@@ -55,10 +58,13 @@ pub fn stats(text: &mut Text, cx: &Cx<'_>) {
     text.field("tracking_total_prefixes", tracking.prefixes);
     text.field("unexpected_error_replies", stats.unexpected_errors.load(Relaxed));
     text.field("total_error_replies", stats.sum(|t| &t.error_replies));
-    text.field("dump_payload_sanitizations", 0);
-    text.field("total_reads_processed", stats.sum(|t| &t.reads));
-    text.field("total_writes_processed", stats.sum(|t| &t.writes));
-    text.zeros(&["io_threaded_reads_processed", "io_threaded_writes_processed"]);
+    text.field("dump_payload_sanitizations", stats.checked_payloads.load(Relaxed));
+    let (reads, writes) = (stats.sum(|t| &t.reads), stats.sum(|t| &t.writes));
+    text.field("total_reads_processed", reads);
+    text.field("total_writes_processed", writes);
+    let is_threaded = cx.settings.io_threads > 1;
+    text.field("io_threaded_reads_processed", if is_threaded { reads } else { 0 });
+    text.field("io_threaded_writes_processed", if is_threaded { writes } else { 0 });
     text.zeros(&["reply_buffer_shrinks", "reply_buffer_expands"]);
     text.field("eventloop_cycles", stats.sum(|t| &t.cycles.count));
     text.field("eventloop_duration_sum", stats.sum(|t| &t.cycles.nanos) / 1000);
@@ -71,6 +77,7 @@ pub fn stats(text: &mut Text, cx: &Cx<'_>) {
     // These fields have the names of later versions.
     text.field("client_query_buffer_limit_disconnections", stats.sum(|t| &t.query_limit_disconnections));
     text.field("client_output_buffer_limit_disconnections", stats.sum(|t| &t.output_limit_disconnections));
+    text.field("evicted_scripts", cx.server.scripts.cache.evicted.load(Relaxed));
 }
 
 pub fn commands(text: &mut Text, cx: &Cx<'_>) {
@@ -114,7 +121,12 @@ pub fn debug(text: &mut Text, cx: &Cx<'_>) {
 }
 
 pub fn errors(text: &mut Text, cx: &Cx<'_>) {
+    // Different codes can have the same name here.
+    let mut counts = BTreeMap::<String, u64>::new();
     for (code, count) in cx.server.stats.errors() {
-        text.field(&format!("errorstat_{}", String::from_utf8_lossy(&code)), format_args!("count={count}"));
+        *counts.entry(safe_name(&code)).or_default() += count;
+    }
+    for (name, count) in counts {
+        text.field(&format!("errorstat_{name}"), format_args!("count={count}"));
     }
 }

@@ -1,6 +1,6 @@
 //! The section Users, which Redis does not have: what each user consumes.
 
-use super::Text;
+use super::{Text, safe_name};
 use crate::exec::Cx;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -10,7 +10,7 @@ pub fn users(text: &mut Text, cx: &Cx<'_>) {
         let (usage, totals) = (&user.usage, &user.usage.totals);
         let get = |counter: &AtomicU64| counter.load(Relaxed);
         text.field(
-            &format!("user_{}", safe_name(&user.name)),
+            &format!("user_{}", safe_name(&user.name).replace(['=', ','], "_")),
             format_args!(
                 "connections={},memory={},commands={},input_bytes={},output_bytes={},cpu_usec={},delayed={},delays={},\
                  refused_connections={},evicted_connections={}",
@@ -27,9 +27,4 @@ pub fn users(text: &mut Text, cx: &Cx<'_>) {
             ),
         );
     }
-}
-
-/// Replaces the characters that separate fields.
-fn safe_name(name: &[u8]) -> String {
-    String::from_utf8_lossy(name).replace([':', '=', ',', '#'], "_")
 }

@@ -8,7 +8,7 @@ use keyspace::listpack::Element;
 use keyspace::types::geo::{Area, Point, Shape};
 use keyspace::types::number::parse_double;
 use keyspace::types::zset::ZSetValue;
-use node::command::table::Command;
+use node::command::spec::KeyFlags;
 use protocol::{Argv, Reply};
 
 /// The syntax of a command.
@@ -269,9 +269,6 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
     let query = Query::parse(args, form, zset.as_deref(), name)?;
-    if query.store.is_some_and(|at| !is_named(cx.command, args.argv(), at)) {
-        return Err(ReplyError::SYNTAX);
-    }
     let found = zset.as_ref().map_or(Vec::new(), |zset| query.run(zset));
     let Some(target) = target.or(query.store.map(|at| args.argv().get(at))) else {
         query.reply(reply, &found);
@@ -287,12 +284,21 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
     Ok(())
 }
 
-/// Whether the command's key specs include this argument. If STORE is given twice, they include only the
-/// first destination, so the slot of the other one is not locked.
-fn is_named(command: &Command, argv: Argv<'_>, position: usize) -> bool {
-    let mut is_named = false;
-    let all_named = command.spec.each_key(argv, |at, _| is_named |= at == position);
-    all_named.is_ok() && is_named
+/// Finds the destination of GEORADIUS or GEORADIUSBYMEMBER if its option is repeated. The last one counts, and
+/// the key specs find only the first. The options begin at `FIRST`.
+pub fn repeated_destination<const FIRST: usize>(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
+    let is = |at: usize, word: &[u8]| argv.get(at).eq_ignore_ascii_case(word);
+    let (mut at, mut last) = (FIRST, None);
+    while at + 1 < argv.len() {
+        if is(at, b"STORE") || is(at, b"STOREDIST") {
+            last = Some(at);
+            at += 1;
+        }
+        at += 1;
+    }
+    if let Some(last) = last.filter(|&last| (FIRST..last).any(|at| is(at, argv.get(last)))) {
+        f(last + 1, KeyFlags::OW | KeyFlags::UPDATE);
+    }
 }
 
 pub fn georadius(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -50,6 +50,7 @@ pub fn ask_for_rewrite(disk: &Arc<Disk>, later: bool) -> Rewrite {
         let is_wanted = disk.aof.rewrite.is_wanted(number);
         if result.is_ok() || is_wanted {
             disk.aof.last_rewrite_failed.store(result.is_err(), Ordering::Relaxed);
+            disk.data.stats.count_rewrite(result.is_err());
         }
         match result {
             Ok(()) => {

@@ -29,7 +29,7 @@ use mlua::{Either, Function, Lua, LuaOptions, StdLib, Table, Value, Variadic};
 use protocol::Argv;
 use stack::Returned;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The name of the prelude in stack frames.
@@ -46,10 +46,12 @@ const FEW_BYTES: usize = 1024;
 /// For up to this many arguments, there is a function with exactly this number of parameters.
 const COUNTED_ARGS: usize = 3;
 
-/// The maximum number of compiled scripts in a state. It can hold only 8000 references from Rust, and clients
-/// that write values into their scripts create many. Beyond the limit, all are dropped and compiled again
-/// when they are needed.
+/// The maximum number of compiled scripts in a state, which can hold only 8000 references from Rust. Beyond the
+/// limit, all are dropped and compiled again when they are needed.
 const COMPILED_MAX: usize = 4000;
+
+/// Whenever so many scripts were compiled, those that the cache has evicted are dropped.
+const COMPILED_PER_CHECK: usize = 32;
 
 /// The environment of scripts, or of functions. Both are in the same Lua state.
 struct Environment {
@@ -81,7 +83,9 @@ pub struct Interpreter {
     /// Created with the first library.
     for_functions: Option<Environment>,
     libraries: Table,
-    scripts: HashMap<Sha, Compiled>,
+    scripts: HashMap<Sha, (Compiled, Weak<Script>)>,
+    /// The number of scripts that were ever compiled.
+    compilations: usize,
     scripts_epoch: u64,
     /// By library id and function name.
     functions: HashMap<u64, HashMap<Vec<u8>, Compiled>>,
@@ -116,6 +120,7 @@ impl Interpreter {
             for_functions: None,
             libraries,
             scripts: HashMap::new(),
+            compilations: 0,
             scripts_epoch: 0,
             functions: HashMap::new(),
             libraries_epoch: 0,
@@ -128,6 +133,10 @@ impl Interpreter {
         if self.scripts.contains_key(&script.sha) {
             return Ok(());
         }
+        self.compilations += 1;
+        if self.compilations.is_multiple_of(COMPILED_PER_CHECK) {
+            self.scripts.retain(|_, (_, source)| source.strong_count() > 0);
+        }
         if self.scripts.len() >= COMPILED_MAX {
             self.scripts.clear();
         }
@@ -136,7 +145,7 @@ impl Interpreter {
             format!("Error compiling script (new function): {}", errors::plain_text(&error)).into_bytes()
         })?;
         let reaches_tables = reaches_tables(script.code());
-        self.scripts.insert(script.sha, Compiled { function, reaches_tables });
+        self.scripts.insert(script.sha, (Compiled { function, reaches_tables }, Arc::downgrade(script)));
         Ok(())
     }
 
@@ -222,7 +231,7 @@ impl Interpreter {
         let (function, sweeps, name) = match job.code {
             Code::Script(script) => {
                 self.compile_once(script)?;
-                let compiled = &self.scripts[&script.sha];
+                let (compiled, _) = &self.scripts[&script.sha];
                 (&compiled.function, compiled.reaches_tables, script.sha.as_bytes())
             }
             Code::Function(library, name) => {

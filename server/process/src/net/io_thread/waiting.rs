@@ -3,9 +3,9 @@
 use super::{Closed, MOST_WAITING_BYTES, Turn};
 use crate::net::IoThread;
 use commands::exec::dispatch::end_command;
-use node::client::Conn;
 use node::client::conn::Waiting;
 use node::client::wait::Wait;
+use node::client::{Conn, SessionFlags};
 use node::os::clock;
 use node::replication::{no_aof, on_disks, reply_on_disks};
 use node::server::Server;
@@ -56,6 +56,7 @@ impl IoThread {
         let deadline_ms = match &wait {
             // The thread that serves these clients counts them.
             Wait::Keys => conn.session.blocked.as_ref().and_then(|waiter| waiter.deadline_ms),
+            Wait::Debugged => None,
             _ => {
                 turn.server.stats.blocked.fetch_add(1, Relaxed);
                 None
@@ -69,6 +70,10 @@ impl IoThread {
         let Waiting { wait, deadline_ms, .. } = conn.waiting.take()?;
         if wait.is_polled() {
             server.stats.blocked.fetch_sub(1, Relaxed);
+        }
+        if matches!(wait, Wait::Debugged) {
+            // The connection is being closed. The debugger has another handle for the socket, and must end too.
+            conn.socket.shutdown();
         }
         conn.session.blocked = None;
         if let Some(deadline_ms) = deadline_ms {
@@ -177,6 +182,10 @@ impl IoThread {
         let Some(token) = turn.state().token_of(client) else { return };
         let Some(mut conn) = turn.state().take(token) else { return };
         self.work_for(&conn.session);
+        if conn.waiting.take_if(|waiting| matches!(waiting.wait, Wait::Debugged)).is_some() {
+            // The closed connection tells the client that the session has ended.
+            conn.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        }
         let wait = self.stop_waiting(turn.server, &mut conn);
         self.waiting.remove(token);
         if let Some(offset) = write_offset {
@@ -236,7 +245,7 @@ impl WaitCheck<'_> {
                 server.disk.snapshots.taken() > *taken || !server.disk.saves.saving.load(Relaxed)
             }
             Wait::Unpaused => !server.data.are_writes_paused(),
-            Wait::Keys | Wait::Exclusive | Wait::Delayed | Wait::LoginFailed => false,
+            Wait::Keys | Wait::Exclusive | Wait::Delayed | Wait::LoginFailed | Wait::Debugged => false,
         }
     }
 

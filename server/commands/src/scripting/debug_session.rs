@@ -1,0 +1,144 @@
+//! EVAL after SCRIPT DEBUG YES. The script runs in a [`Sandbox`], on a thread of its own, so other clients are
+//! served while it is stopped. The client's connection waits, and is closed after the script's reply.
+
+use crate::common::prelude::*;
+use crate::exec::Batch;
+use crate::exec::dispatch::rules;
+use crate::scripting::run::{Task, run};
+use crate::scripting::sandbox::Sandbox;
+use node::client::conn::ExclusiveAccess;
+use node::client::wait::Wait;
+use node::client::{IoState, Mail, Session};
+use node::command::table::Command;
+use node::data::Keys;
+use node::data::effects::Effects;
+use node::data::keys::Guards;
+use node::os::log;
+use node::script::cache::{KeyAccess, Script};
+use node::script::engine::Code;
+use node::server::Server;
+use protocol::{ArgVec, Argv, Reply};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The maximum number of sessions at a time.
+const SESSIONS_MAX: usize = 16;
+
+static SESSIONS: AtomicUsize = AtomicUsize::new(0);
+
+/// Counts a session as long as it exists.
+struct Counted;
+
+impl Counted {
+    fn new() -> Option<Counted> {
+        SESSIONS.fetch_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1)).ok().map(|_| Counted)
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        SESSIONS.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Exclusive access to the server of a sandbox, which has no clients.
+struct Alone;
+
+impl ExclusiveAccess for Alone {
+    fn threads(&mut self) -> Vec<&mut IoState> {
+        Vec::new()
+    }
+}
+
+/// The EVAL command that is debugged.
+struct Eval {
+    session: Session,
+    command: &'static Command,
+    argv: ArgVec,
+    numkeys: usize,
+    script: Arc<Script>,
+    read_only: bool,
+}
+
+/// Starts a session. If this fails, the script does not run.
+pub fn start(
+    cx: &mut Cx<'_>,
+    script: Arc<Script>,
+    argv: Argv<'_>,
+    numkeys: usize,
+    read_only: bool,
+) -> HandlerResult {
+    const NO_RESOURCES: ReplyError = ReplyError::fixed("ERR Can't start another debugging session");
+    if cx.in_transaction {
+        return Err(ReplyError::fixed("ERR Scripts can't be debugged inside a transaction"));
+    }
+    let counted = Counted::new().ok_or(NO_RESOURCES)?;
+    let mut session = cx.session.copy_for_commands();
+    session.debugger = Some(cx.session.debugger.take().ok_or(NO_RESOURCES)?);
+    let eval = Eval { session, command: cx.command, argv: argv.into(), numkeys, script, read_only };
+    let (server, thread, client) = (cx.server.clone(), cx.session.thread, cx.session.id);
+    let spawned = std::thread::Builder::new().name("debugger".into()).spawn(move || {
+        log::notice("Debugging eval session started on a copy of its keys");
+        let reply = eval.run_on_copy_of(&server);
+        log::notice("Debugging eval session ended, its changes are discarded");
+        drop(counted);
+        server.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None });
+    });
+    spawned.map_err(|_| NO_RESOURCES)?;
+    cx.wait = Some(Wait::Debugged);
+    Ok(())
+}
+
+impl Eval {
+    /// Runs the script, and returns its reply.
+    fn run_on_copy_of(mut self, original: &Arc<Server>) -> Vec<u8> {
+        let sandbox = Sandbox::new(original.clone());
+        let (server, argv, db) = (&sandbox.server, self.argv.as_argv(), self.session.db);
+        let (names, args) = (argv.tail(3).head(self.numkeys), argv.tail(3 + self.numkeys));
+        let (mut rng, mut effects, mut out) =
+            (fastrand::Rng::with_seed(node::os::random::seed()), Effects::default(), Vec::new());
+        // This also waits for the replies to earlier commands of the client, which its thread sends in its batch.
+        let exclusive = original.gate.enter_exclusive();
+        let batch = Batch::begin(original);
+        let rules = rules(&batch, &self.session, self.command);
+        let mut keys = Keys::new(&server.data, &mut rng, db, Guards::none(), true, rules, &mut effects);
+        sandbox.copy_keys(&mut keys, db, names.iter());
+        drop(exclusive);
+        let mut cx = Cx {
+            server,
+            settings: &batch.settings,
+            batch: &batch,
+            stats: &server.stats.thread(),
+            now_ms: batch.now_ms,
+            reply: Reply::new(&mut out, self.session.resp),
+            session: &mut self.session,
+            keys,
+            command: self.command,
+            argv,
+            exclusive: Some(&mut Alone),
+            wait: None,
+            in_transaction: false,
+            is_retry: false,
+            in_script: false,
+            frozen_time_us: None,
+            is_out_of_memory: false,
+            clock_read_at: None,
+            busy_server: None,
+        };
+        let task = Task {
+            code: Code::Script(&self.script),
+            flags: self.script.flags,
+            reach: &KeyAccess::default(),
+            read_only: self.read_only,
+            argv,
+            keys: names,
+            args,
+            sandbox: Some(&sandbox),
+        };
+        if let Err(error) = run(&mut cx, &task) {
+            cx.reply.out.clear();
+            cx.reply.error(&error);
+        }
+        std::mem::take(cx.reply.out)
+    }
+}

@@ -1,0 +1,108 @@
+//! The data of a script that is debugged with SCRIPT DEBUG YES.
+//!
+//! Redis forks for this. Here, the script gets a server of its own, which has no clients, replicas or files. A key
+//! is copied there when a command of the script first needs it. Large values are shared until one side changes
+//! them.
+//!
+//! **Invariant:** the commands of the script never get the real server, and this file only reads from it.
+
+use keyspace::Entry;
+use keyspace::table::Item;
+use node::command::spec::Flags;
+use node::command::table::Command;
+use node::data::Keys;
+use node::server::Server;
+use protocol::{Argv, Slot};
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The maximum number of keys in a database that is copied as a whole.
+const WHOLE_KEYS_MAX: usize = 100_000;
+
+pub struct Sandbox {
+    original: Arc<Server>,
+    pub server: Arc<Server>,
+    /// The keys that were copied or found missing, with their databases.
+    copied_keys: RefCell<HashSet<(usize, Vec<u8>)>>,
+    copied_dbs: RefCell<HashSet<usize>>,
+}
+
+/// Why a command cannot run in a sandbox.
+pub enum Unavailable {
+    Command,
+    TooManyKeys,
+}
+
+impl Unavailable {
+    pub fn text(&self) -> &'static str {
+        match self {
+            Unavailable::Command => "This command can be debugged only with SCRIPT DEBUG SYNC",
+            Unavailable::TooManyKeys => "The database has too many keys to debug this command on a copy",
+        }
+    }
+}
+
+impl Sandbox {
+    pub fn new(original: Arc<Server>) -> Sandbox {
+        let server = Arc::new(original.empty_twin());
+        Sandbox { original, server, copied_keys: RefCell::default(), copied_dbs: RefCell::default() }
+    }
+
+    /// Copies what a command can access to `copy`, the keys of the sandbox.
+    pub fn prepare(&self, copy: &mut Keys<'_>, command: &Command, argv: Argv<'_>) -> Result<(), Unavailable> {
+        let affects_server = command.has(Flags::EXCLUSIVE) && command.spec.keys.is_empty();
+        if affects_server || command.spec.flags.intersects(Flags::MOVES_KEYS | Flags::ADMIN) {
+            return Err(Unavailable::Command);
+        }
+        let reads_any_key = command.has(Flags::READONLY) && command.spec.keys.is_empty()
+            || command.has(Flags::PATTERNS) && argv.tail(2).iter().any(|arg| arg.contains(&b'*'));
+        if reads_any_key {
+            return self.copy_db(copy);
+        }
+        let mut names = Vec::new();
+        // The handler reports invalid arguments.
+        let _ = command.spec.each_key(argv, |at, _| names.push(argv.get(at)));
+        let all = 0..self.original.data.keyspace.dbs().len();
+        let dbs = if command.has(Flags::TWO_DATABASES) { all } else { copy.db..copy.db + 1 };
+        let _no_exclusive = self.original.gate.enter_background();
+        dbs.for_each(|db| self.copy_keys(copy, db, names.iter().copied()));
+        Ok(())
+    }
+
+    /// Copies keys that were not copied before.
+    ///
+    /// Requires: no other thread has exclusive access to the real server.
+    pub fn copy_keys<'k>(&self, copy: &mut Keys<'_>, db: usize, names: impl Iterator<Item = &'k [u8]>) {
+        let Some(original) = self.original.data.keyspace.db(db) else { return };
+        for key in names.filter(|key| self.is_first_access(db, key)) {
+            let entry = original.lock(Slot::of(key)).get(key).map(|entry| entry.copied(key));
+            entry.into_iter().for_each(|entry| copy.insert_entry(db, entry));
+        }
+    }
+
+    /// Copies the keys of the selected database that were not copied before.
+    fn copy_db(&self, copy: &mut Keys<'_>) -> Result<(), Unavailable> {
+        let db = copy.db;
+        let Some(original) = self.original.data.keyspace.db(db) else { return Ok(()) };
+        if self.copied_dbs.borrow().contains(&db) {
+            return Ok(());
+        }
+        if original.len() > WHOLE_KEYS_MAX {
+            return Err(Unavailable::TooManyKeys);
+        }
+        let _no_exclusive = self.original.gate.enter_background();
+        for slot in self.original.data.keyspace.used_slots(&[db]) {
+            let entries: Vec<Entry> =
+                original.lock(slot).iter().map(|entry| entry.copied(entry.key())).collect();
+            let new = entries.into_iter().filter(|entry| self.is_first_access(db, entry.key()));
+            new.for_each(|entry| copy.insert_entry(db, entry));
+        }
+        self.copied_dbs.borrow_mut().insert(db);
+        Ok(())
+    }
+
+    fn is_first_access(&self, db: usize, key: &[u8]) -> bool {
+        !self.copied_dbs.borrow().contains(&db) && self.copied_keys.borrow_mut().insert((db, key.to_vec()))
+    }
+}

@@ -1,0 +1,20 @@
+//! Text of clients in output that consists of lines.
+
+use std::borrow::Cow;
+
+/// Whether a character ends a line for some programs, such as Python's `splitlines`, or controls a terminal.
+pub fn breaks_line(c: char) -> bool {
+    c.is_control() && c != '\t' || matches!(c, '\u{2028}' | '\u{2029}')
+}
+
+/// Returns a text as one line: the characters of [`breaks_line`] are escaped, as in `\n` and `\u{1b}`.
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    if !text.contains(breaks_line) {
+        return Cow::Borrowed(text);
+    }
+    let mut line = String::with_capacity(text.len() + 8);
+    for c in text.chars() {
+        if breaks_line(c) { line.extend(c.escape_default()) } else { line.push(c) }
+    }
+    Cow::Owned(line)
+}
