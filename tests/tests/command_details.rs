@@ -242,6 +242,11 @@ fn info_counts_what_stock_counts() {
         server.call(&["HSET", "hash", "field", "value"]);
         server.ok(&[&b"RESTORE"[..], b"copy", b"0", server.call(&["DUMP", "hash"]).bytes().unwrap()]);
         is_counted("dump_payload_sanitizations");
+        let mut waiting = server.client();
+        waiting.send(&["WAIT", "1", "1000000"]);
+        is_counted("clients_in_timeout_table");
+        drop(waiting);
+        wait_until("the client is gone", SOON, || server.info("clients_in_timeout_table") == "0");
         server.call(&["BGSAVE"]);
         is_counted("total_forks");
         is_counted("rdb_saves");

@@ -8,7 +8,7 @@ pub mod slowlog;
 use crate::command::table::table;
 use crate::stats::histogram::{Distribution, Histogram};
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -174,6 +174,8 @@ pub struct Stats {
     pub connected: AtomicI64,
     pub rejected_connections: AtomicU64,
     pub blocked: AtomicI64,
+    /// The number of clients in WAIT or WAITAOF with a timeout.
+    pub timed_waits: AtomicUsize,
     pub replicas: AtomicI64,
     pub sync_full: AtomicU64,
     pub sync_partial_ok: AtomicU64,

@@ -57,6 +57,11 @@ impl IoThread {
             // The thread that serves these clients counts them.
             Wait::Keys => conn.session.blocked.as_ref().and_then(|waiter| waiter.deadline_ms),
             Wait::Debugged => None,
+            Wait::Replicas { deadline_ms, .. } => {
+                turn.server.stats.blocked.fetch_add(1, Relaxed);
+                turn.server.stats.timed_waits.fetch_add(usize::from(deadline_ms.is_some()), Relaxed);
+                *deadline_ms
+            }
             _ => {
                 turn.server.stats.blocked.fetch_add(1, Relaxed);
                 None
@@ -70,6 +75,7 @@ impl IoThread {
         let Waiting { wait, deadline_ms, .. } = conn.waiting.take()?;
         if wait.is_polled() {
             server.stats.blocked.fetch_sub(1, Relaxed);
+            server.stats.timed_waits.fetch_sub(usize::from(deadline_ms.is_some()), Relaxed);
         }
         if matches!(wait, Wait::Debugged) {
             // The connection is being closed. The debugger has another handle for the socket, and must end too.
