@@ -788,8 +788,11 @@ fn waits_long(argv: &[Vec<u8>]) -> bool {
         b"XREAD" | b"XREADGROUP" => return blocks_long(argv),
         // Stock Redis uses only 32 bits of the number of replicas.
         b"WAIT" => return argv.get(1).is_some_and(|replicas| replicas != b"0"),
-        // 1 was meant as an absolute time. Without ABSTTL, the key would expire during the test.
-        b"RESTORE" => return argv.get(2).is_some_and(|ttl| ttl == b"1"),
+        // 1 was meant as an absolute time. Without ABSTTL, the key would expire during the test. With the largest
+        // time, stock drops the key.
+        b"RESTORE" | b"RESTORE-ASKING" => {
+            return argv.get(2).is_some_and(|ttl| ttl == b"1" || ttl == b"9223372036854775807");
+        }
         _ => return false,
     };
     let timeout = argv.get(at).and_then(|text| std::str::from_utf8(text).ok()?.parse::<f64>().ok());

@@ -225,6 +225,16 @@ fn text_of_clients_adds_no_lines_or_fields() {
 }
 
 #[test]
+fn info_counts_the_connections_of_the_bus() {
+    let nodes = Server::start_all(&BOTH, &["cluster-enabled yes"]);
+    nodes[0].ok(&["CLUSTER", "MEET", "127.0.0.1", &nodes[1].port.to_string()]);
+    for node in &nodes {
+        let is_counted = || node.ask(&["INFO", "clients"]).contains("cluster_connections:2\r\n");
+        wait_until("there is a link in each direction", SOON, is_counted);
+    }
+}
+
+#[test]
 fn info_counts_what_stock_counts() {
     for server in Server::start_all(&BOTH, &["sanitize-dump-payload yes"]) {
         let is_counted = |field: &str| {

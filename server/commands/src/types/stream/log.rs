@@ -2,7 +2,10 @@
 //! on the time when they run.
 
 use super::*;
-use keyspace::types::stream::{Group as ConsumerGroup, Pending};
+use keyspace::types::stream::Group as ConsumerGroup;
+
+/// The maximum number of IDs in a logged XCLAIM.
+const CLAIMED_MAX: usize = 1000;
 
 /// The state of a pending entry after a command.
 pub(super) struct Owned<'a> {
@@ -80,15 +83,27 @@ pub(super) fn delivery(
     progress.with_command(key, group, |command| cx.keys.effects.follow_up(db, command));
 }
 
-/// Logs the delivery times and counts of entries that were delivered again.
+/// Logs the delivery times and counts of entries that were delivered again. Neighbours with the same count share a
+/// command.
 pub(super) fn redelivery(cx: &mut Cx<'_>, key: &[u8], (name, consumer): (&[u8], &[u8]), ids: &[StreamId]) {
     let Some(group) = cx.keys.held_stream(key).and_then(|stream| stream.group(name)) else { return };
-    let state = |&id: &StreamId| {
-        let &Pending { delivery_time_ms, delivery_count, .. } = group.pending(id)?;
-        Some(Owned { consumer, id, delivery_time_ms, delivery_count, last_id: group.last_id() })
-    };
-    let states: Vec<Owned<'_>> = ids.iter().filter_map(state).collect();
-    states.iter().for_each(|owned| claim(cx, key, name, owned));
+    let counts: Vec<_> = ids.iter().filter_map(|&id| Some((id, group.pending(id)?.delivery_count))).collect();
+    let (mut time, mut count) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let time = time.format(cx.now_ms).as_bytes();
+    for run in counts.chunk_by(|a, b| a.1 == b.1).flat_map(|run| run.chunks(CLAIMED_MAX)) {
+        let mut texts = vec![[0; StreamId::TEXT_LEN]; run.len()];
+        let mut command: Vec<&[u8]> = vec![b"XCLAIM", key, name, consumer, b"0"];
+        command.extend(run.iter().zip(&mut texts).map(|((id, _), text)| id.text(text)));
+        command.extend([
+            b"TIME",
+            time,
+            b"RETRYCOUNT",
+            count.format(run[0].1).as_bytes(),
+            b"FORCE",
+            b"JUSTID",
+        ]);
+        cx.keys.effects.also(cx.keys.db, &command);
+    }
 }
 
 /// Logs how far a group has read.
