@@ -139,9 +139,8 @@ fn disable_defragmentation(values: &mut Values) {
     }
 }
 
-/// How long connections wait while the dataset is being loaded. After that, they are accepted, and commands
-/// fail with LOADING. Redis accepts none while it loads the first megabytes, so clients of a server with a
-/// small dataset never see this error.
+/// How long connections wait while a large dataset is being loaded. After that, they are accepted, and commands
+/// fail with LOADING. With a [small](load::is_small) one, they wait until it is loaded.
 const ACCEPT_DELAY_WHILE_LOADING: Duration = Duration::from_millis(100);
 
 /// Seeds the hash function for keys, so that nobody can choose keys that collide. Tests that need the same
@@ -193,9 +192,10 @@ fn run(config: Config, users: &[Vec<String>]) -> io::Result<i32> {
         start_helpers(&server)?;
     }
     let acceptor = server.clone();
+    let is_small = server.sentinel.is_none() && load::is_small(&settings);
     spawn("acceptor", move || {
         // Nothing is ever sent. The channel is closed when the dataset has been loaded.
-        let _ = is_loaded.recv_timeout(ACCEPT_DELAY_WHILE_LOADING);
+        let _ = is_loaded.recv_timeout(if is_small { Duration::MAX } else { ACCEPT_DELAY_WHILE_LOADING });
         if let Err(error) = accept_forever(&acceptor, poll) {
             panic!("the acceptor cannot go on: {error}");
         }

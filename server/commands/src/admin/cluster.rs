@@ -357,6 +357,9 @@ fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (cluster, id, empty) = (settled_for_change(cx)?, args.bytes()?, db_is_empty(cx));
     let result = step(cx, cluster, |machine, bus| machine.replicate(bus, id, empty));
+    if result.is_ok() {
+        cluster.replication.accept_master();
+    }
     reply_ok(cx, result)
 }
 

@@ -5,10 +5,11 @@ use crate::common::prelude::*;
 use node::client::session::{ReplicaHandshake, Request};
 use node::client::view::View;
 use node::client::wait::{Disks, Wait};
+use node::data::Loading;
 use node::os::log;
 use node::replication;
-use node::replication::Replication;
 use node::replication::failover::Plan;
+use node::replication::{Replication, origin};
 use protocol::number::{parse_i64, parse_u64};
 use std::sync::atomic::Ordering;
 
@@ -34,6 +35,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let port = port.ok_or(ReplyError::fixed("ERR Invalid master port"))?;
     let host = String::from_utf8_lossy(host).into_owned();
     if cx.server.replication.master().is_some_and(|(h, p)| h == host && p == port) {
+        server.replication.accept_master();
         cx.reply.simple("OK Already connected to specified master");
         return Ok(());
     }
@@ -41,7 +43,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(exclusive) = &mut cx.exclusive {
         server.replication.follow_exclusive(&mut **exclusive, &host, port);
     }
-    cx.keys.effects.stop_logging();
+    // A transaction goes on logging its writes. They belong to the old history, because the new link waits for its end.
+    server.replication.accept_master();
     cx.reply.ok();
     Ok(())
 }
@@ -219,6 +222,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
 }
 
 fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let mut reply = "OK";
     while let Some(option) = args.next_opt() {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
         let value = args.bytes()?;
@@ -240,12 +244,17 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             }
             return Ok(());
         }
+        if is("history") {
+            return report_history(cx, value);
+        }
         let handshake = cx.session.replica.get_or_insert_default();
         if is("listening-port") {
             let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
             handshake.listening_port = port.ok_or(ReplyError::NOT_INTEGER)?;
         } else if is("ip-address") {
             handshake.ip_address = String::from_utf8_lossy(value).into_owned();
+        } else if is("capa") && value == origin::CAPABILITY.as_bytes() {
+            reply = origin::CAPABLE_REPLY;
         } else if is("capa") {
             capability(handshake, value);
         } else if is("rdb-filter-only") {
@@ -255,7 +264,18 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(ReplyError::new(text));
         }
     }
-    cx.reply.ok();
+    cx.reply.simple(reply);
+    Ok(())
+}
+
+/// REPLCONF HISTORY: tells a replica who this node is, and what it has of the history `replid`.
+fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
+    if cx.batch.loading != Loading::No {
+        return Err(ReplyError::LOADING);
+    }
+    check_can_sync(cx)?;
+    let node_id = cx.batch.routing.as_ref().map(|routing| routing.myself().id.as_str().to_owned());
+    cx.reply.simple(&cx.server.replication.report_history(replid, node_id).to_string());
     Ok(())
 }
 

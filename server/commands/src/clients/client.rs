@@ -229,6 +229,7 @@ fn kill(cx: &mut Cx<'_>, filter: &KillFilter<'_>) -> i64 {
     cx.each_other_client(|thread, conn| {
         if filter.matches(&conn.session) {
             server.data.close_asap(thread, conn);
+            server.replication.connection_ended(conn);
             killed += 1;
         }
     });

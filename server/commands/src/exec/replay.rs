@@ -25,10 +25,10 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and begins a new AOF with
-/// its contents.
+/// its contents. Returns the replication position that the files have reached at least.
 ///
 /// Requires: the server is loading.
-pub fn open(server: &Arc<Server>) -> Result<(), LoadError> {
+pub fn open(server: &Arc<Server>) -> Result<Option<Position>, LoadError> {
     let settings = server.settings();
     let names = names(&settings);
     let storage = Disk::new(".");
@@ -45,28 +45,29 @@ pub fn open(server: &Arc<Server>) -> Result<(), LoadError> {
             found.unlisted.join(", ")
         ));
     }
+    let mut position = None;
     if found.files.is_empty() {
-        load_dump_instead(server, &settings)?;
+        position = load_dump_instead(server, &settings)?;
     } else {
         let started = clock::monotonic();
-        let mut position = None;
         for file in &found.files {
             position = load_file(server, &settings, &storage, &names, file, None)?;
         }
-        if let Some(position) = position {
-            server.data.resume_history(&position);
+        if let Some(position) = &position {
+            server.data.resume_history(position);
         }
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
     }
-    begin(server, storage, names, found).map_err(LoadError::AofStart)
+    begin(server, storage, names, found).map_err(LoadError::AofStart)?;
+    Ok(position)
 }
 
 /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
 /// save overwrites the RDB file.
-fn load_dump_instead(server: &Arc<Server>, settings: &Settings) -> Result<(), LoadError> {
+fn load_dump_instead(server: &Arc<Server>, settings: &Settings) -> Result<Option<Position>, LoadError> {
     let path = PathBuf::from(&settings.dbfilename);
     if !has_dump(&path)? {
-        return Ok(());
+        return Ok(None);
     }
     log::warning(&format!(
         "appendonly is set, but there is no append only file: loading {} instead. A new append only file begins with it.",
@@ -239,12 +240,9 @@ fn replay(
 }
 
 /// Continues the replication history in which the RDB file was saved, so that partial resyncs are possible.
-fn resume_history(server: &Arc<Server>, loaded: &snapshot::Loaded) {
-    let (Some(id), Some(offset)) = (&loaded.repl_id, loaded.repl_offset) else { return };
-    if id.len() != 40 {
-        return;
-    }
-    let position = Position { replid: id.clone(), offset, stream_db: loaded.stream_db };
+fn resume_history(server: &Arc<Server>, loaded: &snapshot::Loaded) -> Option<Position> {
+    let replid = loaded.repl_id.clone().filter(|id| id.len() == 40)?;
+    let position = Position { replid, offset: loaded.repl_offset?, stream_db: loaded.stream_db };
     server.data.resume_history(&position);
     // Nodes that continue from this offset still have the expired keys, so their deletion is logged.
     for (db, key) in &loaded.expired {
@@ -252,6 +250,7 @@ fn resume_history(server: &Arc<Server>, loaded: &snapshot::Loaded) {
         protocol::reply::write_command(&mut del, [&b"DEL"[..], key].into_iter());
         server.data.log.append(*db, *db, &del);
     }
+    Some(position)
 }
 
 /// Whether the RDB file exists. If it cannot be read, this is an error: the server would start with an empty
@@ -264,10 +263,10 @@ pub fn has_dump(path: &Path) -> Result<bool, LoadError> {
     }
 }
 
-/// Loads the RDB file, if it exists.
-pub fn load_dump(server: &Arc<Server>, path: &Path) -> Result<(), LoadError> {
+/// Loads the RDB file, if it exists. Returns its replication position.
+pub fn load_dump(server: &Arc<Server>, path: &Path) -> Result<Option<Position>, LoadError> {
     if !has_dump(path)? {
-        return Ok(());
+        return Ok(None);
     }
     let started = node::os::clock::monotonic();
     let loaded = snapshot::load_file(&server.disk, path).map_err(|error| {
@@ -275,7 +274,7 @@ pub fn load_dump(server: &Arc<Server>, path: &Path) -> Result<(), LoadError> {
         log::warning("Terminating server after rdb file reading failure.");
         LoadError::Dataset { path: path.display().to_string(), source: Box::new(error) }
     })?;
-    resume_history(server, &loaded);
+    let position = resume_history(server, &loaded);
     log::notice(&format!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64()));
-    Ok(())
+    Ok(position)
 }

@@ -39,7 +39,7 @@ pub fn flushdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     flush(cx, args, 0..cx.settings.databases)?;
     cx.server.disk.snapshots.cancel_save();
-    cx.server.replication.full_syncs.cancel();
+    cx.server.replication.all_flushed();
     let has_saved = !cx.settings.save.is_empty() && !cx.session.must_obey() && {
         // Without this, a restart would load the old data again.
         cx.keys.unlock();

@@ -2,7 +2,7 @@
 
 use super::{Cluster, Routing, endpoint};
 use crate::client::conn::ExclusiveAccess;
-use cluster_bus::{Action, Event};
+use cluster_bus::{Action, Event, NodeId};
 use parking_lot::{Condvar, Mutex};
 use protocol::Slot;
 use std::collections::VecDeque;
@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 pub enum Apply {
     Routing,
     Follow {
+        node: NodeId,
         host: String,
         port: u16,
     },
@@ -29,7 +30,9 @@ impl Apply {
     pub fn of(action: Action) -> Option<Apply> {
         Some(match action {
             Action::RoutingChanged => Apply::Routing,
-            Action::ReplicateFrom { ip, port, .. } => Apply::Follow { host: ip.as_str().to_owned(), port },
+            Action::ReplicateFrom { node, ip, port } => {
+                Apply::Follow { node, host: ip.as_str().to_owned(), port }
+            }
             Action::BecomeMaster => Apply::Promote,
             Action::FlushData => Apply::Flush,
             Action::PauseWrites { until_ms } => Apply::Pause { until_ms },
@@ -129,7 +132,9 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             });
             redirect_blocked(cluster, exclusive);
         }
-        Apply::Follow { host, port } => cluster.replication.follow_exclusive(exclusive, &host, port),
+        Apply::Follow { node, host, port } => {
+            cluster.replication.follow_node(exclusive, node.as_str(), &host, port)
+        }
         Apply::Promote => cluster.replication.promote_exclusive(),
         Apply::Flush => {
             cluster.data.empty();

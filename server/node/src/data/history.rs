@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// The replication IDs. A replica continues with a partial resync if it knows one of them.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicationIds {
     pub replid: String,
     /// The previous ID, valid up to `second_offset`.
@@ -17,6 +17,8 @@ pub struct ReplicationIds {
 pub struct History {
     ids: Mutex<ReplicationIds>,
     is_replica: AtomicBool,
+    /// Another node knows the replication ID.
+    is_shared: AtomicBool,
     /// The dataset belongs to no known history, so a partial resync is not possible.
     pub is_unknown: AtomicBool,
     /// The database that is selected in the master's stream.
@@ -28,6 +30,7 @@ impl History {
         History {
             ids: Mutex::new(ReplicationIds::first(replid.to_owned())),
             is_replica: AtomicBool::new(false),
+            is_shared: AtomicBool::new(false),
             is_unknown: AtomicBool::new(false),
             stream_db: AtomicUsize::new(0),
         }
@@ -47,6 +50,28 @@ impl History {
         self.ids.lock().clone()
     }
 
+    /// Records that another node knows the replication ID: the master or a replica.
+    pub fn share(&self) {
+        self.is_shared.store(true, Relaxed);
+    }
+
+    /// Returns to the previous replication ID if nothing was written under the current one, and no other node knows it.
+    /// This is the case if a master restarts, and then learns that it has been replaced.
+    ///
+    /// Requires: exclusive access, and no write that is not in the log yet.
+    pub fn drop_unused_id(&self, log: &WriteLog) {
+        let mut ids = self.ids.lock();
+        if self.is_unused(&ids, log) {
+            *ids = ReplicationIds::first(ids.replid2.clone());
+            self.share();
+        }
+    }
+
+    fn is_unused(&self, ids: &ReplicationIds, log: &WriteLog) -> bool {
+        // An inactive log does not count writes.
+        !self.is_shared.load(Relaxed) && log.is_active() && ids.second_offset == log.end() as i64 + 1
+    }
+
     /// Begins a new history, without a previous ID.
     pub fn begin(&self, replid: String) {
         *self.ids.lock() = ReplicationIds::first(replid);
@@ -56,8 +81,10 @@ impl History {
     /// own, and the old one stays valid up to `offset`.
     pub fn resume(&self, replid: &str, offset: u64) {
         let mut ids = self.ids.lock();
+        self.is_unknown.store(false, Relaxed);
         if self.is_replica() {
             ids.replid = replid.to_owned();
+            self.share();
         } else {
             ids.replid2 = replid.to_owned();
             ids.second_offset = offset as i64 + 1;
@@ -74,6 +101,11 @@ impl History {
 
     /// Begins a new replication ID, because this node's own writes are the replication stream from now on.
     pub fn become_master(&self, log: &WriteLog) {
+        if self.is_unknown.swap(false, Relaxed) {
+            // No replica may continue from the old ID.
+            self.begin(crate::os::random::hex(40));
+        }
+        self.is_shared.store(false, Relaxed);
         let ids = self.rename(crate::os::random::hex(40), log);
         log::notice(&format!(
             "Setting secondary replication ID to {}, valid up to offset: {}. New replication ID is {}",
@@ -85,7 +117,9 @@ impl History {
     ///
     /// Requires: exclusive access, and no write that is not in the log yet.
     pub fn position(&self, log: &WriteLog) -> Position {
-        Position { replid: self.ids().replid, offset: log.end(), stream_db: self.stream_db.load(Relaxed) }
+        let ids = self.ids();
+        let replid = if self.is_unused(&ids, log) { ids.replid2 } else { ids.replid };
+        Position { replid, offset: log.end(), stream_db: self.stream_db.load(Relaxed) }
     }
 }
 

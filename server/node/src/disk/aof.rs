@@ -145,6 +145,17 @@ impl Aof {
         self.finish(disk)
     }
 
+    /// Removes the end of the log after `offset`. The AOF gets the whole log first.
+    ///
+    /// Requires: exclusive access, and the removed part has no writes.
+    pub fn go_back_to(&self, disk: &Disk, offset: u64) -> io::Result<()> {
+        let (_idle, mut core) = self.lock_idle();
+        core.as_mut().map_or(Ok(()), |core| core.drain(disk))?;
+        disk.data.log.restart_at(offset);
+        core.iter_mut().for_each(|core| core.went_back(disk));
+        Ok(())
+    }
+
     /// Writes and syncs the log up to its end.
     ///
     /// Requires: exclusive access.

@@ -54,3 +54,11 @@ pub enum LoadError {
     #[error("Unknown command '{name}' reading the append only file {file}")]
     UnknownCommand { file: String, name: String },
 }
+
+impl LoadError {
+    /// Whether the input has ended or could not be read. Otherwise, its contents are to blame.
+    pub fn is_of_input(&self) -> bool {
+        use rdb::RdbError::{Eof, Io};
+        matches!(self, LoadError::Io(_) | LoadError::Rdb(rdb::LoadError::Rdb(Eof { .. } | Io { .. })))
+    }
+}

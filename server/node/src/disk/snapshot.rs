@@ -17,7 +17,8 @@ mod progress;
 mod writer;
 
 pub use load::{
-    DatasetLoader, Loaded, Staged, load_file, load_staged, note_load, read_into_dataset, read_options,
+    DatasetLoader, Loaded, Staged, count_keys, load_file, load_staged, note_load, read_into_dataset,
+    read_options,
 };
 pub use progress::Progress;
 use writer::{KeyEncoder, SnapshotWriter};
@@ -510,7 +511,7 @@ fn saved_by(disk: &Disk, format: &SnapshotFormat) -> SavedBy {
     let stream_db = if history.is_replica() { history.stream_db.load(Ordering::Relaxed) as i64 } else { 0 };
     // The replication offset of a master increases only while replicas or the AOF read the write log. Without them,
     // it says nothing about the dataset.
-    let has_offset = log.is_active() || history.is_replica();
+    let has_offset = (log.is_active() || history.is_replica()) && !history.is_unknown.load(Ordering::Relaxed);
     let replication =
         has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
     SavedBy {

@@ -30,14 +30,15 @@ use crate::os::clock;
 use crate::os::files;
 use crate::os::log;
 use crate::os::random;
+use crate::stats::ThreadStats;
 use parking_lot::Mutex;
 use persistence::rdb::RdbVersion;
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// The maximum size of one write to the sockets.
@@ -76,6 +77,7 @@ pub struct FullSyncs {
     running: Mutex<Option<Running>>,
     /// The `snapshot` thread has a job for the waiting replicas in its queue.
     submitted: AtomicBool,
+    stats: OnceLock<Arc<ThreadStats>>,
 }
 
 /// The snapshot for replicas that is being created or sent.
@@ -103,6 +105,11 @@ impl FullSyncs {
     /// Whether a snapshot for replicas is being created or sent.
     pub fn is_running(&self) -> bool {
         self.running.lock().is_some()
+    }
+
+    /// Returns the counters of the `snapshot` thread.
+    fn stats(&self, replication: &Replication) -> &ThreadStats {
+        self.stats.get_or_init(|| replication.data.stats.thread())
     }
 
     /// Adds a replica that requests a full sync. If a suitable snapshot is being written to a file, the replica
@@ -158,7 +165,7 @@ impl FullSyncs {
 
     /// Cancels the snapshot that is being created, because FLUSHALL deletes all keys. Its replicas are
     /// disconnected, and request another full sync.
-    pub fn cancel(&self) {
+    pub(super) fn cancel(&self) {
         if let Some(running) = &mut *self.running.lock() {
             // Without an offset, the snapshot has not begun, so it will not contain the deleted keys. Or its file is
             // complete: then it is still sent, and the replicas receive FLUSHALL after it.
@@ -464,6 +471,7 @@ impl Receiver {
                 Ok(0) => return false,
                 Ok(n) => {
                     self.sent += n;
+                    replication.full_syncs.stats(replication).repl_out_bytes.add(n as u64);
                     self.last_progress = clock::monotonic();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,

@@ -1,6 +1,9 @@
 //! The replica's side of replication: the thread that connects to the master.
 
-use super::transfer::{FileFault, MasterConn, MasterReader};
+use super::guard::Verdict;
+use super::origin::{CAPABILITY, CAPABLE_REPLY};
+use super::target::{Loss, Master, Target};
+use super::transfer::{FileFault, FullSync, MasterConn, MasterReader};
 use super::{LinkState, Replication};
 use crate::client::conn::MasterLink;
 use crate::client::large_arguments::LargeArguments;
@@ -11,20 +14,21 @@ use crate::config::strerror;
 use crate::os::clock;
 use crate::os::log;
 use crate::os::supervised;
+use crate::stats::ThreadStats;
 use crate::threads::write_log::WriteLog;
+use parking_lot::MutexGuard;
 use protocol::reply::write_command;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use transport::Stream;
 
 /// The delay between attempts.
 const RETRY: Duration = Duration::from_millis(500);
-/// The delay after the snapshot could not be saved. It is longer because each attempt makes the master create
-/// a snapshot.
-const RETRY_DISK: Duration = Duration::from_secs(5);
+/// The delay soon after the link was lost. A master that restarts without its data must be noticed before it serves.
+const RETRY_SOON: Duration = Duration::from_millis(100);
+/// The delay after an attempt for which the master has created a snapshot in vain.
+const RETRY_SNAPSHOT: Duration = Duration::from_secs(5);
 /// The maximum length of a line in the handshake.
 const LINE_MAX: usize = 1024;
 /// The length of the marker after a snapshot of unknown length.
@@ -66,47 +70,42 @@ impl Replication {
 
 /// Runs the `replication` thread: connects to the master whenever there is one without a connection.
 pub fn run(replication: &Arc<Replication>) {
-    let replication = &replication;
+    let stats = replication.data.stats.thread();
     loop {
-        let (generation, host, port) = replication.wait_for_work();
+        let (generation, master) = replication.wait_for_work();
+        let attempt = LinkAttempt { replication, generation, master, stats: stats.clone() };
         replication.set_link_state(LinkState::Connecting);
-        let result = (LinkAttempt { replication, generation }).sync(&host, port);
-        match result {
-            Ok(()) => {}
-            Err(error) => {
-                let in_snapshot = replication.link_state() == LinkState::Sync;
-                replication.set_link_state(LinkState::Down);
-                match error.kind() {
-                    io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut if in_snapshot => {
-                        log::warning(
-                            "Timeout receiving bulk data from MASTER... If the problem persists try to set the \
-                             'repl-timeout' parameter in redis.conf to a larger value.",
-                        );
-                    }
-                    io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                        log::warning("Timeout connecting to the MASTER...");
-                    }
-                    // This error is not from the socket. Its text says what failed.
-                    io::ErrorKind::Other if error.get_ref().is_some() => log::warning(&error.to_string()),
-                    _ => log::warning(&format!("Error condition on socket for SYNC: {}", strerror(&error))),
-                }
-                let is_file_error = error.get_ref().is_some_and(|error| error.is::<FileFault>());
-                replication.pause(generation, if is_file_error { RETRY_DISK } else { RETRY });
-            }
-        }
+        let Err(error) = attempt.sync() else { continue };
+        let in_snapshot = replication.link_state() == LinkState::Sync;
+        replication.set_link_state(LinkState::Down);
+        attempt.log_error(&error, in_snapshot);
+        let is_file_error = error.get_ref().is_some_and(|error| error.is::<FileFault>());
+        let is_in_vain = is_file_error || in_snapshot && replication.master_lost_data();
+        replication.pause(generation, if is_in_vain { RETRY_SNAPSHOT } else { replication.retry_delay() });
     }
 }
 
 impl Replication {
-    /// Waits until there is a master without a connection.
-    fn wait_for_work(&self) -> (u64, String, u16) {
+    /// Waits until there is a master without a connection, and the pause after a failure is over.
+    fn wait_for_work(&self) -> (u64, Master) {
         let mut target = self.target.lock();
         loop {
-            if let Some((host, port)) = target.master.as_ref().filter(|_| self.is_link(0)) {
-                return (target.generation, host.clone(), *port);
+            let pause = target.pause_after_failure();
+            match target.master.clone().filter(|_| self.is_link(0)) {
+                Some(master) if pause.is_zero() => return (target.generation, master),
+                Some(_) => drop(self.target_changed.wait_for(&mut target, pause)),
+                None => self.target_changed.wait(&mut target),
             }
-            self.target_changed.wait(&mut target);
         }
+    }
+
+    /// Returns the delay before the next attempt: a tenth of the time without a link, within limits.
+    fn retry_delay(&self) -> Duration {
+        if !self.ever_synced.load(Ordering::Relaxed) || self.master_lost_data() {
+            return RETRY;
+        }
+        let down_ms = clock::steady_ms() - self.link_down_since_ms.load(Ordering::Relaxed);
+        Duration::from_millis(down_ms as u64 / 10).clamp(RETRY_SOON, RETRY)
     }
 
     /// Fails if the master has changed since `generation`.
@@ -131,12 +130,21 @@ impl Replication {
 pub(super) struct LinkAttempt<'s> {
     pub(super) replication: &'s Arc<Replication>,
     pub(super) generation: u64,
+    pub(super) master: Master,
+    pub(super) stats: Arc<ThreadStats>,
 }
 
 /// The master's reply to PSYNC.
 enum Psync {
-    Continue { replid: Option<String> },
-    Full { replid: String, offset: u64 },
+    Continue {
+        replid: Option<String>,
+    },
+    Full {
+        replid: String,
+        offset: u64,
+    },
+    /// The master does not have the command, or does not allow it.
+    Unsupported,
 }
 
 pub(super) fn fault(text: impl Into<String>) -> io::Error {
@@ -150,54 +158,87 @@ impl LinkAttempt<'_> {
         self.replication.still_follows(self.generation).map(|()| exclusive)
     }
 
-    fn sync(&self, host: &str, port: u16) -> io::Result<()> {
-        let was_linked = self.replication.ever_synced.load(Ordering::Relaxed);
+    /// Locks the target. Fails if the master has changed.
+    pub(super) fn lock_target(&self) -> io::Result<MutexGuard<'_, Target>> {
+        let target = self.replication.target.lock();
+        let is_current = target.generation == self.generation;
+        is_current.then_some(target).ok_or_else(|| fault("the master to follow has changed"))
+    }
+
+    /// Logs a step that each attempt takes. While the master is refused, a single warning stands for all attempts.
+    fn log_step(&self, text: &str) {
+        if self.replication.master_lost_data() { log::verbose(text) } else { log::notice(text) }
+    }
+
+    fn log_error(&self, error: &io::Error, in_snapshot: bool) {
+        let text = match error.kind() {
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut if in_snapshot => {
+                "Timeout receiving bulk data from MASTER... If the problem persists try to set the 'repl-timeout' \
+                 parameter in redis.conf to a larger value."
+                    .to_owned()
+            }
+            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "Timeout connecting to the MASTER...".to_owned(),
+            // This error is not from the socket. Its text says what failed.
+            io::ErrorKind::Other if error.get_ref().is_some() => error.to_string(),
+            _ => format!("Error condition on socket for SYNC: {}", strerror(error)),
+        };
+        if self.replication.master_lost_data() { log::verbose(&text) } else { log::warning(&text) }
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let replication = self.replication;
+        let was_linked = replication.ever_synced.load(Ordering::Relaxed);
         let doing = if was_linked { "Reconnecting" } else { "Connecting" };
-        log::notice(&format!("{doing} to MASTER {host}:{port}"));
-        let settings = self.replication.data.settings();
-        let timeout = Duration::from_secs(settings.repl_timeout_seconds.max(1));
-        log::notice("MASTER <-> REPLICA sync started");
-        let address = (host, port).to_socket_addrs()?.next().ok_or_else(|| fault("no address"))?;
-        let stream = connect(address, &settings.bind_source_addr, timeout.min(Duration::from_secs(5)))?;
-        self.replication.set_link_state(LinkState::Handshake);
-        stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(timeout))?;
-        stream.set_read_timeout(Some(timeout))?;
-        log::notice("Non blocking connect for SYNC fired the event.");
-        let encryption = self.replication.tls.client(settings.tls.replication)?;
-        let stream = Stream::connect(stream, encryption.as_ref(), host)?;
-        let mut wire = MasterReader::wire(stream, self.replication, self.generation)?;
-        self.handshake(&mut wire)?;
-        let mut leftover = Vec::new();
-        match self.psync(&mut wire)? {
+        self.log_step(&format!("{doing} to MASTER {}:{}", self.master.host, self.master.port));
+        self.log_step("MASTER <-> REPLICA sync started");
+        let stream = self.connect()?;
+        replication.set_link_state(LinkState::Handshake);
+        self.log_step("Non blocking connect for SYNC fired the event.");
+        let mut wire = MasterReader::wire(stream, self)?;
+        let is_balas = self.handshake(&mut wire)?;
+        let verdict = self.check_master(&mut wire, is_balas)?;
+        let position = match self.psync(&mut wire)? {
             Psync::Continue { replid } => {
-                log::notice("Successful partial resynchronization with master.");
-                supervised::notify(
-                    "STATUS=MASTER <-> REPLICA sync: Partial Resynchronization accepted. Ready to accept connections in \
-                     read-write mode.\n",
-                );
-                if let Some(replid) = replid {
-                    self.rename_history(replid)?;
-                }
-                log::notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
+                self.continue_history(replid)?;
+                return self.hand_over(wire, Vec::new());
             }
             Psync::Full { replid, offset } => {
                 log::notice(&format!("Full resync from master: {replid}:{offset}"));
-                self.replication.set_link_state(LinkState::Sync);
-                leftover = self.transfer(&mut wire, replid, offset)?;
+                Some((replid, offset))
             }
-        }
-        self.hand_over(wire, leftover, host, port)
+            Psync::Unsupported => {
+                log::notice("Retrying with SYNC...");
+                self.send(&mut wire, &[b"SYNC"])?;
+                None
+            }
+        };
+        replication.set_link_state(LinkState::Sync);
+        let leftover = self.transfer(&mut wire, &FullSync { position, verdict, is_balas })?;
+        self.hand_over(wire, leftover)
     }
 
-    fn handshake(&self, wire: &mut MasterConn<'_>) -> io::Result<()> {
+    /// Checks that the server is the master, and that its dataset may replace that of this node.
+    fn check_master(&self, wire: &mut MasterConn<'_>, is_balas: bool) -> io::Result<Verdict> {
+        let data = &self.replication.data;
+        // The transaction that has changed the master or killed the link may still be running, and add to the log.
+        let exclusive = self.enter_exclusive()?;
+        if self.replication.failover.asks_target() {
+            return Ok(Verdict::Acceptable);
+        }
+        data.history.drop_unused_id(&data.log);
+        drop(exclusive);
+        if is_balas { self.check_balas(wire) } else { self.check_other(wire) }
+    }
+
+    /// Introduces this node to the master. Returns whether the master is Balas, and can tell how it has started.
+    fn handshake(&self, wire: &mut MasterConn<'_>) -> io::Result<bool> {
         let settings = self.replication.data.settings();
         let pong = self.ask(wire, &[b"PING"])?;
         // A master that requires a password replies with an error here. AUTH follows.
         if !pong.starts_with('+') && !pong.starts_with("-NOAUTH") && !pong.starts_with("-NOPERM") {
             return Err(fault(format!("Error reply to PING from master: '{pong}'")));
         }
-        log::notice("Master replied to PING, replication can continue...");
+        self.log_step("Master replied to PING, replication can continue...");
         if !settings.masterauth.is_empty() {
             let password = &*bytes_of(&settings.masterauth);
             let answer = if settings.masteruser.is_empty() {
@@ -226,8 +267,9 @@ impl LinkAttempt<'_> {
         if !settings.replica_announce_ip.is_empty() {
             self.ask(wire, &[b"REPLCONF", b"ip-address", settings.replica_announce_ip.as_bytes()])?;
         }
-        self.ask(wire, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
-        Ok(())
+        let own = CAPABILITY.as_bytes();
+        let answer = self.ask(wire, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", own])?;
+        Ok(answer.strip_prefix('+') == Some(CAPABLE_REPLY))
     }
 
     fn psync(&self, wire: &mut MasterConn<'_>) -> io::Result<Psync> {
@@ -262,6 +304,10 @@ impl LinkAttempt<'_> {
             (Some("-NOMASTERLINK" | "-LOADING"), ..) => Err(fault(format!(
                 "Master is currently unable to PSYNC but should be in the future: {answer}"
             ))),
+            (Some("-ERR" | "-NOPERM"), ..) => {
+                log::notice(&format!("Master does not support PSYNC or is in error state (reply: {answer})"));
+                Ok(Psync::Unsupported)
+            }
             _ => Err(fault(format!("Unexpected reply to PSYNC from master: {answer}"))),
         }
     }
@@ -278,13 +324,17 @@ impl LinkAttempt<'_> {
         Err(fault(format!("the target of the failover answered '{answer}'")))
     }
 
-    fn ask(&self, wire: &mut MasterConn<'_>, args: &[&[u8]]) -> io::Result<String> {
+    pub(super) fn ask(&self, wire: &mut MasterConn<'_>, args: &[&[u8]]) -> io::Result<String> {
+        self.send(wire, args)?;
+        self.line(wire)
+    }
+
+    fn send(&self, wire: &mut MasterConn<'_>, args: &[&[u8]]) -> io::Result<()> {
         let mut command = Vec::new();
         write_command(&mut command, args.iter().copied());
         let stream = &mut wire.get_mut().stream;
         stream.write_all(&command)?;
-        stream.flush()?;
-        self.line(wire)
+        stream.flush()
     }
 
     /// Reads the next line. Skips empty lines, which a busy master sends to show that it is alive.
@@ -304,29 +354,30 @@ impl LinkAttempt<'_> {
         Ok(String::from_utf8_lossy(&line).into_owned())
     }
 
-    /// Uses the master's new replication ID. The replicas of this node are disconnected, so that they learn
-    /// it before they receive new data.
-    fn rename_history(&self, replid: String) -> io::Result<()> {
-        let replication = &self.replication;
+    /// Handles a partial resync. If the master has a new replication ID, the replicas of this node are disconnected,
+    /// so that they learn it before they receive new data.
+    fn continue_history(&self, replid: Option<String>) -> io::Result<()> {
+        log::notice("Successful partial resynchronization with master.");
+        supervised::notify(
+            "STATUS=MASTER <-> REPLICA sync: Partial Resynchronization accepted. Ready to accept connections in \
+             read-write mode.\n",
+        );
+        let (replication, data) = (self.replication, &self.replication.data);
         let _exclusive = self.enter_exclusive()?;
-        let data = &replication.data;
-        if data.history.ids().replid != replid {
+        if let Some(replid) = replid.filter(|replid| *replid != data.history.ids().replid) {
             log::notice(&format!("Master replication ID changed to {replid}"));
             data.history.rename(replid, &data.log);
             replication.close_feeds();
         }
+        data.history.share();
+        log::notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
         Ok(())
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.
-    fn hand_over(
-        &self,
-        wire: MasterConn<'_>,
-        mut leftover: Vec<u8>,
-        host: &str,
-        port: u16,
-    ) -> io::Result<()> {
+    fn hand_over(&self, wire: MasterConn<'_>, mut leftover: Vec<u8>) -> io::Result<()> {
         let replication = self.replication;
+        let Master { host, port, .. } = &self.master;
         leftover.extend_from_slice(wire.buffer());
         let (stream, session) = wire.into_inner().stream.into_parts();
         stream.set_read_timeout(None)?;
@@ -352,27 +403,16 @@ impl LinkAttempt<'_> {
         conn.master = Some(Box::default());
         let ack = super::acknowledgement(replication);
         write_command(conn.output.for_appending(), ack.iter().map(String::as_bytes));
-        let target = replication.target.lock();
-        if target.generation != self.generation {
-            return Err(fault("the master to follow has changed"));
-        }
+        let mut target = self.lock_target()?;
+        (target.synced_with, target.has_moved, target.loss) = (Some(self.master.name()), false, Loss::None);
+        replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
         replication.link.store(id, Ordering::Relaxed);
         replication.set_link_state(LinkState::Up);
         replication.ever_synced.store(true, Ordering::Relaxed);
         replication.data.stats.connected.fetch_add(1, Ordering::Relaxed);
         replication.data.mailboxes.post(0, Mail::Connection(conn));
+        drop(target);
+        replication.record_role();
         Ok(())
     }
-}
-
-/// Connects from the address `source`, or from any if it is empty.
-fn connect(address: SocketAddr, source: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let Some(ip) = (!source.is_empty()).then(|| crate::os::listen::bind_address(source)).transpose()? else {
-        return TcpStream::connect_timeout(&address, timeout);
-    };
-    let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&SocketAddr::new(ip, 0).into())?;
-    socket.connect_timeout(&address.into(), timeout)?;
-    Ok(socket.into())
 }

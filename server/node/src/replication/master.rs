@@ -45,12 +45,14 @@ pub struct Replica {
     pub on_disk_offset: Option<u64>,
     /// The time of the last acknowledgement, by [`clock::steady_ms`].
     pub acked_ms: i64,
+    /// False for a replica that has sent SYNC instead of PSYNC. It sends no acknowledgements, so it has no timeout.
+    pub acknowledges: bool,
 }
 
 /// Handles the part of PSYNC, SYNC and REPLCONF that needs the connection.
 pub fn serve_request(replication: &Arc<Replication>, conn: &mut Conn, request: Request) {
     match request {
-        Request::Feed(cursor) => start_feed(replication, conn, Some(cursor)),
+        Request::Feed(cursor) => start_feed(replication, conn, Some(cursor), true),
         Request::FullSync { needs_length, expects_fullresync } => {
             start_full_sync(replication, conn, needs_length, expects_fullresync)
         }
@@ -78,7 +80,7 @@ fn start_full_sync(
     needs_length: bool,
     expects_fullresync: bool,
 ) {
-    start_feed(replication, conn, None);
+    start_feed(replication, conn, None, expects_fullresync);
     let Some(socket) = second_handle(conn) else { return };
     let handshake = conn.session.replica.as_deref();
     let functions_only = handshake.is_some_and(|said| said.functions_only);
@@ -111,7 +113,7 @@ fn second_handle(conn: &mut Conn) -> Option<Socket> {
     handle
 }
 
-fn start_feed(replication: &Arc<Replication>, conn: &mut Conn, cursor: Option<Cursor>) {
+fn start_feed(replication: &Arc<Replication>, conn: &mut Conn, cursor: Option<Cursor>, acknowledges: bool) {
     // The stream must begin after the reply to PSYNC.
     conn.close_asap |= conn.flush().is_err() || !conn.output.is_empty();
     let Some(socket) = second_handle(conn) else { return };
@@ -130,9 +132,12 @@ fn start_feed(replication: &Arc<Replication>, conn: &mut Conn, cursor: Option<Cu
         acked_offset: cursor.as_ref().map_or(0, Cursor::get),
         on_disk_offset: None,
         acked_ms: clock::steady_ms(),
+        acknowledges,
     };
     let feed = Arc::new(Feed::new(conn.session.id, socket, cursor));
     replication.add(replica, feed.clone());
+    replication.data.history.share();
+    replication.record_role();
     conn.session.flags.insert(SessionFlags::REPLICA);
     conn.feed = Some(feed);
 }
@@ -157,6 +162,13 @@ impl Replication {
             replica.acked_ms = clock::steady_ms();
         }
         self.count_good();
+    }
+
+    /// Records an empty line, which a replica sends while it loads its snapshot, to show that it is alive.
+    pub fn heard_from(&self, client: u64) {
+        if let Some(replica) = self.replicas.lock().get_mut(&client) {
+            replica.acked_ms = clock::steady_ms();
+        }
     }
 
     /// Records that a replica is receiving its snapshot.

@@ -13,18 +13,24 @@
 //! A replica appends its master's stream unchanged to its own write log. So its offset is that of the master,
 //! and it can serve partial resyncs after a failover.
 
+mod connect;
 pub mod failover;
 pub mod full_sync;
+mod guard;
 mod link;
 mod master;
+pub mod origin;
+mod pings;
+mod state_file;
+mod target;
 pub mod transfer;
 
 pub use link::run as run_link;
 pub use master::{Replica, label, serve_request};
+pub use target::Standing;
 
-use crate::client::Mail;
-use crate::client::conn::ExclusiveAccess;
 use crate::client::feed::Feed;
+use crate::client::{Conn, Mail};
 use crate::config::Settings;
 use crate::data::Dataset;
 use crate::disk::Disk;
@@ -39,6 +45,7 @@ use protocol::{Reply, ReplyError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use target::Target;
 
 /// The replication state of this node.
 pub struct Replication {
@@ -63,10 +70,14 @@ pub struct Replication {
     pub master_io_ms: AtomicI64,
     /// Bytes of the stream that were received, but not applied yet.
     pub unapplied_bytes: AtomicU64,
-    /// The time when the link to the master went down, by [`clock::steady_ms`].
+    /// The time when the link to the master went down, by [`clock::steady_ms`]. 0 if it has never been up.
     pub link_down_since_ms: AtomicI64,
-    /// This node has been connected to the current master before.
+    /// This process has been connected to the current master, and still has the dataset of that time.
     pub ever_synced: AtomicBool,
+    /// Sentinels watch this server.
+    is_watched: AtomicBool,
+    origin: Mutex<origin::Origin>,
+    state_file: Arc<state_file::StateFile>,
     pub failover: failover::Failover,
     pub full_syncs: full_sync::FullSyncs,
 }
@@ -105,14 +116,6 @@ impl LinkState {
     }
 }
 
-/// The master to replicate from.
-#[derive(Clone, Default)]
-struct Target {
-    /// Incremented with every change. Connection attempts for older generations are invalid.
-    generation: u64,
-    master: Option<(String, u16)>,
-}
-
 impl Replication {
     pub fn new(disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
         Replication {
@@ -132,6 +135,9 @@ impl Replication {
             unapplied_bytes: AtomicU64::new(0),
             link_down_since_ms: AtomicI64::new(0),
             ever_synced: AtomicBool::new(false),
+            is_watched: AtomicBool::new(false),
+            origin: Mutex::default(),
+            state_file: Arc::default(),
             failover: Default::default(),
             full_syncs: Default::default(),
         }
@@ -166,10 +172,6 @@ impl Replication {
         self.has_replicas.load(Ordering::Relaxed)
     }
 
-    pub fn master(&self) -> Option<(String, u16)> {
-        self.target.lock().master.clone()
-    }
-
     /// Returns how many replicas have acknowledged the log up to `offset`.
     pub fn acked_by(&self, offset: u64) -> usize {
         self.replicas
@@ -195,7 +197,20 @@ impl Replication {
         self.replicas.lock().values().cloned().collect()
     }
 
-    pub fn replica_gone(&self, client: u64) {
+    /// Forgets a connection that is closed or killed, if it belongs to a replica or to the master.
+    pub fn connection_ended(&self, conn: &Conn) {
+        if conn.feed.is_some() {
+            // The `snapshot` thread may have another handle for the socket.
+            conn.socket.shutdown();
+            self.replica_gone(conn.session.id);
+        }
+        if conn.master.is_some() {
+            conn.socket.shutdown();
+            self.link_lost(conn);
+        }
+    }
+
+    fn replica_gone(&self, client: u64) {
         let mut replicas = self.replicas.lock();
         if let Some(replica) = replicas.remove(&client) {
             log::notice(&format!("Connection with replica {}:{} lost.", replica.ip, replica.port));
@@ -265,107 +280,6 @@ impl Replication {
         self.good_replicas.store(good, Ordering::Relaxed);
     }
 
-    /// Handles the loss of the connection to the master.
-    pub fn link_lost(&self, client: u64, db: usize) {
-        let _target = self.target.lock();
-        if self.is_link(client) {
-            self.link.store(0, Ordering::Relaxed);
-            self.data.history.stream_db.store(db, Ordering::Relaxed);
-            self.unapplied_bytes.store(0, Ordering::Relaxed);
-            self.set_link_state(LinkState::Down);
-            self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
-            log::notice("Connection with master lost.");
-            log::notice("Caching the disconnected master state.");
-            self.target_changed.notify_all();
-        }
-    }
-
-    /// Makes this node a replica of the given master.
-    pub fn follow(&self, host: &str, port: u16) {
-        let mut exclusive = self.data.gate.enter_exclusive();
-        self.follow_exclusive(&mut exclusive, host, port);
-    }
-
-    /// Like [`Replication::follow`]. Does nothing if the master does not change.
-    ///
-    /// Requires: exclusive access.
-    pub fn follow_exclusive(&self, exclusive: &mut dyn ExclusiveAccess, host: &str, port: u16) {
-        if self.master().is_some_and(|(h, p)| h == host && p == port) {
-            return;
-        }
-        self.data.unblock_all(exclusive);
-        let mut target = self.target.lock();
-        target.master = Some((host.to_owned(), port));
-        target.generation += 1;
-        if !self.is_replica() && self.data.log.end() > 0 {
-            log::notice(
-                "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be able \
-                 to synchronize with the new master with just a partial transfer.",
-            );
-        }
-        self.data.history.set_replica(true);
-        self.set_link_state(LinkState::Down);
-        self.ever_synced.store(false, Ordering::Relaxed);
-        self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
-        log::set_role(log::Role::Replica);
-        self.role_changed();
-        if !self.data.settings().cluster_enabled {
-            self.data.config.note_master(Some((host, port)));
-        }
-        self.target_changed.notify_all();
-        self.close_link();
-        // The replicas of this node stay connected, because a partial resync may keep the history. A full
-        // resync disconnects them.
-    }
-
-    /// Closes the connection to the master, and makes sure that none of its commands run any more.
-    ///
-    /// Requires: exclusive access, and `target` is locked.
-    fn close_link(&self) {
-        let link = self.link.swap(0, Ordering::Relaxed);
-        self.kill(Some(link).filter(|&link| link != 0).into_iter());
-    }
-
-    /// Makes this node a master.
-    pub fn promote(&self) {
-        let _exclusive = self.data.gate.enter_exclusive();
-        self.promote_exclusive();
-    }
-
-    /// Like [`Replication::promote`]. Disconnects the replicas, so that they learn the new replication ID.
-    ///
-    /// Requires: exclusive access.
-    pub fn promote_exclusive(&self) {
-        let mut target = self.target.lock();
-        if !self.is_replica() {
-            return;
-        }
-        target.master = None;
-        target.generation += 1;
-        self.data.history.set_replica(false);
-        self.set_link_state(LinkState::Down);
-        log::set_role(log::Role::Master);
-        if !self.is_link(0) {
-            log::notice("Connection with master lost.");
-        }
-        log::notice("Discarding previously cached master state.");
-        self.role_changed();
-        if !self.data.settings().cluster_enabled {
-            self.data.config.note_master(None);
-        }
-        self.data.history.become_master(&self.data.log);
-        self.data.history.is_unknown.store(false, Ordering::Relaxed);
-        self.data.log.forget_db();
-        self.target_changed.notify_all();
-        self.close_link();
-        self.close_feeds();
-    }
-
-    fn role_changed(&self) {
-        // An error is logged, and does not prevent the change of role.
-        let _ = crate::os::oom::adjust(&self.data.settings(), self.is_replica());
-    }
-
     fn kill(&self, clients: impl Iterator<Item = u64>) {
         for client in clients {
             self.data.mailboxes.post_all(|| Mail::Kill { client });
@@ -377,6 +291,7 @@ impl Replication {
         let now_ms = clock::steady_ms();
         let settings = self.data.settings();
         let timeout_ms = settings.repl_timeout_seconds as i64 * 1000;
+        self.record_role();
         if self.is_replica() {
             let link = self.link.load(Ordering::Relaxed);
             if link != 0 {
@@ -384,7 +299,12 @@ impl Replication {
                 let words = acknowledgement(self);
                 protocol::reply::write_command(&mut ack, words.iter().map(String::as_bytes));
                 self.data.mailboxes.post(0, Mail::Push { client: link, bytes: ack });
-                if now_ms - self.master_io_ms.load(Ordering::Relaxed) > timeout_ms {
+                // A link to an old address can be dead without having been closed.
+                let patience_ms = match self.target.lock().has_moved {
+                    true => timeout_ms.min((settings.repl_ping_period_seconds as i64 + 2) * 1000),
+                    false => timeout_ms,
+                };
+                if now_ms - self.master_io_ms.load(Ordering::Relaxed) > patience_ms {
                     log::warning("MASTER timeout: no data nor PING received...");
                     self.data.mailboxes.post(0, Mail::Kill { client: link });
                 }
@@ -402,7 +322,7 @@ impl Replication {
         let mut silent = Vec::new();
         for (client, replica) in self.replicas.lock().iter() {
             let lag_ms = now_ms - replica.acked_ms;
-            if replica.is_online() && lag_ms > timeout_ms {
+            if replica.is_online() && replica.acknowledges && lag_ms > timeout_ms {
                 log::warning(&format!(
                     "Disconnecting timedout replica (streaming sync): {}:{}",
                     replica.ip, replica.port

@@ -7,31 +7,37 @@
 //! ```
 //!
 //! If an error occurs before the old dataset is removed or swapped, it stays valid, and so does its
-//! replication position.
+//! replication position. The file of a snapshot that was loaded becomes the RDB file of this node.
 
 use super::Replication;
+use super::guard::Verdict;
 use super::link::{LinkAttempt, MARK_LEN, fault};
+use super::target::Loss;
 use crate::client::Exclusive;
 use crate::config::{DisklessLoad, strerror};
 use crate::data::Loading;
 use crate::data::tracking::Invalidations;
-use crate::disk::snapshot;
 use crate::disk::snapshot::{Loaded, Staged};
+use crate::disk::{LoadError, snapshot};
 use crate::os::clock;
 use crate::os::files;
 use crate::os::log;
 use crate::os::random;
 use crate::os::supervised;
 use keyspace::Keyspace;
+use persistence::storage::sync_folder;
 use protocol::Slot;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use transport::Stream;
+
+/// The interval of the empty lines that show the master that this node is alive while it loads.
+const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 /// The connection to the master before it is given to an IO thread.
 pub type MasterConn<'s> = BufReader<MasterReader<'s>>;
@@ -39,35 +45,38 @@ pub type MasterConn<'s> = BufReader<MasterReader<'s>>;
 /// Reads from the master. Fails after `repl-timeout` without data, or when the master changes.
 pub struct MasterReader<'s> {
     pub stream: Stream,
-    replication: &'s Arc<Replication>,
-    generation: u64,
+    attempt: &'s LinkAttempt<'s>,
     heard: Instant,
+    /// While a snapshot arrives: when the last empty line was sent. The master's timeout begins when its socket has
+    /// accepted the snapshot, which can be long before this node has read it.
+    kept_alive: Option<Instant>,
 }
 
-impl MasterReader<'_> {
+impl<'s> MasterReader<'s> {
     /// The interval at which a read checks for a change of the master.
     const TICK: Duration = Duration::from_millis(100);
 
-    pub fn wire(
-        stream: Stream,
-        replication: &Arc<Replication>,
-        generation: u64,
-    ) -> io::Result<MasterConn<'_>> {
+    pub(super) fn wire(stream: Stream, attempt: &'s LinkAttempt<'s>) -> io::Result<MasterConn<'s>> {
         stream.socket().set_read_timeout(Some(Self::TICK))?;
-        let patient = MasterReader { stream, replication, generation, heard: clock::monotonic() };
+        let patient = MasterReader { stream, attempt, heard: clock::monotonic(), kept_alive: None };
         Ok(BufReader::with_capacity(64 * 1024, patient))
     }
 }
 
 impl Read for MasterReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let replication = self.attempt.replication;
         loop {
+            if let Some(sent) = self.kept_alive.as_mut().filter(|sent| sent.elapsed() >= KEEP_ALIVE) {
+                *sent = clock::monotonic();
+                keep_alive(&mut self.stream);
+            }
             let result = self.stream.read(buf);
-            self.replication.still_follows(self.generation)?;
+            replication.still_follows(self.attempt.generation)?;
             match result {
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                     let patience =
-                        Duration::from_secs(self.replication.data.config.settings().repl_timeout_seconds);
+                        Duration::from_secs(replication.data.config.settings().repl_timeout_seconds);
                     if self.heard.elapsed() > patience {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
@@ -75,13 +84,33 @@ impl Read for MasterReader<'_> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Ok(n) => {
                     self.heard = clock::monotonic();
-                    self.replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
+                    if self.kept_alive.is_some() {
+                        self.attempt.stats.repl_in_bytes.add(n as u64);
+                    }
                     return Ok(n);
                 }
                 error => return error,
             }
         }
     }
+}
+
+/// Sends an empty line. If this fails, so does the next read.
+fn keep_alive(stream: &mut Stream) {
+    let _ = stream.write_all(b"\n").and_then(|()| stream.flush());
+}
+
+/// Runs `work`, and sends empty lines to the master meanwhile.
+fn keeping_alive<T>(stream: &mut Stream, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let (_working, done) = mpsc::channel::<()>();
+        std::thread::Builder::new().name("keep-alive".into()).spawn_scoped(scope, move || {
+            while done.recv_timeout(KEEP_ALIVE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                keep_alive(stream);
+            }
+        })?;
+        work()
+    })
 }
 
 /// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
@@ -134,12 +163,38 @@ impl TemporaryFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes).map_err(|error| FileFault::Write(error).into())
     }
+
+    /// Makes the file the RDB file of this node, so that a restart does not bring the old dataset back. Returns the
+    /// replaced file: closing it frees its blocks, which can take long.
+    ///
+    /// Requires: the file is synced.
+    fn keep(&self, replication: &Replication) -> io::Result<Option<File>> {
+        let settings = replication.data.settings();
+        let replaced = File::open(&settings.dbfilename).ok();
+        let _claim = replication.disk.snapshots.claim_files()?;
+        std::fs::rename(&self.path, &settings.dbfilename)?;
+        if settings.rdb_del_sync_files && settings.save.is_empty() && !settings.appendonly {
+            log::notice(
+                "Removing the RDB file obtained from the master. This replica has persistence disabled",
+            );
+            std::fs::remove_file(&settings.dbfilename)?;
+        }
+        Ok(replaced)
+    }
 }
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.path);
     }
+}
+
+/// A full sync that the master has announced.
+pub(super) struct FullSync {
+    /// The replication ID and offset of the snapshot. A master that gets SYNC instead of PSYNC does not announce them.
+    pub position: Option<(String, u64)>,
+    pub verdict: Verdict,
+    pub is_balas: bool,
 }
 
 /// How to find the end of the snapshot.
@@ -150,19 +205,58 @@ enum PayloadEnd {
 
 impl LinkAttempt<'_> {
     /// Replaces the dataset with the master's. Returns bytes of the stream that were read after the snapshot.
-    pub(super) fn transfer(
-        &self,
-        wire: &mut MasterConn<'_>,
-        replid: String,
-        offset: u64,
-    ) -> io::Result<Vec<u8>> {
+    pub(super) fn transfer(&self, wire: &mut MasterConn<'_>, sync: &FullSync) -> io::Result<Vec<u8>> {
+        self.check_keys(sync, true)?;
+        if sync.verdict == Verdict::Acceptable {
+            self.lock_target()?.was_in_sync = false;
+        }
         let directly = self.loads_directly();
         let payload_end = self.payload_end(wire, if directly { "parser" } else { "disk" })?;
+        self.stats.repl_in_bytes.add(wire.buffer().len() as u64);
+        wire.get_mut().kept_alive = Some(clock::monotonic());
         if directly {
-            return self.load_stream(wire, payload_end, replid, offset);
+            return self.load_stream(wire, payload_end, sync);
         }
         let file = self.receive(wire, payload_end)?;
-        self.load(&file.path, replid, offset).map(|()| Vec::new())
+        keeping_alive(&mut wire.get_mut().stream, || {
+            file.file.sync_all().map_err(FileFault::Write)?;
+            self.check_file(&file.path, sync)?;
+            self.load(&file, sync)
+        })?;
+        Ok(Vec::new())
+    }
+
+    /// Fails if the snapshot shows that the master has lost its data.
+    fn check_keys(&self, sync: &FullSync, has_keys: bool) -> io::Result<()> {
+        match &sync.position {
+            Some((replid, offset)) if sync.verdict == Verdict::Unknown => {
+                self.check_snapshot(replid, *offset, has_keys)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the snapshot once before the old dataset is removed, if there is a doubt that it can be loaded: other
+    /// servers have versions and types that Balas lacks.
+    fn check_file(&self, path: &Path, sync: &FullSync) -> io::Result<()> {
+        let replication = self.replication;
+        if replication.data.keyspace.is_empty() || sync.is_balas && replication.failure().is_none() {
+            return Ok(());
+        }
+        let keys =
+            snapshot::count_keys(&replication.disk, path).map_err(|error| self.unloadable(&error, ""))?;
+        self.check_keys(sync, keys > 0)
+    }
+
+    /// Records that a snapshot cannot be loaded, unless the connection is to blame. `source` is for the log.
+    fn unloadable(&self, error: &LoadError, source: &str) -> io::Error {
+        let text = format!("Failed trying to load the MASTER synchronization DB{source}: {error}");
+        if !error.is_of_input()
+            && let Ok(mut target) = self.lock_target()
+        {
+            target.fail(text.clone());
+        }
+        fault(text)
     }
 
     /// Whether the snapshot is loaded directly from the socket, without a file.
@@ -186,6 +280,9 @@ impl LinkAttempt<'_> {
     /// Reads the header of the snapshot. `destination` is for the log.
     fn payload_end(&self, wire: &mut MasterConn<'_>, destination: &str) -> io::Result<PayloadEnd> {
         let head = self.line(wire)?;
+        if let Some(error) = head.strip_prefix('-') {
+            return Err(fault(format!("MASTER aborted replication with an error: {error}")));
+        }
         let payload =
             head.strip_prefix('$').ok_or_else(|| fault(format!("Bad protocol from MASTER: '{head}'")))?;
         match payload.strip_prefix("EOF:") {
@@ -222,39 +319,57 @@ impl LinkAttempt<'_> {
     /// A small snapshot is loaded with exclusive access, so clients never get a LOADING error. In Redis,
     /// clients do not get one either, because it serves them only after each
     /// `loading-process-events-interval-bytes`.
-    fn load(&self, file: &Path, replid: String, offset: u64) -> io::Result<()> {
+    fn load(&self, file: &TemporaryFile, sync: &FullSync) -> io::Result<()> {
         let replication = self.replication;
         let settings = replication.data.settings();
         let is_small = settings.key_load_delay_micros == 0
-            && file.metadata().is_ok_and(|found| found.len() <= settings.loading_interval_bytes);
+            && file.file.metadata().is_ok_and(|found| found.len() <= settings.loading_interval_bytes);
         let is_exclusive = {
-            let exclusive = self.enter_exclusive()?;
+            let mut exclusive = self.enter_exclusive()?;
             log::notice("MASTER <-> REPLICA sync: Flushing old data");
             replication.data.loading.set(Loading::Alone);
             // The AOF belongs to the old dataset and history.
             crate::disk::aof::switch_off(&replication.disk);
-            replication.close_feeds();
+            replication.disk.snapshots.cancel_save();
+            self.forget_history(&mut exclusive);
             is_small.then_some(exclusive)
         };
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
-        let loaded = snapshot::load_file(&replication.disk, file);
+        let loaded = snapshot::load_file(&replication.disk, &file.path);
+        let kept = loaded.is_ok().then(|| file.keep(replication));
         let mut exclusive = is_exclusive.unwrap_or_else(|| replication.data.gate.enter_exclusive());
         replication.data.watches.touch_dataset(&replication.data.keyspace);
         replication.data.invalidate_caches();
-        if let Ok(loaded) = &loaded {
-            take_over_history(replication, &mut exclusive, replid, offset, loaded);
-        } else {
-            // A partly loaded dataset is removed. It belongs to no history, so the next attempt must be a
-            // full resync.
-            replication.data.empty();
-            replication.data.history.begin(random::hex(40));
-            replication.data.history.is_unknown.store(true, Ordering::Relaxed);
+        match &loaded {
+            Ok(loaded) => self.take_over_history(&mut exclusive, sync, loaded),
+            // A partly loaded dataset is removed.
+            Err(_) => replication.data.empty(),
         }
         replication.data.loading.set(Loading::No);
         crate::disk::aof::resume(&replication.disk);
-        loaded
-            .map(|_| ())
-            .map_err(|error| fault(format!("Failed trying to load the MASTER synchronization DB: {error}")))
+        drop(exclusive);
+        if let Some(Err(error)) = kept.map(|kept| kept.and_then(|_replaced| sync_folder(Path::new(".")))) {
+            log::warning(&format!(
+                "Failed trying to rename the temp DB into {} in MASTER <-> REPLICA synchronization: {}",
+                settings.dbfilename,
+                strerror(&error)
+            ));
+        }
+        loaded.map(drop).map_err(|error| self.unloadable(&error, ""))
+    }
+
+    /// Records that the dataset is about to be removed. Until another one is loaded, this node has no offset, and
+    /// nothing to offer in an election.
+    fn forget_history(&self, exclusive: &mut Exclusive<'_>) {
+        let (replication, data) = (self.replication, &self.replication.data);
+        replication.close_feeds();
+        data.history.begin(random::hex(40));
+        data.history.is_unknown.store(true, Ordering::Relaxed);
+        data.log.restart_at(0);
+        forget_offsets(exclusive, 0);
+        let mut target = replication.target.lock();
+        (target.synced_with, target.was_in_sync, target.loss) = (None, false, Loss::None);
+        replication.ever_synced.store(false, Ordering::Relaxed);
     }
 
     /// Loads the snapshot into a second keyspace and swaps it with the dataset. If the dataset has the same
@@ -263,27 +378,29 @@ impl LinkAttempt<'_> {
         &self,
         wire: &mut MasterConn<'_>,
         payload_end: PayloadEnd,
-        replid: String,
-        offset: u64,
+        sync: &FullSync,
     ) -> io::Result<Vec<u8>> {
         let replication = self.replication;
-        let is_served = replication.data.history.ids().replid == replid;
+        let own = replication.data.history.ids().replid;
+        let is_served = sync.position.as_ref().is_some_and(|(replid, _)| *replid == own);
         let loading = if is_served { Loading::Beside } else { Loading::Alone };
         {
             let _exclusive = self.enter_exclusive()?;
             replication.data.loading.set(loading);
         }
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
-        let read = read_staged(replication, wire, &payload_end);
+        let read = read_staged(self, wire, &payload_end)
+            .and_then(|read| self.check_keys(sync, !read.0.keyspace.is_empty()).map(|()| read));
         let mut exclusive = replication.data.gate.enter_exclusive();
         // After a promotion, the old dataset may have new writes.
         let result = match replication.still_follows(self.generation).and(read) {
             Ok((staged, loaded, leftover)) => {
                 crate::disk::aof::switch_off(&replication.disk);
+                replication.disk.snapshots.cancel_save();
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
                 swap_datasets(replication, &staged.keyspace);
                 replication.disk.scripts.libraries.replace(staged.libraries);
-                take_over_history(replication, &mut exclusive, replid, offset, &loaded);
+                self.take_over_history(&mut exclusive, sync, &loaded);
                 log::notice("MASTER <-> REPLICA sync: Discarding old DB in background");
                 std::thread::spawn(move || drop(staged.keyspace));
                 crate::disk::aof::resume(&replication.disk);
@@ -297,11 +414,36 @@ impl LinkAttempt<'_> {
         replication.data.loading.set(Loading::No);
         result
     }
+
+    /// Continues the master's replication history at the offset of the snapshot.
+    fn take_over_history(&self, exclusive: &mut Exclusive<'_>, sync: &FullSync, loaded: &Loaded) {
+        let replication = self.replication;
+        let position = sync.position.clone().or_else(|| loaded.repl_id.clone().zip(loaded.repl_offset));
+        let (replid, offset) = position.unwrap_or_else(|| (random::hex(40), 0));
+        replication.target.lock().dataset_replaced(&self.master);
+        replication.data.history.begin(replid);
+        replication.data.history.share();
+        replication.data.history.is_unknown.store(false, Ordering::Relaxed);
+        replication.data.log.set_active(true);
+        replication.data.log.restart_at(offset);
+        forget_offsets(exclusive, offset);
+        replication.data.history.stream_db.store(loaded.stream_db, Ordering::Relaxed);
+        if !replication.is_replica() {
+            // This node was promoted while it loaded the snapshot, so its next writes begin a new history.
+            replication.data.history.become_master(&replication.data.log);
+        }
+        // The replicas of this node have the old history.
+        replication.close_feeds();
+        log::notice("MASTER <-> REPLICA sync: Finished with success");
+        supervised::notify(
+            "STATUS=MASTER <-> REPLICA sync: Finished with success. Ready to accept connections in read-write mode.\n",
+        );
+    }
 }
 
 /// Loads a snapshot from the connection into a new keyspace. Also returns the bytes that were read after it.
 fn read_staged(
-    replication: &Arc<Replication>,
+    attempt: &LinkAttempt<'_>,
     wire: &mut MasterConn<'_>,
     payload_end: &PayloadEnd,
 ) -> io::Result<(Staged, Loaded, Vec<u8>)> {
@@ -314,8 +456,8 @@ fn read_staged(
         fault(format!("Failed trying to load the MASTER synchronization DB from socket: {error}"))
     };
     let (staged, loaded, mut leftover) =
-        snapshot::load_staged(&replication.disk, Read::take(&mut *wire, len))
-            .map_err(|error| failed(&error))?;
+        snapshot::load_staged(&attempt.replication.disk, Read::take(&mut *wire, len))
+            .map_err(|error| attempt.unloadable(&error, " from socket"))?;
     if let PayloadEnd::Marker(mark) = payload_end {
         let mut found = leftover.drain(..leftover.len().min(mark.len())).collect::<Vec<u8>>();
         let read = found.len();
@@ -328,32 +470,6 @@ fn read_staged(
         return Err(failed(&"there is more than the dataset in it"));
     }
     Ok((staged, loaded, leftover))
-}
-
-/// Continues the master's replication history at `offset`.
-fn take_over_history(
-    replication: &Arc<Replication>,
-    exclusive: &mut Exclusive<'_>,
-    replid: String,
-    offset: u64,
-    loaded: &Loaded,
-) {
-    replication.data.history.begin(replid);
-    replication.data.history.is_unknown.store(false, Ordering::Relaxed);
-    replication.data.log.set_active(true);
-    replication.data.log.restart_at(offset);
-    forget_offsets(exclusive, offset);
-    replication.data.history.stream_db.store(loaded.stream_db, Ordering::Relaxed);
-    if !replication.is_replica() {
-        // This node was promoted while it loaded the snapshot, so its next writes begin a new history.
-        replication.data.history.become_master(&replication.data.log);
-    }
-    // The replicas of this node have the old history.
-    replication.close_feeds();
-    log::notice("MASTER <-> REPLICA sync: Finished with success");
-    supervised::notify(
-        "STATUS=MASTER <-> REPLICA sync: Finished with success. Ready to accept connections in read-write mode.\n",
-    );
 }
 
 /// Swaps the dataset with another keyspace, and notifies clients that watch or cache keys.
@@ -426,7 +542,7 @@ fn receive_until(wire: &mut MasterConn<'_>, file: &mut TemporaryFile, mark: &[u8
 }
 
 /// Releases replies that wait for offsets of the old history, because a new one begins at `offset`.
-fn forget_offsets(exclusive: &mut Exclusive<'_>, offset: u64) {
+pub(super) fn forget_offsets(exclusive: &mut Exclusive<'_>, offset: u64) {
     for state in &mut exclusive.threads {
         for (_, conn) in state.iter_mut() {
             conn.held_until = conn.held_until.min(offset);

@@ -148,7 +148,7 @@ impl Work {
         match conn.socket.read(&mut self.buffer) {
             Ok(0) => {
                 let server = &self.executor.server;
-                server.replication.replica_gone(conn.session.id);
+                server.replication.connection_ended(conn);
             }
             Ok(n) => conn.input.extend_from_slice(&self.buffer[..n]),
             Err(_) => {}

@@ -60,6 +60,8 @@ const COLLECTED_BYTES: usize = 1024;
 
 /// A waiting client that has sent more than this is not read until it continues.
 const MOST_WAITING_BYTES: usize = 1 << 20;
+/// The maximum length of an argument in the master's stream.
+const MASTER_BULK_MAX: i64 = u32::MAX as i64;
 const WAKER: Token = Token(usize::MAX);
 
 /// The connection must be closed.
@@ -409,7 +411,9 @@ impl IoThread {
         if more || conn.peer_closed && n > 0 {
             self.unread.insert(token);
         }
-        self.executor.stats.net_in_bytes.add(n as u64);
+        let stats = &self.executor.stats;
+        let counter = if conn.master.is_some() { &stats.repl_in_bytes } else { &stats.net_in_bytes };
+        counter.add(n as u64);
         self.executor.stats.reads.add(1);
         conn.session.last_used_ms = turn.batch.now_ms;
         if n == 0 && conn.input.is_empty() {
@@ -463,13 +467,16 @@ impl IoThread {
         };
         let mut ahead = std::mem::take(&mut self.ahead);
         ahead.clear();
+        // The master has accepted the command, whatever the limit of this node is.
+        let bulk_max =
+            if conn.master.is_some() { MASTER_BULK_MAX } else { turn.batch.settings.proto_max_bulk_len };
         const CHECKED: SessionFlags = SessionFlags::CLOSE_AFTER_REPLY.union(SessionFlags::LIMITED);
         while conn.waiting.is_none()
             && !conn.close_asap
             && (!conn.session.flags.intersects(CHECKED) || self.may_continue(conn, at < data.len()))
         {
             let limits = Limits {
-                bulk_max: turn.batch.settings.proto_max_bulk_len,
+                bulk_max,
                 unauthenticated: !conn.session.is(SessionFlags::AUTHENTICATED) && !conn.session.must_obey(),
             };
             let buf = &data[at..];
@@ -520,12 +527,13 @@ impl IoThread {
                     }
                 }
                 Ok(Step::Nothing { consumed }) => {
-                    self.applied(turn.server, conn, &buf[..consumed]);
+                    self.handle_empty_line(turn.server, conn, &buf[..consumed]);
                     at += consumed;
                 }
                 Ok(Step::NeedMore) => break,
                 Err(error) => {
                     self.executor.refuse_bytes(&mut conn.session, &error, &mut self.out);
+                    self.check_protocol_error(turn.server, conn, &error);
                     at = data.len();
                     break;
                 }
@@ -822,14 +830,9 @@ fn forget_connection(server: &Arc<Server>, conn: &mut Conn) {
     server.data.tracking.end(&mut conn.session);
     server.monitors.remove(&mut conn.session);
     server.client_memory.forget(conn.session.thread, conn);
+    server.replication.connection_ended(conn);
     if conn.feed.take().is_some() {
-        // The `snapshot` thread may have another handle for the socket.
-        conn.socket.shutdown();
-        server.replication.replica_gone(conn.session.id);
         server.data.log.trim();
-    }
-    if conn.master.is_some() {
-        server.replication.link_lost(conn.session.id, conn.session.db);
     }
 }
 

@@ -13,22 +13,32 @@ use std::sync::atomic::Ordering;
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
     take_role(server, &settings);
-    if settings.appendonly {
+    let position = if settings.appendonly {
         make_aof_folder(&settings)?;
-        commands::exec::replay::open(server)?;
+        commands::exec::replay::open(server)?
     } else {
-        commands::exec::replay::load_dump(server, Path::new(&settings.dbfilename))?;
-    }
+        commands::exec::replay::load_dump(server, Path::new(&settings.dbfilename))?
+    };
     if let Some(cluster) = &server.cluster {
         cluster.account_for_keys();
     }
     let _exclusive = server.gate.enter_exclusive();
-    if server.cluster.is_none() && server.replication.is_replica() {
-        // The file may contain the replication offset. Otherwise, a full synchronization is necessary.
-        server.data.history.is_unknown.store(server.data.log.end() == 0, Ordering::Relaxed);
-    }
+    server.replication.note_start(position.map(|position| (position.replid, position.offset)));
     server.data.loading.set(Loading::No);
     Ok(())
+}
+
+/// Whether the files of the dataset are so small that clients wait until they are loaded. Redis answers LOADING only
+/// after it has read `loading-process-events-interval-bytes`.
+pub fn is_small(settings: &Settings) -> bool {
+    let aof = std::fs::read_dir(&settings.appenddirname).into_iter().flatten().flatten();
+    let mut paths: Vec<PathBuf> = aof.map(|entry| entry.path()).filter(|_| settings.appendonly).collect();
+    if paths.is_empty() {
+        paths.push(PathBuf::from(&settings.dbfilename));
+        paths.extend(settings.appendonly.then(|| PathBuf::from(&settings.appendfilename)));
+    }
+    let sizes = paths.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len());
+    sizes.sum::<u64>() <= settings.loading_interval_bytes
 }
 
 /// Makes this node a replica if it was one before its restart. It connects to its master after loading.
@@ -43,6 +53,8 @@ fn take_role(server: &Server, settings: &Settings) {
     } else if let Some((host, port)) = &settings.replicaof {
         server.replication.follow_exclusive(&mut exclusive, host, *port);
     }
+    // The files may contain the replication offset. Otherwise, a full synchronization is necessary.
+    server.data.history.is_unknown.store(server.replication.is_replica(), Ordering::Relaxed);
 }
 
 fn make_aof_folder(settings: &Settings) -> Result<(), LoadError> {

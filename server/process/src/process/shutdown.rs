@@ -178,6 +178,7 @@ fn write_to_disk(server: &Server, how: ShutdownOptions) -> Result<(), String> {
 }
 
 fn finish(server: &Server) {
+    server.replication.note_shutdown();
     server.disk.snapshots.end();
     server.disk.aof.end(&server.disk);
     let values = server.config.values();

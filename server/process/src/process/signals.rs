@@ -4,15 +4,15 @@
 use node::os::log;
 use node::os::shutdown::ShutdownOptions;
 use node::server::Server;
-use signal_hook::consts::{SIGABRT, SIGALRM, SIGHUP, SIGINT, SIGPIPE, SIGTERM, SIGUSR1};
+use signal_hook::consts::{SIGABRT, SIGALRM, SIGHUP, SIGINT, SIGPIPE, SIGTERM, SIGUSR1, SIGXFSZ};
 use signal_hook::iterator::Signals;
 use std::io;
 use std::sync::Arc;
 
 /// Handles signals on a thread of its own until the process ends.
 pub fn handle(server: Arc<Server>) -> io::Result<()> {
-    // A signal is ignored if its handler does nothing.
-    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGALRM, SIGABRT])?;
+    // A signal is ignored if its handler does nothing. Without SIGXFSZ, a write beyond `ulimit -f` fails like any other.
+    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGALRM, SIGABRT, SIGXFSZ])?;
     std::thread::Builder::new().name("signals".into()).spawn(move || {
         for signal in signals.forever() {
             match signal {

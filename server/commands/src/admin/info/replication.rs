@@ -61,7 +61,15 @@ fn master(text: &mut Text, cx: &Cx<'_>, (host, port): (String, u16)) {
         let seconds = if down_since_ms > 0 { seconds_since(down_since_ms) } else { -1 };
         text.field("master_link_down_since_seconds", seconds);
     }
-    text.field("slave_priority", cx.settings.replica_priority);
+    if cx.server.replication.master_lost_data() {
+        text.flag("master_lost_data", true);
+    }
+    let failure = cx.server.replication.failure();
+    if let Some(reason) = &failure {
+        text.field("master_link_down_reason", reason.replace(char::is_control, " "));
+    }
+    // Sentinels do not promote a replica with priority 0.
+    text.field("slave_priority", if failure.is_some() { 0 } else { cx.settings.replica_priority });
     text.flag("slave_read_only", cx.settings.replica_read_only);
     text.flag("replica_announced", cx.settings.replica_announced);
 }

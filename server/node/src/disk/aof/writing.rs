@@ -332,6 +332,14 @@ impl Core {
         }
     }
 
+    /// Handles the removal of the end of the log.
+    pub(super) fn went_back(&mut self, disk: &Disk) {
+        self.written_offset = self.cursor.get();
+        disk.data.aof_offset.store(self.written_offset, Ordering::Relaxed);
+        disk.aof.durable.fetch_min(self.written_offset + 1, Ordering::Release);
+        release_replies(disk, &disk.data.settings(), Some(self));
+    }
+
     /// Writes the replication position. Nothing may be written after it.
     pub(super) fn end_with_position(&mut self, disk: &Disk) -> io::Result<()> {
         self.drain(disk)?;

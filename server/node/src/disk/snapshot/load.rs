@@ -194,6 +194,35 @@ pub fn load_file(disk: &Disk, path: &Path) -> Result<Loaded, LoadError> {
     Ok(Loaded::from_filler(&mut filler))
 }
 
+/// Reads an RDB file without storing anything. Returns the number of its keys, or why it cannot be loaded.
+pub fn count_keys(disk: &Disk, path: &Path) -> Result<u64, LoadError> {
+    let mut reader = Reader::new(File::open(path)?, read_options(disk));
+    Ok(persistence::rdb::load(&mut reader, &mut DryRun { disk, libraries: LibrarySet::default() })?.keys)
+}
+
+/// Fails where [`DatasetLoader`] would, but changes nothing.
+struct DryRun<'s> {
+    disk: &'s Disk,
+    libraries: LibrarySet,
+}
+
+impl Sink for DryRun<'_> {
+    type Error = EntryError;
+
+    fn entry(&mut self, _: LoadedEntry) -> Result<(), EntryError> {
+        Ok(())
+    }
+
+    fn select_db(&mut self, db: u64) -> Result<(), EntryError> {
+        (db < self.disk.data.keyspace.dbs().len() as u64).then_some(()).ok_or(EntryError::Database(db))
+    }
+
+    fn function(&mut self, code: Vec<u8>) -> Result<(), EntryError> {
+        let loaded = self.disk.scripts.load_library(&mut self.libraries, &code, true, None);
+        loaded.map(drop).map_err(EntryError::Library)
+    }
+}
+
 /// A loaded dataset that does not replace the current one yet.
 pub struct Staged {
     pub keyspace: Keyspace,

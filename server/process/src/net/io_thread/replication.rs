@@ -5,7 +5,7 @@ use crate::net::IoThread;
 use node::client::Conn;
 use node::os::clock;
 use node::server::Server;
-use protocol::Argv;
+use protocol::{Argv, ReplyError};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -39,7 +39,9 @@ impl IoThread {
     /// node.
     #[inline]
     pub(super) fn applied(&mut self, server: &Server, conn: &mut Conn, bytes: &[u8]) {
-        if let Some(master) = &mut conn.master {
+        if let Some(master) = &mut conn.master
+            && !conn.close_asap
+        {
             let (db, in_transaction) = (conn.session.db, conn.session.multi.is_some());
             let large = self.executor.large_arguments();
             server.replication.applied(&server.data.log, master, bytes, large, db, in_transaction);
@@ -50,8 +52,27 @@ impl IoThread {
         }
     }
 
+    /// Handles an empty line, which a replica or the master sends to show that it is alive.
+    #[cold]
+    pub(super) fn handle_empty_line(&mut self, server: &Server, conn: &mut Conn, bytes: &[u8]) {
+        if conn.feed.is_some() {
+            server.replication.heard_from(conn.session.id);
+        }
+        self.applied(server, conn, bytes);
+    }
+
+    /// Handles invalid bytes in the master's stream. A partial resync would bring the same bytes again.
+    #[cold]
+    pub(super) fn check_protocol_error(&self, server: &Server, conn: &mut Conn, error: &ReplyError) {
+        if conn.master.is_some() {
+            let reason = String::from_utf8_lossy(error.as_bytes()).into_owned();
+            node::os::log::warning(&format!("Invalid data from the master: {reason}"));
+            server.replication.stream_failed(conn, reason);
+        }
+    }
+
     /// Handles a reply to the master or a replica, which must not get any. It begins at `start`. An error
-    /// means that the datasets may differ from now on.
+    /// in it means that this node lacks a write of its master.
     #[cold]
     pub(super) fn check_unwanted_reply(
         &mut self,
@@ -60,26 +81,84 @@ impl IoThread {
         argv: Argv<'_>,
         start: usize,
     ) {
-        let (us, them) = if conn.master.is_some() { ("replica", "master") } else { ("master", "replica") };
-        let name = conn.session.last_command.map_or_else(
-            || String::from_utf8_lossy(argv.name()).to_ascii_lowercase(),
-            |command| command.full_name.to_string(),
-        );
-        if self.out[start] == b'-' {
-            let line = self.out[start + 1..].split(|b| *b == b'\r').next().unwrap_or_default();
+        let name = |conn: &Conn| match conn.session.last_command {
+            Some(command) => command.full_name.to_string(),
+            None => String::from_utf8_lossy(argv.name()).to_ascii_lowercase(),
+        };
+        for error in errors_in(&self.out[start..]) {
+            let (us, them) =
+                if conn.master.is_some() { ("replica", "master") } else { ("master", "replica") };
+            let text =
+                format!("'{}' after processing the command '{}'", String::from_utf8_lossy(error), name(conn));
             server.stats.unexpected_errors.fetch_add(1, Relaxed);
             node::os::log::warning(&format!(
-                "== CRITICAL == This {us} is sending an error to its {them}: '{}' after processing the command '{name}'",
-                String::from_utf8_lossy(line),
+                "== CRITICAL == This {us} is sending an error to its {them}: {text}"
             ));
+            if conn.master.is_some() && !conn.close_asap {
+                handle_stream_error(server, conn, error, text);
+            }
         }
         if conn.feed.is_some() {
             node::os::log::warning(&format!(
-                "Replica generated a reply to command '{name}', disconnecting it: id={} addr={}",
-                conn.session.id, conn.session.peer
+                "Replica generated a reply to command '{}', disconnecting it: id={} addr={}",
+                name(conn),
+                conn.session.id,
+                conn.session.peer
             ));
             self.out.truncate(start);
             conn.close_asap = true;
         }
+    }
+}
+
+/// Handles an error of a command in the master's stream.
+fn handle_stream_error(server: &Server, conn: &mut Conn, error: &[u8], reason: String) {
+    if server.settings().replica_read_only {
+        let is_fatal = server.config.values().text("propagation-error-behavior") != "ignore";
+        assert!(!is_fatal, "This replica panicked sending an error to its master: {reason}");
+    } else if !is_about_command(error) {
+        // The own writes of a writable replica can cause this, and the user has asked for them.
+        return;
+    }
+    server.replication.stream_failed(conn, reason);
+}
+
+/// Whether an error says that this node does not understand a command, whatever its data is.
+fn is_about_command(error: &[u8]) -> bool {
+    const BEGINNINGS: [&str; 8] = [
+        "ERR unknown command",
+        "ERR unknown subcommand",
+        "ERR wrong number of arguments",
+        "ERR syntax error",
+        "ERR Unsupported option",
+        "ERR DB index is out of range",
+        "ERR DUMP payload version",
+        "ERR Bad data format",
+    ];
+    BEGINNINGS.iter().any(|beginning| error.starts_with(beginning.as_bytes()))
+}
+
+/// Returns the errors in a reply, including those in the reply to EXEC.
+fn errors_in(mut reply: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        loop {
+            let (line, rest) = reply.split_at(reply.iter().position(|byte| *byte == b'\r')?);
+            let string_len = line.strip_prefix(b"$").and_then(protocol::number::parse_u64);
+            reply = rest.get(string_len.map_or(2, |len| len as usize + 4)..).unwrap_or_default();
+            if let Some(error) = line.strip_prefix(b"-") {
+                return Some(error);
+            }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_found_in_arrays_but_not_in_strings() {
+        let reply = b"*5\r\n+OK\r\n$6\r\n\r\n-not\r\n-ERR one\r\n*2\r\n$-1\r\n:-1\r\n-ERR two\r\n";
+        assert_eq!(errors_in(reply).collect::<Vec<_>>(), [b"ERR one", b"ERR two"]);
     }
 }

@@ -1,0 +1,133 @@
+//! How this node has started, and what it tells replicas about it. They need this to tell a master that has lost its
+//! data from one whose data an operator has replaced ([`guard`](super::guard)).
+//!
+//! ```text
+//!  replica                            master
+//!  REPLCONF capa balas          ──▶   +OK balas                  other servers reply +OK
+//!  REPLCONF history REPLID      ──▶   +NODE-ID START OFFSET      a `-` stands for no ID or no offset
+//! ```
+
+use super::Replication;
+use super::state_file::Record;
+use crate::data::history::ReplicationIds;
+use std::fmt;
+use std::sync::atomic::Ordering;
+
+/// The capability of a replica that can ask for a [`HistoryReport`].
+pub const CAPABILITY: &str = "balas";
+/// The reply of a master that knows [`CAPABILITY`].
+pub const CAPABLE_REPLY: &str = "OK balas";
+
+/// How a master has started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Start {
+    /// With the data that it had, or that an operator gave it.
+    #[default]
+    Intact,
+    /// Without keys.
+    Empty,
+    /// After a crash, from files that may lack its last writes.
+    Crashed,
+}
+
+/// The start of this process.
+#[derive(Default)]
+pub(super) struct Origin {
+    /// The replication ID after the start. Once it has changed, the start does not matter any more.
+    replid: String,
+    is_empty: bool,
+    /// The replication ID that the last process had when it crashed, and up to which offset the files had its writes.
+    crash: Option<(String, Option<u64>)>,
+}
+
+/// What a master knows about the history of a replica's dataset.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HistoryReport {
+    pub(super) node_id: Option<String>,
+    pub(super) start: Start,
+    /// The offset at which the master has left this history. `None` if it has no part of it, or is still in it.
+    pub(super) left_at: Option<u64>,
+}
+
+impl Replication {
+    /// Records how this process has started. `position` is the replication ID and the offset that its files had reached
+    /// at least.
+    ///
+    /// Requires: the dataset is loaded.
+    pub fn note_start(&self, position: Option<(String, u64)>) {
+        let history = &self.data.history;
+        let offset_in = |ids: &ReplicationIds| {
+            let (replid, offset) = position.as_ref()?;
+            let until = u64::try_from(ids.second_offset - 1).ok().filter(|_| *replid == ids.replid2);
+            if *replid == ids.replid { Some(*offset) } else { Some(until?.min(*offset)) }
+        };
+        let mut crash = None;
+        match self.state_file.load() {
+            Some(Record::Master { ids }) => crash = Some((ids.replid.clone(), offset_in(&ids))),
+            Some(Record::Replica { master, ids }) if self.is_replica() && offset_in(&ids).is_some() => {
+                if history.is_unknown.load(Ordering::Relaxed) {
+                    history.begin(ids.replid);
+                }
+                self.target.lock().synced_with = Some(master);
+            }
+            _ => {}
+        }
+        if !self.is_replica() {
+            let is_empty = self.data.keyspace.is_empty();
+            *self.origin.lock() = Origin { replid: history.ids().replid, is_empty, crash };
+        }
+    }
+
+    /// Records an orderly shutdown, so that the next start does not count as one after a crash.
+    pub fn note_shutdown(&self) {
+        self.state_file.end();
+    }
+
+    /// Handles FLUSHALL. From now on, the keys that replicas have are missing here on purpose.
+    pub fn all_flushed(&self) {
+        *self.origin.lock() = Origin::default();
+        self.full_syncs.cancel();
+    }
+
+    /// Returns the reply to REPLCONF HISTORY.
+    pub fn report_history(&self, replid: &[u8], node_id: Option<String>) -> HistoryReport {
+        let (ids, origin) = (self.data.history.ids(), self.origin.lock());
+        let left_at = u64::try_from(ids.second_offset - 1).ok().filter(|_| replid == ids.replid2.as_bytes());
+        let crash = origin.crash.as_ref().filter(|(crashed, _)| replid == crashed.as_bytes());
+        let (start, left_at) = match crash {
+            _ if origin.replid != ids.replid || replid == ids.replid.as_bytes() => (Start::Intact, left_at),
+            _ if origin.is_empty => (Start::Empty, left_at),
+            Some((_, offset)) => (Start::Crashed, *offset),
+            None => (Start::Intact, left_at),
+        };
+        HistoryReport { node_id, start, left_at }
+    }
+}
+
+impl Start {
+    fn name(self) -> &'static str {
+        match self {
+            Start::Intact => "intact",
+            Start::Empty => "empty",
+            Start::Crashed => "crashed",
+        }
+    }
+}
+
+impl fmt::Display for HistoryReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let left_at = self.left_at.map_or("-".to_owned(), |offset| offset.to_string());
+        write!(f, "{} {} {left_at}", self.node_id.as_deref().unwrap_or("-"), self.start.name())
+    }
+}
+
+impl HistoryReport {
+    /// Parses the reply to REPLCONF HISTORY. Further words are ignored, so that later versions can add some.
+    pub(super) fn parse(reply: &str) -> Option<HistoryReport> {
+        let mut words = reply.strip_prefix('+')?.split(' ');
+        let node_id = Some(words.next()?).filter(|id| *id != "-").map(str::to_owned);
+        let name = words.next()?;
+        let start = [Start::Empty, Start::Crashed].into_iter().find(|start| start.name() == name);
+        Some(HistoryReport { node_id, start: start.unwrap_or_default(), left_at: words.next()?.parse().ok() })
+    }
+}

@@ -1,0 +1,65 @@
+//! Partial resyncs for nodes that are ahead of their master by nothing but pings and Pub/Sub messages.
+//!
+//! These commands have offsets, but change no data. So a master that has restarted from its files lacks them, and an old
+//! master may have sent some that its successor has not received.
+
+use super::link::LinkAttempt;
+use protocol::Argv;
+use protocol::request::{Limits, Progress, Step};
+use std::io;
+use std::sync::atomic::Ordering;
+
+/// The commands in the stream that change no data.
+const HARMLESS: [&str; 7] = ["ping", "replconf", "publish", "spublish", "select", "multi", "exec"];
+/// A longer part of the stream counts as one with writes, without being read.
+const MAX_BYTES: u64 = 16 << 20;
+
+impl LinkAttempt<'_> {
+    /// Removes the end of the log after `offset` if it has no writes. Returns whether this node has none after `offset`.
+    pub(super) fn go_back_to(&self, offset: u64) -> io::Result<bool> {
+        let (replication, log) = (self.replication, &self.replication.data.log);
+        let mut exclusive = self.enter_exclusive()?;
+        if replication.data.history.is_unknown.load(Ordering::Relaxed) {
+            return Ok(false);
+        }
+        let Some(len @ 1..) = log.end().checked_sub(offset) else { return Ok(true) };
+        let mut stream = Vec::new();
+        if len > MAX_BYTES || log.read(offset, len as usize, &mut stream).is_err() || has_writes(&stream) {
+            return Ok(false);
+        }
+        // The replicas of this node have the removed part, too.
+        replication.close_feeds();
+        replication.disk.aof.go_back_to(&replication.disk, offset)?;
+        super::transfer::forget_offsets(&mut exclusive, offset);
+        Ok(true)
+    }
+}
+
+/// Whether a part of the stream contains anything but whole commands that change no data.
+fn has_writes(mut stream: &[u8]) -> bool {
+    let limits = Limits { bulk_max: MAX_BYTES as i64, unauthenticated: false };
+    while !stream.is_empty() {
+        let mut progress = Progress::default();
+        let Ok(Step::Command { consumed }) = progress.resume(stream, &limits) else { return true };
+        let name = Argv::new(stream, &progress.ranges).name();
+        if !HARMLESS.iter().any(|harmless| name.eq_ignore_ascii_case(harmless.as_bytes())) {
+            return true;
+        }
+        stream = &stream[consumed..];
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_harmless_commands_are_no_writes() {
+        let quiet = "*1\r\n$4\r\nping\r\n*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$1\r\nm\r\n";
+        assert!(!has_writes(quiet.as_bytes()));
+        assert!(has_writes(&quiet.as_bytes()[1..]));
+        assert!(has_writes(&quiet.as_bytes()[..quiet.len() - 1]));
+        assert!(has_writes(format!("{quiet}*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n{quiet}").as_bytes()));
+    }
+}

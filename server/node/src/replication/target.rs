@@ -1,0 +1,292 @@
+//! The master that this node follows, the changes of its role, and what its dataset is worth in an election.
+
+use super::state_file::Record;
+use super::{LinkState, Replication};
+use crate::client::Conn;
+use crate::client::conn::ExclusiveAccess;
+use crate::os::clock;
+use crate::os::log;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The pause before the first full sync after this node could not apply its master's data. It doubles with each
+/// further failure.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// A master, as its replicas know it.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Master {
+    pub host: String,
+    pub port: u16,
+    /// Its ID in a cluster.
+    pub node_id: Option<String>,
+}
+
+impl Master {
+    /// Returns what identifies the master: its node ID in a cluster, and otherwise its address.
+    pub fn name(&self) -> String {
+        self.node_id.clone().unwrap_or_else(|| format!("{}:{}", self.host, self.port))
+    }
+}
+
+/// The master to replicate from, and how the dataset relates to it.
+#[derive(Default)]
+pub(super) struct Target {
+    /// Incremented with every change. Connection attempts for older generations are invalid.
+    pub generation: u64,
+    pub master: Option<Master>,
+    /// The name of the master from which the dataset came.
+    pub synced_with: Option<String>,
+    /// The master has got another address since the link was made.
+    pub has_moved: bool,
+    /// When the link broke, everything that had arrived was applied.
+    pub was_in_sync: bool,
+    pub loss: Loss,
+    /// Why this node could not apply its master's data. A full sync ends this state.
+    pub failure: Option<String>,
+    /// The number of such failures in a row, and the time of the last one by [`clock::steady_ms`].
+    failures: (u32, i64),
+    /// Commands that the master does not allow on the link. They are not sent again, because each refusal is an entry
+    /// in its ACL log.
+    pub denied: Vec<&'static str>,
+}
+
+/// Whether the master has lost data that this node has.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(super) enum Loss {
+    #[default]
+    None,
+    /// The full sync is refused. `replid` is the master's replication ID, if it is known.
+    Found { replid: Option<String> },
+    /// An operator wants the master's dataset, whatever it is.
+    Accepted,
+}
+
+impl Target {
+    /// Whether the dataset came from the current master.
+    pub fn has_history(&self) -> bool {
+        self.master.as_ref().is_some_and(|master| Some(master.name()) == self.synced_with)
+    }
+
+    /// Records that this node cannot apply its master's data.
+    pub fn fail(&mut self, reason: String) {
+        let ((count, last_ms), now_ms) = (self.failures, clock::steady_ms());
+        let is_in_a_row = self.failure.is_some() || now_ms - last_ms < 10 * LONGEST_PAUSE.as_millis() as i64;
+        self.failures = (if is_in_a_row { count + 1 } else { 1 }, now_ms);
+        self.failure = Some(reason);
+        self.was_in_sync = false;
+    }
+
+    /// Records that a full sync has loaded the dataset of `master`.
+    pub fn dataset_replaced(&mut self, master: &Master) {
+        self.synced_with = self.master.is_some().then(|| master.name());
+        self.failure = None;
+    }
+
+    /// Returns how long the next full sync must wait after a failure.
+    pub fn pause_after_failure(&self) -> Duration {
+        let (count, last_ms) = self.failures;
+        if self.failure.is_none() {
+            return Duration::ZERO;
+        }
+        let pause = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(count - 1)).min(LONGEST_PAUSE);
+        pause.saturating_sub(Duration::from_millis((clock::steady_ms() - last_ms) as u64))
+    }
+
+    /// Sets another master, or none, and forgets what was known about the last one.
+    fn replace(&mut self, master: Option<Master>) {
+        let synced_with = self.synced_with.take().filter(|_| master.is_some());
+        // A dataset that lacks writes stays incomplete, whichever master this node follows.
+        let failure = self.failure.take().filter(|_| master.is_some());
+        let failures = (u32::from(failure.is_some()), self.failures.1);
+        let generation = self.generation + 1;
+        *self = Target { generation, master, synced_with, failure, failures, ..Target::default() };
+    }
+}
+
+/// What the dataset of a replica is worth in an election. All flags are false on a master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Standing {
+    /// The dataset belongs to the history of the current master: this node has synced with it, in this process or
+    /// before a restart. False while a full sync replaces the dataset.
+    pub has_history: bool,
+    /// The link is up, or everything that had arrived was applied when it broke.
+    pub was_in_sync: bool,
+    /// This node could not apply a write or a snapshot of its master, so it must not be elected.
+    pub has_failed: bool,
+    /// See [`Replication::master_lost_data`].
+    pub master_lost_data: bool,
+}
+
+impl Replication {
+    /// Returns the address of the master.
+    pub fn master(&self) -> Option<(String, u16)> {
+        self.target.lock().master.as_ref().map(|master| (master.host.clone(), master.port))
+    }
+
+    pub fn standing(&self) -> Standing {
+        let target = self.target.lock();
+        Standing {
+            has_history: target.has_history(),
+            was_in_sync: self.is_link_up() || target.was_in_sync,
+            has_failed: target.failure.is_some(),
+            master_lost_data: matches!(target.loss, Loss::Found { .. }),
+        }
+    }
+
+    /// Returns why this node could not apply its master's data, until a full sync has succeeded.
+    pub fn failure(&self) -> Option<String> {
+        self.target.lock().failure.clone()
+    }
+
+    /// Makes this node a replica of the server at this address. Does nothing if it is the master already.
+    pub fn follow_exclusive(&self, exclusive: &mut dyn ExclusiveAccess, host: &str, port: u16) {
+        self.follow(exclusive, Master { host: host.to_owned(), port, node_id: None });
+    }
+
+    /// Makes this node a replica of a node of its cluster. If that is the master already, only its address changes:
+    /// a link that is up stays.
+    pub fn follow_node(&self, exclusive: &mut dyn ExclusiveAccess, node_id: &str, host: &str, port: u16) {
+        self.follow(exclusive, Master { host: host.to_owned(), port, node_id: Some(node_id.to_owned()) });
+    }
+
+    fn follow(&self, exclusive: &mut dyn ExclusiveAccess, master: Master) {
+        if self.change_address(&master) {
+            return;
+        }
+        self.data.unblock_all(exclusive);
+        let mut target = self.target.lock();
+        if !self.is_replica() && self.data.log.end() > 0 {
+            log::notice(
+                "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be able \
+                 to synchronize with the new master with just a partial transfer.",
+            );
+        }
+        if self.is_link_up() {
+            self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
+        }
+        self.data.history.set_replica(true);
+        self.set_link_state(LinkState::Down);
+        self.ever_synced.store(false, Ordering::Relaxed);
+        log::set_role(log::Role::Replica);
+        self.role_changed();
+        if master.node_id.is_none() {
+            self.data.config.note_master(Some((&master.host, master.port)));
+        }
+        target.replace(Some(master));
+        self.target_changed.notify_all();
+        self.close_link();
+        // The replicas of this node stay connected, because a partial resync may keep the history. A full
+        // resync disconnects them.
+    }
+
+    /// Takes the address of `master` if it is the current master. Returns whether it is.
+    fn change_address(&self, master: &Master) -> bool {
+        let mut target = self.target.lock();
+        let Some(current) = target.master.as_mut().filter(|current| current.name() == master.name()) else {
+            return false;
+        };
+        if current != master {
+            *current = master.clone();
+            target.has_moved = true;
+            target.generation += 1;
+            self.target_changed.notify_all();
+        }
+        true
+    }
+
+    /// Closes the connection to the master, and makes sure that none of its commands run any more.
+    ///
+    /// Requires: exclusive access, and `target` is locked.
+    fn close_link(&self) {
+        let link = self.link.swap(0, Ordering::Relaxed);
+        self.unapplied_bytes.store(0, Ordering::Relaxed);
+        self.kill(Some(link).filter(|&link| link != 0).into_iter());
+    }
+
+    /// Makes this node a master. Disconnects the replicas, so that they learn the new replication ID.
+    ///
+    /// Requires: exclusive access.
+    pub fn promote_exclusive(&self) {
+        let mut target = self.target.lock();
+        if !self.is_replica() {
+            return;
+        }
+        target.replace(None);
+        self.data.history.set_replica(false);
+        self.set_link_state(LinkState::Down);
+        self.link_down_since_ms.store(0, Ordering::Relaxed);
+        log::set_role(log::Role::Master);
+        if !self.is_link(0) {
+            log::notice("Connection with master lost.");
+        }
+        log::notice("Discarding previously cached master state.");
+        self.role_changed();
+        if !self.data.settings().cluster_enabled {
+            self.data.config.note_master(None);
+        }
+        self.data.history.become_master(&self.data.log);
+        self.data.log.forget_db();
+        self.target_changed.notify_all();
+        self.close_link();
+        self.close_feeds();
+    }
+
+    fn role_changed(&self) {
+        // An error is logged, and does not prevent the change of role.
+        let _ = crate::os::oom::adjust(&self.data.settings(), self.is_replica());
+    }
+
+    /// Handles the loss of a connection to a master.
+    pub(super) fn link_lost(&self, conn: &Conn) {
+        let mut target = self.target.lock();
+        if !self.is_link(conn.session.id) {
+            return;
+        }
+        let is_all_applied = conn.unread_bytes() == 0 && conn.session.multi.is_none();
+        target.was_in_sync = is_all_applied && target.failure.is_none();
+        self.link.store(0, Ordering::Relaxed);
+        self.unapplied_bytes.store(0, Ordering::Relaxed);
+        self.set_link_state(LinkState::Down);
+        self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
+        log::notice("Connection with master lost.");
+        log::notice("Caching the disconnected master state.");
+        self.target_changed.notify_all();
+    }
+
+    /// Closes the link, because a command of the master has failed. The command and all later ones stay out of the
+    /// log, so they are not acknowledged, and reach neither the AOF nor other replicas.
+    pub fn stream_failed(&self, conn: &mut Conn, reason: String) {
+        conn.close_asap = true;
+        let mut target = self.target.lock();
+        if !self.is_link(conn.session.id) {
+            return;
+        }
+        log::warning(
+            "This replica cannot apply the stream of its master. It keeps its data, is not promoted automatically, \
+             and tries a full resynchronization.",
+        );
+        // A part of a transaction may have been applied.
+        self.data.history.is_unknown.store(true, Ordering::Relaxed);
+        target.fail(reason);
+        drop(target);
+        self.link_lost(conn);
+    }
+
+    /// Updates the file that tells the next process what this one was.
+    pub(super) fn record_role(&self) {
+        if !self.data.settings().cluster_enabled && !self.is_guarded() {
+            return;
+        }
+        let target = self.target.lock();
+        let ids = self.data.history.ids();
+        match &target.master {
+            Some(master) if self.is_link_up() => {
+                self.state_file.set(Record::Replica { master: master.name(), ids });
+            }
+            None if self.has_replicas() => self.state_file.set(Record::Master { ids }),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! A replica drops no write, gives its data only to the right master, and finishes its syncs.
+
+use balas_tests::cluster::Cluster;
+use balas_tests::replication::assert_replicates;
+use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::io::Read;
+use std::net::TcpListener;
+
+fn start(directives: &[&str]) -> Server {
+    Server::start_for_replication(Kind::Balas, directives)
+}
+
+fn replica_of(master: &Server, directives: &[&str]) -> Server {
+    let replica = start(directives);
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(master);
+    replica
+}
+
+fn wait_for_log(node: &Server, text: &str) {
+    wait_until(text, SOON, || node.log().contains(text));
+}
+
+/// Returns a master with the key `old` and its replica. The other masters are paused, so no election can succeed.
+fn shard(kind: Kind) -> (Server, Server, Vec<Server>) {
+    let directives = ["cluster-node-timeout 60000", "enable-debug-command yes"];
+    let mut cluster = Cluster::start(&[kind, Kind::Balas, Kind::Balas, Kind::Balas], &directives);
+    cluster.form(3);
+    let (replica, master) = (cluster.nodes.remove(3), cluster.nodes.remove(0));
+    master.ok(&["SET", "{b}old", "1"]);
+    replica.wait_until_in_sync(&master);
+    wait_until("both have saved their roles", SOON, || {
+        let has_state =
+            |node: &Server| node.kind == Kind::Stock || node.folder.join("replication.state").exists();
+        has_state(&master) && has_state(&replica)
+    });
+    cluster.nodes.iter().for_each(Server::pause);
+    (master, replica, cluster.nodes)
+}
+
+fn wait_until_refused(replica: &Server) {
+    wait_until("the replica refuses its master", SOON, || replica.info("master_lost_data") == "1");
+}
+
+#[test]
+fn a_replica_keeps_its_keys_if_its_master_restarts_empty_until_an_operator_accepts_it() {
+    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+        let (mut master, mut replica, _paused) = shard(kind);
+        master.kill();
+        master.restart();
+        wait_until_refused(&replica);
+        assert_eq!(replica.log().matches("has restarted without its data").count(), 1);
+        replica.kill();
+        replica.restart();
+        wait_until_refused(&replica);
+        assert_eq!((replica.ask(&["DBSIZE"]), master.syncs()), ("1".into(), (0, 0)));
+        replica.ok(&["CLUSTER", "REPLICATE", &master.id()]);
+        replica.wait_until_linked();
+        assert_eq!((replica.ask(&["DBSIZE"]), replica.info("master_lost_data")), ("0".into(), "".into()));
+    }
+}
+
+#[test]
+fn a_replica_keeps_writes_that_a_crash_has_lost_but_follows_a_restored_backup() {
+    for is_crash in [true, false] {
+        let (mut master, replica, _paused) = shard(Kind::Balas);
+        master.ok(&["SAVE"]);
+        master.ok(&["SET", "{b}new", "1"]);
+        replica.wait_until_in_sync(&master);
+        if is_crash {
+            master.kill();
+            master.restart();
+            wait_until_refused(&replica);
+            assert_eq!(replica.ask(&["DBSIZE"]), "2");
+        } else {
+            master.restart();
+            wait_until("the replica has the backup", SOON, || replica.ask(&["DBSIZE"]) == "1");
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_is_ahead_by_messages_only_continues_after_its_master_has_crashed() {
+    let (mut master, replica, _paused) = shard(Kind::Balas);
+    master.ok(&["SAVE"]);
+    master.ok(&["CONFIG", "SET", "repl-ping-replica-period", "1"]);
+    let saved = master.info_number("master_repl_offset");
+    wait_until("a ping has arrived", SOON, || replica.info_number("slave_repl_offset") > saved);
+    master.kill();
+    master.restart();
+    assert_replicates(&master, &replica);
+    assert_eq!(master.syncs(), (0, 1));
+}
+
+#[test]
+fn a_replica_does_not_copy_a_stranger_at_the_address_of_its_master() {
+    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+        let (mut master, replica, _paused) = shard(Kind::Balas);
+        master.kill();
+        master.kind = kind;
+        master.restart_with(&["cluster-config-file other.conf"]);
+        wait_for_log(&replica, &format!("is node {}, but the master of this replica is", master.id()));
+        master.restart_with(&["cluster-enabled no"]);
+        wait_for_log(&replica, "is not a cluster node");
+        assert_eq!((replica.ask(&["DBSIZE"]), master.syncs()), ("1".into(), (0, 0)));
+    }
+}
+
+#[test]
+fn a_replica_that_cannot_apply_a_write_confirms_nothing_until_a_full_sync() {
+    let master = start(&["rename-command APPEND NEWER"]);
+    let mut replica = replica_of(&master, &["appendonly yes"]);
+    wait_until("the AOF has its base", SOON, || replica.info("aof_rewrites") == "1");
+    master.ok(&["SET", "before", "1"]);
+    master.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "1000"]);
+    let mut client = master.client();
+    client.call_line("NEWER key value");
+    client.call_line("SET after 1");
+    wait_until("the replica reports it", SOON, || replica.info("slave_priority") == "0");
+    assert_eq!(client.ask(&["WAIT", "1", "50"]), "0");
+    assert!(replica.info("master_link_down_reason").contains("unknown command 'NEWER'"));
+    assert_eq!((replica.is_linked(), replica.ask(&["DBSIZE"])), (false, "1".into()));
+    master.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    assert_replicates(&master, &replica);
+    assert_eq!(replica.info("slave_priority"), "100");
+    replica.restart();
+}
+
+#[test]
+fn an_error_inside_a_transaction_causes_a_full_sync_unless_the_replica_is_writable() {
+    let master = start(&[]);
+    let replica = replica_of(&master, &["replica-read-only no"]);
+    replica.ok(&["SET", "count", "text"]);
+    let transaction = || {
+        let mut client = master.client();
+        ["MULTI", "INCR other", "INCR count", "EXEC"].iter().for_each(|line| drop(client.call_line(line)));
+        replica.wait_until_in_sync(&master);
+        (replica.ask(&["GET", "count"]), master.syncs().0)
+    };
+    assert_eq!(transaction(), ("text".into(), 1));
+    replica.ok(&["CONFIG", "SET", "replica-read-only", "yes"]);
+    assert_eq!(transaction(), ("2".into(), 2));
+}
+
+#[test]
+fn a_replica_keeps_its_data_if_it_cannot_load_the_snapshot() {
+    let master = start(&[]);
+    let mut client = master.client();
+    client.call_line("SELECT 9");
+    client.call_line("SET key 1");
+    for load in ["repl-diskless-load disabled", "repl-diskless-load swapdb"] {
+        let replica = start(&["databases 2", load]);
+        replica.ok(&["SET", "own", "1"]);
+        if Kind::Stock.is_installed() {
+            let stock = Server::start_for_replication(Kind::Stock, &[]);
+            stock.replicate(master.port);
+            stock.wait_until_linked();
+            replica.replicate(stock.port);
+            wait_until("the replica reports it", SOON, || replica.info("slave_priority") == "0");
+            assert_eq!(replica.ask(&["GET", "own"]), "1");
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_loads_for_longer_than_the_timeout_needs_one_full_sync() {
+    let master = start(&["repl-timeout 2", "repl-ping-replica-period 1", "repl-diskless-sync no"]);
+    master.ok(&["DEBUG", "POPULATE", "40"]);
+    let replicas = ["disabled", "swapdb"].map(|load| {
+        let replica = start(&["key-load-delay 100000", &format!("repl-diskless-load {load}")]);
+        replica.replicate(master.port);
+        replica
+    });
+    replicas.iter().for_each(|replica| assert_replicates(&master, replica));
+    assert_eq!(master.syncs(), (2, 0));
+}
+
+#[test]
+fn a_killed_replica_starts_with_the_snapshot_that_it_has_received() {
+    let master = start(&["rdbcompression no"]);
+    master.ok(&["SET", "in-snapshot", &"x".repeat(100_000)]);
+    let mut replica = replica_of(&master, &[]);
+    master.ok(&["SET", "in-stream", &"x".repeat(100_000)]);
+    replica.wait_until_in_sync(&master);
+    for (node, field) in [(&replica, "total_net_repl_input_bytes"), (&master, "total_net_repl_output_bytes")]
+    {
+        assert!((200_000..201_000).contains(&node.info_number(field)), "{field}: {}", node.info(field));
+    }
+    replica.kill();
+    replica.restart();
+    assert_eq!(replica.call(&["KEYS", "*"]).texts(), ["in-snapshot"]);
+    assert!(!replica_of(&master, &["rdb-del-sync-files yes"]).folder.join("dump.rdb").exists());
+}
+
+#[test]
+fn a_replica_uses_sync_if_its_master_has_no_psync() {
+    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+        let master = Server::start_for_replication(kind, &["rename-command PSYNC hidden"]);
+        master.ok(&["SET", "before", "1"]);
+        let replica = start(&[]);
+        replica.replicate(master.port);
+        replica.wait_until_linked();
+        master.ok(&["SET", "after", "1"]);
+        wait_until("the replica has both keys", SOON, || replica.ask(&["DBSIZE"]) == "2");
+    }
+}
+
+#[test]
+fn replicas_get_the_writes_of_a_transaction_that_changes_the_role() {
+    let (master, other) = (start(&[]), start(&[]));
+    let replica = replica_of(&master, &[]);
+    let (mut client, follow) = (master.client(), format!("REPLICAOF 127.0.0.1 {}", other.port));
+    for line in ["MULTI", "INCR n", &follow, "INCR n", "REPLICAOF NO ONE", "INCR n", "EXEC"] {
+        client.call_line(line);
+    }
+    assert_replicates(&master, &replica);
+    assert_eq!(replica.ask(&["GET", "n"]), "3");
+}
+
+#[test]
+fn replicaof_ends_an_attempt_that_waits_for_a_silent_server() {
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (master, replica) = (start(&[]), start(&["repl-timeout 600"]));
+    replica.replicate(silent.local_addr().expect("its address").port());
+    let (mut accepted, _) = silent.accept().expect("the replica connects");
+    replica.ok(&["REPLICAOF", "localhost", &master.port.to_string()]);
+    replica.wait_until_linked();
+    accepted.read_to_end(&mut Vec::new()).expect("the replica closes the connection");
+}
+
+#[test]
+fn a_link_that_a_transaction_kills_is_down_for_its_next_command() {
+    let master = start(&[]);
+    let replica = replica_of(&master, &[]);
+    for (node, kind, expected) in
+        [(&replica, "master", "master_link_status:down"), (&master, "replica", "connected_slaves:0")]
+    {
+        replica.wait_until_in_sync(&master);
+        let mut client = node.client();
+        for line in ["MULTI", &format!("CLIENT KILL TYPE {kind}"), "INFO replication"] {
+            client.call_line(line);
+        }
+        assert!(client.ask(&["EXEC"]).contains(expected), "{expected}");
+    }
+}
