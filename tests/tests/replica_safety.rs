@@ -51,6 +51,7 @@ fn a_replica_keeps_its_keys_if_its_master_restarts_empty_until_an_operator_accep
         master.restart();
         wait_until_refused(&replica);
         assert_eq!(replica.log().matches("has restarted without its data").count(), 1);
+        replica.ok(&["SAVE"]);
         replica.kill();
         replica.restart();
         wait_until_refused(&replica);
@@ -89,7 +90,7 @@ fn a_replica_that_is_ahead_by_messages_only_continues_after_its_master_has_crash
     wait_until("a ping has arrived", SOON, || replica.info_number("slave_repl_offset") > saved);
     master.kill();
     master.restart();
-    assert_replicates(&master, &replica);
+    replica.wait_until_in_sync(&master);
     assert_eq!(master.syncs(), (0, 1));
 }
 
@@ -124,6 +125,7 @@ fn a_replica_that_cannot_apply_a_write_confirms_nothing_until_a_full_sync() {
     master.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     assert_replicates(&master, &replica);
     assert_eq!(replica.info("slave_priority"), "100");
+    replica.kill();
     replica.restart();
 }
 

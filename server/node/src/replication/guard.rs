@@ -12,7 +12,7 @@ use super::Replication;
 use super::link::{LinkAttempt, fault};
 use super::origin::{HistoryReport, Start};
 use super::target::{Loss, Master};
-use super::transfer::MasterConn;
+use super::wire::MasterConn;
 use crate::os::log;
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;

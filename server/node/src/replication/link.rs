@@ -3,7 +3,8 @@
 use super::guard::Verdict;
 use super::origin::{CAPABILITY, CAPABLE_REPLY};
 use super::target::{Loss, Master, Target};
-use super::transfer::{FileFault, FullSync, MasterConn, MasterReader};
+use super::transfer::{FileFault, FullSync};
+use super::wire::{MasterConn, MasterReader};
 use super::{LinkState, Replication};
 use crate::client::conn::MasterLink;
 use crate::client::large_arguments::LargeArguments;
@@ -18,7 +19,7 @@ use crate::stats::ThreadStats;
 use crate::threads::write_log::WriteLog;
 use parking_lot::MutexGuard;
 use protocol::reply::write_command;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -332,9 +333,7 @@ impl LinkAttempt<'_> {
     fn send(&self, wire: &mut MasterConn<'_>, args: &[&[u8]]) -> io::Result<()> {
         let mut command = Vec::new();
         write_command(&mut command, args.iter().copied());
-        let stream = &mut wire.get_mut().stream;
-        stream.write_all(&command)?;
-        stream.flush()
+        wire.get_ref().send(&command)
     }
 
     /// Reads the next line. Skips empty lines, which a busy master sends to show that it is alive.
@@ -379,7 +378,7 @@ impl LinkAttempt<'_> {
         let replication = self.replication;
         let Master { host, port, .. } = &self.master;
         leftover.extend_from_slice(wire.buffer());
-        let (stream, session) = wire.into_inner().stream.into_parts();
+        let (stream, session) = wire.into_inner().into_stream().into_parts();
         stream.set_read_timeout(None)?;
         stream.set_write_timeout(None)?;
         let local = stream.local_addr()?.to_string();

@@ -23,7 +23,8 @@ pub mod origin;
 mod pings;
 mod state_file;
 mod target;
-pub mod transfer;
+mod transfer;
+mod wire;
 
 pub use link::run as run_link;
 pub use master::{Replica, label, serve_request};

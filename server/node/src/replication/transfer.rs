@@ -13,13 +13,13 @@ use super::Replication;
 use super::guard::Verdict;
 use super::link::{LinkAttempt, MARK_LEN, fault};
 use super::target::Loss;
+use super::wire::{MasterConn, keeping_alive};
 use crate::client::Exclusive;
 use crate::config::{DisklessLoad, strerror};
 use crate::data::Loading;
 use crate::data::tracking::Invalidations;
 use crate::disk::snapshot::{Loaded, Staged};
 use crate::disk::{LoadError, snapshot};
-use crate::os::clock;
 use crate::os::files;
 use crate::os::log;
 use crate::os::random;
@@ -29,89 +29,9 @@ use persistence::storage::sync_folder;
 use protocol::Slot;
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
-use transport::Stream;
-
-/// The interval of the empty lines that show the master that this node is alive while it loads.
-const KEEP_ALIVE: Duration = Duration::from_millis(500);
-
-/// The connection to the master before it is given to an IO thread.
-pub type MasterConn<'s> = BufReader<MasterReader<'s>>;
-
-/// Reads from the master. Fails after `repl-timeout` without data, or when the master changes.
-pub struct MasterReader<'s> {
-    pub stream: Stream,
-    attempt: &'s LinkAttempt<'s>,
-    heard: Instant,
-    /// While a snapshot arrives: when the last empty line was sent. The master's timeout begins when its socket has
-    /// accepted the snapshot, which can be long before this node has read it.
-    kept_alive: Option<Instant>,
-}
-
-impl<'s> MasterReader<'s> {
-    /// The interval at which a read checks for a change of the master.
-    const TICK: Duration = Duration::from_millis(100);
-
-    pub(super) fn wire(stream: Stream, attempt: &'s LinkAttempt<'s>) -> io::Result<MasterConn<'s>> {
-        stream.socket().set_read_timeout(Some(Self::TICK))?;
-        let patient = MasterReader { stream, attempt, heard: clock::monotonic(), kept_alive: None };
-        Ok(BufReader::with_capacity(64 * 1024, patient))
-    }
-}
-
-impl Read for MasterReader<'_> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let replication = self.attempt.replication;
-        loop {
-            if let Some(sent) = self.kept_alive.as_mut().filter(|sent| sent.elapsed() >= KEEP_ALIVE) {
-                *sent = clock::monotonic();
-                keep_alive(&mut self.stream);
-            }
-            let result = self.stream.read(buf);
-            replication.still_follows(self.attempt.generation)?;
-            match result {
-                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                    let patience =
-                        Duration::from_secs(replication.data.config.settings().repl_timeout_seconds);
-                    if self.heard.elapsed() > patience {
-                        return Err(io::ErrorKind::TimedOut.into());
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Ok(n) => {
-                    self.heard = clock::monotonic();
-                    if self.kept_alive.is_some() {
-                        self.attempt.stats.repl_in_bytes.add(n as u64);
-                    }
-                    return Ok(n);
-                }
-                error => return error,
-            }
-        }
-    }
-}
-
-/// Sends an empty line. If this fails, so does the next read.
-fn keep_alive(stream: &mut Stream) {
-    let _ = stream.write_all(b"\n").and_then(|()| stream.flush());
-}
-
-/// Runs `work`, and sends empty lines to the master meanwhile.
-fn keeping_alive<T>(stream: &mut Stream, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    std::thread::scope(|scope| {
-        let (_working, done) = mpsc::channel::<()>();
-        std::thread::Builder::new().name("keep-alive".into()).spawn_scoped(scope, move || {
-            while done.recv_timeout(KEEP_ALIVE) == Err(mpsc::RecvTimeoutError::Timeout) {
-                keep_alive(stream);
-            }
-        })?;
-        work()
-    })
-}
 
 /// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
 #[derive(Debug)]
@@ -212,18 +132,15 @@ impl LinkAttempt<'_> {
         }
         let directly = self.loads_directly();
         let payload_end = self.payload_end(wire, if directly { "parser" } else { "disk" })?;
-        self.stats.repl_in_bytes.add(wire.buffer().len() as u64);
-        wire.get_mut().kept_alive = Some(clock::monotonic());
-        if directly {
-            return self.load_stream(wire, payload_end, sync);
-        }
-        let file = self.receive(wire, payload_end)?;
-        keeping_alive(&mut wire.get_mut().stream, || {
+        keeping_alive(wire, |wire| {
+            if directly {
+                return self.load_stream(wire, payload_end, sync);
+            }
+            let file = self.receive(wire, payload_end)?;
             file.file.sync_all().map_err(FileFault::Write)?;
             self.check_file(&file.path, sync)?;
-            self.load(&file, sync)
-        })?;
-        Ok(Vec::new())
+            self.load(&file, sync).map(|()| Vec::new())
+        })
     }
 
     /// Fails if the snapshot shows that the master has lost its data.
