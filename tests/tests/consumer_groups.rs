@@ -165,6 +165,20 @@ fn a_replica_counts_reads_that_its_master_does_not_report() {
     assert_eq!(counters, [Some(3), Some(2)]);
 }
 
+#[test]
+fn a_node_without_entries_is_not_stored() {
+    let server = Server::start(Kind::Balas, &[]);
+    for line in ["XADD s 1 f v", "XADD s 2 f v", "XDEL s 2", "XTRIM s MINID 2"] {
+        server.ask_line(line);
+    }
+    server.ok(&[&b"RESTORE"[..], b"copy", b"0", server.call(&["DUMP", "s"]).bytes().unwrap()]);
+    let copy = server.call(&["XINFO", "STREAM", "copy"]);
+    assert_eq!(
+        ["radix-tree-keys", "last-generated-id"].map(|name| field(&copy, name).to_string()),
+        ["0", "2-0"]
+    );
+}
+
 /// Sends a command on a new connection, and waits until it is blocked.
 fn block(server: &Server, line: &str) -> Client {
     let (mut client, before) = (server.client(), server.info_number("blocked_clients"));

@@ -39,7 +39,7 @@ impl Encoder {
     }
 
     pub(super) fn stream(&self, out: &mut Pieces<'_, '_>, stream: &StreamValue) {
-        put_len(out, stream.node_count() as u64);
+        put_len(out, stream.stored_node_count() as u64);
         for (id, pack) in stream.nodes() {
             self.string(out, &id.to_bytes());
             self.blob(out, pack.as_bytes());

@@ -577,9 +577,19 @@ impl StreamValue {
         self.inner.radix_nodes.max(1)
     }
 
-    /// Returns the nodes in the order and format of RDB files.
+    /// Returns the nodes in the order and format of RDB files. Leaves out a node in which XDEL and XTRIM have deleted
+    /// all entries, because Redis 8 refuses a stream that has one.
     pub fn nodes(&self) -> impl Iterator<Item = (StreamId, Listpack)> {
-        self.inner.nodes.iter().map(|(&id, node)| (id, node.to_listpack()))
+        self.inner
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.live() > 0)
+            .map(|(&id, node)| (id, node.to_listpack()))
+    }
+
+    /// Returns the number of nodes that [`StreamValue::nodes`] returns.
+    pub fn stored_node_count(&self) -> usize {
+        self.inner.nodes.values().filter(|node| node.live() > 0).count()
     }
 
     /// Creates a stream from untrusted nodes. `marks` is `None` for the oldest format (RDB type 15), which
