@@ -6,6 +6,7 @@ use balas_tests::server::{BOTH, Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::io::Read;
 use std::net::TcpListener;
+use std::path::PathBuf;
 
 fn start(directives: &[&str]) -> Server {
     Server::start_for_replication(Kind::Balas, directives)
@@ -245,4 +246,168 @@ fn a_link_that_a_transaction_kills_is_down_for_its_next_command() {
         }
         assert!(client.ask(&["EXEC"]).contains(expected), "{expected}");
     }
+}
+
+#[test]
+fn commands_that_the_server_logs_are_understood_after_rename_command() {
+    let renames = ["DEL", "SELECT", "MULTI", "PEXPIREAT"].map(|name| format!("rename-command {name} \"\""));
+    let mut directives: Vec<&str> = renames.iter().map(String::as_str).collect();
+    directives.push("appendonly yes");
+    let mut master = start(&directives);
+    let replica = replica_of(&master, &directives);
+    master.ok(&["EVAL", "redis.call('SET', 'kept', 1) return redis.call('SET', 'short', 1)", "0"]);
+    master.call(&["PEXPIRE", "short", "1"]);
+    wait_until("the key expires", SOON, || master.ask(&["DBSIZE"]) == "1");
+    replica.wait_until_in_sync(&master);
+    assert_eq!((replica.ask(&["DBSIZE"]), master.syncs()), ("1".into(), (1, 0)));
+    master.restart();
+    assert_eq!(master.call(&["KEYS", "*"]).texts(), ["kept"]);
+    assert!(master.call(&["DEL", "kept"]).is_error());
+}
+
+/// Returns a master and its replica, both with an AOF that has been rewritten, and with writes to database 3.
+fn pair_with_aof() -> (Server, Server) {
+    let master = start(&["appendonly yes", "repl-ping-replica-period 1"]);
+    let replica = start(&["appendonly yes", &format!("replicaof 127.0.0.1 {}", master.port)]);
+    replica.wait_until_linked();
+    master.call(&["BGREWRITEAOF"]);
+    wait_until("both have a new base", SOON, || {
+        [&master, &replica].map(|node| node.info("aof_rewrites")) == ["1"; 2]
+    });
+    write_to_db_3(&master, "first");
+    wait_until("the first write has a seal of its own", SOON, || {
+        std::fs::read_to_string(increment(&replica)).is_ok_and(|text| text.contains("first"))
+    });
+    write_to_db_3(&master, "value");
+    assert_eq!(master.ask(&["PUBLISH", "channel", "not in the AOF"]), "0");
+    replica.wait_until_in_sync(&master);
+    wait_until("the replica has written everything", SOON, || {
+        std::fs::read_to_string(increment(&replica)).is_ok_and(|text| text.contains("not in the AOF"))
+    });
+    (master, replica)
+}
+
+fn write_to_db_3(master: &Server, text: &str) {
+    let mut client = master.client();
+    client.ok(&["SELECT", "3"]);
+    client.call(&["APPEND", "key", text]);
+    client.call(&["WAIT", "1", "1"]);
+}
+
+fn increment(node: &Server) -> PathBuf {
+    let files = std::fs::read_dir(node.folder.join("appendonlydir")).expect("the AOF").flatten();
+    files
+        .map(|file| file.path())
+        .filter(|path| path.to_string_lossy().ends_with("incr.aof"))
+        .max()
+        .expect("a file")
+}
+
+#[test]
+fn a_killed_node_with_an_aof_continues_with_a_partial_resync() {
+    let (mut master, mut replica) = pair_with_aof();
+    replica.kill();
+    write_to_db_3(&master, "more");
+    replica.restart();
+    assert_replicates(&master, &replica);
+    assert_eq!(master.syncs(), (1, 1));
+
+    master.kill();
+    master.restart();
+    write_to_db_3(&master, "more");
+    assert_replicates(&master, &replica);
+    assert_eq!(master.syncs(), (0, 1));
+
+    // The old master starts as a master, and then follows its successor.
+    master.kill();
+    replica.ok(&["REPLICAOF", "NO", "ONE"]);
+    write_to_db_3(&replica, "more");
+    master.restart();
+    master.replicate(replica.port);
+    assert_replicates(&replica, &master);
+    assert_eq!(replica.syncs(), (0, 1));
+
+    if Kind::Stock.is_installed() {
+        master.kill();
+        master.restart_as(Kind::Stock);
+        assert_eq!(master.ask(&["DEBUG", "DIGEST"]), replica.ask(&["DEBUG", "DIGEST"]));
+    }
+}
+
+#[test]
+fn an_aof_that_was_changed_causes_no_wrong_partial_resync() {
+    type Change = fn(String) -> String;
+    let changes: [(Change, i64); 4] = [
+        (|text| text.replace("value", "other"), 2),
+        (|text| text + "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", 2),
+        (|text| text[..text.find("value").expect("the last write") + 7].to_owned(), 2),
+        (|text| text[..text.find("value").expect("the last write")].to_owned() + &"\0".repeat(4096), 1),
+    ];
+    for (index, (change, full_syncs)) in changes.into_iter().enumerate() {
+        let (master, mut replica) = pair_with_aof();
+        if index == 0 {
+            replica.terminate();
+        }
+        replica.kill();
+        let path = increment(&replica);
+        std::fs::write(&path, change(std::fs::read_to_string(&path).expect("the file"))).expect("the file");
+        replica.restart();
+        assert_replicates(&master, &replica);
+        assert_eq!(master.syncs().0, full_syncs, "change {index}");
+    }
+}
+
+#[test]
+fn an_old_master_continues_if_it_has_only_sent_messages_since_the_failover() {
+    let master = start(&[]);
+    let (successor, other) = (replica_of(&master, &[]), replica_of(&master, &[]));
+    write_to_db_3(&master, "value");
+    successor.wait_until_in_sync(&master);
+    successor.ok(&["REPLICAOF", "NO", "ONE"]);
+    master.call(&["PUBLISH", "channel", "message"]);
+    other.wait_until_in_sync(&master);
+    write_to_db_3(&successor, "more");
+    master.replicate(successor.port);
+    assert_replicates(&successor, &master);
+    assert_replicates(&successor, &other);
+    assert_eq!((successor.syncs(), master.syncs().0), ((0, 1), 2));
+}
+
+#[test]
+fn a_master_that_restarts_from_an_rdb_file_follows_its_successor_in_the_selected_database() {
+    let mut master = start(&[]);
+    let successor = replica_of(&master, &[]);
+    write_to_db_3(&master, "saved");
+    master.ok(&["SAVE"]);
+    write_to_db_3(&master, "lost");
+    successor.wait_until_in_sync(&master);
+    master.kill();
+    successor.ok(&["REPLICAOF", "NO", "ONE"]);
+    master.restart();
+    master.replicate(successor.port);
+    assert_replicates(&successor, &master);
+    assert_eq!(successor.syncs(), (0, 1));
+}
+
+#[test]
+fn a_save_beyond_the_limit_of_the_file_size_fails_without_ending_the_server() {
+    let server = Server::start_after("ulimit -f 200", Kind::Balas, &["enable-debug-command yes"]);
+    server.ok(&["DEBUG", "POPULATE", "50000"]);
+    server.call(&["BGSAVE"]);
+    wait_until("the save fails", SOON, || server.info("rdb_last_bgsave_status") == "err");
+}
+
+#[test]
+fn clients_wait_for_a_small_dataset_that_loads_slowly() {
+    let mut server = start(&["key-load-delay 50000"]);
+    server.ok(&["DEBUG", "POPULATE", "10"]);
+    server.ok(&["SAVE"]);
+    server.kill();
+    server.launch();
+    let mut reply = None;
+    wait_until("the port is open", SOON, || {
+        reply = server.try_call(&["DBSIZE"]).ok();
+        reply.is_some()
+    });
+    assert_eq!(reply.and_then(|reply| reply.as_i64()), Some(10));
 }

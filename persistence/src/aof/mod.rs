@@ -10,12 +10,14 @@
 //! **Invariant:** files are synced before the manifest that lists them, and are removed only after a manifest without
 //! them is synced.
 
+mod checksum;
 pub mod commands;
 mod manifest;
 mod plan;
 mod reader;
 mod writer;
 
+pub use checksum::{Checksum, Checksummed};
 pub use manifest::{AofNames, FileInfo, FileKind, Manifest, ManifestError};
 pub use plan::{Plan, PlanError, PlannedFile, plan};
 pub use reader::{AofError, AofReader, Command, Record};

@@ -12,7 +12,7 @@ const PREALLOCATED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub enum AofError {
-    /// The file ends in the middle of a command or a transaction. Its first `valid_up_to` bytes are valid.
+    /// The file ends in the middle of a command or a transaction, or with zeros. Its first `valid_up_to` bytes are valid.
     Truncated {
         valid_up_to: u64,
     },
@@ -101,6 +101,8 @@ enum Stop {
     /// The file ends inside the record.
     End,
     Format,
+    /// The record is invalid, and what was read of it ends with a zero byte.
+    Zero,
     Io(io::Error),
 }
 
@@ -151,7 +153,10 @@ impl<R: Read> AofReader<R> {
             }
             Ok(false) => return Ok(None),
             Err(Stop::End) => return Err(AofError::Truncated { valid_up_to: self.valid_up_to }),
-            Err(Stop::Format) => return Err(AofError::Format { offset: start }),
+            Err(Stop::Zero) if self.has_only_zeros_left() => {
+                return Err(AofError::Truncated { valid_up_to: self.valid_up_to });
+            }
+            Err(Stop::Format | Stop::Zero) => return Err(AofError::Format { offset: start }),
             Err(Stop::Io(source)) => return Err(AofError::Io { offset: self.offset, source }),
         }
         if self.line[0] == b'#' {
@@ -167,6 +172,12 @@ impl<R: Read> AofReader<R> {
         }
         self.mark_valid();
         Ok(Some(Record::Command(Command { bytes: &self.bytes, ends: &self.ends })))
+    }
+
+    /// Whether the rest of the file consists of zeros. After a power failure, a file system may have stored the new
+    /// length of a file, but not its data.
+    fn has_only_zeros_left(&mut self) -> bool {
+        (&mut self.input).bytes().all(|byte| matches!(byte, Ok(0)))
     }
 
     fn mark_valid(&mut self) {
@@ -202,6 +213,7 @@ impl<R: Read> AofReader<R> {
         self.offset += read as u64;
         match self.line.last() {
             Some(b'\n') => Ok(()),
+            Some(0) => Err(Stop::Zero),
             _ if read as u64 == MAX_LINE_BYTES => Err(Stop::Format),
             _ => Err(Stop::End),
         }
@@ -219,7 +231,11 @@ impl<R: Read> AofReader<R> {
         let mut line_end = [0; 2];
         self.input.read_exact(&mut line_end)?;
         self.offset += 2;
-        if line_end == *b"\r\n" { Ok(()) } else { Err(Stop::Format) }
+        match line_end {
+            [b'\r', b'\n'] => Ok(()),
+            [b'\r' | 0, 0] => Err(Stop::Zero),
+            _ => Err(Stop::Format),
+        }
     }
 }
 
@@ -296,6 +312,21 @@ mod tests {
                 "{cut}"
             );
         }
+    }
+
+    #[test]
+    fn zeros_count_as_the_end_only_if_nothing_follows_them() {
+        let (text, valid) = (format!("{SET}{MULTI}{SET}{EXEC}"), SET.len() as u64);
+        for (cut, zeros) in (SET.len()..text.len()).flat_map(|cut| [(cut, 1), (cut, 5), (cut, 4096)]) {
+            let damaged = format!("{}{}", &text[..cut], "\0".repeat(zeros));
+            let error = read(&damaged).1;
+            assert!(
+                matches!(error, Some(AofError::Truncated { valid_up_to }) if valid_up_to == valid),
+                "{cut}"
+            );
+        }
+        let hole = format!("{SET}{}{SET}", "\0".repeat(4096));
+        assert!(matches!(read(&hole).1, Some(AofError::Format { offset }) if offset == valid));
     }
 
     #[test]

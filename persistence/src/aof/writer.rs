@@ -12,6 +12,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
+use super::checksum::{Checksum, Checksummed};
 use super::manifest::{AofNames, Manifest};
 use crate::storage::{Storage, StorageFile};
 
@@ -36,6 +37,9 @@ pub struct AofWriter<S: Storage> {
     /// The size of the current increment.
     size_bytes: u64,
     synced_bytes: u64,
+    checksum: Checksum,
+    /// The checksum of the base that the running rewrite has written.
+    new_base: Checksum,
     /// There is no base yet, so the current increment is not in the manifest.
     is_waiting: bool,
     is_poisoned: bool,
@@ -92,6 +96,7 @@ impl<S: Storage> AofWriter<S> {
             (path, file)
         };
         let size_bytes = storage.size(&path)?.unwrap_or(0);
+        let checksum = checksum_of(&storage, &names, &manifest)?;
         let mut writer = AofWriter {
             storage,
             names,
@@ -99,6 +104,8 @@ impl<S: Storage> AofWriter<S> {
             file,
             size_bytes,
             synced_bytes: size_bytes,
+            checksum,
+            new_base: Checksum::default(),
             is_waiting: false,
             is_poisoned: false,
         };
@@ -120,6 +127,8 @@ impl<S: Storage> AofWriter<S> {
             file,
             size_bytes: 0,
             synced_bytes: 0,
+            checksum: Checksum::default(),
+            new_base: Checksum::default(),
             is_waiting: true,
             is_poisoned: false,
         })
@@ -132,6 +141,10 @@ impl<S: Storage> AofWriter<S> {
     /// Returns the size of the current increment.
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
+    }
+
+    pub fn checksum(&self) -> Checksum {
+        self.checksum
     }
 
     /// Returns how many bytes of the current increment are synced.
@@ -151,12 +164,31 @@ impl<S: Storage> AofWriter<S> {
     /// Appends complete commands. After an error, the file contains none of them, and the caller can write the same
     /// bytes again later.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.append(bytes, self.checksum.after(bytes))
+    }
+
+    /// Like [`AofWriter::write`], with an annotation after the commands. `annotate` appends it to the buffer, and gets
+    /// the checksum of everything before it. Afterwards, `commands` is as it was.
+    pub fn write_with_annotation(
+        &mut self,
+        commands: &mut Vec<u8>,
+        annotate: impl FnOnce(&mut Vec<u8>, u32) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (len, checksum) = (commands.len(), self.checksum.after(commands));
+        let written = annotate(commands, checksum.value())
+            .and_then(|()| self.append(commands, checksum.after(&commands[len..])));
+        commands.truncate(len);
+        written
+    }
+
+    fn append(&mut self, bytes: &[u8], checksum_after: Checksum) -> io::Result<()> {
         self.refuse_if_poisoned()?;
         if let Err(error) = self.file.write_all(bytes) {
             self.is_poisoned = self.file.truncate(self.size_bytes).is_err();
             return Err(error);
         }
         self.size_bytes += bytes.len() as u64;
+        self.checksum = checksum_after;
         Ok(())
     }
 
@@ -211,6 +243,7 @@ impl<S: Storage> AofWriter<S> {
         }
         self.manifest = manifest;
         self.file = file;
+        self.checksum = self.checksum.with_next_file();
         (self.size_bytes, self.synced_bytes) = (0, 0);
         Ok(())
     }
@@ -218,6 +251,7 @@ impl<S: Storage> AofWriter<S> {
     /// Empties the temporary increment, because the snapshot contains its writes.
     fn restart_waiting(&mut self) -> io::Result<()> {
         self.file.truncate(0)?;
+        self.checksum = Checksum::default();
         (self.size_bytes, self.synced_bytes) = (0, 0);
         Ok(())
     }
@@ -231,6 +265,11 @@ impl<S: Storage> AofWriter<S> {
     /// Sets whether the next base is an RDB file, which decides its name.
     pub fn set_rdb_base(&mut self, rdb_base: bool) {
         self.names.rdb_base = rdb_base;
+    }
+
+    /// Sets the checksum of the next base. Without it, [`AofWriter::checksum`] is wrong after the rewrite.
+    pub fn set_base_checksum(&mut self, checksum: Checksum) {
+        self.new_base = checksum;
     }
 
     /// Ends a rewrite: the new base replaces the old one and all increments except the current one. Returns the names
@@ -253,6 +292,7 @@ impl<S: Storage> AofWriter<S> {
         manifest.retire_incrs(1);
         self.save(&manifest)?;
         self.manifest = manifest;
+        self.checksum = self.checksum.with_base(self.new_base);
         (self.is_waiting, self.is_poisoned) = (false, false);
         self.remove_history()
     }
@@ -288,6 +328,19 @@ impl<S: Storage> AofWriter<S> {
     fn refuse_if_poisoned(&self) -> io::Result<()> {
         if self.is_poisoned { Err(io::Error::other(Poisoned)) } else { Ok(()) }
     }
+}
+
+/// Reads the files of a manifest, and returns their checksum.
+fn checksum_of(storage: &impl Storage, names: &AofNames, manifest: &Manifest) -> io::Result<Checksum> {
+    let mut sink = Checksummed { inner: io::sink(), checksum: Checksum::default() };
+    for (index, info) in manifest.base.iter().chain(&manifest.incrs).enumerate() {
+        if index > 0 {
+            sink.checksum = sink.checksum.with_next_file();
+        }
+        let file = storage.read(&names.path(&info.name))?;
+        io::copy(&mut io::BufReader::with_capacity(256 << 10, file), &mut sink)?;
+    }
+    Ok(sink.checksum)
 }
 
 /// Replaces the manifest on disk.

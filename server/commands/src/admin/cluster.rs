@@ -54,10 +54,8 @@ fn apply_decisions(cx: &mut Cx<'_>, cluster: &Cluster) {
     let server = cx.server;
     let was_replica = server.data.history.is_replica();
     node::cluster::settle(cluster, &mut **exclusive, cx.in_transaction);
-    match (was_replica, server.data.history.is_replica()) {
-        (false, true) => cx.keys.effects.stop_logging(),
-        (true, false) => cx.keys.effects.logged = server.data.log.is_active(),
-        _ => {}
+    if was_replica && !server.data.history.is_replica() {
+        cx.keys.effects.logged = server.data.log.is_active();
     }
 }
 

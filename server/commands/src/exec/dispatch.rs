@@ -760,6 +760,7 @@ fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, FindError
         Some(last) if last.is_called(name) => last,
         _ => table()
             .find(name)
+            .or_else(|| session.must_obey().then(|| table().find_logged(argv))?)
             .ok_or_else(|| (None, ReplyError::unknown_command(name, argv.tail(1).iter())))?,
     };
     let command = if !command.subcommands.is_empty() && argv.len() > 1 {

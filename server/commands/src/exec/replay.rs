@@ -7,7 +7,7 @@ use node::command::table::table;
 use node::config::Settings;
 use node::data::history::Position;
 use node::disk::LoadError;
-use node::disk::aof::{names, writing};
+use node::disk::aof::{Seal, names, writing};
 use node::disk::snapshot;
 use node::disk::snapshot::{DatasetLoader, read_options};
 use node::os::clock;
@@ -45,21 +45,21 @@ pub fn open(server: &Arc<Server>) -> Result<Option<Position>, LoadError> {
             found.unlisted.join(", ")
         ));
     }
-    let mut position = None;
     if found.files.is_empty() {
-        position = load_dump_instead(server, &settings)?;
-    } else {
-        let started = clock::monotonic();
-        for file in &found.files {
-            position = load_file(server, &settings, &storage, &names, file, None)?;
-        }
-        if let Some(position) = &position {
-            server.data.resume_history(position);
-        }
-        log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
+        let position = load_dump_instead(server, &settings)?;
+        return begin(server, storage, names, found, None).map(|()| position).map_err(LoadError::AofStart);
     }
-    begin(server, storage, names, found).map_err(LoadError::AofStart)?;
-    Ok(position)
+    let started = clock::monotonic();
+    let (mut seal, mut is_in_last_file) = (None, false);
+    for file in &found.files {
+        let own = load_file(server, &settings, &storage, &names, file, None)?;
+        is_in_last_file = own.is_some() && !file.is_base;
+        seal = own.or(seal);
+    }
+    log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
+    let last_seal = seal.as_ref().filter(|_| is_in_last_file);
+    begin(server, storage, names, found, last_seal).map_err(LoadError::AofStart)?;
+    Ok(seal.map(|seal| seal.position))
 }
 
 /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
@@ -97,12 +97,22 @@ pub fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAccess) -> 
     })
 }
 
-/// Opens the AOF for writing after its files were loaded.
-fn begin(server: &Arc<Server>, storage: Disk, names: AofNames, found: Plan) -> io::Result<()> {
+/// Opens the AOF for writing after its files were loaded. Continues the replication history if the last seal of
+/// the last file is valid.
+fn begin(
+    server: &Arc<Server>,
+    storage: Disk,
+    names: AofNames,
+    found: Plan,
+    seal: Option<&Seal>,
+) -> io::Result<()> {
     let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
     let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
     let write_base = |file: &mut <Disk as Storage>::File| snapshot::write_aof_base(&server.disk, file);
     let writer = AofWriter::open(storage, names, found.manifest, None, write_base)?;
+    if let Some(seal) = seal.filter(|seal| seal.is_valid(&writer)) {
+        server.data.resume_history(&seal.position);
+    }
     let manifest = writer.manifest();
     if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
         log::notice(&format!("Creating AOF base file {} on server start", base.name));
@@ -116,7 +126,7 @@ fn begin(server: &Arc<Server>, storage: Disk, names: AofNames, found: Plan) -> i
     writing::start(&server.disk, writer)
 }
 
-/// Loads one file. Returns the replication position at its end, if there is one.
+/// Loads one file. Returns its last seal.
 fn load_file(
     server: &Arc<Server>,
     settings: &Settings,
@@ -124,12 +134,12 @@ fn load_file(
     names: &AofNames,
     file: &PlannedFile,
     exclusive: Option<&mut dyn ExclusiveAccess>,
-) -> Result<Option<Position>, LoadError> {
+) -> Result<Option<Seal>, LoadError> {
     let started = clock::monotonic();
-    let position = read_file(server, settings, storage, names, file, exclusive)?;
+    let seal = read_file(server, settings, storage, names, file, exclusive)?;
     let kind = if file.is_base { "base" } else { "incr" };
     log::notice(&format!("DB loaded from {kind} file {}: {}", file.name, seconds_since(started)));
-    Ok(position)
+    Ok(seal)
 }
 
 fn read_file(
@@ -139,7 +149,7 @@ fn read_file(
     names: &AofNames,
     file: &PlannedFile,
     exclusive: Option<&mut dyn ExclusiveAccess>,
-) -> Result<Option<Position>, LoadError> {
+) -> Result<Option<Seal>, LoadError> {
     let path = names.path(&file.name);
     let failed = |doing| {
         let path = path.clone();
@@ -186,19 +196,20 @@ fn replay(
     file: &PlannedFile,
     (source, offset): (impl Read, u64),
     mut exclusive: Option<&mut dyn ExclusiveAccess>,
-) -> Result<Option<Position>, LoadError> {
+) -> Result<Option<Seal>, LoadError> {
     let mut executor = Executor::new(server.clone(), 0);
     let mut session = Session::new(u64::MAX, String::new(), String::new(), clock::now_ms());
     session.flags = SessionFlags::AOF_REPLAY | SessionFlags::AUTHENTICATED;
     let mut reader = AofReader::new(source, offset);
     let mut reply = Vec::new();
     let batch = Batch::begin(server);
-    let mut position = None;
+    let mut seal = None;
     loop {
+        let start = reader.offset();
         let argv = match reader.next() {
-            Ok(None) => return Ok(position),
+            Ok(None) => return Ok(seal),
             Ok(Some(Record::Annotation(line))) => {
-                position = Position::parse(line);
+                Seal::read(&mut seal, line, start, session.db);
                 continue;
             }
             Ok(Some(Record::Command(command))) => command.iter().collect::<ArgVec>(),
@@ -211,7 +222,7 @@ fn replay(
                 ));
                 return storage
                     .truncate(path, valid_up_to)
-                    .map(|()| None)
+                    .map(|()| seal)
                     .map_err(|source| LoadError::File { doing: "truncate", path: path.to_owned(), source });
             }
             Err(AofError::Truncated { valid_up_to }) => {
@@ -219,9 +230,8 @@ fn replay(
             }
             Err(source) => return Err(LoadError::AofFormat { file: file.name.clone(), source }),
         };
-        position = None;
         let argv = argv.as_argv();
-        if table().find(argv.name()).is_none() {
+        if table().find(argv.name()).or_else(|| table().find_logged(argv)).is_none() {
             let name = String::from_utf8_lossy(argv.name()).into_owned();
             return Err(LoadError::UnknownCommand { file: file.name.clone(), name });
         }

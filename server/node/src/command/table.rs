@@ -174,6 +174,19 @@ impl CommandTable {
         self.originals().find(|command| command.spec.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
+    /// Finds a command of the AOF or of the master's stream by its original name. Servers log DEL, SELECT and others
+    /// under these names, whatever `rename-command` says. Scripts and administration stay hidden, because no server
+    /// logs them.
+    #[cold]
+    pub fn find_logged(&self, argv: Argv<'_>) -> Option<&Command> {
+        let command = self.original(argv.name())?;
+        let called =
+            if argv.len() > 1 { command.subcommand(argv.get(1)).unwrap_or(command) } else { command };
+        let is_hidden =
+            called.has(Flags::RUNS_SCRIPT) || called.has(Flags::ADMIN) && !called.has(Flags::CHANGES_NOTHING);
+        (!is_hidden).then_some(command)
+    }
+
     /// Finds a command by its full name, like `config|get`.
     pub fn find_full(&self, name: &[u8]) -> Option<&Command> {
         match name.iter().position(|&b| b == b'|') {

@@ -114,13 +114,6 @@ impl Effects {
         self.rewritten = true;
     }
 
-    /// Discards all commands, and logs no others, because this node has become a replica: its log is the
-    /// master's stream.
-    pub fn stop_logging(&mut self) {
-        self.discard();
-        self.logged = false;
-    }
-
     /// Records that clients are blocked on `key`, which has changed.
     #[cold]
     pub fn note_ready(&mut self, db: usize, key: &[u8]) {

@@ -2,8 +2,8 @@
 
 use crate::os::log;
 use crate::threads::write_log::WriteLog;
-use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// The replication IDs. A replica continues with a partial resync if it knows one of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,6 +16,8 @@ pub struct ReplicationIds {
 
 pub struct History {
     ids: Mutex<ReplicationIds>,
+    /// Incremented whenever the IDs may have changed.
+    id_version: AtomicU64,
     is_replica: AtomicBool,
     /// Another node knows the replication ID.
     is_shared: AtomicBool,
@@ -29,6 +31,7 @@ impl History {
     pub fn new(replid: &str) -> History {
         History {
             ids: Mutex::new(ReplicationIds::first(replid.to_owned())),
+            id_version: AtomicU64::new(0),
             is_replica: AtomicBool::new(false),
             is_shared: AtomicBool::new(false),
             is_unknown: AtomicBool::new(false),
@@ -50,6 +53,19 @@ impl History {
         self.ids.lock().clone()
     }
 
+    fn change_ids(&self) -> MutexGuard<'_, ReplicationIds> {
+        let ids = self.ids.lock();
+        self.id_version.fetch_add(1, Relaxed);
+        ids
+    }
+
+    /// Returns a number that changes with the replication ID, if the dataset has an offset that other nodes can use.
+    #[inline]
+    pub fn shared_id_version(&self) -> Option<u64> {
+        (self.is_shared.load(Relaxed) && !self.is_unknown.load(Relaxed))
+            .then(|| self.id_version.load(Relaxed))
+    }
+
     /// Records that another node knows the replication ID: the master or a replica.
     pub fn share(&self) {
         self.is_shared.store(true, Relaxed);
@@ -60,9 +76,9 @@ impl History {
     ///
     /// Requires: exclusive access, and no write that is not in the log yet.
     pub fn drop_unused_id(&self, log: &WriteLog) {
-        let mut ids = self.ids.lock();
+        let ids = self.ids();
         if self.is_unused(&ids, log) {
-            *ids = ReplicationIds::first(ids.replid2.clone());
+            self.begin(ids.replid2);
             self.share();
         }
     }
@@ -74,13 +90,13 @@ impl History {
 
     /// Begins a new history, without a previous ID.
     pub fn begin(&self, replid: String) {
-        *self.ids.lock() = ReplicationIds::first(replid);
+        *self.change_ids() = ReplicationIds::first(replid);
     }
 
     /// Continues the history in which the dataset was saved, at `offset`. A former master gets an ID of its
     /// own, and the old one stays valid up to `offset`.
     pub fn resume(&self, replid: &str, offset: u64) {
-        let mut ids = self.ids.lock();
+        let mut ids = self.change_ids();
         self.is_unknown.store(false, Relaxed);
         if self.is_replica() {
             ids.replid = replid.to_owned();
@@ -93,7 +109,7 @@ impl History {
 
     /// Replaces the replication ID. The old one stays valid up to the end of the log. Returns the IDs.
     pub fn rename(&self, replid: String, log: &WriteLog) -> ReplicationIds {
-        let mut ids = self.ids.lock();
+        let mut ids = self.change_ids();
         ids.replid2 = std::mem::replace(&mut ids.replid, replid);
         ids.second_offset = log.end() as i64 + 1;
         ids.clone()
@@ -113,13 +129,14 @@ impl History {
         ));
     }
 
-    /// Returns the current position of the dataset.
+    /// Returns the current position of the dataset, if it is known.
     ///
     /// Requires: exclusive access, and no write that is not in the log yet.
-    pub fn position(&self, log: &WriteLog) -> Position {
+    pub fn position(&self, log: &WriteLog) -> Option<Position> {
         let ids = self.ids();
         let replid = if self.is_unused(&ids, log) { ids.replid2 } else { ids.replid };
-        Position { replid, offset: log.end(), stream_db: self.stream_db.load(Relaxed) }
+        let position = Position { replid, offset: log.end(), stream_db: self.stream_db.load(Relaxed) };
+        (!self.is_unknown.load(Relaxed)).then_some(position)
     }
 }
 
@@ -129,27 +146,9 @@ impl ReplicationIds {
     }
 }
 
-/// A position in a replication history. An orderly shutdown writes it as the last line of the AOF, as an
-/// annotation that other servers ignore. It is invalid if anything follows it.
+/// A position in a replication history.
 pub struct Position {
     pub replid: String,
     pub offset: u64,
     pub stream_db: usize,
-}
-
-impl Position {
-    const NAME: &str = "#balas-repl:";
-
-    pub fn line(&self) -> String {
-        format!("{}{} {} {}\r\n", Self::NAME, self.replid, self.offset, self.stream_db)
-    }
-
-    /// Parses the output of [`Position::line`].
-    pub fn parse(line: &[u8]) -> Option<Position> {
-        let text = std::str::from_utf8(line).ok()?.strip_prefix(Self::NAME)?;
-        let mut words = text.split_ascii_whitespace();
-        let (replid, offset, stream_db) = (words.next()?, words.next()?, words.next()?);
-        let replid = Some(replid.to_owned()).filter(|id| id.len() == 40)?;
-        Some(Position { replid, offset: offset.parse().ok()?, stream_db: stream_db.parse().ok()? })
-    }
 }

@@ -21,9 +21,11 @@
 
 mod rewrite;
 mod rewrite_state;
+mod seal;
 pub mod writing;
 
 pub use rewrite::{Rewrite, ask_for_rewrite, cron, resume, switch_off, switch_on};
+pub use seal::Seal;
 pub use writing::{fsync_changed, run, run_sync};
 
 use crate::config::Settings;

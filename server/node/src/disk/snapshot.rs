@@ -508,7 +508,11 @@ fn version_for(disk: &Disk, version: RdbVersion) -> RdbVersion {
 fn saved_by(disk: &Disk, format: &SnapshotFormat) -> SavedBy {
     let (history, log) = (&disk.data.history, &disk.data.log);
     // After a restart, the stream of the master can continue at this offset without another SELECT.
-    let stream_db = if history.is_replica() { history.stream_db.load(Ordering::Relaxed) as i64 } else { 0 };
+    let stream_db = if history.is_replica() {
+        history.stream_db.load(Ordering::Relaxed)
+    } else {
+        log.selected_db().unwrap_or(0)
+    } as i64;
     // The replication offset of a master increases only while replicas or the AOF read the write log. Without them,
     // it says nothing about the dataset.
     let has_offset = (log.is_active() || history.is_replica()) && !history.is_unknown.load(Ordering::Relaxed);

@@ -267,6 +267,11 @@ impl WriteLog {
         self.tail.lock().db = None;
     }
 
+    /// Returns the database that is selected at the end of the log. `None` if the next write begins with SELECT.
+    pub fn selected_db(&self) -> Option<usize> {
+        self.tail.lock().db
+    }
+
     /// Starts a new history at `offset`, and removes all data.
     pub fn restart_at(&self, offset: u64) {
         let mut tail = self.tail.lock();

@@ -2,6 +2,7 @@
 
 use super::names;
 use super::rewrite_state::Phase;
+use super::seal::Sealer;
 use super::writing;
 use super::writing::{Core, select_of_stream};
 use crate::client::Mail;
@@ -11,7 +12,7 @@ use crate::disk::snapshot;
 use crate::disk::snapshot::{Job, Purpose, SnapshotFormat};
 use crate::os::clock;
 use crate::os::log;
-use persistence::aof::{AofWriter, plan};
+use persistence::aof::{AofWriter, Checksum, Checksummed, plan};
 use persistence::rdb::RdbVersion;
 use persistence::storage::{self, Storage, StorageFile};
 use std::io;
@@ -98,7 +99,7 @@ fn rewrite(disk: &Arc<Disk>, number: u64) -> io::Result<()> {
             begin_waiting(disk, writer)?;
         }
     }
-    let done = write_base(disk, number).and_then(|has_rdb_base| install_base(disk, number, has_rdb_base));
+    let done = write_base(disk, number).and_then(|base| install_base(disk, number, &base));
     done.inspect_err(|_| discard_base(disk))
 }
 
@@ -152,13 +153,22 @@ fn aof_base(settings: &Settings) -> SnapshotFormat {
     }
 }
 
+/// The temporary base of a rewrite.
+struct Base {
+    is_rdb: bool,
+    checksum: Checksum,
+}
+
 /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
-fn install_base(disk: &Disk, number: u64, has_rdb_base: bool) -> io::Result<()> {
+fn install_base(disk: &Disk, number: u64, base: &Base) -> io::Result<()> {
     let settings = disk.data.settings();
     disk.aof.sync_beside(disk, false)?;
     let (_idle, mut core) = disk.aof.lock_idle();
     let core = rewritten(disk, &mut core, number)?;
-    core.writer.set_rdb_base(has_rdb_base);
+    core.writer.set_rdb_base(base.is_rdb);
+    core.writer.set_base_checksum(base.checksum);
+    // The checksum of the last seal is that of the old files.
+    core.sealer = Sealer::default();
     core.give_slack(disk);
     let temporary_increment = core.is_waiting().then(|| core.increment_name(disk));
     let finished = core.writer.finish_rewrite(None);
@@ -181,6 +191,7 @@ fn install_base(disk: &Disk, number: u64, has_rdb_base: bool) -> io::Result<()> 
     }
     core.replaces_failed = false;
     core.all_synced(disk);
+    disk.aof.write_bell.ring();
     disk.aof.waits_for_base.store(false, Ordering::Relaxed);
     let storage = storage::Disk::new(".");
     let names = names(&settings);
@@ -192,15 +203,15 @@ fn install_base(disk: &Disk, number: u64, has_rdb_base: bool) -> io::Result<()> 
     Ok(())
 }
 
-/// Writes the dataset to a temporary base, while new writes go to a new increment. Returns whether the base
-/// is an RDB file.
-fn write_base(disk: &Arc<Disk>, number: u64) -> io::Result<bool> {
+/// Writes the dataset to a temporary base, while new writes go to a new increment.
+fn write_base(disk: &Arc<Disk>, number: u64) -> io::Result<Base> {
     let format = aof_base(&disk.data.settings());
     let begin = |_: &mut crate::client::Exclusive<'_>| {
         let (_idle, mut core) = disk.aof.lock_idle();
         let core = rewritten(disk, &mut core, number)?;
         core.drain(disk)?;
         core.writer.rotate(None)?;
+        core.sealer = Sealer::default();
         core.all_synced(disk);
         log::notice(&format!("Creating AOF incr file {} on background rewrite", core.increment_name(disk)));
         disk.data.log.forget_db();
@@ -209,13 +220,14 @@ fn write_base(disk: &Arc<Disk>, number: u64) -> io::Result<bool> {
     };
     let create = |&(): &()| {
         let mut core = disk.aof.core.lock();
-        rewritten(disk, &mut core, number)?.writer.create_base()
+        let inner = rewritten(disk, &mut core, number)?.writer.create_base()?;
+        Ok(Checksummed { inner, checksum: Checksum::default() })
     };
     let (mut base, ()) = snapshot::take(disk, &format, || disk.aof.rewrite.is_wanted(number), create, begin)?;
-    base.sync()?;
+    base.inner.sync()?;
     let name = names(&disk.data.settings()).temporary_base();
     log::notice(&format!("Successfully created the temporary AOF base file {name}"));
-    Ok(!format.is_commands)
+    Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum })
 }
 
 /// Removes the files of a failed rewrite. If the AOF has no other base and was switched off or has failed,

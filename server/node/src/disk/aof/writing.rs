@@ -1,5 +1,6 @@
 //! Writing the log to the file, and syncing it.
 
+use super::seal::Sealer;
 use super::{Aof, names};
 use crate::client::Mail;
 use crate::config::{AppendFsync, Settings, strerror};
@@ -42,6 +43,7 @@ const SYNC_FAILED: &str = "Fail to fsync the AOF file";
 /// The file that is being written, and the position in the log.
 pub(super) struct Core {
     pub(super) writer: AofWriter<storage::Disk>,
+    pub(super) sealer: Sealer,
     cursor: Cursor,
     /// Bytes that were read from the log, but not written yet.
     pub(super) pending: Vec<u8>,
@@ -87,6 +89,7 @@ pub fn start(disk: &Disk, writer: AofWriter<storage::Disk>) -> io::Result<()> {
     let cursor = disk.data.log.cursor_at(end).map_err(|_| io::Error::other("the log has moved"))?;
     let core = Core {
         writer,
+        sealer: Sealer::default(),
         cursor,
         pending: select_of_stream(disk),
         is_pending_whole: true,
@@ -293,11 +296,17 @@ impl Core {
             self.is_pending_whole = moved < most_bytes;
             disk.data.aof_offset.store(self.cursor.get(), Ordering::Relaxed);
         }
-        if !self.pending.is_empty() {
+        let history = &disk.data.history;
+        if !self.pending.is_empty() || self.sealer.is_due(&self.writer, history) {
             self.unsynced_since.get_or_insert(now);
             self.note_time(disk)?;
-            self.writer.write(&self.pending)?;
-            disk.aof.current_bytes.fetch_add(self.pending.len() as u64, Ordering::Relaxed);
+            let size_before = self.writer.size_bytes();
+            if self.is_pending_whole {
+                self.sealer.write(&mut self.writer, history, &mut self.pending, self.cursor.get())?;
+            } else {
+                self.writer.write(&self.pending)?;
+            }
+            disk.aof.current_bytes.fetch_add(self.writer.size_bytes() - size_before, Ordering::Relaxed);
             if self.pending.len() <= SMALL_BYTES {
                 // Frees the memory of earlier large writes.
                 self.pending.shrink_to(SMALL_BYTES);
@@ -340,10 +349,11 @@ impl Core {
         release_replies(disk, &disk.data.settings(), Some(self));
     }
 
-    /// Writes the replication position. Nothing may be written after it.
+    /// Writes the replication position, if there is one.
     pub(super) fn end_with_position(&mut self, disk: &Disk) -> io::Result<()> {
         self.drain(disk)?;
-        self.writer.write(disk.data.history.position(&disk.data.log).line().as_bytes())
+        let position = disk.data.history.position(&disk.data.log);
+        position.map_or(Ok(()), |position| self.sealer.write_final(&mut self.writer, &position))
     }
 
     /// Whether `everysec` requires a sync now. While `no-appendfsync-on-rewrite` prevents syncs, the writes

@@ -1,0 +1,88 @@
+//! The checksum of an AOF. It shows whether the files are still those that a server has written.
+//!
+//! It is made of CRC32Cs. The CRC64 of RDB files would not do: it is 0 for each whole RDB file.
+
+use crc_fast::{CrcAlgorithm, Digest};
+use std::io::{self, Write};
+
+/// Continues the CRC32C of some bytes with `bytes`. The CRC of no bytes is 0.
+fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
+    let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
+    digest.update(bytes);
+    digest.finalize() as u32
+}
+
+/// The checksum of all files of an AOF, in their order, up to some byte of the last one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Checksum {
+    earlier_files: u32,
+    last_file: u32,
+}
+
+impl Checksum {
+    pub fn value(self) -> u32 {
+        self.earlier_files ^ self.last_file
+    }
+
+    /// Returns the checksum after `bytes` are appended to the last file.
+    pub fn after(self, bytes: &[u8]) -> Checksum {
+        Checksum { last_file: crc32c(self.last_file, bytes), ..self }
+    }
+
+    /// Returns the checksum after an empty file is added.
+    pub fn with_next_file(self) -> Checksum {
+        Checksum { earlier_files: crc32c(self.earlier_files, &self.last_file.to_le_bytes()), last_file: 0 }
+    }
+
+    /// Returns the checksum after all files but the last one are replaced by a base.
+    pub fn with_base(self, base: Checksum) -> Checksum {
+        Checksum { last_file: self.last_file, ..base.with_next_file() }
+    }
+
+    /// Whether the last file ends with `line`, and the checksum before it had the value `before`.
+    pub fn ends_with(self, line: &[u8], before: u32) -> bool {
+        crc32c(before ^ self.earlier_files, line) == self.last_file
+    }
+}
+
+/// A writer that computes the checksum of what it has written.
+pub struct Checksummed<W> {
+    pub inner: W,
+    pub checksum: Checksum,
+}
+
+impl<W: Write> Write for Checksummed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.inner.write(bytes)?;
+        self.checksum = self.checksum.after(&bytes[..written]);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crc_of_the_standard_check_string_in_parts() {
+        assert_eq!(crc32c(crc32c(0, b"1234"), b"56789"), 0xe306_9283);
+    }
+
+    #[test]
+    fn a_change_in_any_file_is_noticed() {
+        let of = |base: &[u8], writes: &[u8]| Checksum::default().after(base).with_next_file().after(writes);
+        let before = of(b"base", b"writes").value();
+        assert!(of(b"base", b"writes#line").ends_with(b"#line", before));
+        assert!(!of(b"bass", b"writes#line").ends_with(b"#line", before));
+        assert!(!of(b"base", b"writer#line").ends_with(b"#line", before));
+        assert!(!of(b"base", b"writes#line+").ends_with(b"#line", before));
+        assert_eq!(
+            of(b"old", b"writes").with_base(Checksum::default().after(b"base")),
+            of(b"base", b"writes")
+        );
+    }
+}
