@@ -267,7 +267,7 @@ fn commands_that_the_server_logs_are_understood_after_rename_command() {
 
 /// Returns a master and its replica, both with an AOF that has been rewritten, and with writes to database 3.
 fn pair_with_aof() -> (Server, Server) {
-    let master = start(&["appendonly yes", "repl-ping-replica-period 1"]);
+    let master = start(&["appendonly yes", "aof-use-rdb-preamble no", "repl-ping-replica-period 1"]);
     let replica = start(&["appendonly yes", &format!("replicaof 127.0.0.1 {}", master.port)]);
     replica.wait_until_linked();
     master.call(&["BGREWRITEAOF"]);
