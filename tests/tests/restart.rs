@@ -200,15 +200,14 @@ fn newest_increment(node: &Server) -> PathBuf {
     increments.pop().expect("an incremental file")
 }
 
-/// Waits until the AOF ends with this argument.
+/// Waits until the last command in the AOF ends with this argument.
 fn wait_until_written(node: &Server, end: &str) {
-    let end = format!("{end}\r\n");
     wait_until("the command is written", SOON, || {
-        fs::read(newest_increment(node)).is_ok_and(|bytes| bytes.ends_with(end.as_bytes()))
+        let bytes = fs::read(newest_increment(node)).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).lines().rfind(|line| !line.starts_with('#')) == Some(end)
     });
 }
 
-/// Rewrites the AOF, and waits until that is done.
 fn rewrite_aof(node: &Server) {
     start_rewrite(node);
     wait_until("the AOF is rewritten", SOON, || node.info("aof_rewrite_in_progress") == "0");
