@@ -1,31 +1,41 @@
 //! Simulates clusters. The seed determines the run.
 //!
 //! ```text
-//! simulate [--seed N] [--runs N] [--masters N] [--replicas N] [--moves N] [--faults N] [--by-meet true|false]
-//!          [--verbose true]
+//! simulate [--seed N] [--runs N | --seconds N] [--masters N] [--replicas N] [--moves N] [--restarts N] [--faults N]
+//!          [--by-meet true|false] [--verbose true]
 //! ```
+//!
+//! Unless the options say otherwise, half of the seeds have severe faults, and the others everyday disturbances.
 
 use balas_cluster_bus::sim::{Plan, run};
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
+#[expect(clippy::disallowed_methods, reason = "the clock only limits the number of runs")]
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let value = |name: &str| {
         let at = args.iter().position(|arg| arg == name)?;
         args.get(at + 1).map(String::as_str)
     };
-    let number = |name: &str, default: u64| value(name).and_then(|v| v.parse().ok()).unwrap_or(default);
-    let first = number("--seed", 0);
-    let mut failed = 0;
-    for seed in first..first + number("--runs", 1) {
-        let mut plan = Plan::six_nodes(seed);
-        plan.masters = number("--masters", 3) as usize;
-        plan.replicas_per_master = number("--replicas", 1) as usize;
-        plan.moves = number("--moves", plan.moves as u64) as usize;
-        plan.faults = number("--faults", plan.faults as u64) as usize;
+    let number = |name: &str| value(name).and_then(|v| v.parse::<u64>().ok());
+    let count = |name: &str, default: usize| number(name).map_or(default, |n| n as usize);
+    let end = number("--seconds").map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    let seeds =
+        (number("--seed").unwrap_or(0)..).take(count("--runs", if end.is_some() { usize::MAX } else { 1 }));
+    let (mut runs, mut failed) = (0, 0);
+    for seed in seeds.take_while(|_| end.is_none_or(|end| Instant::now() < end)) {
+        let mut plan = if seed % 8 < 4 { Plan::six_nodes(seed) } else { Plan::everyday(seed) };
+        plan.masters = count("--masters", plan.masters);
+        plan.replicas_per_master = count("--replicas", plan.replicas_per_master);
+        plan.moves = count("--moves", plan.moves);
+        plan.restarts = count("--restarts", plan.restarts);
+        plan.faults = count("--faults", plan.faults);
         plan.by_meet = value("--by-meet").map_or(plan.by_meet, |v| v == "true");
         plan.verbose = value("--verbose") == Some("true");
+        runs += 1;
         match run(seed, &plan) {
+            Ok(_) if end.is_some() => {}
             Ok(outcome) => println!("seed {seed}: {outcome:?}"),
             Err(violation) => {
                 failed += 1;
@@ -33,5 +43,6 @@ fn main() -> ExitCode {
             }
         }
     }
+    println!("{failed} of {runs} runs failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

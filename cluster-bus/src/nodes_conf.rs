@@ -3,7 +3,7 @@
 //! ```text
 //! <id> <ip>:<port>@<bus-port>[,<hostname>][,<aux>=<value>…] <flags> <master|-> <ping-sent> <pong-recv>
 //!      <config-epoch> <connected|disconnected> [<slot>|<first>-<last>|[<slot>->-<id>]|[<slot>-<-<id>]]…
-//! vars currentEpoch <n> lastVoteEpoch <n>
+//! vars currentEpoch <n> lastVoteEpoch <n> [openVote <id>]…
 //! ```
 //!
 //! Redis 7.2 writes aux fields, and Redis 7.0 does not know them. Both formats can be read, and that of 7.2 is
@@ -28,6 +28,8 @@ pub struct NodesConf {
     pub nodes: Vec<NodeRecord>,
     pub current_epoch: Epoch,
     pub last_vote_epoch: Epoch,
+    /// The candidates that may still win with a vote of this node. Redis ignores them.
+    pub open_votes: Vec<NodeId>,
     /// The file contains the line `vars`, which Redis always writes last. If it is missing, the file is damaged or was
     /// edited, and this node may have forgotten a vote.
     pub saw_vars: bool,
@@ -156,6 +158,8 @@ impl NodesConf {
                 self.current_epoch = Epoch(number(pair[1])?);
             } else if pair[0].eq_ignore_ascii_case("lastVoteEpoch") {
                 self.last_vote_epoch = Epoch(number(pair[1])?);
+            } else if pair[0].eq_ignore_ascii_case("openVote") {
+                self.open_votes.push(node_id(pair[1])?);
             }
         }
         Ok(())
@@ -176,7 +180,11 @@ impl NodesConf {
             text.push('\n');
         }
         let (current, voted) = (self.current_epoch, self.last_vote_epoch);
-        let _ = writeln!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
+        let _ = write!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
+        for candidate in &self.open_votes {
+            let _ = write!(text, " openVote {candidate}");
+        }
+        text.push('\n');
         text
     }
 }

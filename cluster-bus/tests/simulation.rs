@@ -18,6 +18,12 @@ fn a_thousand_seeds_of_six_nodes() {
     assert!(elections > 1500, "{elections} elections");
 }
 
+/// Short restarts, pauses, lost files, new addresses and repeated failovers lose no write, and stop no other shard.
+#[test]
+fn everyday_disturbances_cost_nothing() {
+    all(run_many(0..150, Plan::everyday));
+}
+
 /// Migrations begin before all nodes are informed about the previous one, and nodes take the same epochs.
 #[test]
 fn slots_belong_to_the_nodes_that_the_operator_chose() {

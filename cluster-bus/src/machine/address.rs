@@ -1,7 +1,7 @@
 //! The addresses of this node and of others.
 
+use super::links::Link;
 use super::node::NodeIdx;
-use super::role::replication_target;
 use super::{Cx, LinkId, Machine, notice};
 use crate::flags::NodeFlags;
 use crate::id::Address;
@@ -45,7 +45,22 @@ impl Machine {
         if self.nodes[idx].link == Some(link) || idx == self.me {
             return;
         }
-        let Some(address) = self.announced_address(link, header) else { return };
+        if let Some(address) = self.announced_address(link, header) {
+            self.set_address(cx, idx, address);
+        }
+    }
+
+    /// Takes the address of a link that was not opened for the node that has answered, if that node is not reached at
+    /// its known address.
+    pub(super) fn locate_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+        if let Some(idx) = self.nodes.find(&header.sender).filter(|idx| self.answered_link_to(*idx).is_none())
+        {
+            self.nodes[idx].data_received_ms = cx.now_ms;
+            self.update_address(cx, idx, link, header);
+        }
+    }
+
+    pub(super) fn set_address(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, address: Address) {
         if self.nodes[idx].address == address {
             return;
         }
@@ -58,22 +73,36 @@ impl Machine {
         let label = self.label(idx);
         let port = self.client_port(&address);
         notice(cx, format!("Address updated for node {label}, now {}:{port}", address.ip));
-        if self.me().is_replica() && self.me().master == Some(idx) {
-            cx.out.push(replication_target(&self.nodes[idx], &self.config));
-            self.replicating = true;
-        }
         self.todo.save_and_update();
     }
 
-    /// Sets this node's own IP to the local address of a link, unless `cluster-announce-ip` is set. The sender of a
-    /// MEET has reached this node at this address, so other nodes can reach it there too.
+    /// Removes the address of a node, because another one has answered there. The node timeout applies as to any node
+    /// that does not answer.
+    pub(super) fn remove_address(&mut self, idx: NodeIdx) {
+        let node = &mut self.nodes[idx];
+        node.flags.insert(NodeFlags::NOADDR);
+        node.former_address = std::mem::take(&mut node.address);
+        self.todo.save();
+        self.todo.routing = true;
+    }
+
+    /// Sets this node's own IP to the local address of a link with a PING or MEET, unless `cluster-announce-ip` is set.
+    /// A PING of a member changes it if no member reaches this node at the old one, or back to the preferred one.
     pub(super) fn learn_own_ip(&mut self, cx: &mut Cx<'_>, link: LinkId, is_meet: bool) {
-        let Some(local_ip) = self.links.get(link).map(|entry| entry.local_ip) else { return };
-        let wanted = is_meet || self.me().address.ip.is_empty();
-        if !wanted || self.config.announce_ip.is_some() || local_ip.is_empty() {
+        let Some(&Link { local_ip, node: sender, .. }) = self.links.get(link) else { return };
+        if self.config.announce_ip.is_some() || local_ip.is_empty() {
             return;
         }
-        if self.me().address.ip != local_ip {
+        if is_meet {
+            self.preferred_ip = local_ip;
+        }
+        let own_ip = self.me().address.ip;
+        if own_ip == local_ip {
+            return;
+        }
+        let inbound = || self.nodes.iter().filter_map(|(_, node)| self.links.get(node.inbound?));
+        let is_outdated = sender.is_some() && inbound().all(|link| link.local_ip != own_ip);
+        if own_ip.is_empty() || local_ip == self.preferred_ip || is_outdated {
             self.me_mut().address.ip = local_ip;
             notice(cx, format!("IP address for this node updated to {local_ip}"));
             self.todo.save();

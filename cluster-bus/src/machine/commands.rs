@@ -203,6 +203,7 @@ impl Machine {
             return Err(CommandError::KeysInSlot(slot));
         }
         let start = cx.out.len();
+        let was_open = self.slots.has_open();
         if keys == 0 {
             self.slots.migrating.remove(&slot);
         }
@@ -223,6 +224,7 @@ impl Machine {
             self.renew_lease(cx);
         }
         self.todo.save_and_update();
+        self.todo.open_slots |= was_open;
         self.finish_call(cx, start);
         Ok(())
     }
@@ -239,6 +241,7 @@ impl Machine {
     fn slots_changed(&mut self, cx: &mut Cx<'_>) {
         let start = cx.out.len();
         self.todo.save_and_update();
+        self.todo.open_slots = true;
         self.finish_call(cx, start);
     }
 
@@ -277,6 +280,8 @@ impl Machine {
         if self.me().is_replica() {
             self.become_master(cx);
             cx.out.push(Action::FlushData);
+            // Otherwise, the nodes would take it for a former master of its old shard.
+            self.me_mut().shard = ShardId::random(cx.rng);
         }
         self.slots.clear_migrations();
         self.reset_manual_failover(cx);

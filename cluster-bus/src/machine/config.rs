@@ -1,5 +1,6 @@
 //! The settings of the cluster bus.
 
+use super::Seed;
 use crate::id::NodeIp;
 
 /// The settings of the cluster bus. All can be changed at runtime with
@@ -38,33 +39,17 @@ pub struct Config {
     pub hostname: String,
     /// `cluster-announce-human-nodename`, empty if none.
     pub human_nodename: String,
-    /// Whether refused connections are evidence for a crash. This requires [leases](super::lease) to be safe. With
-    /// `None`, this node behaves like Redis.
-    pub refusal_evidence: Option<RefusalEvidence>,
+    /// `cluster-seeds`.
+    pub seeds: Vec<Seed>,
+    /// Uses nothing that Redis lacks on the bus: no leases, short messages or additional fields. The simulator mixes
+    /// such nodes with others.
+    pub speaks_like_redis: bool,
 }
 
-/// The conditions under which refused connections make a node PFAIL before `node_timeout_ms`.
-///
-/// If a host refuses a connection, it is running, but no process accepts connections there, so the node has probably
-/// crashed. A single refusal can have other causes, such as a restart or a full accept queue. So the node must have
-/// been seen alive before, and then refuse `min_refusals` successive connections over at least `min_duration_ms`.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct RefusalEvidence {
-    pub min_refusals: u32,
-    pub min_duration_ms: i64,
-}
-
-impl RefusalEvidence {
-    /// Requires three refusals within a fifth of the node timeout, but at least 1 s and at most 3 s. With a node
-    /// timeout of less than 2 s, the minimum is half of it.
-    ///
-    /// With a node timeout of less than 500 ms, returns `None`: leases would end between two ticks.
-    pub fn for_node_timeout(node_timeout_ms: i64) -> Option<RefusalEvidence> {
-        let at_least_ms = (node_timeout_ms / 2).min(1000);
-        let min_duration_ms = (node_timeout_ms / 5).clamp(at_least_ms, 3000);
-        (node_timeout_ms >= 500).then_some(RefusalEvidence { min_refusals: 3, min_duration_ms })
-    }
-}
+/// With a shorter node timeout, which only tests use, leases would end between two ticks.
+const MIN_TIMEOUT_FOR_LEASES_MS: i64 = 500;
+/// By how much a lease is longer than needed, for the time between two ticks and the delay of messages.
+const LEASE_MARGIN_MS: i64 = 350;
 
 impl Default for Config {
     fn default() -> Config {
@@ -85,7 +70,8 @@ impl Default for Config {
             tls_replication: false,
             hostname: String::new(),
             human_nodename: String::new(),
-            refusal_evidence: RefusalEvidence::for_node_timeout(15_000),
+            seeds: Vec::new(),
+            speaks_like_redis: false,
         }
     }
 }
@@ -93,8 +79,7 @@ impl Default for Config {
 impl Config {
     /// Returns the default settings for a node timeout.
     pub fn for_node_timeout(node_timeout_ms: i64) -> Config {
-        let refusal_evidence = RefusalEvidence::for_node_timeout(node_timeout_ms);
-        Config { node_timeout_ms, refusal_evidence, ..Config::default() }
+        Config { node_timeout_ms, ..Config::default() }
     }
 
     pub(crate) fn ping_interval_ms(&self) -> i64 {
@@ -102,14 +87,23 @@ impl Config {
     }
 
     pub(crate) fn grants_leases(&self) -> bool {
-        self.refusal_evidence.is_some()
+        !self.speaks_like_redis && self.node_timeout_ms >= MIN_TIMEOUT_FOR_LEASES_MS
     }
 
-    /// The duration of the promise in a granted lease. This is the time after which a master that refuses connections
-    /// is marked as PFAIL, so that its replica need not wait for votes. It is at most the time between two votes for
-    /// replicas of the same master.
+    /// The time between two requests for a lease.
+    pub(crate) fn lease_interval_ms(&self) -> i64 {
+        (self.node_timeout_ms / 10).clamp(100, 1000)
+    }
+
+    /// The duration of the promise in a granted lease. The master can use it for a node timeout after the next request
+    /// is due.
     pub(crate) fn promise_ms(&self) -> i64 {
-        self.refusal_evidence.map_or(0, |evidence| evidence.min_duration_ms.min(self.node_timeout_ms * 2))
+        if !self.grants_leases() {
+            return 0;
+        }
+        let needed_ms =
+            self.node_timeout_ms.min(i64::from(u32::MAX)) + self.lease_interval_ms() + LEASE_MARGIN_MS;
+        needed_ms + needed_ms / 16
     }
 
     /// After this time, a node in the handshake is removed.

@@ -1,45 +1,90 @@
-//! Elections: a replica of a failed master requests votes, and masters vote.
+//! The candidate's side of elections: a replica requests votes, and replaces its master.
 //!
 //! ```text
-//!  master FAIL ──▶ scheduled ──delay over──▶ asking ──quorum──▶ promoted
-//!                    ▲   500 + random(500)     │ 2 × node-timeout
-//!                    │   + 1000 × rank ms      ▼
-//!                    └───4 × node-timeout─── expired
+//!                                      ┌─┐ another candidate has taken the epoch: asks again, in a new one
+//!                                      ▼ │
+//!  cause ──▶ scheduled ──delay over──▶ asking ──quorum──▶ promoted
+//!               ▲                        │ 2 × node-timeout
+//!               │                        ▼
+//!               └───4 × node-timeout── expired
 //! ```
+//!
+//! If the cause disappears, the candidate gives up, and tells the voters.
 
-use super::node::NodeIdx;
+use super::node::{Node, NodeIdx};
 use super::send::Audience;
-use super::{Cx, LogLevel, Machine, MasterLink, log, notice};
+use super::{Cx, Machine, MasterLink, notice};
+use crate::flags::NodeFlags;
 use crate::id::Epoch;
-use crate::slot_set::bitmap_slots;
 use crate::wire::Header;
 
-/// In this time, the FAIL message reaches the masters.
-const FIXED_DELAY_MS: i64 = 500;
-const RANDOM_DELAY_MS: u32 = 500;
-/// The additional delay for each replica of the same master that has more data.
+/// In this time, the replicas of a master exchange their offsets.
+pub(super) const EXCHANGE_DELAY_MS: i64 = 200;
+/// The delay after the end of the master's process. A master that is back by then stays the master, and so do those of
+/// a cluster that is stopped as a whole.
+const RESTART_DELAY_MS: i64 = 300;
+/// The delay for each replica of the same master that has more data.
 const RANK_DELAY_MS: i64 = 1000;
+/// The delay for each replica of the same master that has the same offset and a smaller ID.
+const TIE_DELAY_MS: i64 = 250;
+/// The delay for each other absent master with a smaller ID, so that their replicas use different epochs.
+const SHARD_DELAY_MS: i64 = 50;
+/// A candidate asks again after one to three times this delay, which doubles with every second attempt.
+const RETRY_DELAY_MS: i64 = 100;
+/// For this time, the FAIL flag of the master may not have reached the voters.
+const FAIL_SPREADS_MS: i64 = 1000;
 /// The same reason against a failover is logged at most this often.
 const RELOG_MS: i64 = 10_000;
 
-/// The current or last election of this replica.
+/// Why a replica wants to replace its master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cause {
+    /// The master has the FAIL flag.
+    Failed,
+    /// The [process of the master has ended](super::process_end) at this time, and this replica is in sync.
+    Ended {
+        at_ms: i64,
+    },
+    Manual,
+}
+
+/// The current election of this replica.
 #[derive(Default)]
 pub(crate) struct Election {
+    /// `None` if there is no election.
+    pub(super) cause: Option<Cause>,
     /// When it starts or started.
     starts_ms: i64,
-    votes_requested: bool,
-    rank: usize,
-    epoch: Epoch,
-    /// The masters that have voted for this replica in `epoch`.
-    pub votes: Vec<NodeIdx>,
+    /// The part of the delay that is due to other replicas of the same master.
+    turn_ms: i64,
+    /// It has waited for the election of another replica of the same master.
+    has_yielded: bool,
+    /// The epochs in which votes were requested. Late votes count in each of them.
+    attempts: Vec<Attempt>,
+    /// When to request votes again.
+    retry_ms: Option<i64>,
     obstacle: Option<Obstacle>,
     logged_ms: i64,
+}
+
+struct Attempt {
+    epoch: Epoch,
+    voters: Vec<NodeIdx>,
 }
 
 impl Election {
     /// Removes the votes and the start time, so that the next failure starts a new election.
     pub fn forget(&mut self) {
         *self = Election::default();
+    }
+
+    pub fn forget_node(&mut self, idx: NodeIdx) {
+        self.attempts.iter_mut().for_each(|attempt| attempt.voters.retain(|voter| *voter != idx));
+    }
+
+    /// Whether this replica has requested votes, and can still win with them.
+    pub fn is_candidate(&self) -> bool {
+        !self.attempts.is_empty()
     }
 }
 
@@ -69,45 +114,79 @@ impl Obstacle {
 impl Machine {
     /// Does the next step of the election, if it is due. Called at each tick and when something relevant has changed.
     pub(super) fn advance_election(&mut self, cx: &mut Cx<'_>) {
-        let manual = self.manual.can_start();
-        let Some(master) = self.master_to_replace(manual) else {
-            self.election.obstacle = None;
-            return;
-        };
-        if !manual && !self.data_is_fresh(cx.now_ms) {
+        self.expire_manual_failover(cx);
+        let Some((master, cause)) = self.master_to_replace() else { return self.withdraw(cx) };
+        if cause == Cause::Failed && !self.data_is_fresh(cx.now_ms) {
             return self.log_obstacle(cx, master, Obstacle::DataAge);
         }
-        let age_ms = cx.now_ms - self.election.starts_ms;
         let timeout_ms = self.config.auth_timeout_ms();
-        if age_ms > timeout_ms * 2 {
-            return self.schedule_election(cx);
+        if self.election.cause != Some(cause) || cx.now_ms - self.election.starts_ms > timeout_ms * 2 {
+            self.schedule_election(cx, master, cause);
         }
-        self.update_rank(cx);
-        if cx.now_ms < self.election.starts_ms {
+        self.update_rank(cx, master, cause);
+        let age_ms = cx.now_ms - self.election.starts_ms;
+        let quorum = self.quorum();
+        let won = self.election.attempts.iter().rev().find(|attempt| attempt.voters.len() >= quorum);
+        if age_ms < 0 {
             self.log_obstacle(cx, master, Obstacle::WaitingDelay);
         } else if age_ms > timeout_ms {
             self.log_obstacle(cx, master, Obstacle::Expired);
-        } else if !self.election.votes_requested {
-            self.request_votes(cx);
-        } else if self.election.votes.len() >= self.quorum() {
-            self.win_election(cx);
+            self.election.attempts.clear();
+        } else if let Some(epoch) = won.map(|attempt| attempt.epoch) {
+            self.win_election(cx, epoch);
+        } else if !self.election.is_candidate()
+            || self.election.retry_ms.is_some_and(|at_ms| at_ms <= cx.now_ms)
+        {
+            self.request_votes(cx, master);
         } else {
             self.log_obstacle(cx, master, Obstacle::WaitingVotes);
         }
     }
 
-    /// Returns this node's master if it has slots, and has failed or is to be replaced manually.
-    fn master_to_replace(&self, manual: bool) -> Option<NodeIdx> {
-        let idx = self.me().master.filter(|_| self.me().is_replica())?;
-        let master = &self.nodes[idx];
-        let wanted = manual || (master.is_failed() && !self.config.replica_no_failover);
-        (wanted && !master.slots.is_empty()).then_some(idx)
+    /// Returns this node's master if it has slots, and there is a cause to replace it.
+    fn master_to_replace(&self) -> Option<(NodeIdx, Cause)> {
+        let idx =
+            self.me().master.filter(|idx| self.me().is_replica() && !self.nodes[*idx].slots.is_empty())?;
+        if self.manual.can_start() {
+            return Some((idx, Cause::Manual));
+        }
+        if !self.may_take_over() {
+            return None;
+        }
+        if self.nodes[idx].is_failed() {
+            return Some((idx, Cause::Failed));
+        }
+        let at_ms = self.master_ended_while_in_sync(idx)?;
+        self.can_be_elected_early(idx).then_some((idx, Cause::Ended { at_ms }))
+    }
+
+    /// Whether this replica may replace its master without an operator's command.
+    pub(super) fn may_take_over(&self) -> bool {
+        !self.config.replica_no_failover
+            && !self.replication.has_skipped_writes
+            && !self.handover.is_leaving()
+    }
+
+    /// Whether enough masters understand a request before the node timeout.
+    fn can_be_elected_early(&self, master: NodeIdx) -> bool {
+        let understands = |node: &Node| node.is_voter() && node.is_balas && node.lease.grants_leases;
+        let voters = self.nodes.iter().filter(|(idx, node)| *idx != master && understands(node)).count();
+        self.nodes[master].lease.grants_leases && voters >= self.quorum()
+    }
+
+    /// Ends an election whose cause has disappeared. Until the voters hear of it, they grant the master no lease.
+    fn withdraw(&mut self, cx: &mut Cx<'_>) {
+        let was_candidate = self.election.is_candidate();
+        self.election.forget();
+        if was_candidate {
+            self.broadcast_pong(cx, Audience::Everybody);
+        }
     }
 
     /// Whether this replica's data is recent enough for a failover (`cluster-replica-validity-factor`). One node
     /// timeout is subtracted, because the failure is detected only after this time.
     fn data_is_fresh(&self, now_ms: i64) -> bool {
-        if self.config.replica_validity_factor == 0 {
+        if self.config.replica_validity_factor == 0 || self.replication.master_lost_data {
             return true;
         }
         let age_ms = match self.replication.master_link {
@@ -121,31 +200,44 @@ impl Machine {
         age_ms <= limit_ms.saturating_add(self.config.repl_ping_period_ms)
     }
 
-    /// Returns how many other replicas of the same master have more data.
-    fn rank(&self) -> usize {
-        let Some(master) = self.me().master else { return 0 };
-        let ahead = |idx: &&NodeIdx| {
-            let node = &self.nodes[**idx];
-            **idx != self.me
-                && !node.has(crate::flags::NodeFlags::NOFAILOVER)
-                && node.repl_offset > self.replication.repl_offset
-        };
-        self.nodes[master].replicas.iter().filter(ahead).count()
+    /// Returns the other replicas of `master` that may replace it.
+    pub(super) fn rivals(&self, master: NodeIdx) -> impl Iterator<Item = &Node> {
+        let others = self.nodes[master].replicas.iter().filter(|idx| **idx != self.me);
+        others.map(|idx| &self.nodes[*idx]).filter(|node| !node.has(NodeFlags::NOFAILOVER))
     }
 
-    fn schedule_election(&mut self, cx: &mut Cx<'_>) {
-        let (mut delay_ms, mut rank) = (0, 0);
-        if !self.manual.can_start() {
-            rank = self.rank();
-            delay_ms =
-                FIXED_DELAY_MS + i64::from(cx.rng.u32(..RANDOM_DELAY_MS)) + rank as i64 * RANK_DELAY_MS;
-        }
-        self.election.starts_ms = cx.now_ms + delay_ms;
-        self.election.rank = rank;
-        self.election.votes_requested = false;
-        self.election.votes.clear();
-        self.todo.failover |= self.manual.can_start();
-        let offset = self.replication.repl_offset;
+    /// Returns how many other replicas of `master` have more data.
+    pub(super) fn rank(&self, master: NodeIdx) -> usize {
+        self.rivals(master).filter(|node| node.repl_offset > self.replication.repl_offset).count()
+    }
+
+    /// Returns for how long this replica lets the other replicas of `master` go first.
+    pub(super) fn turn_ms(&self, master: NodeIdx) -> i64 {
+        let wins_tie =
+            |node: &&Node| node.repl_offset == self.replication.repl_offset && node.id < self.me().id;
+        let ties = self.rivals(master).filter(wins_tie).filter(|node| !node.has(NodeFlags::FAILING)).count();
+        self.rank(master) as i64 * RANK_DELAY_MS + ties as i64 * TIE_DELAY_MS
+    }
+
+    fn schedule_election(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: Cause) {
+        let has_rivals = self.rivals(master).next().is_some();
+        let exchange_ms = if has_rivals { EXCHANGE_DELAY_MS } else { 0 };
+        let goes_first = |(_, node): &(NodeIdx, &Node)| {
+            let is_absent = node.is_failed() || node.process.has_ended;
+            node.is_voter() && is_absent && !node.replicas.is_empty() && node.id < self.nodes[master].id
+        };
+        let shards_ms = self.nodes.iter().filter(goes_first).count() as i64 * SHARD_DELAY_MS;
+        let turn_ms = self.turn_ms(master);
+        let delay_ms = match cause {
+            Cause::Manual => 0,
+            Cause::Failed => exchange_ms + shards_ms + turn_ms,
+            Cause::Ended { at_ms } => {
+                exchange_ms.max(at_ms + RESTART_DELAY_MS - cx.now_ms) + shards_ms + turn_ms
+            }
+        };
+        self.election =
+            Election { cause: Some(cause), starts_ms: cx.now_ms + delay_ms, turn_ms, ..Election::default() };
+        let (rank, offset) = (self.rank(master), self.replication.repl_offset);
         notice(
             cx,
             format!("Start of election delayed for {delay_ms} milliseconds (rank #{rank}, offset {offset})."),
@@ -154,45 +246,79 @@ impl Machine {
         self.broadcast_pong(cx, Audience::MyShard);
     }
 
-    /// Delays the election if more replicas have more data than was known before.
-    fn update_rank(&mut self, cx: &mut Cx<'_>) {
-        if self.election.votes_requested || self.manual.can_start() {
+    /// Delays the election if more replicas go first than was known before.
+    fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: Cause) {
+        let added_ms = self.turn_ms(master) - self.election.turn_ms;
+        let has_started = self.election.is_candidate() || self.election.obstacle == Some(Obstacle::Expired);
+        if has_started || cause == Cause::Manual || added_ms <= 0 {
             return;
         }
-        let rank = self.rank();
-        if rank > self.election.rank {
-            let added_ms = (rank - self.election.rank) as i64 * RANK_DELAY_MS;
-            self.election.starts_ms += added_ms;
-            self.election.rank = rank;
-            notice(cx, format!("Replica rank updated to #{rank}, added {added_ms} milliseconds of delay."));
-        }
+        self.election.starts_ms += added_ms;
+        self.election.turn_ms += added_ms;
+        let rank = self.rank(master);
+        notice(cx, format!("Replica rank updated to #{rank}, added {added_ms} milliseconds of delay."));
     }
 
-    fn request_votes(&mut self, cx: &mut Cx<'_>) {
+    fn request_votes(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         self.current_epoch = self.current_epoch.next();
-        self.election.epoch = self.current_epoch;
-        self.election.votes_requested = true;
+        self.election.attempts.push(Attempt { epoch: self.current_epoch, voters: Vec::new() });
+        self.election.retry_ms = None;
         notice(cx, format!("Starting a failover election for epoch {}.", self.current_epoch));
+        // On the same links, this arrives before the request.
+        if self.nodes[master].is_failed() && cx.now_ms - self.nodes[master].fail_ms < FAIL_SPREADS_MS {
+            self.broadcast_fail(cx, master);
+        }
         self.broadcast_auth_request(cx);
         self.todo.save_and_sync();
         self.todo.update_state = true;
     }
 
+    /// Plans another attempt if a message shows that the voters may have refused the latest one: another node has asked
+    /// for votes in its epoch or has won it, or there is a greater epoch.
+    pub(super) fn watch_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, is_vote_request: bool) {
+        let Some(epoch) = self.election.attempts.last().map(|attempt| attempt.epoch) else { return };
+        let is_taken = header.config_epoch == epoch || (is_vote_request && header.current_epoch == epoch);
+        if is_taken || header.current_epoch > epoch {
+            self.retry_election(cx);
+        }
+    }
+
+    /// Plans another attempt after a random delay, which grows, so that competing candidates soon miss each other.
+    pub(super) fn retry_election(&mut self, cx: &mut Cx<'_>) {
+        if self.election.is_candidate() && self.election.retry_ms.is_none() {
+            let delay_ms = RETRY_DELAY_MS << ((self.election.attempts.len() - 1) / 2).min(6);
+            self.election.retry_ms = Some(cx.now_ms + cx.rng.i64(delay_ms..delay_ms * 3));
+        }
+    }
+
+    /// Lets another replica of the same master finish its election, unless it has less data. Its votes may have to wait
+    /// for promises, and a request in a greater epoch would make them invalid.
+    pub(super) fn yield_to_candidate(&mut self, cx: &Cx<'_>, candidate: NodeIdx) {
+        let node = &self.nodes[candidate];
+        let election = &self.election;
+        let is_waiting = election.cause.is_some() && !election.is_candidate() && !election.has_yielded;
+        if is_waiting && node.master == self.me().master && node.repl_offset >= self.replication.repl_offset {
+            self.election.has_yielded = true;
+            self.election.starts_ms = self.election.starts_ms.max(cx.now_ms + self.config.promise_ms());
+        }
+    }
+
     /// Counts the vote of a master. Ignores a second vote of the same master, and votes for other epochs.
     pub(super) fn count_vote(&mut self, sender: NodeIdx, header: &Header<'_>) {
-        let counts = self.election.votes_requested
+        let attempt = self.election.attempts.iter_mut().find(|attempt| attempt.epoch == header.current_epoch);
+        if let Some(attempt) = attempt
             && self.nodes[sender].is_voter()
-            && header.current_epoch == self.election.epoch
-            && !self.election.votes.contains(&sender);
-        if counts {
-            self.election.votes.push(sender);
+            && !attempt.voters.contains(&sender)
+        {
+            attempt.voters.push(sender);
             self.todo.failover = true;
         }
     }
 
-    fn win_election(&mut self, cx: &mut Cx<'_>) {
+    fn win_election(&mut self, cx: &mut Cx<'_>, epoch: Epoch) {
         notice(cx, "Failover election won: I'm the new master.".to_owned());
-        let epoch = self.election.epoch;
+        // The old master may have voted in these epochs, and its shard has one vote.
+        self.last_vote_epoch = self.last_vote_epoch.max(self.current_epoch);
         if self.me().config_epoch < epoch {
             self.me_mut().config_epoch = epoch;
             notice(cx, format!("configEpoch set to {epoch} after successful failover"));
@@ -205,10 +331,8 @@ impl Machine {
     pub(super) fn replace_master(&mut self, cx: &mut Cx<'_>) {
         let Some(old) = self.me().master.filter(|_| self.me().is_replica()) else { return };
         self.become_master(cx);
-        for slot in self.nodes[old].slots.iter().collect::<Vec<_>>() {
-            self.unassign(slot);
-            self.assign(slot, self.me);
-        }
+        self.move_slots(old, self.me);
+        self.inherit_open_slots(cx);
         self.election.forget();
         self.update_state(cx);
         self.todo.save_and_update();
@@ -216,71 +340,6 @@ impl Machine {
         self.broadcast_pong(cx, Audience::Everybody);
         self.renew_lease(cx);
         self.reset_manual_failover(cx);
-    }
-
-    /// Processes a vote request. This node votes once per epoch, the vote is on disk before it is sent, and the
-    /// candidate's master has stopped accepting writes before. `request` is the complete message.
-    pub(super) fn vote_if_allowed(
-        &mut self,
-        cx: &mut Cx<'_>,
-        candidate: NodeIdx,
-        header: &Header<'_>,
-        request: &[u8],
-    ) {
-        if !self.me().is_voter() {
-            return;
-        }
-        let label = self.label(candidate);
-        if let Err(reason) = self.check_vote(cx.now_ms, candidate, header) {
-            return log(cx, LogLevel::Warning, format!("Failover auth denied to {label}: {reason}"));
-        }
-        let is_forced = header.message_flags.force_ack;
-        if !is_forced && self.postpone_vote(cx, candidate, request) {
-            return;
-        }
-        self.last_vote_epoch = self.current_epoch;
-        if let Some(master) = self.nodes[candidate].master {
-            self.nodes[master].voted_ms = cx.now_ms;
-            if !is_forced {
-                self.record_vote_against(cx.steady_ms, master);
-            }
-        }
-        self.todo.save_and_sync();
-        self.send_auth_ack(cx, candidate);
-        notice(cx, format!("Failover auth granted to {label} for epoch {}", self.current_epoch));
-    }
-
-    fn check_vote(&self, now_ms: i64, candidate: NodeIdx, header: &Header<'_>) -> Result<(), String> {
-        let current = self.current_epoch;
-        if header.current_epoch < current {
-            return Err(format!("reqEpoch ({}) < curEpoch({current})", header.current_epoch));
-        }
-        if self.last_vote_epoch >= current {
-            return Err(format!("already voted for epoch {current}"));
-        }
-        let node = &self.nodes[candidate];
-        if node.is_master() {
-            return Err("it is a master node".to_owned());
-        }
-        let master = node.master.ok_or("I don't know its master")?;
-        let master = &self.nodes[master];
-        if !master.is_failed() && !header.message_flags.force_ack {
-            return Err("its master is up".to_owned());
-        }
-        let since_vote_ms = now_ms - master.voted_ms;
-        let pause_ms = self.config.node_timeout_ms * 2;
-        if since_vote_ms < pause_ms {
-            let left_ms = pause_ms - since_vote_ms;
-            return Err(format!("can't vote about this master before {left_ms} milliseconds"));
-        }
-        for slot in bitmap_slots(header.slots).filter(|slot| !self.slots.is_unclaimed(*slot)) {
-            let Some(owner) = self.slots.owner(slot) else { continue };
-            let (epoch, requested) = (self.nodes[owner].config_epoch, header.config_epoch);
-            if epoch > requested {
-                return Err(format!("slot {slot} epoch ({epoch}) > reqEpoch ({requested})"));
-            }
-        }
-        Ok(())
     }
 
     /// Logs why the master is not replaced, when the reason changes and every [`RELOG_MS`]. Logs nothing in the first
@@ -291,14 +350,18 @@ impl Machine {
         }
         self.election.obstacle = Some(obstacle);
         let master = &self.nodes[master];
-        if master.is_failed() && cx.now_ms - master.fail_ms < self.config.node_timeout_ms + 5000 {
+        let since_ms = match self.election.cause {
+            Some(Cause::Ended { at_ms }) => Some(at_ms),
+            _ => master.is_failed().then_some(master.fail_ms),
+        };
+        if since_ms.is_some_and(|since_ms| cx.now_ms - since_ms < self.config.node_timeout_ms + 5000) {
             return;
         }
         self.election.logged_ms = cx.now_ms;
         notice(cx, format!("Currently unable to failover: {}", obstacle.text()));
         if matches!(obstacle, Obstacle::Expired | Obstacle::WaitingVotes) {
-            let (quorum, votes) = (self.quorum(), self.election.votes.len());
-            notice(cx, format!("Needed quorum: {quorum}. Number of votes received so far: {votes}"));
+            let votes = self.election.attempts.last().map_or(0, |attempt| attempt.voters.len());
+            notice(cx, format!("Needed quorum: {}. Number of votes received so far: {votes}", self.quorum()));
         }
     }
 }

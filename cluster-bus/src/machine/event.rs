@@ -58,16 +58,18 @@ impl fmt::Debug for LinkId {
 pub enum Event<'a> {
     /// Time has passed. Redis does the same work every 100 ms. With a longer interval, reactions are later.
     Tick,
-    /// An outgoing connection is established. `local_ip` is the address of this node.
-    LinkUp { link: LinkId },
-    /// A connection was closed, or an attempt to connect failed for another reason than a refusal.
+    /// An outgoing connection is established. `source_port` is its port on this side.
+    LinkUp { link: LinkId, source_port: u16 },
+    /// A connection has broken or was reset, or an attempt to connect has failed.
     LinkDown { link: LinkId },
-    /// The other host refused an outgoing connection, so it is running, but no process accepts connections there.
-    ConnectRefused { link: LinkId },
+    /// The other side has closed a connection in order (FIN).
+    LinkClosed { link: LinkId },
     /// The caller has closed a link because its output buffer exceeded `cluster-link-sendbuf-limit`.
     LinkOverflowed { link: LinkId },
     /// Another node has connected. The addresses are those of the socket.
-    IncomingOpened { link: LinkId, peer_ip: NodeIp, local_ip: NodeIp },
+    IncomingOpened { link: LinkId, peer_ip: NodeIp, source_port: u16, local_ip: NodeIp },
+    /// An answer to [`Action::Resolve`], one for each address.
+    Resolved { ip: NodeIp, bus_port: u16 },
     /// A complete message has arrived, as returned by [`Deframer`](crate::wire::Deframer).
     Packet { link: LinkId, frame: &'a [u8] },
     /// The state of replication. Send it before each tick, and at each change of the offset while
@@ -82,7 +84,23 @@ pub enum Event<'a> {
 pub struct ReplicationFacts {
     /// The offset that a master has written, or that a replica has processed.
     pub repl_offset: u64,
+    /// On a master: the offset up to which clients may have got replies to their writes.
+    pub acknowledged_offset: u64,
     pub master_link: MasterLink,
+    /// On a master: the number of replicas that are connected.
+    pub connected_replicas: usize,
+    /// The server is still loading the files that it has started with.
+    pub is_starting: bool,
+    /// These files had no keys.
+    pub is_empty: bool,
+    /// On a replica: its data came from its current master.
+    pub has_history: bool,
+    /// On a replica: when its link broke, writes had arrived that it has not applied.
+    pub has_unapplied_writes: bool,
+    /// On a replica: it keeps its data, because its master has restarted without it.
+    pub master_lost_data: bool,
+    /// On a replica: it could not apply a write of its master.
+    pub has_skipped_writes: bool,
 }
 
 /// The link of a replica to its master.
@@ -142,7 +160,12 @@ pub enum Action {
     },
     /// Get the new [`RoutingTable`](crate::RoutingTable) with [`Machine::routing`](super::Machine::routing).
     RoutingChanged,
-    /// Connect to a node. Answer with `LinkUp`, `ConnectRefused` or `LinkDown`.
+    /// Look up the addresses of a host, and answer with [`Event::Resolved`].
+    Resolve {
+        host: String,
+        bus_port: u16,
+    },
+    /// Connect to a node. `ip` can be a host name. Answer with `LinkUp` or `LinkDown`.
     Connect {
         link: LinkId,
         ip: NodeIp,
@@ -153,6 +176,9 @@ pub enum Action {
         frame: Arc<[u8]>,
     },
     /// Close the link, without an event.
+    ///
+    /// **Invariant:** for whatever reason the caller closes a link, it resets the connection. Other nodes take
+    /// [`Event::LinkClosed`] for the end of this process.
     Close {
         link: LinkId,
     },

@@ -18,6 +18,12 @@ impl Machine {
         self.state.size / 2 + 1
     }
 
+    /// Whether the opinion of a node counts for the FAIL flag: it belongs to the masters of which the quorum is a
+    /// majority. While no master has slots, all of them count.
+    pub(super) fn reports_failures(&self, idx: NodeIdx) -> bool {
+        self.nodes[idx].is_voter() || (self.state.size == 0 && self.nodes[idx].is_master())
+    }
+
     /// Processes the information whether a master reaches a node.
     pub(super) fn process_failure_report(
         &mut self,
@@ -50,9 +56,10 @@ impl Machine {
     /// Returns how many other masters have recently reported the node as failing.
     pub(super) fn count_reports(&mut self, now_ms: i64, idx: NodeIdx) -> usize {
         let max_age_ms = self.config.node_timeout_ms * REPORT_VALIDITY;
-        let reports = &mut self.nodes[idx].fail_reports;
-        reports.retain(|(_, at_ms)| now_ms - at_ms <= max_age_ms);
-        reports.len()
+        let mut reports = std::mem::take(&mut self.nodes[idx].fail_reports);
+        reports.retain(|(reporter, at_ms)| now_ms - at_ms <= max_age_ms && self.reports_failures(*reporter));
+        self.nodes[idx].fail_reports = reports;
+        self.nodes[idx].fail_reports.len()
     }
 
     /// Changes PFAIL to FAIL if a majority of the masters agrees, and sends this to all nodes.
@@ -60,7 +67,7 @@ impl Machine {
         if !self.nodes[idx].is_pfail() || self.nodes[idx].is_failed() {
             return;
         }
-        let votes = self.count_reports(cx.now_ms, idx) + usize::from(self.me().is_master());
+        let votes = self.count_reports(cx.now_ms, idx) + usize::from(self.reports_failures(self.me));
         if votes < self.quorum() {
             return;
         }
@@ -110,9 +117,11 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// Sets the PFAIL flag of a node that does not reply or refuses connections.
+    /// Sets the PFAIL flag of a node that does not reply. For a master with replicas, this waits until the promise to it
+    /// has ended: with the FAIL flag, all shards stop until the election is over.
     pub(super) fn mark_pfail(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
-        if self.nodes[idx].has(NodeFlags::FAILING) {
+        let delays_election = !self.nodes[idx].replicas.is_empty() && self.is_bound_by_promise(cx, idx);
+        if self.nodes[idx].has(NodeFlags::FAILING) || delays_election {
             return;
         }
         self.nodes[idx].flags.insert(NodeFlags::PFAIL);
@@ -143,24 +152,6 @@ impl Machine {
             if let Some(link) = self.link_to(idx) {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
-        }
-    }
-
-    /// Marks a node as PFAIL if its host has refused enough connections, see
-    /// [`RefusalEvidence`](super::RefusalEvidence).
-    pub(super) fn check_refusals(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
-        let Some(evidence) = self.config.refusal_evidence else { return };
-        let node = &self.nodes[idx];
-        let lasted_ms = cx.now_ms - node.refusals.since_ms;
-        let sends_messages = node.inbound.is_some() && cx.now_ms - node.data_received_ms < lasted_ms;
-        if node.seen_alive
-            && !node.in_handshake()
-            && !sends_messages
-            && self.all_grant_leases()
-            && node.refusals.count >= evidence.min_refusals
-            && lasted_ms >= evidence.min_duration_ms
-        {
-            self.mark_pfail(cx, idx);
         }
     }
 }

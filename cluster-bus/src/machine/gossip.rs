@@ -32,7 +32,7 @@ impl Machine {
                 continue;
             }
             fresh -= 1;
-            let is_excluded = node.has(NodeFlags::HANDSHAKE.with(NodeFlags::NOADDR));
+            let is_excluded = node.in_handshake() || (node.has(NodeFlags::NOADDR) && !node.is_failed());
             if is_excluded || (node.link.is_none() && node.slots.is_empty()) {
                 continue;
             }
@@ -78,7 +78,7 @@ impl Machine {
         entry: &Gossip,
     ) {
         let failing = entry.flags.any(NodeFlags::FAILING);
-        if self.nodes[sender].is_master() && idx != self.me {
+        if self.reports_failures(sender) && idx != self.me {
             self.process_failure_report(cx, sender, idx, failing);
         }
         if failing {
@@ -89,15 +89,11 @@ impl Machine {
         let address = self.gossiped_address(entry);
         let node = &self.nodes[idx];
         let reachable_there = !entry.flags.any(NodeFlags::NOADDR) && address.bus_port != 0;
-        if idx != self.me && node.has(NodeFlags::FAILING) && reachable_there && node.address != address {
-            if let Some(link) = node.link {
-                self.close_link(cx, link);
-            }
-            let node = &mut self.nodes[idx];
-            node.address = address;
-            node.flags.remove(NodeFlags::NOADDR);
-            self.todo.save();
-            self.todo.routing = true;
+        // Before the node timeout, only if the sender has had an answer since this node has been waiting for one.
+        let is_newer = entry.ping_sent_s == 0 && i64::from(entry.pong_received_s) * 1000 > node.ping_sent_ms;
+        let is_lost = node.has(NodeFlags::FAILING) || (is_newer && self.missing_for_ms(cx, idx).is_some());
+        if idx != self.me && is_lost && reachable_there {
+            self.set_address(cx, idx, address);
         }
     }
 
@@ -145,5 +141,5 @@ impl Machine {
 }
 
 fn is_gossiped_pfail(node: &Node) -> bool {
-    node.is_pfail() && !node.has(NodeFlags::HANDSHAKE.with(NodeFlags::NOADDR))
+    node.is_pfail() && !node.in_handshake()
 }

@@ -1,7 +1,6 @@
 //! Processing of PING, PONG and MEET: handshakes, failure flags, roles, slots and extensions.
 
 use super::node::{Node, NodeIdx, SupportedExtensions};
-use super::role::Role;
 use super::{Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::{Address, NodeId, ShardId};
@@ -32,21 +31,39 @@ impl Machine {
         }
         let Some(sender) = sender else { return };
         self.copy_no_failover(sender, header);
-        if kind == Heartbeat::Ping && !self.nodes[sender].in_handshake() {
+        if !link.is_incoming() && self.nodes[sender].is_voter() && self.answered_link_to(sender).is_none() {
+            // This link is new, so a vote request has not reached the voter.
+            self.retry_election(cx);
+        }
+        self.learn_about_link(link, header);
+        if kind != Heartbeat::Pong && !self.nodes[sender].in_handshake() {
             self.update_address(cx, sender, link, header);
         }
         if kind == Heartbeat::Pong && !link.is_incoming() {
             self.process_pong(cx, sender);
         }
-        // There are two connections between two nodes, so an old message can arrive after newer ones. A node that has
-        // a configuration epoch always sends a current epoch that is at least as great.
-        if header.current_epoch >= self.nodes[sender].config_epoch {
-            self.process_role(cx, sender, header);
+        if !self.is_from_before_election(sender, header) {
+            self.process_role(sender, header);
+            self.process_shard(sender, extensions);
             self.process_slots(cx, sender, header);
+            self.process_open_slots(link, sender, extensions);
             self.resolve_epoch_collision(cx, sender, header);
+            self.follow_grandmaster(cx);
         }
         self.process_gossip(cx, sender, gossip);
         self.process_extensions(cx, sender, extensions);
+    }
+
+    /// Whether a message is older than the sender's configuration epoch. There are two connections between two nodes, so
+    /// an old message can arrive after newer ones.
+    fn is_from_before_election(&self, sender: NodeIdx, header: &Header<'_>) -> bool {
+        let node = &self.nodes[sender];
+        // A candidate has the epoch of its election already, but still names the master that it has replaced since.
+        let named_master = header.master.and_then(|id| self.nodes.find(&id)).map(|idx| &self.nodes[idx]);
+        let names_predecessor = node.is_voter()
+            && header.config_epoch < node.config_epoch
+            && named_master.is_some_and(|master| master.shard == node.shard);
+        header.current_epoch < node.config_epoch || names_predecessor
     }
 
     fn update_supported_extensions(&mut self, sender: Option<NodeIdx>, extensions: &[Extension<'_>]) {
@@ -104,6 +121,7 @@ impl Machine {
         if self.nodes[idx].in_handshake() {
             if self.finish_handshake(cx, link, idx, sender, header) {
                 self.update_supported_extensions(Some(idx), extensions);
+                self.learn_about_link(link, header);
             }
             return false;
         }
@@ -113,12 +131,9 @@ impl Machine {
         // Another node uses this address now.
         let text = format!("PONG contains mismatching sender ID. About node {}", self.nodes[idx].id);
         log(cx, LogLevel::Debug, text);
-        let node = &mut self.nodes[idx];
-        node.flags.insert(NodeFlags::NOADDR);
-        node.address = Address::default();
+        self.remove_address(idx);
+        self.locate_sender(cx, link, header);
         self.close_link(cx, link);
-        self.todo.save();
-        self.todo.routing = true;
         false
     }
 
@@ -149,7 +164,7 @@ impl Machine {
         node.flags.insert(header.flags.only(NodeFlags::ROLE));
         node.pong_received_ms = cx.now_ms;
         node.ping_sent_ms = 0;
-        node.seen_alive = true;
+        node.note_sender(header);
         self.todo.save();
         self.todo.routing = true;
         true
@@ -176,21 +191,34 @@ impl Machine {
         }
     }
 
-    fn process_role(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
-        let role = match header.master {
-            None => Role::Master,
-            Some(master) => Role::Replica(self.nodes.find(&master)),
-        };
-        self.set_role(cx, sender, role);
+    fn process_role(&mut self, sender: NodeIdx, header: &Header<'_>) {
+        let Some(master) = header.master else { return self.set_node_as_master(sender) };
+        let master = self.nodes.find(&master);
+        // After a failover, the message of the old master can arrive first. Its slots must not be without an owner.
+        let is_successor = |idx: &NodeIdx| *idx != self.me && self.nodes[*idx].master == Some(sender);
+        if let Some(successor) = master.filter(is_successor).filter(|_| self.nodes[sender].is_voter()) {
+            self.set_node_as_master(successor);
+            self.nodes[successor].config_epoch = self.nodes[successor].config_epoch.max(header.config_epoch);
+            self.move_slots(sender, successor);
+        }
+        self.set_node_as_replica(sender, master);
+    }
+
+    /// Updates the shard of the sender. A node that sends no shard ID is in the shard of its master.
+    fn process_shard(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
+        let sent =
+            extensions.iter().find_map(|ext| if let Extension::ShardId(id) = ext { Some(*id) } else { None });
+        let master = self.nodes[sender].master.unwrap_or(sender);
+        self.set_shard(sender, sent.unwrap_or(self.nodes[master].shard));
     }
 
     fn process_extensions(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, extensions: &[Extension<'_>]) {
-        let (mut hostname, mut human_nodename, mut shard) = ("", "", None);
+        let (mut hostname, mut human_nodename) = ("", "");
         for extension in extensions {
             match extension {
                 Extension::Hostname(name) => hostname = printable(name),
                 Extension::HumanNodename(name) => human_nodename = printable(name),
-                Extension::ShardId(id) => shard = Some(*id),
+                Extension::ShardId(_) | Extension::OpenSlots { .. } => {}
                 Extension::ForgottenNode { node, ttl_s } => self.process_forgotten(cx, sender, node, *ttl_s),
                 Extension::Unknown { extension_type } => {
                     let text = format!("Received unknown extension type {extension_type}");
@@ -205,10 +233,6 @@ impl Machine {
             self.todo.save();
             self.todo.routing = true;
         }
-        // A node that sends no shard ID is in the shard of its master.
-        let master = self.nodes[sender].master.unwrap_or(sender);
-        let shard = shard.unwrap_or(self.nodes[master].shard);
-        self.set_shard(sender, shard);
     }
 }
 

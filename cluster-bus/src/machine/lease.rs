@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!  master M                                 voter V
-//!     │────── request, sent at s ────────────▶│ at g: promises to vote for no replica of M until g + promise
-//!     │◀───── grant, promise ─────────────────│
-//!     │ V supports M until s + 4/5 promise    │
-//!     │                                       │ a replica of M asks for a vote: V grants M nothing more, and
+//!     │────── request, sent at s ────────────▶│ at g: promises to vote for no replica of M until g + promise,
+//!     │◀───── grant, promise ─────────────────│       or until the process of M has ended
+//!     │ V supports M until a little before    │
+//!     │ s + promise                           │ a replica of M asks for a vote: V grants M nothing more, and
 //!     │                                       │ votes when its promise has ended
 //! ```
 //!
@@ -13,20 +13,23 @@
 //! needs the votes of a majority. So at least one voter belongs to both majorities, and it votes only after M has
 //! stopped accepting writes.
 //!
-//! All times are from a clock that cannot be set ([`Cx::steady_ms`]). M does not use the last fifth of a promise,
-//! because clocks can have different speeds, and commands may have begun just before the end.
+//! A promise is a little longer than the node timeout. So M continues for a node timeout whatever happens to other
+//! nodes, as in Redis. All times are from a clock that cannot be set ([`Cx::steady_ms`]).
 //!
 //! * CLUSTER FAILOVER FORCE and TAKEOVER do not wait for promises, as in Redis.
-//! * Redis masters grant no lease. One supports M as long as M does not consider it as failing. While there is a Redis
-//!   master, refused connections are not evidence, see [`check_refusals`](Machine::check_refusals).
+//! * Redis masters grant no lease. One supports M as long as M does not consider it as failing.
 //! * With less than three masters, no replica can be elected, so no lease is needed.
 
 use super::node::{Node, NodeIdx};
-use super::{Action, Cx, LinkId, Machine};
+use super::{Cx, LinkId, Machine};
 use crate::flags::NodeFlags;
-use crate::wire::{LeaseMessage, Message};
+use crate::wire::ShortMessage;
 use std::cmp::Reverse;
-use std::sync::Arc;
+
+/// The promise to a master with the FAIL flag. Its replica can ask for a vote at any moment, and should not wait long.
+const PROMISE_TO_FAILED_MS: i64 = 1000;
+/// A lease is requested at least this often per promise.
+const REQUESTS_PER_PROMISE: i64 = 5;
 
 /// The leases between this node and one other node. Times are from the steady clock; `None` means never.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,25 +37,17 @@ pub(crate) struct Lease {
     /// The other node supports lease messages.
     pub grants_leases: bool,
     /// Until when this node must not vote for a replica of the other node.
-    promised_until_ms: Option<i64>,
+    pub promised_until_ms: Option<i64>,
     /// Until when the other node supports this one.
     supported_until_ms: Option<i64>,
-    /// When this node voted for a replica of the other node.
-    replica_vote_ms: Option<i64>,
+    /// When the next request to the other node is due.
+    request_due_ms: Option<i64>,
 }
 
-impl Lease {
-    /// Assumes that this node granted a lease just before it was restarted, and voted if `may_have_voted`.
-    pub fn restore(&mut self, cx: &Cx<'_>, promise_ms: i64, may_have_voted: bool) {
-        self.promised_until_ms = Some(cx.steady_ms + promise_ms);
-        self.replica_vote_ms = may_have_voted.then_some(cx.steady_ms);
-    }
-
-    /// Forgets the vote against this master. Called when a replica becomes a master, because the vote was about an
-    /// earlier time.
-    pub fn forget_votes(&mut self) {
-        self.replica_vote_ms = None;
-    }
+/// Returns for how long a master uses a promise. The rest allows for clocks whose speeds differ by up to 4 %, and for
+/// commands that began just before the end.
+fn usable_ms(promise_ms: i64) -> i64 {
+    promise_ms - (promise_ms / 25 + 150).min(promise_ms / 5)
 }
 
 impl Machine {
@@ -67,10 +62,17 @@ impl Machine {
         self.config.grants_leases() && self.me().is_voter() && self.count_masters().0 >= 3
     }
 
-    /// Whether all masters grant leases. A Redis master does not: it votes for a replica as soon as the replica's
-    /// master has the FAIL flag.
-    pub(super) fn all_grant_leases(&self) -> bool {
-        self.nodes.iter().all(|(idx, node)| idx == self.me || !node.is_voter() || node.lease.grants_leases)
+    /// Whether the leases of this master show that no replica has replaced it. The support of a Redis master shows
+    /// nothing.
+    pub(super) fn is_confirmed_by_leases(&self, cx: &Cx<'_>) -> bool {
+        let grants =
+            |(idx, node): (NodeIdx, &Node)| idx == self.me || !node.is_voter() || node.lease.grants_leases;
+        self.needs_lease() && cx.steady_ms < self.writes_until_ms && self.nodes.iter().all(grants)
+    }
+
+    /// Whether this node has promised not to vote for a replica of `master` at this time.
+    pub(super) fn is_bound_by_promise(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
+        self.nodes[master].lease.promised_until_ms.is_some_and(|until_ms| cx.steady_ms < until_ms)
     }
 
     /// Computes until when this master has the support of a majority, and so may accept writes.
@@ -92,97 +94,74 @@ impl Machine {
         self.writes_until_ms = ends[majority - 1];
     }
 
-    /// Requests leases if this is due: five times per promise, and at each tick after the lease has ended. Also if no
-    /// lease is needed yet, because a third master can be added at any time.
-    ///
-    /// Sends requests to a majority of the masters and a quarter more, and prefers those that answered last. When half
-    /// of the lease is over, sends them to all masters.
+    /// Forgets the leases of an earlier time as master. The voters may have released their promises since then.
+    pub(super) fn forget_leases(&mut self) {
+        for idx in self.nodes.indices() {
+            let lease = &mut self.nodes[idx].lease;
+            (lease.supported_until_ms, lease.request_due_ms) = (None, None);
+        }
+    }
+
+    /// Sends the requests that are due, and one to each master if the lease has ended. Also if no lease is needed yet,
+    /// because a third master can be added at any time. A master that is loading its data requests none, so that a
+    /// replica can replace it meanwhile.
     pub(super) fn renew_lease(&mut self, cx: &mut Cx<'_>) {
         self.update_lease();
-        if !self.config.grants_leases() || !self.me().is_voter() {
+        if !self.config.grants_leases() || !self.me().is_voter() || self.replication.is_starting {
             return;
         }
-        let promise_ms = self.config.promise_ms();
-        let left_ms = self.writes_until_ms.saturating_sub(cx.steady_ms);
-        if left_ms > 0 && cx.steady_ms - self.lease_requested_ms < promise_ms / 5 {
+        let has_ended = self.writes_until_ms <= cx.steady_ms;
+        for idx in self.nodes.indices() {
+            let node = &self.nodes[idx];
+            let is_due = has_ended || node.lease.request_due_ms.is_none_or(|due_ms| due_ms <= cx.steady_ms);
+            if idx == self.me || !node.is_voter() || !node.lease.grants_leases || !is_due {
+                continue;
+            }
+            if let Some(link) = self.answered_link_to(idx) {
+                self.nodes[idx].lease.request_due_ms = Some(cx.steady_ms + self.config.lease_interval_ms());
+                self.send_short(cx, link, ShortMessage::LeaseRequest { sent_ms: cx.steady_ms });
+            }
+        }
+    }
+
+    pub(super) fn process_lease_request(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: LinkId,
+        master: NodeIdx,
+        sent_ms: i64,
+    ) {
+        let is_granted = self.config.grants_leases()
+            && self.me().is_voter()
+            && self.nodes[master].is_voter()
+            && !self.votes_against(master);
+        if !is_granted {
             return;
         }
-        self.lease_requested_ms = cx.steady_ms;
-        let voters = self.nodes.iter().filter(|(idx, node)| *idx != self.me && node.is_voter());
-        let mut voters: Vec<&Node> =
-            voters.map(|(_, node)| node).filter(|node| node.lease.grants_leases).collect();
-        if left_ms > promise_ms / 2 {
-            let majority = self.count_masters().0 / 2 + 1;
-            voters.sort_by_key(|node| Reverse(node.lease.supported_until_ms));
-            voters.truncate(majority + majority / 4);
+        let node = &self.nodes[master];
+        let most_ms = match () {
+            () if node.is_failed() => PROMISE_TO_FAILED_MS,
+            () if node.is_balas => i64::from(u32::MAX),
+            () => i64::from(u16::MAX),
+        };
+        let promise_ms = self.config.promise_ms().min(most_ms);
+        self.note_serving(master, link);
+        let lease = &mut self.nodes[master].lease;
+        lease.promised_until_ms = lease.promised_until_ms.max(Some(cx.steady_ms + promise_ms));
+        self.send_short(cx, link, ShortMessage::LeaseGrant { sent_ms, promise_ms: promise_ms as u32 });
+    }
+
+    pub(super) fn process_lease_grant(&mut self, cx: &Cx<'_>, voter: NodeIdx, sent_ms: i64, promise_ms: i64) {
+        // A time in the future is not from a request of this node.
+        if sent_ms > cx.steady_ms {
+            return;
         }
-        let links: Vec<LinkId> =
-            voters.iter().filter_map(|node| node.link).filter(|link| self.links.is_up(*link)).collect();
-        let frame: Arc<[u8]> = LeaseMessage::Request { sent_ms: cx.steady_ms }.encode().into();
-        cx.out.extend(links.into_iter().map(|link| Action::Send { link, frame: frame.clone() }));
-    }
-
-    pub(super) fn process_lease_message(&mut self, cx: &mut Cx<'_>, link: LinkId, message: LeaseMessage) {
-        let Some(sender) = self.links.get(link).and_then(|entry| entry.node) else { return };
-        self.nodes[sender].data_received_ms = cx.now_ms;
-        match message {
-            LeaseMessage::Request { sent_ms } => {
-                let is_granted = self.config.grants_leases()
-                    && self.me().is_voter()
-                    && self.nodes[sender].is_voter()
-                    && !self.votes_against(cx.steady_ms, sender);
-                if is_granted {
-                    let promise_ms = self.config.promise_ms();
-                    let lease = &mut self.nodes[sender].lease;
-                    lease.promised_until_ms = lease.promised_until_ms.max(Some(cx.steady_ms + promise_ms));
-                    let frame =
-                        LeaseMessage::Grant { sent_ms, promise_ms: promise_ms as u16 }.encode().into();
-                    cx.out.push(Action::Send { link, frame });
-                }
-            }
-            // This time is in the future, so it is not the answer to a request of this node.
-            LeaseMessage::Grant { sent_ms, .. } if sent_ms > cx.steady_ms => {}
-            LeaseMessage::Grant { sent_ms, promise_ms } => {
-                let until_ms = sent_ms.saturating_add(i64::from(promise_ms) * 4 / 5);
-                let lease = &mut self.nodes[sender].lease;
-                lease.supported_until_ms = lease.supported_until_ms.max(Some(until_ms));
-                self.todo.lease = true;
-            }
-        }
-    }
-
-    /// Whether this node has voted for a replica of `master` that may still win, or will vote for one.
-    fn votes_against(&self, steady_ms: i64, master: NodeIdx) -> bool {
-        let timeout_ms = self.config.auth_timeout_ms();
-        let has_voted =
-            self.nodes[master].lease.replica_vote_ms.is_some_and(|at_ms| steady_ms - at_ms <= timeout_ms);
-        has_voted
-            || self.postponed_votes.iter().any(|(candidate, _)| self.nodes[*candidate].master == Some(master))
-    }
-
-    /// Stores a vote request if this node's promise to the candidate's master has not ended yet. Returns false if this
-    /// node can vote now.
-    pub(super) fn postpone_vote(&mut self, cx: &Cx<'_>, candidate: NodeIdx, request: &[u8]) -> bool {
-        let promised_until_ms =
-            self.nodes[candidate].master.and_then(|master| self.nodes[master].lease.promised_until_ms);
-        let is_bound = promised_until_ms.is_some_and(|until_ms| cx.steady_ms < until_ms);
-        if is_bound {
-            self.postponed_votes.retain(|(other, _)| *other != candidate);
-            self.postponed_votes.push((candidate, request.into()));
-        }
-        is_bound
-    }
-
-    pub(super) fn retry_postponed_votes(&mut self, cx: &mut Cx<'_>) {
-        for (candidate, request) in std::mem::take(&mut self.postponed_votes) {
-            if let Ok(message) = Message::decode(&request) {
-                self.vote_if_allowed(cx, candidate, &message.header, &request);
-            }
-        }
-    }
-
-    /// Notes a vote for a replica of `master`. This node then grants `master` no lease.
-    pub(super) fn record_vote_against(&mut self, steady_ms: i64, master: NodeIdx) {
-        self.nodes[master].lease.replica_vote_ms = Some(steady_ms);
+        let lease = &mut self.nodes[voter].lease;
+        let until_ms = sent_ms.saturating_add(usable_ms(promise_ms));
+        lease.supported_until_ms = lease.supported_until_ms.max(Some(until_ms));
+        let due_ms = sent_ms.saturating_add(promise_ms / REQUESTS_PER_PROMISE);
+        lease.request_due_ms = lease.request_due_ms.min(Some(due_ms));
+        self.todo.lease = true;
+        self.todo.update_state |= !self.state.ok;
     }
 }

@@ -1,14 +1,14 @@
 //! The connections to other nodes.
 
-use super::node::{NodeIdx, Refusals};
+use super::node::{Node, NodeIdx};
 use super::{Action, Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::NodeIp;
-use crate::wire::Heartbeat;
+use crate::wire::{Header, Heartbeat};
 use std::collections::HashMap;
 
 /// A connection to another node.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Link {
     /// The other node. On incoming links, it is known after the first message.
     pub node: Option<NodeIdx>,
@@ -17,6 +17,16 @@ pub(crate) struct Link {
     pub created_ms: i64,
     pub peer_ip: NodeIp,
     pub local_ip: NodeIp,
+    /// The port of the side that has opened it.
+    pub source_port: u16,
+    /// A heartbeat of `node` has arrived on it.
+    pub has_heartbeat: bool,
+    /// The run ID of the process on the other side, if it sends one.
+    pub peer_run: Option<u64>,
+    /// Both sides see the same source port, so there is no proxy between them.
+    pub is_direct: bool,
+    /// On a link to a replica: the offset that this master has sent last.
+    pub announced_offset: Option<u64>,
 }
 
 /// All connections.
@@ -39,17 +49,29 @@ impl Links {
         self.get(link).is_some_and(|link| link.up)
     }
 
-    pub fn open_incoming(&mut self, link: LinkId, peer_ip: NodeIp, local_ip: NodeIp, now_ms: i64) {
-        debug_assert!(link.is_incoming());
-        self.by_id.insert(link, Link { node: None, up: true, created_ms: now_ms, peer_ip, local_ip });
+    /// Whether this is a [probe](super::discovery): an outgoing link that belongs to no node.
+    pub fn is_probe(&self, link: LinkId) -> bool {
+        !link.is_incoming() && self.get(link).is_some_and(|link| link.node.is_none())
     }
 
-    fn open_outgoing(&mut self, node: NodeIdx, ip: NodeIp, now_ms: i64) -> LinkId {
+    pub fn open_incoming(
+        &mut self,
+        link: LinkId,
+        (peer_ip, source_port): (NodeIp, u16),
+        local_ip: NodeIp,
+        now_ms: i64,
+    ) {
+        debug_assert!(link.is_incoming());
+        self.by_id.insert(
+            link,
+            Link { up: true, created_ms: now_ms, peer_ip, local_ip, source_port, ..Link::default() },
+        );
+    }
+
+    pub fn open_outgoing(&mut self, node: Option<NodeIdx>, peer_ip: NodeIp, now_ms: i64) -> LinkId {
         self.outgoing_count += 1;
         let link = LinkId::outgoing(self.outgoing_count);
-        let entry =
-            Link { node: Some(node), up: false, created_ms: now_ms, peer_ip: ip, local_ip: NodeIp::EMPTY };
-        self.by_id.insert(link, entry);
+        self.by_id.insert(link, Link { node, created_ms: now_ms, peer_ip, ..Link::default() });
         link
     }
 }
@@ -60,35 +82,58 @@ impl Machine {
         self.nodes[idx].link.filter(|link| self.links.is_up(*link))
     }
 
-    /// Returns the host name that the node of a link announces. If the address cannot be reached, the caller can
-    /// resolve this name and connect to the result. If this is another node, the machine detects it by the ID in the
-    /// reply.
-    pub fn link_hostname(&self, link: LinkId) -> Option<&str> {
-        let idx = self.links.get(link)?.node?;
-        Some(self.nodes[idx].hostname.as_str()).filter(|name| !name.is_empty())
+    /// Returns the outgoing link to a node if that node has answered on it.
+    pub(super) fn answered_link_to(&self, idx: NodeIdx) -> Option<LinkId> {
+        self.nodes[idx].link.filter(|link| self.links.get(*link).is_some_and(|link| link.has_heartbeat))
+    }
+
+    /// Returns the links to those replicas of this node that understand all short messages.
+    pub(super) fn links_to_balas_replicas(&self) -> Vec<LinkId> {
+        self.links_to_replicas(|_| true)
+    }
+
+    /// Returns the links to those replicas of this node that it can ask to take over.
+    pub(super) fn links_to_successors(&self) -> Vec<LinkId> {
+        self.links_to_replicas(|node| !node.has(NodeFlags::FAILING.with(NodeFlags::NOFAILOVER)))
+    }
+
+    fn links_to_replicas(&self, is_wanted: impl Fn(&Node) -> bool) -> Vec<LinkId> {
+        let is_wanted = |node: &Node| node.is_balas && !self.config.speaks_like_redis && is_wanted(node);
+        let replicas = self.me().replicas.iter().filter(|idx| is_wanted(&self.nodes[**idx]));
+        replicas.filter_map(|idx| self.answered_link_to(*idx)).collect()
+    }
+
+    /// Notes what a heartbeat from the node of a link says about this link.
+    pub(super) fn learn_about_link(&mut self, link: LinkId, header: &Header<'_>) {
+        let Some(link) = self.links.get_mut(link) else { return };
+        link.has_heartbeat = true;
+        link.peer_run = header.balas.map(|fields| fields.run_id);
+        link.is_direct = header.balas.is_some_and(|fields| fields.source_port == link.source_port);
     }
 
     /// Connects to a node. The attempt counts as a ping, so that the node timeout also applies if the host drops all
-    /// packets.
+    /// packets, or if the node has no address.
     pub(super) fn connect(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
-        let address = self.nodes[idx].address;
-        let link = self.links.open_outgoing(idx, address.ip, cx.now_ms);
         let node = &mut self.nodes[idx];
-        node.link = Some(link);
         if node.ping_sent_ms == 0 {
             node.ping_sent_ms = cx.now_ms;
         }
+        if node.has(NodeFlags::NOADDR) {
+            return;
+        }
+        let address = node.address;
+        let link = self.links.open_outgoing(Some(idx), address.ip, cx.now_ms);
+        node.link = Some(link);
         cx.out.push(Action::Connect { link, ip: address.ip, bus_port: address.bus_port });
     }
 
     /// Sends the first message on a new link: MEET if the operator has called CLUSTER MEET for this node, otherwise
     /// PING.
-    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, link: LinkId) {
+    pub(super) fn link_up(&mut self, cx: &mut Cx<'_>, link: LinkId, source_port: u16) {
         let Some(entry) = self.links.get_mut(link) else { return };
-        let Some(idx) = entry.node else { return };
-        entry.up = true;
-        let node = &mut self.nodes[idx];
-        node.refusals = Refusals::default();
+        (entry.up, entry.source_port) = (true, source_port);
+        let Some(idx) = entry.node else { return self.send_heartbeat(cx, link, Heartbeat::Ping) };
+        let node = &self.nodes[idx];
         let pending_since_ms = node.ping_sent_ms;
         let kind = if node.has(NodeFlags::MEET) { Heartbeat::Meet } else { Heartbeat::Ping };
         self.send_heartbeat(cx, link, kind);
@@ -98,22 +143,6 @@ impl Machine {
             node.ping_sent_ms = pending_since_ms;
         }
         node.flags.remove(NodeFlags::MEET);
-    }
-
-    pub(super) fn link_down(&mut self, _cx: &mut Cx<'_>, link: LinkId) {
-        self.remove_link(link);
-    }
-
-    pub(super) fn connect_refused(&mut self, cx: &mut Cx<'_>, link: LinkId) {
-        let node = self.links.get(link).and_then(|entry| entry.node);
-        self.remove_link(link);
-        let Some(idx) = node else { return };
-        let node = &mut self.nodes[idx];
-        if node.refusals.count == 0 {
-            node.refusals.since_ms = cx.now_ms;
-        }
-        node.refusals.count += 1;
-        self.check_refusals(cx, idx);
     }
 
     pub(super) fn link_overflowed(&mut self, cx: &mut Cx<'_>, link: LinkId) {
@@ -146,7 +175,7 @@ impl Machine {
     }
 
     /// Removes a link. Returns false if it does not exist.
-    fn remove_link(&mut self, link: LinkId) -> bool {
+    pub(super) fn remove_link(&mut self, link: LinkId) -> bool {
         let Some(entry) = self.links.by_id.remove(&link) else { return false };
         if let Some(idx) = entry.node {
             let node = &mut self.nodes[idx];

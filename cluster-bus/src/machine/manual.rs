@@ -74,10 +74,6 @@ impl Machine {
             return Err(CommandError::MasterDown);
         }
         let start = cx.out.len();
-        self.reset_manual_failover(cx);
-        self.manual.ends_ms = Some(cx.now_ms + TIMEOUT_MS);
-        // An earlier election must not delay this one.
-        self.election.forget();
         match mode {
             FailoverMode::Takeover => {
                 notice(cx, "Taking over the master (user request).".to_owned());
@@ -86,21 +82,35 @@ impl Machine {
             }
             FailoverMode::Force => {
                 notice(cx, "Forced failover user request accepted.".to_owned());
+                self.begin_manual_failover(cx);
                 self.manual.can_start = true;
                 self.todo.failover = true;
             }
             FailoverMode::Graceful => {
                 notice(cx, "Manual failover user request accepted.".to_owned());
-                self.send_mf_start(cx, master);
+                self.begin_graceful_failover(cx, master);
             }
         }
         self.finish_call(cx, start);
         Ok(())
     }
 
+    fn begin_manual_failover(&mut self, cx: &mut Cx<'_>) {
+        self.reset_manual_failover(cx);
+        self.manual.ends_ms = Some(cx.now_ms + TIMEOUT_MS);
+        // An earlier election must not delay this one.
+        self.election.forget();
+    }
+
+    /// On the replica: asks the master to pause writes.
+    pub(super) fn begin_graceful_failover(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
+        self.begin_manual_failover(cx);
+        self.send_mf_start(cx, master);
+    }
+
     /// Whether the caller should report each change of the replication offset at once.
     pub fn wants_offsets(&self) -> bool {
-        self.manual.master_offset.is_some() && !self.manual.can_start
+        (self.manual.master_offset.is_some() && !self.manual.can_start) || self.handover.is_requested()
     }
 
     /// Ends a manual failover, successful or not. The master resumes writes.
@@ -120,10 +130,14 @@ impl Machine {
 
     /// MFSTART: a replica of this master begins a manual failover.
     pub(super) fn process_mf_start(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
-        if self.nodes[sender].master != Some(self.me) || !self.me().is_master() {
+        if self.nodes[sender].master != Some(self.me)
+            || !self.me().is_master()
+            || !self.handover.accept_replica()
+        {
             return;
         }
-        self.reset_manual_failover(cx);
+        // Writes stay paused if another manual failover is under way.
+        self.manual = ManualFailover::default();
         self.manual.ends_ms = Some(cx.now_ms + TIMEOUT_MS);
         self.manual.replica = Some(sender);
         cx.out.push(Action::PauseWrites { until_ms: cx.steady_ms + PAUSE_MS });
@@ -166,11 +180,13 @@ impl Machine {
         }
     }
 
-    /// On the replica: starts the election when it has processed the whole replication stream of the master.
+    /// On the replica: starts the election when it has processed the whole replication stream of the master. The stream
+    /// of a master that has lost its data is not wanted.
     pub(super) fn advance_manual_failover(&mut self, cx: &mut Cx<'_>) {
+        let has_all = |offset| offset == self.replication.repl_offset || self.replication.master_lost_data;
         let ready = self.manual.is_active()
             && !self.manual.can_start
-            && self.manual.master_offset == Some(self.replication.repl_offset);
+            && self.manual.master_offset.is_some_and(has_all);
         if ready {
             self.manual.can_start = true;
             self.todo.failover = true;

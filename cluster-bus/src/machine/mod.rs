@@ -25,18 +25,22 @@
 mod address;
 mod commands;
 mod config;
+mod discovery;
 mod election;
 mod epochs;
 mod error;
 mod event;
 mod failure;
 mod gossip;
+mod handover;
 mod heartbeat;
 mod lease;
 mod links;
 mod manual;
 mod migration;
 mod node;
+mod open_slots;
+mod process_end;
 mod receive;
 mod restore;
 mod role;
@@ -49,22 +53,30 @@ mod stats;
 mod tests;
 mod tick;
 mod views;
+mod vote;
 
-pub use config::{Config, RefusalEvidence};
+pub use config::Config;
+pub use discovery::Seed;
 pub use error::{BumpOutcome, CommandError};
 pub use event::{Action, Cx, Event, LinkId, LogLevel, MasterLink, ReplicationFacts};
+pub use handover::HandoverProgress;
 pub use manual::FailoverMode;
 pub use stats::Stats;
 pub use views::{LinkView, NodeView, ShardView, SlotRangeView};
 
-use crate::id::{Epoch, NodeId};
+use crate::id::{Epoch, NodeId, NodeIp};
+use discovery::Discovery;
 use election::Election;
+use handover::Handover;
 use links::Links;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
+use open_slots::MasterOpenSlots;
+use process_end::SyncEvidence;
 use slot_table::SlotTable;
 use state::ClusterState;
 use std::collections::BTreeMap;
+use vote::Votes;
 
 /// How long gossip cannot add a node again after CLUSTER FORGET.
 const BLACKLIST_TTL_MS: i64 = 60_000;
@@ -73,6 +85,10 @@ const BLACKLIST_TTL_MS: i64 = 60_000;
 pub struct Machine {
     config: Config,
     me: NodeIdx,
+    /// Tells this process from earlier and later ones of the same node.
+    run_id: u64,
+    /// The IP of this node from nodes.conf or from the last MEET. It is preferred if nodes reach this one at several.
+    preferred_ip: NodeIp,
     nodes: NodeTable,
     slots: SlotTable,
     links: Links,
@@ -80,10 +96,18 @@ pub struct Machine {
     last_vote_epoch: Epoch,
     state: ClusterState,
     election: Election,
+    votes: Votes,
     manual: ManualFailover,
+    handover: Handover,
+    discovery: Discovery,
+    master_open_slots: MasterOpenSlots,
+    sync: SyncEvidence,
+    /// This replica has its data from an earlier master of its shard. So its offset counts before it has synchronized
+    /// with the current one.
+    has_data_of_shard: bool,
     replication: ReplicationFacts,
-    /// [`Action::ReplicateFrom`] has been returned for the current master.
-    replicating: bool,
+    /// The master and its address in the last [`Action::ReplicateFrom`].
+    replicates_from: Option<(NodeId, NodeIp, u16)>,
     /// Forgotten nodes, and until when gossip cannot add them again.
     blacklist: BTreeMap<NodeId, i64>,
     stats: Stats,
@@ -91,17 +115,13 @@ pub struct Machine {
     /// heartbeat.
     heartbeats_sent: u64,
     last_sample_ms: i64,
-    /// The number of nodes in PFAIL that have an address, at the last tick.
+    /// The number of nodes in PFAIL at the last tick.
     pfail_nodes: usize,
     /// When the masters were last informed about new nodes in PFAIL, see [`announce_pfail`](Machine::announce_pfail).
     last_pfail_announcement_ms: i64,
     pfail_announcement_pending: bool,
     /// Until when this master may accept writes, by the steady clock.
     writes_until_ms: i64,
-    /// When this master last requested leases, by the steady clock.
-    lease_requested_ms: i64,
-    /// Vote requests that wait until this node's promise to the candidate's master ends, as complete messages.
-    postponed_votes: Vec<(NodeIdx, Box<[u8]>)>,
     todo: Todo,
 }
 
@@ -116,6 +136,8 @@ struct Todo {
     routing: bool,
     /// A master has granted a lease.
     lease: bool,
+    /// The open slots or the replicas of this master have changed.
+    open_slots: bool,
 }
 
 impl Todo {
@@ -142,15 +164,18 @@ impl Machine {
         let start = cx.out.len();
         match event {
             Event::Tick => self.tick(cx),
-            Event::LinkUp { link } => self.link_up(cx, link),
-            Event::LinkDown { link } => self.link_down(cx, link),
-            Event::ConnectRefused { link } => self.connect_refused(cx, link),
-            Event::LinkOverflowed { link } => self.link_overflowed(cx, link),
-            Event::IncomingOpened { link, peer_ip, local_ip } => {
-                self.links.open_incoming(link, peer_ip, local_ip, cx.now_ms);
+            Event::LinkUp { link, source_port } => self.link_up(cx, link, source_port),
+            Event::LinkDown { link } => {
+                self.remove_link(link);
             }
+            Event::LinkClosed { link } => self.link_closed(cx, link),
+            Event::LinkOverflowed { link } => self.link_overflowed(cx, link),
+            Event::IncomingOpened { link, peer_ip, source_port, local_ip } => {
+                self.links.open_incoming(link, (peer_ip, source_port), local_ip, cx.now_ms);
+            }
+            Event::Resolved { ip, bus_port } => self.probe(cx, ip, bus_port),
             Event::Packet { link, frame } => self.process_packet(cx, link, frame),
-            Event::Replication(facts) => self.set_replication(facts),
+            Event::Replication(facts) => self.set_replication(cx, facts),
             Event::WritesPaused { repl_offset } => self.writes_paused(cx, repl_offset),
         }
         self.finish_call(cx, start);
@@ -170,6 +195,7 @@ impl Machine {
         for _ in 0..4 {
             let todo = std::mem::take(&mut self.todo);
             if todo.manual && self.me().is_replica() {
+                self.advance_handover(cx);
                 self.advance_manual_failover(cx);
             }
             if todo.manual || todo.failover {
@@ -181,16 +207,24 @@ impl Machine {
             self.todo.fsync |= todo.fsync;
             self.todo.routing |= todo.routing;
             self.todo.lease |= todo.lease;
+            self.todo.open_slots |= todo.open_slots;
             if !more {
                 break;
             }
         }
         self.announce_pfail(cx);
-        if self.todo.update_state {
-            self.update_state(cx);
+        self.follow_master(cx);
+        if self.todo.routing {
+            self.follow_successors();
+        }
+        if self.todo.open_slots {
+            self.announce_open_slots(cx);
         }
         if self.todo.lease || self.todo.routing {
             self.update_lease();
+        }
+        if self.todo.update_state {
+            self.update_state(cx);
         }
         let todo = std::mem::take(&mut self.todo);
         if todo.save {
@@ -204,8 +238,12 @@ impl Machine {
         }
     }
 
-    fn set_replication(&mut self, facts: ReplicationFacts) {
+    fn set_replication(&mut self, cx: &Cx<'_>, facts: ReplicationFacts) {
+        self.watch_replication_link(cx, &facts);
         self.replication = facts;
+        if self.me().is_replica() && !facts.has_history && !self.has_data_of_shard {
+            self.replication.repl_offset = 0;
+        }
         if self.wants_offsets() {
             self.todo.manual = true;
         }
@@ -246,8 +284,8 @@ impl Machine {
                 node.master = None;
             }
         }
-        self.election.votes.retain(|voter| *voter != idx);
-        self.postponed_votes.retain(|(candidate, _)| *candidate != idx);
+        self.election.forget_node(idx);
+        self.votes.forget_node(idx);
         if self.manual.replica == Some(idx) {
             self.reset_manual_failover(cx);
         }

@@ -4,7 +4,9 @@ use crate::flags::NodeFlags;
 use crate::id::{Address, Epoch, NodeId, ShardId};
 use crate::machine::LinkId;
 use crate::machine::lease::Lease;
+use crate::machine::process_end::MasterProcess;
 use crate::slot_set::SlotSet;
+use crate::wire::Header;
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
 
@@ -24,13 +26,6 @@ pub(crate) enum SupportedExtensions {
     All,
 }
 
-/// Successive attempts to connect that the host of a node has refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Refusals {
-    pub count: u32,
-    pub since_ms: i64,
-}
-
 /// A node of the cluster. Times are Unix milliseconds; 0 means never.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -47,11 +42,11 @@ pub(crate) struct Node {
     pub pong_received_ms: i64,
     pub data_received_ms: i64,
     pub fail_ms: i64,
-    /// When this node last voted for a replica of this master.
-    pub voted_ms: i64,
     pub orphaned_ms: i64,
     pub repl_offset: u64,
     pub address: Address,
+    /// With the flag NOADDR: the address at which another node has answered.
+    pub former_address: Address,
     pub hostname: String,
     pub human_nodename: String,
     /// The link that this node has opened.
@@ -61,7 +56,9 @@ pub(crate) struct Node {
     /// The masters that reported this node as failing, and when each did so last.
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
-    pub refusals: Refusals,
+    /// Its messages have [`BalasFields`](crate::wire::BalasFields).
+    pub is_balas: bool,
+    pub process: MasterProcess,
     pub lease: Lease,
     /// A message from this node has arrived since this process started.
     pub seen_alive: bool,
@@ -86,22 +83,30 @@ impl Node {
             pong_received_ms: 0,
             data_received_ms: 0,
             fail_ms: 0,
-            voted_ms: 0,
             orphaned_ms: 0,
             repl_offset: 0,
             address: Address::default(),
+            former_address: Address::default(),
             hostname: String::new(),
             human_nodename: String::new(),
             link: None,
             inbound: None,
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
-            refusals: Refusals::default(),
+            is_balas: false,
+            process: MasterProcess::default(),
             lease: Lease::default(),
             seen_alive: false,
             unanswered_meet_ms: None,
             gossiped_in: 0,
         }
+    }
+
+    /// Notes that a message from this node has arrived, and what it supports.
+    pub fn note_sender(&mut self, header: &Header<'_>) {
+        self.seen_alive = true;
+        self.lease.grants_leases = header.grants_leases;
+        self.is_balas = header.balas.is_some();
     }
 
     pub fn has(&self, flags: NodeFlags) -> bool {

@@ -1,10 +1,10 @@
 //! Processing of received messages, by type.
 
-use super::node::{NodeIdx, Refusals};
+use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, LogLevel, Machine, log, notice};
 use crate::id::{Epoch, NodeId};
 use crate::slot_set::SlotBitmap;
-use crate::wire::{Body, Header, LeaseMessage, Message};
+use crate::wire::{Body, Header, Message, ShortMessage};
 
 /// How much a single message can raise the current epoch.
 const EPOCH_STEP_MAX: u64 = 1 << 20;
@@ -14,8 +14,8 @@ impl Machine {
         if self.links.get(link).is_none() {
             return;
         }
-        if let Some(message) = LeaseMessage::decode(frame) {
-            return self.process_lease_message(cx, link, message);
+        if let Some(message) = ShortMessage::decode(frame) {
+            return self.process_short_message(cx, link, message);
         }
         let message = match Message::decode(frame) {
             Ok(message) => message,
@@ -29,9 +29,13 @@ impl Machine {
         if !self.accepts_epochs(cx, header, &message.body) {
             return;
         }
+        if self.links.is_probe(link) {
+            return self.finish_probe(cx, link, header);
+        }
         let sender = self.find_sender(cx, link, header);
         if let Some(sender) = sender {
             self.process_header(cx, sender, header);
+            self.watch_epochs(cx, header, message.body == Body::AuthRequest);
         }
         match &message.body {
             Body::Heartbeat { kind, gossip, extensions } => {
@@ -46,6 +50,7 @@ impl Machine {
             }
             Body::AuthRequest => {
                 if let Some(sender) = sender {
+                    self.yield_to_candidate(cx, sender);
                     self.vote_if_allowed(cx, sender, header, frame);
                 }
             }
@@ -66,6 +71,19 @@ impl Machine {
             }
             // Modules are not supported. Redis ignores these messages too if the module is not loaded.
             Body::Module { .. } => {}
+        }
+    }
+
+    fn process_short_message(&mut self, cx: &mut Cx<'_>, link: LinkId, message: ShortMessage) {
+        let Some(sender) = self.links.get(link).and_then(|entry| entry.node) else { return };
+        self.nodes[sender].data_received_ms = cx.now_ms;
+        match message {
+            ShortMessage::LeaseRequest { sent_ms } => self.process_lease_request(cx, link, sender, sent_ms),
+            ShortMessage::LeaseGrant { sent_ms, promise_ms } => {
+                self.process_lease_grant(cx, sender, sent_ms, i64::from(promise_ms));
+            }
+            ShortMessage::Offset { repl_offset } => self.process_offset(link, sender, repl_offset),
+            ShortMessage::HandOver { repl_offset } => self.process_handover_request(cx, sender, repl_offset),
         }
     }
 
@@ -109,11 +127,7 @@ impl Machine {
     fn process_header(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let node = &mut self.nodes[sender];
         node.data_received_ms = cx.now_ms;
-        node.seen_alive = true;
-        node.lease.grants_leases = header.grants_leases;
-        if node.inbound.is_some() {
-            node.refusals = Refusals::default();
-        }
+        node.note_sender(header);
         if node.in_handshake() {
             return;
         }
@@ -121,9 +135,12 @@ impl Machine {
         if header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;
             self.todo.save();
+            // The voters may have changed since this node has asked them.
+            self.retry_election(cx);
         }
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         self.process_paused_offset(cx, sender, header);
+        self.process_withdrawal(sender, header);
     }
 
     fn process_fail(&mut self, cx: &mut Cx<'_>, sender: Option<NodeIdx>, header: &Header<'_>, node: &NodeId) {
@@ -151,5 +168,8 @@ impl Machine {
         self.nodes[idx].config_epoch = config_epoch;
         self.todo.save();
         self.apply_slot_claims(cx, idx, config_epoch, slots);
+        self.follow_grandmaster(cx);
+        // This is the answer to a vote request with an old epoch.
+        self.retry_election(cx);
     }
 }

@@ -6,9 +6,10 @@ use super::manual::ManualFailover;
 use super::node::{Node, NodeIdx, NodeTable};
 use super::slot_table::SlotTable;
 use super::state::ClusterState;
+use super::vote::OpenVote;
 use super::{Action, Config, Cx, Machine, ReplicationFacts, Stats, Todo, notice};
 use crate::flags::NodeFlags;
-use crate::id::{Epoch, NodeId, NodeIp, ShardId};
+use crate::id::{Epoch, NodeId, ShardId};
 use crate::nodes_conf::{NodeRecord, NodesConf};
 use std::collections::BTreeMap;
 
@@ -25,7 +26,7 @@ impl Machine {
         let flags = NodeFlags::MYSELF.with(NodeFlags::MASTER);
         let mut nodes = NodeTable::default();
         let me = nodes.add(Node::new(id, shard, flags, cx.now_ms));
-        let mut machine = Machine::assemble(nodes, me, config);
+        let mut machine = Machine::assemble(cx, nodes, me, config);
         notice(cx, format!("No cluster configuration found, I'm {id}"));
         cx.out.push(Action::SaveConfig { fsync: true });
         machine.apply_config();
@@ -47,12 +48,13 @@ impl Machine {
             let (id, shard) = (NodeId::random(cx.rng), ShardId::random(cx.rng));
             nodes.add(Node::new(id, shard, NodeFlags::MYSELF.with(NodeFlags::MASTER), cx.now_ms))
         });
-        let mut machine = Machine::assemble(nodes, me, config);
+        let mut machine = Machine::assemble(cx, nodes, me, config);
         machine.current_epoch = conf.current_epoch;
         machine.last_vote_epoch = conf.last_vote_epoch;
         conf.nodes.iter().for_each(|record| machine.restore_relations(cx, record));
         machine.current_epoch = machine.max_epoch();
-        machine.restore_promises(cx);
+        machine.restore_promises(cx, &conf.open_votes);
+        machine.state.is_restarted_master = machine.me().is_voter();
         machine.state.size = machine.count_masters().0;
         machine.pfail_nodes = machine.nodes.iter().filter(|(_, node)| node.is_pfail()).count();
         machine.todo = Todo::default();
@@ -61,10 +63,12 @@ impl Machine {
         machine
     }
 
-    fn assemble(nodes: NodeTable, me: NodeIdx, config: Config) -> Machine {
+    fn assemble(cx: &mut Cx<'_>, nodes: NodeTable, me: NodeIdx, config: Config) -> Machine {
         Machine {
             config,
             me,
+            run_id: cx.rng.u64(..),
+            preferred_ip: nodes[me].address.ip,
             nodes,
             slots: SlotTable::default(),
             links: Links::default(),
@@ -72,9 +76,15 @@ impl Machine {
             last_vote_epoch: Epoch(0),
             state: ClusterState::default(),
             election: Election::default(),
+            votes: Default::default(),
             manual: ManualFailover::default(),
+            handover: Default::default(),
+            discovery: Default::default(),
+            master_open_slots: Default::default(),
+            sync: Default::default(),
+            has_data_of_shard: false,
             replication: ReplicationFacts::default(),
-            replicating: false,
+            replicates_from: None,
             blacklist: BTreeMap::new(),
             stats: Stats::default(),
             heartbeats_sent: 0,
@@ -83,8 +93,6 @@ impl Machine {
             last_pfail_announcement_ms: 0,
             pfail_announcement_pending: false,
             writes_until_ms: i64::MIN,
-            lease_requested_ms: i64::MIN / 2,
-            postponed_votes: Vec::new(),
             todo: Todo::default(),
         }
     }
@@ -113,14 +121,18 @@ impl Machine {
         }
     }
 
-    /// Assumes that this node made promises just before the restart. Its last vote may still decide an election if no
-    /// known node has won that epoch.
-    fn restore_promises(&mut self, cx: &Cx<'_>) {
-        let promise_ms = self.config.promise_ms();
-        let is_decided = self.nodes.iter().any(|(_, node)| node.config_epoch >= self.last_vote_epoch);
+    /// Assumes that this node made promises just before the restart, and that it has just given its open votes.
+    fn restore_promises(&mut self, cx: &Cx<'_>, candidates: &[NodeId]) {
+        if !self.me().is_voter() {
+            return;
+        }
         for idx in self.nodes.indices() {
-            let node = &mut self.nodes[idx];
-            node.lease.restore(cx, promise_ms, node.is_failed() && !is_decided);
+            self.nodes[idx].lease.promised_until_ms = Some(cx.steady_ms + self.config.promise_ms());
+        }
+        let (epoch, until_ms) = (self.last_vote_epoch, cx.steady_ms + self.config.auth_timeout_ms());
+        for candidate in candidates.iter().filter_map(|id| self.nodes.find(id)) {
+            let master = self.nodes[candidate].master;
+            self.votes.open.extend(master.map(|master| OpenVote { candidate, master, epoch, until_ms }));
         }
     }
 
@@ -153,11 +165,6 @@ impl Machine {
         }
     }
 
-    /// Removes this node's own IP, because `cluster-announce-ip` was removed. The next PING or MEET sets it again.
-    pub fn forget_own_ip(&mut self) {
-        self.me_mut().address.ip = NodeIp::EMPTY;
-    }
-
     /// Returns the content of nodes.conf.
     pub fn nodes_conf(&self) -> NodesConf {
         let settled = self.nodes.iter().filter(|(_, node)| !node.in_handshake());
@@ -165,6 +172,7 @@ impl Machine {
             nodes: settled.map(|(idx, _)| self.record(idx)).collect(),
             current_epoch: self.current_epoch,
             last_vote_epoch: self.last_vote_epoch,
+            open_votes: self.votes.open.iter().map(|vote| self.nodes[vote.candidate].id).collect(),
             saw_vars: true,
         }
     }

@@ -1,33 +1,12 @@
 //! The roles of nodes: masters, replicas and their shards.
 
-use super::node::{Node, NodeIdx};
-use super::{Action, Config, Cx, Machine, notice};
+use super::node::NodeIdx;
+use super::process_end::{MasterProcess, SyncEvidence};
+use super::{Action, Cx, Machine, ReplicationFacts, notice};
 use crate::flags::NodeFlags;
 use crate::id::ShardId;
 
-/// The role of a node according to a message header.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Role {
-    Master,
-    /// With the node's master, if it is known.
-    Replica(Option<NodeIdx>),
-}
-
-/// Returns the action that starts replication from `master`.
-pub(super) fn replication_target(master: &Node, config: &Config) -> Action {
-    let address = &master.address;
-    let port = if config.tls_replication { address.tls_port } else { address.tcp_port };
-    Action::ReplicateFrom { node: master.id, ip: address.ip, port }
-}
-
 impl Machine {
-    pub(super) fn set_role(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, role: Role) {
-        match role {
-            Role::Master => self.set_node_as_master(idx),
-            Role::Replica(master) => self.set_node_as_replica(cx, idx, master),
-        }
-    }
-
     /// Changes a replica to a master.
     pub(super) fn set_node_as_master(&mut self, idx: NodeIdx) {
         if self.nodes[idx].is_master() {
@@ -43,11 +22,15 @@ impl Machine {
         node.flags.remove(NodeFlags::REPLICA);
         node.flags.insert(NodeFlags::MASTER);
         node.master = None;
-        node.lease.forget_votes();
+        node.orphaned_ms = 0;
+        node.process = MasterProcess::default();
+        // An election for its own place, or against it, was about an earlier time.
+        self.close_votes(|vote| vote.candidate == idx || vote.master == idx);
         self.todo.save_and_update();
     }
 
-    fn set_node_as_replica(&mut self, _cx: &mut Cx<'_>, idx: NodeIdx, master: Option<NodeIdx>) {
+    /// Makes a node a replica, of `master` if that is known.
+    pub(super) fn set_node_as_replica(&mut self, idx: NodeIdx, master: Option<NodeIdx>) {
         if !self.nodes[idx].is_replica() {
             for slot in self.nodes[idx].slots.iter().collect::<Vec<_>>() {
                 self.unassign(slot);
@@ -69,11 +52,15 @@ impl Machine {
         let shard = self.nodes[master].shard;
         self.set_shard(idx, shard);
         self.todo.save_and_update();
+        self.todo.open_slots |= master == self.me && self.slots.has_open();
     }
 
     /// Makes this node a replica of `master`. Requires: this node has no slots.
     pub(super) fn become_replica_of(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         let me = self.me;
+        if self.me().master != Some(master) {
+            self.forget_master(master);
+        }
         if self.me().is_master() {
             let node = self.me_mut();
             node.flags.remove(NodeFlags::MASTER.with(NodeFlags::MIGRATE_TO));
@@ -86,12 +73,53 @@ impl Machine {
         let shard = self.nodes[master].shard;
         self.set_shard(me, shard);
         self.add_replica(master, me);
-        cx.out.push(replication_target(&self.nodes[master], &self.config));
-        self.replicating = true;
         self.reset_manual_failover(cx);
         self.election.forget();
         self.todo.save_and_update();
         self.todo.save_and_sync();
+    }
+
+    /// Forgets what concerned the former master of this node. The offset counts in the shard of `next` only if the data
+    /// is from there.
+    fn forget_master(&mut self, next: NodeIdx) {
+        let had_data_of_shard =
+            self.me().is_master() || self.replication.has_history || self.has_data_of_shard;
+        self.has_data_of_shard = had_data_of_shard && self.nodes[next].shard == self.me().shard;
+        let repl_offset = if self.has_data_of_shard { self.replication.repl_offset } else { 0 };
+        self.replication = ReplicationFacts {
+            repl_offset,
+            is_starting: self.replication.is_starting,
+            ..ReplicationFacts::default()
+        };
+        self.sync = SyncEvidence::default();
+        self.handover.forget_master();
+        self.master_open_slots.clear();
+    }
+
+    /// Tells the server from where to replicate, if the master or its address has changed.
+    pub(super) fn follow_master(&mut self, cx: &mut Cx<'_>) {
+        let Some(master) = self.me().master.filter(|_| self.me().is_replica()) else { return };
+        let node = &self.nodes[master];
+        let (ip, port) = (node.address.ip, node.address.client_port(self.config.tls_replication));
+        let is_same_node = self.replicates_from.is_some_and(|(id, ..)| id == node.id);
+        // The last address stays while there is no other. A new master needs none, so that the old one is left.
+        if (ip.is_empty() && is_same_node) || self.replicates_from == Some((node.id, ip, port)) {
+            return;
+        }
+        self.replicates_from = Some((node.id, ip, port));
+        cx.out.push(Action::ReplicateFrom { node: node.id, ip, port });
+    }
+
+    /// If the master of this node has become a replica, follows its master instead.
+    pub(super) fn follow_grandmaster(&mut self, cx: &mut Cx<'_>) {
+        let grandmaster = self.me().master.and_then(|master| self.nodes[master].master);
+        let Some(grandmaster) = grandmaster.filter(|idx| *idx != self.me && self.nodes[*idx].is_master())
+        else {
+            return;
+        };
+        let label = self.label(grandmaster);
+        notice(cx, format!("I'm a sub-replica! Reconfiguring myself as a replica of grandmaster {label}"));
+        self.become_replica_of(cx, grandmaster);
     }
 
     /// Makes this node a replica of the new owner of its shard's slots.
@@ -104,7 +132,8 @@ impl Machine {
     /// Makes this node a master and stops its replication.
     pub(super) fn become_master(&mut self, cx: &mut Cx<'_>) {
         self.set_node_as_master(self.me);
-        self.replicating = false;
+        self.replicates_from = None;
+        self.forget_leases();
         cx.out.push(Action::BecomeMaster);
     }
 
@@ -117,6 +146,7 @@ impl Machine {
             let node = &mut self.nodes[master];
             node.replicas.insert(at, replica);
             node.flags.insert(NodeFlags::MIGRATE_TO);
+            node.orphaned_ms = 0;
         }
     }
 

@@ -1,10 +1,13 @@
 //! Creation and sending of messages.
 
+use super::election::Cause;
 use super::node::{NodeIdx, SupportedExtensions};
 use super::{Action, Cx, LinkId, Machine};
 use crate::flags::NodeFlags;
 use crate::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
-use crate::wire::{Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType};
+use crate::wire::{
+    BalasFields, Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType, ShortMessage,
+};
 use std::sync::Arc;
 
 /// The receivers of a PONG that answers no PING.
@@ -18,7 +21,7 @@ pub(super) enum Audience {
 impl Machine {
     /// Returns the header for a message from this node. A replica sends the slots and the configuration epoch of its
     /// master.
-    fn header(&self, message_flags: MessageFlags) -> Header<'_> {
+    fn header(&self, message_flags: MessageFlags, source_port: u16) -> Header<'_> {
         let me = self.me();
         let shard_master = me.master.filter(|_| me.is_replica()).map_or(me, |master| &self.nodes[master]);
         let (port, second_port) = self.ports_for_wire(self.config.tcp_port, self.config.tls_port);
@@ -33,6 +36,12 @@ impl Machine {
             port,
             second_port,
             grants_leases: self.config.grants_leases(),
+            balas: (!self.config.speaks_like_redis).then_some(BalasFields {
+                run_id: self.run_id,
+                source_port,
+                is_candidate: self.election.is_candidate(),
+                is_early: matches!(self.election.cause, Some(Cause::Ended { .. })),
+            }),
             bus_port: self.config.bus_port,
             flags: me.flags,
             state_ok: self.state.ok,
@@ -42,11 +51,15 @@ impl Machine {
 
     /// Returns the message flags. PAUSED is set only when all writes have ended.
     fn usual_flags(&self) -> MessageFlags {
-        MessageFlags { paused: self.me().is_master() && self.manual.writes_paused(), force_ack: false }
+        MessageFlags {
+            paused: self.me().is_master() && self.manual.writes_paused(),
+            force_ack: false,
+            ext_data: true,
+        }
     }
 
     fn frame(&self, body: Body<'_>, message_flags: MessageFlags) -> Arc<[u8]> {
-        Message { header: self.header(message_flags), body }.encode_shared()
+        Message { header: self.header(message_flags, 0), body }.encode_shared()
     }
 
     fn post(&mut self, cx: &mut Cx<'_>, link: LinkId, message_type: MessageType, frame: Arc<[u8]>) {
@@ -57,15 +70,21 @@ impl Machine {
     /// Sends PING, PONG or MEET with gossip and extensions, if the link is established.
     pub(super) fn send_heartbeat(&mut self, cx: &mut Cx<'_>, link: LinkId, kind: Heartbeat) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
-        let peer = entry.node;
+        let (peer, source_port) = (entry.node, entry.source_port);
         if let (Some(idx), Heartbeat::Ping, false) = (peer, kind, link.is_incoming()) {
             self.nodes[idx].ping_sent_ms = cx.now_ms;
         }
         let gossip = self.pick_gossip(cx);
-        let body = Body::Heartbeat { kind, gossip, extensions: self.extensions_for(peer, cx.now_ms) };
+        let mut extensions = self.extensions_for(peer, cx.now_ms);
+        extensions.extend(peer.into_iter().flat_map(|peer| self.open_slots_for(link, peer)));
+        let body = Body::Heartbeat { kind, gossip, extensions };
         let message_type = body.message_type();
-        let frame = self.frame(body, self.usual_flags());
+        let frame = Message { header: self.header(self.usual_flags(), source_port), body }.encode_shared();
         self.post(cx, link, message_type, frame);
+    }
+
+    pub(super) fn send_short(&self, cx: &mut Cx<'_>, link: LinkId, message: ShortMessage) {
+        cx.out.push(Action::Send { link, frame: message.encode().into() });
     }
 
     /// Returns the ping extensions for a node. Redis 7.0 gets only the host name, because it logs a warning for each
@@ -124,7 +143,7 @@ impl Machine {
 
     /// Requests votes for this replica. Only masters with slots answer.
     pub(super) fn broadcast_auth_request(&mut self, cx: &mut Cx<'_>) {
-        let flags = MessageFlags { paused: false, force_ack: self.manual.can_start() };
+        let flags = MessageFlags { force_ack: self.manual.can_start(), ..self.usual_flags() };
         let frame = self.frame(Body::AuthRequest, flags);
         self.broadcast(cx, MessageType::AuthRequest, &frame);
     }

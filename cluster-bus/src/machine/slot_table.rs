@@ -64,6 +64,11 @@ impl SlotTable {
         !self.owners.contains(&NO_OWNER)
     }
 
+    /// Whether a slot is being migrated or imported.
+    pub fn has_open(&self) -> bool {
+        !self.migrating.is_empty() || !self.importing.is_empty()
+    }
+
     /// Ends all migrations.
     pub fn clear_migrations(&mut self) {
         self.migrating.clear();

@@ -37,6 +37,14 @@ impl Machine {
         true
     }
 
+    /// Gives all slots of a master to its successor.
+    pub(super) fn move_slots(&mut self, from: NodeIdx, to: NodeIdx) {
+        for slot in self.nodes[from].slots.iter().collect::<Vec<_>>() {
+            self.unassign(slot);
+            self.assign(slot, to);
+        }
+    }
+
     fn masters_have_replicas(&self) -> bool {
         self.nodes.iter().any(|(_, node)| !node.is_replica() && !node.replicas.is_empty())
     }
@@ -75,8 +83,9 @@ impl Machine {
 
     /// Assigns the slots in `claims` to `claimer`, except those whose owner has the same or a greater epoch.
     ///
-    /// If this node's shard loses its last slot, this node becomes a replica of the claimer. Otherwise, the keys in
-    /// the lost slots are deleted. Slots that this node is importing do not change, unless the claimer has replaced the
+    /// If this node's shard loses its last slot, this node becomes a replica of the claimer, if that is its successor
+    /// or `cluster-allow-replica-migration` allows it. Otherwise, the keys in the lost slots are deleted.
+    /// Slots that this node is importing do not change, unless the claimer has replaced the
     /// master that they come from.
     ///
     /// Recently imported slots are defended, see [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
@@ -95,6 +104,7 @@ impl Machine {
         let mut taken_from_shard = 0;
         let mut claimed = 0;
         let mut reclaims = false;
+        let mut was_migrating = false;
         for slot in bitmap_slots(claims) {
             claimed += 1;
             let owner = self.slots.owner(slot);
@@ -107,12 +117,11 @@ impl Machine {
             if !has_priority {
                 continue;
             }
-            if let Some(source) = self.slots.importing.get_mut(&slot) {
-                if self.nodes[*source].shard != self.nodes[claimer].shard {
-                    continue;
-                }
-                *source = claimer;
+            let source = self.slots.importing.get(&slot);
+            if source.is_some_and(|source| self.nodes[*source].shard != self.nodes[claimer].shard) {
+                continue;
             }
+            was_migrating |= self.slots.migrating.get(&slot) == Some(&claimer);
             if owner == Some(self.me) {
                 if self.keep_imported_slot(cx, slot, claimer) {
                     reclaims = true;
@@ -130,17 +139,13 @@ impl Machine {
             self.reclaim_imported_slots(cx, claimer);
         }
 
-        let emptied = taken_from_shard > 0
-            && shard_master.is_some_and(|master| self.nodes[master].slots.is_empty())
-            && (self.config.allow_replica_migration || claimed == taken_from_shard);
-        let grandmaster = self.me().master.and_then(|master| self.nodes[master].master);
-        if emptied {
+        let is_emptied =
+            taken_from_shard > 0 && shard_master.is_some_and(|master| self.nodes[master].slots.is_empty());
+        // Redis 7.0 sends no shard ID, and an UPDATE has none. A new master that takes all slots at once is a successor.
+        let is_successor = self.nodes[claimer].shard == self.me().shard
+            || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
+        if is_emptied && (self.config.allow_replica_migration || is_successor) {
             self.become_replica_of_new_owner(cx, claimer);
-        } else if let Some(grandmaster) = grandmaster.filter(|idx| *idx != self.me) {
-            let label = self.label(grandmaster);
-            let text = format!("I'm a sub-replica! Reconfiguring myself as a replica of grandmaster {label}");
-            notice(cx, text);
-            self.become_replica_of(cx, grandmaster);
         } else if !lost_by_me.is_empty() {
             cx.out.push(Action::DeleteSlotKeys { slots: lost_by_me });
         }

@@ -13,7 +13,10 @@ pub(super) struct ClusterState {
     pub ok: bool,
     /// The number of masters with at least one slot, which vote.
     pub size: usize,
-    first_evaluated_ms: Option<i64>,
+    /// When the server had loaded its data.
+    ready_ms: Option<i64>,
+    /// This node was a master with slots in nodes.conf, and has not served since.
+    pub is_restarted_master: bool,
     /// When this node last saw only a minority of the masters.
     in_minority_ms: Option<i64>,
     /// Since when this master has not had the lease that it needs, by the steady clock.
@@ -23,11 +26,13 @@ pub(super) struct ClusterState {
 impl Machine {
     pub(super) fn update_state(&mut self, cx: &mut Cx<'_>) {
         self.todo.update_state = false;
-        let first_ms = *self.state.first_evaluated_ms.get_or_insert(cx.now_ms);
+        if !self.replication.is_starting {
+            self.state.ready_ms.get_or_insert(cx.now_ms);
+        }
         let is_master = self.me().is_master();
         let (size, reachable) = self.count_masters();
         self.state.size = size;
-        if is_master && !self.state.ok && cx.now_ms - first_ms < WRITABLE_DELAY_MS {
+        if is_master && !self.state.ok && self.waits_after_start(cx) {
             return;
         }
         let mut ok = !self.config.require_full_coverage || self.is_covered();
@@ -49,13 +54,35 @@ impl Machine {
         let (level, word) = if ok { (LogLevel::Notice, "ok") } else { (LogLevel::Warning, "fail") };
         log(cx, level, format!("Cluster state changed: {word}"));
         self.state.ok = ok;
+        self.state.is_restarted_master = false;
         self.todo.routing = true;
     }
 
-    /// Considers the cluster as down if this master has had no lease for a node timeout. This is needed when the other
-    /// masters were reset: they have new IDs, and no node pings the old IDs, so none of them is marked as failing.
+    /// Whether this master does not serve yet, because a replica may have replaced it or may have more data.
+    ///
+    /// It need not wait if it has a lease and its replicas are connected. If it has restarted without keys, it waits for
+    /// them until the node timeout.
+    fn waits_after_start(&self, cx: &Cx<'_>) -> bool {
+        let Some(ready_ms) = self.state.ready_ms else { return true };
+        let replicas =
+            self.me().replicas.iter().filter(|idx| !self.nodes[**idx].has(NodeFlags::FAILING)).count();
+        let awaits_replicas = self.replication.connected_replicas < replicas;
+        let delay_ms = match () {
+            () if !self.state.is_restarted_master => WRITABLE_DELAY_MS,
+            () if awaits_replicas && self.replication.is_empty => {
+                self.config.node_timeout_ms.max(WRITABLE_DELAY_MS)
+            }
+            () if !awaits_replicas && self.is_confirmed_by_leases(cx) => 0,
+            () => WRITABLE_DELAY_MS,
+        };
+        cx.now_ms - ready_ms < delay_ms
+    }
+
+    /// Considers the cluster as down if this master has had no lease for a node timeout, so that writes do not wait for
+    /// ever.
     pub(super) fn check_lease(&mut self, cx: &Cx<'_>) {
-        let lacks_lease = self.needs_lease() && self.writes_until_ms() <= cx.steady_ms;
+        let lacks_lease =
+            self.needs_lease() && !self.replication.is_starting && self.writes_until_ms() <= cx.steady_ms;
         let since_ms = self.state.without_lease_since_ms.unwrap_or(cx.steady_ms);
         self.state.without_lease_since_ms = lacks_lease.then_some(since_ms);
         self.todo.update_state |= self.ms_without_lease(cx) > self.config.node_timeout_ms;

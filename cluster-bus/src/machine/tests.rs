@@ -1,6 +1,8 @@
+mod elections;
+
 use super::*;
 use crate::id::NodeIp;
-use crate::wire::{Body, Heartbeat, LeaseMessage, Message, MessageType};
+use crate::wire::{Body, Heartbeat, Message, MessageType, ShortMessage};
 use crate::{NodeFlags, NodesConf};
 use protocol::Slot;
 
@@ -17,6 +19,10 @@ struct Cluster {
     cannot_connect: Option<usize>,
     /// Only lease messages arrive.
     loses_heartbeats: bool,
+    /// These machines get no ticks, and cannot be reached.
+    absent: Vec<usize>,
+    /// The two sides of a link see different source ports.
+    has_proxy: bool,
 }
 
 impl Cluster {
@@ -30,6 +36,8 @@ impl Cluster {
             incoming: 0,
             cannot_connect: None,
             loses_heartbeats: false,
+            absent: Vec::new(),
+            has_proxy: false,
         };
         for at in 0..count {
             let mut out = Vec::new();
@@ -57,7 +65,10 @@ impl Cluster {
 
     fn carry_out(&mut self, at: usize, action: &Action) {
         match action {
-            Action::Connect { link, .. } if self.cannot_connect == Some(at) => {
+            Action::Connect { link, bus_port, .. }
+                if self.cannot_connect == Some(at)
+                    || self.absent.contains(&usize::from(*bus_port - 17000)) =>
+            {
                 self.call(at, |m, cx| m.step(cx, Event::LinkDown { link: *link }));
             }
             Action::Connect { link, bus_port, .. } => {
@@ -66,12 +77,16 @@ impl Cluster {
                 let theirs = LinkId::incoming(self.incoming);
                 self.links.push(((at, *link), (peer, theirs)));
                 let ip = NodeIp::new("127.0.0.1").unwrap();
+                let source_port = u16::from(self.has_proxy);
                 self.call(peer, |m, cx| {
-                    m.step(cx, Event::IncomingOpened { link: theirs, peer_ip: ip, local_ip: ip });
+                    m.step(
+                        cx,
+                        Event::IncomingOpened { link: theirs, peer_ip: ip, source_port, local_ip: ip },
+                    );
                 });
-                self.call(at, |m, cx| m.step(cx, Event::LinkUp { link: *link }));
+                self.call(at, |m, cx| m.step(cx, Event::LinkUp { link: *link, source_port: 0 }));
             }
-            Action::Send { frame, .. } if self.loses_heartbeats && LeaseMessage::decode(frame).is_none() => {}
+            Action::Send { frame, .. } if self.loses_heartbeats && ShortMessage::decode(frame).is_none() => {}
             Action::Send { link, frame } => {
                 let ends = self.links.iter().find_map(|(a, b)| match (at, *link) {
                     end if end == *a => Some(*b),
@@ -90,7 +105,11 @@ impl Cluster {
     fn tick(&mut self, times: usize) {
         for _ in 0..times {
             self.now_ms += 100;
-            (0..self.machines.len()).for_each(|at| self.call(at, |m, cx| m.step(cx, Event::Tick)));
+            for at in 0..self.machines.len() {
+                if !self.absent.contains(&at) {
+                    self.call(at, |m, cx| m.step(cx, Event::Tick));
+                }
+            }
         }
     }
 
@@ -101,6 +120,12 @@ impl Cluster {
     /// Creates a cluster of nodes that know each other. The first `masters` nodes have the slots.
     fn connected(count: usize, masters: usize) -> Cluster {
         let mut cluster = Cluster::new(count);
+        cluster.form(masters);
+        cluster
+    }
+
+    fn form(&mut self, masters: usize) {
+        let (count, cluster) = (self.machines.len(), self);
         for at in 0..masters {
             let share = 16384 / masters * at..16384 / masters * (at + 1);
             let end = if at + 1 == masters { 16384 } else { share.end };
@@ -112,7 +137,6 @@ impl Cluster {
         }
         cluster.tick(80);
         assert!(cluster.machines.iter().all(|m| m.known_nodes() == count && m.is_state_ok()));
-        cluster
     }
 
     fn replica_of(&mut self, at: usize, master: usize) {
@@ -155,7 +179,7 @@ fn the_offset_is_sent_only_after_all_writes_have_ended() {
     assert!(cluster.machines[3].wants_offsets());
     cluster.tick(5);
     assert!(!cluster.machines[3].is_master(), "the replica has not processed the last 500 bytes");
-    let facts = ReplicationFacts { repl_offset: 500, master_link: MasterLink::Never };
+    let facts = ReplicationFacts { repl_offset: 500, has_history: true, ..ReplicationFacts::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     cluster.tick(5);
     assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());
@@ -202,38 +226,6 @@ fn a_vote_is_saved_before_it_is_sent() {
         let saved = before.take(3).any(|(_, action)| *action == Action::SaveConfig { fsync: true });
         assert!(saved, "a vote was sent before it was on disk");
     }
-}
-
-#[test]
-fn refused_connections_cause_pfail_before_the_node_timeout() {
-    let mut cluster = Cluster::connected(3, 3);
-    let link = cluster.machines[0].links().into_iter().map(|l| l.link).find(|l| !l.is_incoming()).unwrap();
-    let victim = cluster.links.iter().find(|(a, _)| *a == (0, link)).unwrap().1.0;
-    let id = cluster.machines[victim].my_id();
-    let gone: Vec<_> =
-        cluster.links.iter().filter(|(a, b)| a.0 == victim || b.0 == victim).copied().collect();
-    cluster.links.retain(|link| !gone.contains(link));
-    for (a, b) in gone.into_iter().filter(|(a, b)| a.0 == 0 || b.0 == 0) {
-        let mine = if a.0 == 0 { a.1 } else { b.1 };
-        cluster.call(0, |m, cx| m.step(cx, Event::LinkDown { link: mine }));
-    }
-    let mut refused = 0;
-    let died_ms = cluster.now_ms;
-    while !cluster.machines[0].node(&id).unwrap().flags.any(NodeFlags::PFAIL) {
-        cluster.now_ms += 100;
-        let mut out = Vec::new();
-        cluster.machines[0].step(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), Event::Tick);
-        for action in out {
-            if let Action::Connect { link, .. } = action {
-                refused += 1;
-                cluster.call(0, |m, cx| m.step(cx, Event::ConnectRefused { link }));
-            }
-        }
-        assert!(cluster.now_ms - died_ms < 3000);
-    }
-    assert!(refused >= 3, "{refused} refusals");
-    let took_ms = cluster.now_ms - died_ms;
-    assert!((500..1000).contains(&took_ms), "PFAIL after {took_ms} ms");
 }
 
 /// While a node cannot store an epoch, it sends nothing.
@@ -316,6 +308,8 @@ fn redis_7_0_gets_no_unknown_extensions() {
     let ping = heartbeat(&out, 0).expect("a ping is due");
     let Body::Heartbeat { extensions, .. } = Message::decode(&ping).unwrap().body else { panic!() };
     assert_eq!(extensions, []);
+    // Redis 7.2.11 looks the same until it has seen this flag.
+    assert!(Message::decode(&ping).unwrap().header.message_flags.ext_data);
 }
 
 /// A MEET arrived, but the handshake of the receiver failed because a link was closed. So only one of the two nodes
@@ -513,7 +507,7 @@ fn elect_while_the_master_runs(failover_is_requested: bool) {
     cluster.replica_of(3, 0);
     assert!(cluster.machines[0].writes_until_ms() > cluster.now_ms);
     let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
-    let facts = ReplicationFacts { repl_offset: 0, master_link };
+    let facts = ReplicationFacts { master_link, ..ReplicationFacts::default() };
     cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
     if failover_is_requested {
         cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
@@ -547,7 +541,7 @@ fn a_replica_stays_while_its_master_does_not_answer() {
     }
     let mut tick_with = |master_link| {
         for at in 2..5 {
-            let facts = ReplicationFacts { repl_offset: 0, master_link };
+            let facts = ReplicationFacts { master_link, ..ReplicationFacts::default() };
             cluster.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
         }
         cluster.tick(70);
@@ -558,18 +552,33 @@ fn a_replica_stays_while_its_master_does_not_answer() {
 }
 
 #[test]
-fn a_restarted_voter_keeps_its_promises() {
-    let mut cluster = Cluster::connected(4, 3);
-    cluster.replica_of(3, 0);
-    let conf = cluster.machines[1].nodes_conf();
-    let config = cluster.machines[1].config().clone();
-    let replica = cluster.machines[3].my_id();
-    let mut out = Vec::new();
-    let mut cx = Cx::new(cluster.now_ms, &mut cluster.rng, &mut out);
-    let mut again = Machine::restore(&mut cx, config, &conf);
-    let candidate = again.nodes.find(&replica).unwrap();
-    for (passed_ms, waits) in [(0, true), (490, true), (10, false)] {
-        cx.steady_ms += passed_ms;
-        assert_eq!(again.postpone_vote(&cx, candidate, &[]), waits);
-    }
+fn without_replica_migration_a_master_that_loses_its_last_slot_stays_a_master() {
+    let mut cluster = Cluster::new(2);
+    let config = Config { allow_replica_migration: false, ..cluster.machines[0].config().clone() };
+    cluster.call(0, |m, cx| m.reconfigure(cx, config));
+    let (slot, ids) = (Slot::new(0).unwrap(), [cluster.id(0), cluster.id(1)]);
+    cluster.call(0, |m, cx| m.add_slots(cx, &[slot])).unwrap();
+    cluster.call(1, |m, cx| m.meet(cx, "127.0.0.1", 7000, 17000)).unwrap();
+    cluster.tick(20);
+    cluster.call(1, |m, cx| m.set_slot_importing(cx, slot, ids[0].as_bytes())).unwrap();
+    cluster.call(1, |m, cx| m.set_slot_node(cx, slot, ids[1].as_bytes(), 0)).unwrap();
+    cluster.tick(20);
+    assert!(cluster.machines[0].is_master() && !cluster.machines[0].routing().is_mine(slot));
+}
+
+#[test]
+fn a_replica_uses_the_tls_port_as_soon_as_it_is_told_to() {
+    let mut cluster = Cluster::connected(2, 1);
+    cluster.replica_of(1, 0);
+    let config = Config { tls_port: 8000, ..cluster.machines[0].config().clone() };
+    cluster.call(0, |m, cx| m.reconfigure(cx, config));
+    cluster.tick(20);
+    cluster.actions.clear();
+    let config = Config { tls_replication: true, ..cluster.machines[1].config().clone() };
+    cluster.call(1, |m, cx| m.reconfigure(cx, config));
+    assert!(
+        matches!(cluster.actions[..], [(1, Action::ReplicateFrom { port: 8000, .. })]),
+        "{:?}",
+        cluster.actions
+    );
 }

@@ -1,7 +1,6 @@
 //! The periodic work: connecting, pings, failure detection, elections.
 
 use super::node::NodeIdx;
-use super::role::replication_target;
 use super::{Cx, Machine};
 use crate::flags::NodeFlags;
 use crate::wire::Heartbeat;
@@ -14,17 +13,20 @@ const SAMPLES: usize = 5;
 impl Machine {
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.blacklist.retain(|_, until_ms| *until_ms >= cx.now_ms);
+        self.watch_ticks(cx);
         self.reconnect_all(cx);
+        self.search_missing_nodes(cx);
         self.ping_random(cx);
         for idx in self.nodes.indices() {
             self.check_node(cx, idx);
         }
-        self.retry_postponed_votes(cx);
+        self.advance_votes(cx);
         self.renew_lease(cx);
         self.check_lease(cx);
-        self.start_missing_replication(cx);
+        self.announce_offset(cx);
         self.expire_manual_failover(cx);
         if self.me().is_replica() {
+            self.advance_handover(cx);
             self.advance_manual_failover(cx);
             self.advance_election(cx);
             let counts = self.count_replicas();
@@ -43,7 +45,7 @@ impl Machine {
         self.pfail_nodes = 0;
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
-            if node.has(NodeFlags::MYSELF.with(NodeFlags::NOADDR)) {
+            if idx == self.me {
                 continue;
             }
             let age_ms = cx.now_ms - node.created_ms;
@@ -84,7 +86,7 @@ impl Machine {
     /// the node timeout.
     fn check_node(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let node = &self.nodes[idx];
-        if node.has(NodeFlags::MYSELF.with(NodeFlags::NOADDR).with(NodeFlags::HANDSHAKE)) {
+        if node.has(NodeFlags::MYSELF.with(NodeFlags::HANDSHAKE)) {
             return;
         }
         let timeout_ms = self.config.node_timeout_ms;
@@ -135,18 +137,6 @@ impl Machine {
         node.unanswered_meet_ms = Some(cx.now_ms.max(sent_ms));
         if let Some(link) = self.link_to(idx) {
             self.send_heartbeat(cx, link, Heartbeat::Meet);
-        }
-    }
-
-    /// Starts replication if this replica was read from nodes.conf, or if the address of its master was unknown
-    /// before.
-    fn start_missing_replication(&mut self, cx: &mut Cx<'_>) {
-        let Some(master) = self.me().master.filter(|_| self.me().is_replica() && !self.replicating) else {
-            return;
-        };
-        if !self.nodes[master].has(NodeFlags::NOADDR) && !self.nodes[master].address.ip.is_empty() {
-            cx.out.push(replication_target(&self.nodes[master], &self.config));
-            self.replicating = true;
         }
     }
 }

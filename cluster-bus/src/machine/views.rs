@@ -227,15 +227,19 @@ impl Machine {
         runs.into_iter().map(range).collect()
     }
 
-    /// CLUSTER SHARDS: returns each master with its replicas. A replica whose master is unknown is in a shard of its
-    /// own.
+    /// CLUSTER SHARDS: returns each master with its replicas, and with the masters that it has replaced. A replica whose
+    /// master is unknown is in a shard of its own.
     pub fn shards(&self) -> Vec<ShardView> {
-        let heads = self.nodes.iter().filter(|(_, node)| !node.in_handshake() && node.master.is_none());
-        let shard = |(idx, node): (NodeIdx, &super::Node)| ShardView {
-            slots: node.slots.ranges(),
-            nodes: std::iter::once(&idx).chain(&node.replicas).map(|idx| self.view(*idx)).collect(),
-        };
-        heads.map(shard).collect()
+        let mut shards: BTreeMap<NodeIdx, ShardView> = BTreeMap::new();
+        for (idx, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake() && node.master.is_none())
+        {
+            let head = self.successor(idx);
+            let slots = self.nodes[head].slots.ranges();
+            let nodes = &mut shards.entry(head).or_insert(ShardView { slots, nodes: Vec::new() }).nodes;
+            let at = if head == idx { 0 } else { nodes.len() };
+            nodes.splice(at..at, std::iter::once(&idx).chain(&node.replicas).map(|idx| self.view(*idx)));
+        }
+        shards.into_values().collect()
     }
 
     /// CLUSTER LINKS: returns the established links whose node is known.

@@ -54,6 +54,11 @@ impl Checker {
         }
     }
 
+    /// Forgets a node that has lost its files.
+    pub(super) fn erased(&mut self, host: Host) {
+        self.epochs.remove(&host);
+    }
+
     /// Checks a call of a state machine and its actions. `to` returns the receiver of a message.
     pub(super) fn check_step(
         &mut self,

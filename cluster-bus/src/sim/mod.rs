@@ -12,7 +12,10 @@
 //! is blocked, messages are delayed until it is repaired or a node closes the connection.
 
 mod check;
+mod agreement;
+mod data;
 mod net;
+mod restarts;
 mod scenario;
 mod world;
 mod writes;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 /// The index of a simulated host. It does not change when the process restarts.
 pub(super) type Host = usize;
 
+type Frame = Arc<[u8]>;
+
 /// The minimum and maximum delay of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delays {
@@ -29,8 +31,9 @@ pub(super) struct Connection {
     pub ends: [Option<End>; 2],
     /// The address to which it was opened.
     pub target: (NodeIp, u16),
-    /// The messages that have not arrived yet, by the end that sent them, with their times of arrival.
-    pub in_flight: [VecDeque<(i64, Arc<[u8]>)>; 2],
+    /// The messages that have not arrived yet, by the end that sent them, with their times of arrival. `None` is the
+    /// orderly close.
+    pub in_flight: [VecDeque<(i64, Option<Frame>)>; 2],
     pub last_arrival_ms: [i64; 2],
 }
 
@@ -64,14 +67,18 @@ impl Network {
     pub(super) fn close(&mut self, id: u64) -> Option<Connection> {
         let connection = self.connections.remove(&id)?;
         for end in connection.ends.iter().flatten() {
-            self.by_link.remove(&(end.host, end.link));
+            // A later process of the host uses the same link IDs.
+            if self.by_link.get(&(end.host, end.link)) == Some(&id) {
+                self.by_link.remove(&(end.host, end.link));
+            }
         }
         Some(connection)
     }
 
-    /// Returns the connections with an end at `host`.
-    pub(super) fn of_host(&self, host: Host) -> Vec<u64> {
-        let touches = |c: &Connection| c.ends.iter().flatten().any(|end| end.host == host);
+    /// Returns the connections with an end in this process.
+    pub(super) fn of_process(&self, host: Host, process: u32) -> Vec<u64> {
+        let touches =
+            |c: &Connection| c.ends.iter().flatten().any(|end| (end.host, end.process) == (host, process));
         self.connections.iter().filter(|(_, c)| touches(c)).map(|(id, _)| *id).collect()
     }
 

@@ -26,6 +26,8 @@ pub struct Plan {
     pub by_meet: bool,
     /// The number of slots that an operator migrates before the first fault.
     pub moves: usize,
+    /// The number of [everyday disturbances](super::restarts). With any, all nodes are Balas, and links are reliable.
+    pub restarts: usize,
     /// The number of times that a fault is injected or repaired.
     pub faults: usize,
     /// Crash a master at the end, and wait until its replica has replaced it.
@@ -42,6 +44,7 @@ impl Plan {
             replicas_per_master: 1,
             by_meet: seed.is_multiple_of(4),
             moves: 0,
+            restarts: 0,
             faults: 12,
             final_failover: true,
             verbose: false,
@@ -55,6 +58,7 @@ impl Plan {
             replicas_per_master,
             by_meet: false,
             moves: 0,
+            restarts: 0,
             faults,
             final_failover: true,
             verbose: false,
@@ -66,12 +70,19 @@ impl Plan {
         Plan { moves, final_failover: false, ..Plan::sized(3, 1, 0) }
     }
 
+    /// Restarts, pauses, new addresses and failovers in a healthy cluster. The seed determines its size.
+    pub fn everyday(seed: u64) -> Plan {
+        let (masters, replicas) = [(3, 1), (3, 2), (3, 1), (5, 1)][(seed % 4) as usize];
+        Plan { restarts: 8, ..Plan::sized(masters, replicas, 0) }
+    }
+
     /// Returns the command that repeats a run.
     pub fn command(&self, seed: u64) -> String {
-        let Plan { masters, replicas_per_master: replicas, moves, faults, by_meet, .. } = self;
+        let Plan { masters, replicas_per_master: replicas, moves, restarts, faults, by_meet, .. } = self;
         format!(
             "cargo run -p balas-cluster-bus --example simulate -- --seed {seed} --masters {masters} \
-             --replicas {replicas} --moves {moves} --faults {faults} --by-meet {by_meet} --verbose true"
+             --replicas {replicas} --moves {moves} --restarts {restarts} --faults {faults} \
+             --by-meet {by_meet} --verbose true"
         )
     }
 }
@@ -111,9 +122,9 @@ enum Fault {
     Refusing(Host),
 }
 
-struct Run<'a> {
-    world: World,
-    plan: &'a Plan,
+pub(super) struct Run<'a> {
+    pub world: World,
+    pub plan: &'a Plan,
     faults: Vec<Fault>,
     start_ms: i64,
 }
@@ -123,7 +134,7 @@ impl<'a> Run<'a> {
         let mut rng = fastrand::Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let min_ms = rng.i64(0..3);
         let hosts = plan.masters * (1 + plan.replicas_per_master);
-        let config = WorldConfig {
+        let mut config = WorldConfig {
             hosts,
             node_timeout_ms: rng.i64(800..3000),
             tick_ms: 100,
@@ -135,15 +146,24 @@ impl<'a> Run<'a> {
                 1 => (0..hosts).map(|_| rng.bool()).collect(),
                 _ => vec![false; hosts],
             },
+            proxied: (0..hosts).map(|_| rng.u8(..8) == 0).collect(),
+            has_seeds: rng.bool(),
             validity_factor: rng.choice([0, 10]).unwrap_or(0),
+            // A replica that migrates drops its data.
+            allow_replica_migration: plan.restarts == 0,
             verbose: plan.verbose,
         };
+        if plan.restarts > 0 {
+            config.node_timeout_ms = rng.i64(2000..8000);
+            (config.stock, config.proxied, config.breaks_per_million) =
+                (vec![false; hosts], vec![false; hosts], 0);
+        }
         let world = World::new(rng.u64(..), config);
         let start_ms = world.now_ms;
         Run { world, plan, faults: Vec::new(), start_ms }
     }
 
-    fn hosts(&self) -> usize {
+    pub(super) fn hosts(&self) -> usize {
         self.world.config.hosts
     }
 
@@ -155,6 +175,7 @@ impl<'a> Run<'a> {
         }
         self.converge("created")?;
         self.reshard()?;
+        self.disturb()?;
         self.inject_faults()?;
         self.repair_all();
         self.converge("repaired")?;
@@ -184,26 +205,26 @@ impl<'a> Run<'a> {
                 self.world.call(host, |machine, cx| machine.meet(cx, ip.as_str(), 6379, 16379).is_ok());
             }
         }
-        for host in self.plan.masters..self.hosts() {
-            let master = self.world.nodes[host % self.plan.masters].id;
-            let deadline_ms = self.world.now_ms + CONVERGE_MS;
-            loop {
-                self.world.run_for(200)?;
-                let reply =
-                    self.world.call(host, |machine, cx| machine.replicate(cx, master.as_bytes(), true));
-                if matches!(reply, Some(Ok(()))) {
-                    break;
-                }
-                if self.world.now_ms > deadline_ms {
-                    return Err(self.violation("meet", format!("node {host} does not know {master}")));
-                }
-                // The handshake fails if its connection is lost. Then the operator tries again.
-                if self.world.now_ms % 5000 < 200 {
-                    self.world.call(host, |machine, cx| machine.meet(cx, ip.as_str(), 6379, 16379).is_ok());
-                }
+        (self.plan.masters..self.hosts())
+            .try_for_each(|host| self.join_as_replica(host, host % self.plan.masters))
+    }
+
+    /// Introduces a node to a master, and makes it its replica.
+    pub(super) fn join_as_replica(&mut self, host: Host, master: Host) -> Result<(), Violation> {
+        let (id, ip) = (self.world.nodes[master].id, self.world.ip(master));
+        for attempt in 0..CONVERGE_MS / 200 {
+            if let Some(Ok(())) =
+                self.world.call(host, |machine, cx| machine.replicate(cx, id.as_bytes(), true))
+            {
+                return Ok(());
             }
+            // The handshake fails if its connection is lost. Then the operator tries again.
+            if attempt % 25 == 5 {
+                self.world.call(host, |machine, cx| machine.meet(cx, ip.as_str(), 6379, 16379).is_ok());
+            }
+            self.world.run_for(200)?;
         }
-        Ok(())
+        Err(self.violation("meet", format!("node {host} does not know {id}")))
     }
 
     fn create_from_files(&mut self) {
@@ -219,6 +240,7 @@ impl<'a> Run<'a> {
                 nodes,
                 current_epoch: Epoch(self.plan.masters as u64),
                 last_vote_epoch: Epoch(0),
+                open_votes: Vec::new(),
                 saw_vars: true,
             };
             self.world.install_conf(host, &conf);
@@ -232,7 +254,11 @@ impl<'a> Run<'a> {
         NodeRecord {
             id: ids[host],
             address: Address { ip, tcp_port: 6379, tls_port: 0, bus_port: 16379 },
-            hostname: String::new(),
+            hostname: self
+                .world
+                .machine(host)
+                .map(|machine| machine.config().hostname.clone())
+                .unwrap_or_default(),
             human_nodename: String::new(),
             shard: Some(shards[host % masters]),
             flags: if is_master { NodeFlags::MASTER } else { NodeFlags::REPLICA },
@@ -248,7 +274,7 @@ impl<'a> Run<'a> {
     }
 
     /// Waits until all running nodes agree.
-    fn converge(&mut self, stage: &'static str) -> Result<(), Violation> {
+    pub(super) fn converge(&mut self, stage: &'static str) -> Result<(), Violation> {
         let deadline_ms = self.world.now_ms + CONVERGE_MS;
         loop {
             self.world.run_for(500)?;
@@ -266,7 +292,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn violation(&self, checker: &'static str, detail: String) -> Violation {
+    pub(super) fn violation(&self, checker: &'static str, detail: String) -> Violation {
         Violation { checker, at_ms: self.world.now_ms - self.start_ms, detail }
     }
 
@@ -359,8 +385,8 @@ impl<'a> Run<'a> {
         let (host, other, choice) = (rng.usize(..hosts), rng.usize(..hosts), rng.u8(..100));
         let stall_ms = rng.i64(100..self.world.config.node_timeout_ms * 3);
         match choice {
-            0..15 => self.crash(host, HostState::Crashed),
-            15..20 => return self.restart(host),
+            0..10 => self.crash(host, HostState::Crashed),
+            10..20 => return self.restart(host),
             20..25 => self.crash_masters(),
             25..40 => self.crash(host, HostState::Unreachable),
             40..55 if host != other => {
@@ -395,13 +421,16 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The process crashes, and is restarted after a short time.
+    /// The process crashes, and is restarted after a short time, sometimes without its data.
     fn restart(&mut self, host: Host) -> Result<(), Violation> {
         if !self.world.is_running(host) {
             return Ok(());
         }
         self.world.crash(host, HostState::Crashed);
-        let pause_ms = self.world.rng.i64(20..500);
+        if self.world.rng.u8(..3) == 0 {
+            self.world.nodes[host].server.writes.clear();
+        }
+        let pause_ms = self.world.rng.i64(20..800);
         self.world.run_for(pause_ms)?;
         self.world.start_process(host);
         Ok(())
@@ -467,11 +496,11 @@ impl<'a> Run<'a> {
     fn repair(&mut self, fault: Fault) {
         match fault {
             Fault::Down(host) => {
-                // Some hosts get a new address. Only one at a time, because nodes that get new addresses while they
-                // are separated would never find each other again.
-                let others_run = (0..self.hosts()).all(|other| other == host || self.world.is_running(other));
-                if others_run && self.world.rng.bool() {
-                    self.world.move_host(host);
+                let other = self.world.rng.usize(..self.hosts());
+                match self.world.rng.u8(..3) {
+                    0 => self.world.move_host(host),
+                    1 if !self.world.is_running(other) => self.world.swap_addresses(host, other),
+                    _ => {}
                 }
                 self.world.start_process(host);
             }

@@ -1,12 +1,10 @@
 //! The simulated hosts with their state machines, disks and servers, and the event queue.
 
 use super::check::{Checker, Violation};
+use super::data::Server;
 use super::net::{Delays, End, Host, Network};
-use super::writes::{CHECK_INTERVAL_MS, OperatorChanges};
-use crate::{
-    Action, Config, Cx, Event, LinkId, Machine, MasterLink, NodeFlags, NodeId, NodeIp, NodesConf,
-    RefusalEvidence, ReplicationFacts,
-};
+use super::writes::{CHECK_INTERVAL_MS, Expectations, OperatorChanges};
+use crate::{Action, Config, Cx, Event, LinkId, Machine, NodeId, NodeIp, NodesConf, Seed};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -22,15 +20,22 @@ pub struct WorldConfig {
     pub breaks_per_million: u32,
     /// How many of a million messages arrive twice.
     pub duplicates_per_million: u32,
-    /// Hosts that behave like Redis: they support no leases, and do not take refused connections as evidence.
+    /// Hosts that behave like Redis: they use no leases, and copy an empty master.
     pub stock: Vec<bool>,
+    /// Hosts behind a proxy, which changes source ports, and closes connections in order whenever they break.
+    pub proxied: Vec<bool>,
+    /// The nodes have a name for all hosts in `cluster-seeds`. Otherwise, each one announces its host name.
+    pub has_seeds: bool,
     pub validity_factor: i64,
+    pub allow_replica_migration: bool,
     /// Print the logs of the nodes.
     pub verbose: bool,
 }
 
 const BUS_PORT: u16 = 16379;
 const CLIENT_PORT: u16 = 6379;
+/// The name that resolves to all hosts.
+const SEED_NAME: &str = "all-nodes";
 /// The time after which an attempt to connect fails without a reply.
 const CONNECT_TIMEOUT_MS: i64 = 3000;
 /// The simulated disk syncs each write within this time.
@@ -39,6 +44,10 @@ pub(super) const SYNC_MS: i64 = 150;
 const START_MS: i64 = 1_000_000;
 /// The maximum difference between the speeds of a steady clock and of time, in millionths.
 const DRIFT_PPM_MAX: i64 = 20_000;
+
+fn host_name(host: Host) -> String {
+    format!("node-{host}")
+}
 
 /// The state of a host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,15 +77,6 @@ impl Disk {
     }
 }
 
-/// The replication state of a server.
-#[derive(Default)]
-struct Server {
-    offset: u64,
-    follows: Option<NodeId>,
-    link: MasterLink,
-    paused: bool,
-}
-
 pub(super) struct Node {
     pub machine: Option<Machine>,
     pub id: NodeId,
@@ -91,15 +91,8 @@ pub(super) struct Node {
     ip: NodeIp,
     incoming: u64,
     disk: Disk,
-    server: Server,
+    pub server: Server,
     rng: fastrand::Rng,
-}
-
-impl Node {
-    /// Returns whether writes are paused for a manual failover.
-    pub fn is_paused(&self) -> bool {
-        self.server.paused
-    }
 }
 
 enum SimEvent {
@@ -108,7 +101,8 @@ enum SimEvent {
     ConnectArrived { connection: u64 },
     ConnectTimeout { connection: u64 },
     Arrival { connection: u64, sender: usize },
-    Broken { host: Host, process: u32, link: LinkId },
+    Broken { end: End, is_orderly: bool },
+    Resolved { host: Host, ip: NodeIp, bus_port: u16 },
     Paused { host: Host, process: u32 },
 }
 
@@ -149,6 +143,7 @@ pub struct World {
     pub steps: u64,
     pub(super) nodes: Vec<Node>,
     pub(super) operator_changes: OperatorChanges,
+    pub(super) expectations: Expectations,
     queue: BinaryHeap<Reverse<QueuedEvent>>,
     serial: u64,
     violation: Option<Violation>,
@@ -165,6 +160,7 @@ impl World {
             steps: 0,
             nodes: Vec::new(),
             operator_changes: OperatorChanges::default(),
+            expectations: Expectations::default(),
             queue: BinaryHeap::new(),
             serial: 0,
             violation: None,
@@ -201,11 +197,18 @@ impl World {
     }
 
     fn machine_config(&self, host: Host) -> Config {
-        let evidence = RefusalEvidence::for_node_timeout(self.config.node_timeout_ms);
         Config {
             node_timeout_ms: self.config.node_timeout_ms,
-            refusal_evidence: evidence.filter(|_| !self.config.stock[host]),
+            speaks_like_redis: self.config.stock[host],
+            hostname: if self.config.has_seeds { String::new() } else { host_name(host) },
+            seeds: self
+                .config
+                .has_seeds
+                .then(|| Seed { host: SEED_NAME.to_owned(), bus_port: None })
+                .into_iter()
+                .collect(),
             replica_validity_factor: self.config.validity_factor,
+            allow_replica_migration: self.config.allow_replica_migration,
             tcp_port: CLIENT_PORT,
             bus_port: BUS_PORT,
             ..Config::default()
@@ -215,11 +218,36 @@ impl World {
     /// Gives a host a new address that no other host has had.
     pub(super) fn move_host(&mut self, host: Host) {
         self.network.addresses.retain(|_, other| *other != host);
-        self.serial += 1;
-        let [_, b, c, d] = (self.serial as u32).to_be_bytes();
+        let [_, b, c, d] = (self.next_serial() as u32).to_be_bytes();
         let ip = NodeIp::from(std::net::IpAddr::from([10, b, c, d]));
         self.nodes[host].ip = ip;
         self.network.addresses.insert((ip, BUS_PORT), host);
+    }
+
+    /// Gives each of two hosts the address of the other.
+    pub(super) fn swap_addresses(&mut self, one: Host, other: Host) {
+        for (host, ip) in [(one, self.ip(other)), (other, self.ip(one))] {
+            self.nodes[host].ip = ip;
+            self.network.addresses.insert((ip, BUS_PORT), host);
+        }
+    }
+
+    fn resolve(&mut self, host: Host, name: &str, bus_port: u16) {
+        for found in (0..self.nodes.len()).filter(|found| name == SEED_NAME || name == host_name(*found)) {
+            let delay_ms = self.delay();
+            self.push(delay_ms, SimEvent::Resolved { host, ip: self.ip(found), bus_port });
+        }
+    }
+
+    /// Returns a number that is greater than all before.
+    pub(super) fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    /// Whether the process of a host is running and not stopped.
+    pub(super) fn is_awake(&self, host: Host) -> bool {
+        self.is_running(host) && self.nodes[host].stalled_until_ms <= self.now_ms
     }
 
     pub(super) fn ip(&self, host: Host) -> NodeIp {
@@ -249,9 +277,7 @@ impl World {
         node.process += 1;
         node.state = HostState::Running;
         node.stalled_until_ms = 0;
-        node.server.link = MasterLink::Never;
-        node.server.follows = None;
-        node.server.paused = false;
+        node.server.restart();
         let process = node.process;
         let mut out = Vec::new();
         let mut cx = Cx { now_ms, steady_ms, rng: &mut node.rng, out: &mut out };
@@ -268,6 +294,7 @@ impl World {
         let first_tick_ms = self.rng.i64(0..tick_ms);
         self.push(first_tick_ms, SimEvent::Tick { host, process });
         self.carry_out(host, out);
+        self.step(host, Event::Replication(self.facts(host)));
     }
 
     /// Replaces the nodes.conf of a host, before its first tick.
@@ -290,32 +317,52 @@ impl World {
         disk.sync(if is_all_there { self.now_ms } else { self.now_ms - SYNC_MS });
         disk.written.clear();
         self.checker.crashed(host);
-        for id in self.network.of_host(host) {
-            let Some(connection) = self.network.close(id) else { continue };
+        for replica in self.linked_replicas(host) {
+            self.nodes[replica].server.lose_link();
+        }
+        let process = self.nodes[host].process;
+        for id in self.network.of_process(host, process) {
             if state == HostState::Crashed {
-                self.break_links(
-                    connection.ends.into_iter().flatten().filter(|end| end.host != host).collect(),
-                );
-            } else {
-                // Other nodes are not informed. Their ends of the connection remain until they time out.
-                let survivors = connection.ends.into_iter().flatten().filter(|end| end.host != host);
-                for end in survivors {
-                    let hanging = self.network.open(end, connection.target);
-                    self.push(CONNECT_TIMEOUT_MS * 10, SimEvent::ConnectTimeout { connection: hanging });
-                }
+                self.close_by_kernel(host, id);
+                continue;
+            }
+            // Other nodes are not informed. Their ends of the connection remain until they time out.
+            let Some(connection) = self.network.close(id) else { continue };
+            for end in connection.ends.into_iter().flatten().filter(|end| end.host != host) {
+                let hanging = self.network.open(end, connection.target);
+                self.push(CONNECT_TIMEOUT_MS * 10, SimEvent::ConnectTimeout { connection: hanging });
             }
         }
+    }
+
+    /// Closes a connection of a process that has ended. The other side sees this after the messages that are on their way.
+    fn close_by_kernel(&mut self, host: Host, id: u64) {
+        let Some(connection) = self.network.connections.get(&id) else { return };
+        let [Some(opener), Some(accepted)] = connection.ends else {
+            self.network.close(id);
+            return;
+        };
+        let (sender, end) = if opener.host == host { (0, opener) } else { (1, accepted) };
+        self.network.by_link.remove(&(host, end.link));
+        self.transmit(id, sender, None);
+    }
+
+    /// Removes the files of a host whose process has ended.
+    pub(super) fn erase_disk(&mut self, host: Host) {
+        self.nodes[host].disk = Disk::default();
+        self.nodes[host].server = Server::default();
+        self.checker.erased(host);
     }
 
     /// Simulates a firewall on the host that refuses all connections, while the process continues. The process gets no
     /// messages, and other nodes get refusals.
     pub(super) fn refuse(&mut self, host: Host) {
         self.network.refusing.insert(host);
-        for id in self.network.of_host(host) {
+        for id in self.network.of_process(host, self.nodes[host].process) {
             let Some(connection) = self.network.close(id) else { continue };
             let (own, others): (Vec<End>, Vec<End>) =
                 connection.ends.into_iter().flatten().partition(|end| end.host == host);
-            self.break_links(others);
+            self.break_links(others, self.config.proxied[host]);
             for end in own {
                 let hanging = self.network.open(end, connection.target);
                 self.push(CONNECT_TIMEOUT_MS * 10, SimEvent::ConnectTimeout { connection: hanging });
@@ -323,10 +370,10 @@ impl World {
         }
     }
 
-    fn break_links(&mut self, ends: Vec<End>) {
+    fn break_links(&mut self, ends: Vec<End>, is_orderly: bool) {
         for end in ends {
             let delay_ms = self.delay();
-            self.push(delay_ms, SimEvent::Broken { host: end.host, process: end.process, link: end.link });
+            self.push(delay_ms, SimEvent::Broken { end, is_orderly });
         }
     }
 
@@ -376,17 +423,13 @@ impl World {
             }
             SimEvent::Tick { host, process } => self.tick(host, process),
             SimEvent::ConnectArrived { connection } => self.connect_arrived(connection),
-            SimEvent::ConnectTimeout { connection } => self.connect_failed(connection, false),
+            SimEvent::ConnectTimeout { connection } => self.connect_failed(connection),
             SimEvent::Arrival { connection, sender } => self.arrive(connection, sender),
-            SimEvent::Broken { host, process, link } => {
-                if self.nodes[host].process == process {
-                    self.step(host, Event::LinkDown { link });
-                }
-            }
+            SimEvent::Broken { end, is_orderly } => self.end_link(end, is_orderly),
+            SimEvent::Resolved { host, ip, bus_port } => self.step(host, Event::Resolved { ip, bus_port }),
             SimEvent::Paused { host, process } => {
                 if self.nodes[host].process == process {
-                    self.nodes[host].server.paused = true;
-                    let repl_offset = self.nodes[host].server.offset;
+                    let repl_offset = self.nodes[host].server.offset();
                     self.step(host, Event::WritesPaused { repl_offset });
                 }
             }
@@ -396,9 +439,10 @@ impl World {
     /// Returns the host that processes this event. If it is stopped, the event waits.
     fn receiver(&self, event: &SimEvent) -> Option<Host> {
         match event {
-            SimEvent::Tick { host, .. } | SimEvent::Broken { host, .. } | SimEvent::Paused { host, .. } => {
+            SimEvent::Tick { host, .. } | SimEvent::Resolved { host, .. } | SimEvent::Paused { host, .. } => {
                 Some(*host)
             }
+            SimEvent::Broken { end, .. } => Some(end.host),
             SimEvent::Arrival { connection, sender } => {
                 self.network.connections.get(connection)?.ends[1 - sender].map(|end| end.host)
             }
@@ -412,41 +456,10 @@ impl World {
         if self.nodes[host].process != process || !self.is_running(host) {
             return;
         }
-        self.replicate(host);
-        let server = &self.nodes[host].server;
-        let facts = ReplicationFacts { repl_offset: server.offset, master_link: server.link };
-        self.step(host, Event::Replication(facts));
+        self.serve(host);
+        self.step(host, Event::Replication(self.facts(host)));
         self.step(host, Event::Tick);
         self.push(self.config.tick_ms, SimEvent::Tick { host, process });
-    }
-
-    /// Simulates replication: the offset of a master increases, and a replica has the offset of its master while it
-    /// reaches it.
-    fn replicate(&mut self, host: Host) {
-        let now_ms = self.now_ms;
-        let Some(follows) = self.nodes[host].server.follows else {
-            let server = &mut self.nodes[host].server;
-            server.offset += u64::from(!server.paused) * 10;
-            return;
-        };
-        let source = self.host_of(&follows).filter(|&source| {
-            let stalled = self.nodes[source].stalled_until_ms > now_ms;
-            self.is_running(source) && !stalled && self.network.can_talk(host, source)
-        });
-        match source {
-            Some(source) => {
-                let offset = self.nodes[source].server.offset;
-                let server = &mut self.nodes[host].server;
-                server.offset = offset;
-                server.link = MasterLink::Up { last_interaction_ms: now_ms };
-            }
-            None => {
-                let server = &mut self.nodes[host].server;
-                if let MasterLink::Up { last_interaction_ms } = server.link {
-                    server.link = MasterLink::Down { since_ms: last_interaction_ms };
-                }
-            }
-        }
     }
 
     fn connect_arrived(&mut self, id: u64) {
@@ -454,14 +467,14 @@ impl World {
         let [Some(opener), None] = connection.ends else { return };
         let target = self.network.addresses.get(&connection.target).copied();
         if target.is_some_and(|target| self.network.refusing.contains(&target)) {
-            return self.connect_failed(id, true);
+            return self.connect_failed(id);
         }
         let Some(target) = target.filter(|target| self.network.can_talk(opener.host, *target)) else {
             return;
         };
         match self.nodes[target].state {
             HostState::Unreachable => {}
-            HostState::Crashed => self.connect_failed(id, true),
+            HostState::Crashed => self.connect_failed(id),
             HostState::Running => self.accept(id, opener, target),
         }
     }
@@ -476,22 +489,32 @@ impl World {
         }
         self.network.by_link.insert((target, link), id);
         let (peer_ip, local_ip) = (self.ip(opener.host), self.ip(target));
-        self.step(target, Event::IncomingOpened { link, peer_ip, local_ip });
-        self.step(opener.host, Event::LinkUp { link: opener.link });
+        let source_port = id as u16;
+        let seen_port = source_port ^ u16::from(self.has_proxy(&[Some(opener), Some(end)]));
+        self.step(target, Event::IncomingOpened { link, peer_ip, source_port: seen_port, local_ip });
+        self.step(opener.host, Event::LinkUp { link: opener.link, source_port });
     }
 
-    fn connect_failed(&mut self, id: u64, refused: bool) {
+    fn connect_failed(&mut self, id: u64) {
         let unanswered = self.network.connections.get(&id).is_some_and(|c| c.ends[1].is_none());
         if !unanswered {
             return;
         }
         let Some(connection) = self.network.close(id) else { return };
-        let Some(opener) = connection.ends[0] else { return };
-        let link = opener.link;
-        if self.nodes[opener.host].process == opener.process {
-            let event = if refused { Event::ConnectRefused { link } } else { Event::LinkDown { link } };
-            self.step(opener.host, event);
+        if let Some(opener) = connection.ends[0] {
+            self.end_link(opener, false);
         }
+    }
+
+    fn end_link(&mut self, End { host, process, link }: End, is_orderly: bool) {
+        if self.nodes[host].process == process {
+            self.step(host, if is_orderly { Event::LinkClosed { link } } else { Event::LinkDown { link } });
+        }
+    }
+
+    /// Whether a connection passes a proxy.
+    fn has_proxy(&self, ends: &[Option<End>; 2]) -> bool {
+        ends.iter().flatten().any(|end| self.config.proxied[end.host])
     }
 
     fn arrive(&mut self, id: u64, sender: usize) {
@@ -503,9 +526,19 @@ impl World {
         }
         let Some(connection) = self.network.connections.get_mut(&id) else { return };
         let Some((_, frame)) = connection.in_flight[sender].pop_front() else { return };
+        let Some(frame) = frame else {
+            self.network.close(id);
+            return self.end_link(to, true);
+        };
+        if self.nodes[to.host].process != to.process {
+            return;
+        }
         if self.rng.u32(..1_000_000) < self.config.breaks_per_million {
             if let Some(connection) = self.network.close(id) {
-                self.break_links(connection.ends.into_iter().flatten().collect());
+                self.break_links(
+                    connection.ends.into_iter().flatten().collect(),
+                    self.has_proxy(&connection.ends),
+                );
             }
             return;
         }
@@ -546,8 +579,7 @@ impl World {
         Some(result)
     }
 
-    /// Checks `stock-is-given-time`: while there is a Redis master, a node is marked as PFAIL only after it has been
-    /// silent for the node timeout.
+    /// Checks `timeout-is-respected`: a node is marked as PFAIL only after it has been silent for the node timeout.
     fn check_node_timeout(&mut self, host: Host, actions: &[Action]) {
         for action in actions {
             let Action::Log { text, .. } = action else { continue };
@@ -555,12 +587,9 @@ impl World {
             let failing = rest.split(' ').next().and_then(|id| NodeId::parse(id.as_bytes()));
             let Some(failing) = failing.and_then(|id| self.host_of(&id)) else { continue };
             let silent_ms = self.now_ms - self.nodes[host].received_ms[failing];
-            let ranges = self.machine(host).map(Machine::slot_ranges).unwrap_or_default();
-            let is_stock = |id: &NodeId| self.host_of(id).is_some_and(|host| self.config.stock[host]);
-            let has_stock_master = ranges.iter().any(|range| is_stock(&range.master.id));
-            if has_stock_master && silent_ms < self.config.node_timeout_ms {
+            if silent_ms < self.config.node_timeout_ms {
                 let detail = format!("node {host} marked node {failing} as PFAIL after {silent_ms} ms");
-                self.fail("stock-is-given-time", detail);
+                self.fail("timeout-is-respected", detail);
             }
         }
     }
@@ -577,20 +606,16 @@ impl World {
                 Action::Connect { link, ip, bus_port } => self.connect(host, link, (ip, bus_port)),
                 Action::Send { link, frame } => self.send(host, link, frame),
                 Action::Close { link } => self.close_link(host, link),
-                Action::ReplicateFrom { node, .. } => {
-                    let server = &mut self.nodes[host].server;
-                    if server.follows != Some(node) {
-                        server.link = MasterLink::Never;
-                    }
-                    server.follows = Some(node);
-                }
-                Action::BecomeMaster => self.nodes[host].server.follows = None,
+                Action::Resolve { host: name, bus_port } => self.resolve(host, &name, bus_port),
+                Action::ReplicateFrom { node, ip, .. } => self.nodes[host].server.follow(Some((node, ip))),
+                Action::BecomeMaster => self.nodes[host].server.follow(None),
                 Action::PauseWrites { .. } => {
+                    self.nodes[host].server.is_paused = true;
                     let process = self.nodes[host].process;
                     let delay_ms = self.rng.i64(0..20);
                     self.push(delay_ms, SimEvent::Paused { host, process });
                 }
-                Action::ResumeWrites => self.nodes[host].server.paused = false,
+                Action::ResumeWrites => self.nodes[host].server.is_paused = false,
                 Action::Log { level, text } if self.config.verbose => {
                     let at_ms = self.now_ms - START_MS;
                     println!(
@@ -629,10 +654,15 @@ impl World {
 
     fn send(&mut self, host: Host, link: LinkId, frame: Arc<[u8]>) {
         let Some(id) = self.network.by_link.get(&(host, link)).copied() else { return };
-        let delay_ms = self.delay();
-        let now_ms = self.now_ms;
-        let Some(connection) = self.network.connections.get_mut(&id) else { return };
+        let Some(connection) = self.network.connections.get(&id) else { return };
         let sender = usize::from(connection.ends[0].is_none_or(|end| end.host != host || end.link != link));
+        self.transmit(id, sender, Some(frame));
+    }
+
+    /// Sends a message from one end of a connection, or with `None` the orderly close.
+    fn transmit(&mut self, id: u64, sender: usize, frame: Option<Arc<[u8]>>) {
+        let (delay_ms, now_ms) = (self.delay(), self.now_ms);
+        let Some(connection) = self.network.connections.get_mut(&id) else { return };
         let at_ms = (now_ms + delay_ms).max(connection.last_arrival_ms[sender]);
         connection.last_arrival_ms[sender] = at_ms;
         connection.in_flight[sender].push_back((at_ms, frame));
@@ -643,65 +673,6 @@ impl World {
         let Some(id) = self.network.by_link.get(&(host, link)).copied() else { return };
         let Some(connection) = self.network.close(id) else { return };
         let others = connection.ends.into_iter().flatten().filter(|end| (end.host, end.link) != (host, link));
-        self.break_links(others.collect());
-    }
-
-    /// Returns an error if the running nodes do not agree, or if the cluster is not ok.
-    pub(super) fn agreement(&self) -> Result<(), String> {
-        let running: Vec<Host> = (0..self.nodes.len()).filter(|host| self.is_running(*host)).collect();
-        let ids: Vec<NodeId> = running.iter().map(|host| self.nodes[*host].id).collect();
-        let mut first: Option<Vec<_>> = None;
-        for &host in &running {
-            let Some(machine) = self.machine(host) else { continue };
-            if !machine.is_state_ok() {
-                return Err(format!("the cluster state is not ok for node {host}"));
-            }
-            let view = self.view(host, machine, &ids)?;
-            match &first {
-                None => first = Some(view),
-                Some(first) if *first != view => {
-                    return Err(format!("node {host} has other roles or slots than node {}", running[0]));
-                }
-                Some(_) => {}
-            }
-        }
-        self.check_owners(&running)
-    }
-
-    /// Returns the roles, masters and slots of the running nodes, as one node sees them.
-    fn view(&self, host: Host, machine: &Machine, ids: &[NodeId]) -> Result<Vec<String>, String> {
-        let mut view = Vec::new();
-        for id in ids {
-            let Some(node) = machine.node(id) else { return Err(format!("node {host} does not know {id}")) };
-            if node.flags.any(NodeFlags::FAILING) || !node.connected {
-                return Err(format!("node {host} does not reach {id} ({})", node.flags));
-            }
-            view.push(format!("{id} {} {:?}", node.is_master(), node.master));
-        }
-        let ranges = machine.slot_ranges();
-        view.extend(ranges.iter().map(|range| format!("{:?} {}", range.slots, range.master.id)));
-        Ok(view)
-    }
-
-    /// Checks that the owner of each slot is running, and that all running masters have different epochs.
-    fn check_owners(&self, running: &[Host]) -> Result<(), String> {
-        let Some(machine) = running.first().and_then(|host| self.machine(*host)) else { return Ok(()) };
-        for range in machine.slot_ranges() {
-            let alive = self.host_of(&range.master.id).is_some_and(|host| self.is_running(host));
-            if !alive {
-                return Err(format!("the owner of the slots {:?} is not running", range.slots));
-            }
-        }
-        let mut epochs: Vec<_> = running
-            .iter()
-            .filter_map(|host| self.machine(*host))
-            .filter(|machine| machine.is_master())
-            .map(Machine::config_epoch)
-            .collect();
-        epochs.sort();
-        match epochs.windows(2).find(|pair| pair[0] == pair[1]) {
-            Some(pair) => Err(format!("two masters have {:?}", pair[0])),
-            None => Ok(()),
-        }
+        self.break_links(others.collect(), self.config.stock[host] || self.has_proxy(&connection.ends));
     }
 }

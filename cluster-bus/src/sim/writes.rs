@@ -1,4 +1,4 @@
-//! Checks that two masters never accept writes for the same slot.
+//! Checks which masters accept writes: never two for the same slot, and always those that are expected to.
 
 use super::net::Host;
 use super::world::World;
@@ -18,20 +18,32 @@ pub(super) struct OperatorChanges {
     pub forced: bool,
 }
 
+/// What must hold during the current disturbance.
+#[derive(Default)]
+pub(super) struct Expectations {
+    /// No node drops a write (`data-is-kept`).
+    pub keeps_data: bool,
+    /// These masters accept writes at all times (`healthy-master-writes`).
+    pub writers: Vec<Host>,
+}
+
 impl World {
     /// Returns whether this host accepts writes of clients.
-    fn accepts_writes(&self, host: Host) -> bool {
+    pub(super) fn accepts_writes(&self, host: Host) -> bool {
         let node = &self.nodes[host];
-        let is_awake = self.is_running(host) && node.stalled_until_ms <= self.now_ms;
-        node.machine.as_ref().filter(|_| is_awake && !node.is_paused()).is_some_and(|machine| {
-            let has_lease = !machine.needs_lease() || self.steady_ms(host) < machine.writes_until_ms();
-            machine.is_master() && machine.is_state_ok() && has_lease
-        })
+        node.machine.as_ref().filter(|_| self.is_awake(host) && !node.server.is_paused).is_some_and(
+            |machine| {
+                let has_lease = !machine.needs_lease() || self.steady_ms(host) < machine.writes_until_ms();
+                machine.is_master() && machine.is_state_ok() && has_lease
+            },
+        )
     }
 
-    /// Checks `one-writer`. With Redis nodes, there can be two masters, as in Redis. Then `stock-is-given-time` is
-    /// checked instead.
+    /// Checks `healthy-master-writes` and `one-writer`. With Redis nodes, there can be two masters, as in Redis.
     pub(super) fn check_writers(&mut self) {
+        if let Some(host) = self.expectations.writers.iter().find(|host| !self.accepts_writes(**host)) {
+            return self.fail("healthy-master-writes", format!("node {host} accepts no writes"));
+        }
         if self.operator_changes.forced || self.config.stock.contains(&true) {
             return;
         }

@@ -2,11 +2,12 @@
 //!
 //! Each has a head of 8 bytes (total length, type, zeros), and a payload that is padded to a multiple of eight bytes.
 //! Redis and Valkey share the types 0 to 3, but use type 4 for different things. So type 4 and all greater ones are
-//! ignored, and never sent.
+//! ignored, and never sent, except for two that only Balas nodes get.
 
 use super::header::id_at;
 use super::{WireError, u16_at, u32_at, u64_at};
-use crate::id::{NodeId, ShardId};
+use crate::id::{ID_LEN, NodeId, ShardId};
+use protocol::Slot;
 
 const HEAD_LEN: usize = 8;
 
@@ -14,9 +15,18 @@ const HOSTNAME: u16 = 0;
 const HUMAN_NODENAME: u16 = 1;
 const FORGOTTEN_NODE: u16 = 2;
 const SHARD_ID: u16 = 3;
+const MIGRATING: u16 = 0xba50;
+const IMPORTING: u16 = 0xba51;
+
+/// The direction in which the keys of an open slot move.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Direction {
+    Migrating,
+    Importing,
+}
 
 /// A ping extension.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum Extension<'a> {
     /// The announced host name. Redis 7.0 and later support it.
     Hostname(&'a [u8]),
@@ -27,6 +37,8 @@ pub enum Extension<'a> {
     ForgottenNode { node: NodeId, ttl_s: u64 },
     /// The sender's shard. Redis 7.2 and later always send it.
     ShardId(ShardId),
+    /// The slots that the sender is migrating to `node`, or importing from it.
+    OpenSlots { direction: Direction, node: NodeId, slots: Vec<Slot> },
     /// An unknown extension. It is not encoded.
     Unknown { extension_type: u16 },
 }
@@ -40,7 +52,9 @@ impl<'a> Extension<'a> {
         if (len as usize) < HEAD_LEN || len % 8 != 0 {
             return Err(bad);
         }
-        let end = at.checked_add(len as usize).filter(|end| *end <= frame.len()).ok_or(bad)?;
+        let Some(end) = at.checked_add(len as usize).filter(|end| *end <= frame.len()) else {
+            return Err(bad);
+        };
         let payload = &frame[at + HEAD_LEN..end];
         // Fields are read from `inside`, which ends with this extension.
         let inside = &frame[..end];
@@ -54,6 +68,17 @@ impl<'a> Extension<'a> {
             SHARD_ID => {
                 let id = payload.get(..40).and_then(ShardId::parse);
                 Extension::ShardId(id.ok_or(WireError::BadNodeId { at: at + HEAD_LEN })?)
+            }
+            MIGRATING | IMPORTING => {
+                let direction =
+                    if extension_type == MIGRATING { Direction::Migrating } else { Direction::Importing };
+                let count_at = at + HEAD_LEN + ID_LEN;
+                let slot = |nth| u16_at(inside, count_at + 2 + nth * 2).ok().and_then(Slot::new);
+                let slots = (0..usize::from(u16_at(inside, count_at)?))
+                    .map(slot)
+                    .collect::<Option<_>>()
+                    .ok_or(bad)?;
+                Extension::OpenSlots { direction, node: id_at(inside, at + HEAD_LEN)?, slots }
             }
             _ => Extension::Unknown { extension_type },
         };
@@ -73,6 +98,15 @@ impl<'a> Extension<'a> {
                 encode_one(FORGOTTEN_NODE, &[node.as_bytes(), &ttl_s.to_be_bytes()], out);
             }
             Extension::ShardId(id) => encode_one(SHARD_ID, &[id.as_bytes()], out),
+            Extension::OpenSlots { direction, node, slots } => {
+                let extension_type = if *direction == Direction::Migrating { MIGRATING } else { IMPORTING };
+                let numbers: Vec<u8> = slots.iter().flat_map(|slot| slot.get().to_be_bytes()).collect();
+                encode_one(
+                    extension_type,
+                    &[node.as_bytes(), &(slots.len() as u16).to_be_bytes(), &numbers],
+                    out,
+                );
+            }
             Extension::Unknown { .. } => {}
         }
     }

@@ -1,7 +1,7 @@
 //! Splitting of a byte stream into frames, which contain one message each.
 
 use super::header::{HEADER_LEN, SIGNATURE};
-use super::lease::LEASE_LEN;
+use super::short::SHORT_LEN;
 use super::{WireError, u32_at};
 
 /// The default maximum length of a frame: the largest message that a client can publish, and enough space for the
@@ -20,7 +20,7 @@ pub fn frame_len(stream: &[u8], max: usize) -> Result<Option<usize>, WireError> 
     }
     let len = u32_at(stream, 4)?;
     match len as usize {
-        short if short < HEADER_LEN && short != LEASE_LEN => Err(WireError::TooShort { len }),
+        short if short < HEADER_LEN && short != SHORT_LEN => Err(WireError::TooShort { len }),
         long if long > max => Err(WireError::TooLong { len, max }),
         fits => Ok(Some(fits)),
     }

@@ -5,7 +5,7 @@ use crate::flags::NodeFlags;
 use crate::id::{Epoch, ID_LEN, NodeId, NodeIp};
 use crate::slot_set::SlotBitmap;
 
-/// The length of the header. Only lease messages are shorter.
+/// The length of the header. Only [short messages](super::ShortMessage) are shorter.
 pub const HEADER_LEN: usize = 2256;
 
 pub(super) const SIGNATURE: &[u8; 4] = b"RCmb";
@@ -25,7 +25,11 @@ const SLOTS: usize = 80;
 const MASTER: usize = 2128;
 const IP: usize = 2168;
 const EXTENSIONS: usize = 2214;
-/// The end of the 30 bytes that are reserved in Redis, which sends zeros and does not read them.
+// The next five fields are among the 30 bytes that are reserved in Redis, which sends zeros and does not read them.
+const BALAS: usize = 2230;
+const RUN_ID: usize = 2232;
+const SOURCE_PORT: usize = 2240;
+const ELECTION: usize = 2242;
 const LEASES: usize = 2244;
 const SECOND_PORT: usize = 2246;
 const BUS_PORT: usize = 2248;
@@ -35,13 +39,15 @@ const MESSAGE_FLAGS: usize = 2253;
 
 /// The value of the field `LEASES` if the sender grants leases.
 const GRANTS_LEASES: u16 = 0x1ea5;
+/// The value of the field `BALAS` if the header has [`BalasFields`].
+const HAS_BALAS_FIELDS: u16 = 0xba1a;
 
 /// Returns the number of a frame's message type, which can be unknown.
 pub fn raw_type(frame: &[u8]) -> Option<u16> {
     u16_at(frame, TYPE).ok()
 }
 
-/// Returns the ID of a frame's sender. `None` if the frame has no valid one, as in a [lease message](super::LeaseMessage).
+/// Returns the ID of a frame's sender. `None` if the frame has no valid one, as in a [short message](super::ShortMessage).
 pub fn raw_sender(frame: &[u8]) -> Option<NodeId> {
     id_at(frame, SENDER).ok()
 }
@@ -53,19 +59,60 @@ pub struct MessageFlags {
     pub paused: bool,
     /// Receivers should vote although the master has not failed.
     pub force_ack: bool,
+    /// The sender understands ping extensions. Redis sends none to a node before it has seen this flag.
+    pub ext_data: bool,
+}
+
+/// The fields of the header that Redis does not have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BalasFields {
+    /// A random number, which is different for each process of a node.
+    pub run_id: u64,
+    /// In a heartbeat: the port of the side that has opened the link, as the sender sees it. Otherwise 0.
+    pub source_port: u16,
+    /// The sender has requested votes, and can still win with them.
+    pub is_candidate: bool,
+    /// The cause of its election is the end of its master's process.
+    pub is_early: bool,
+}
+
+impl BalasFields {
+    const CANDIDATE: u8 = 1;
+    const EARLY: u8 = 2;
+
+    fn decode(frame: &[u8]) -> Result<Option<BalasFields>, WireError> {
+        let election = field::<1>(frame, ELECTION)?[0];
+        let fields = BalasFields {
+            run_id: u64_at(frame, RUN_ID)?,
+            source_port: u16_at(frame, SOURCE_PORT)?,
+            is_candidate: election & Self::CANDIDATE != 0,
+            is_early: election & Self::EARLY != 0,
+        };
+        Ok((u16_at(frame, BALAS)? == HAS_BALAS_FIELDS).then_some(fields))
+    }
+
+    fn election_byte(self) -> u8 {
+        u8::from(self.is_candidate) * Self::CANDIDATE + u8::from(self.is_early) * Self::EARLY
+    }
 }
 
 impl MessageFlags {
     const PAUSED: u8 = 1;
     const FORCE_ACK: u8 = 2;
-    pub(super) const EXT_DATA: u8 = 4;
+    const EXT_DATA: u8 = 4;
 
     fn from_byte(byte: u8) -> MessageFlags {
-        MessageFlags { paused: byte & Self::PAUSED != 0, force_ack: byte & Self::FORCE_ACK != 0 }
+        MessageFlags {
+            paused: byte & Self::PAUSED != 0,
+            force_ack: byte & Self::FORCE_ACK != 0,
+            ext_data: byte & Self::EXT_DATA != 0,
+        }
     }
 
     fn byte(self) -> u8 {
-        u8::from(self.paused) * Self::PAUSED + u8::from(self.force_ack) * Self::FORCE_ACK
+        u8::from(self.paused) * Self::PAUSED
+            + u8::from(self.force_ack) * Self::FORCE_ACK
+            + u8::from(self.ext_data) * Self::EXT_DATA
     }
 }
 
@@ -88,8 +135,9 @@ pub struct Header<'a> {
     pub port: u16,
     /// The client port for the other transport.
     pub second_port: u16,
-    /// The sender supports [lease messages](super::LeaseMessage).
+    /// The sender supports [lease messages](super::ShortMessage).
     pub grants_leases: bool,
+    pub balas: Option<BalasFields>,
     pub bus_port: u16,
     pub flags: NodeFlags,
     /// The cluster state is ok for the sender.
@@ -139,6 +187,7 @@ impl<'a> Header<'a> {
             port: u16_at(frame, PORT)?,
             second_port: u16_at(frame, SECOND_PORT)?,
             grants_leases: u16_at(frame, LEASES)? == GRANTS_LEASES,
+            balas: BalasFields::decode(frame)?,
             bus_port: u16_at(frame, BUS_PORT)?,
             flags: NodeFlags::from_bits(u16_at(frame, FLAGS)?),
             state_ok: field::<1>(frame, STATE)?[0] == 0,
@@ -171,6 +220,12 @@ impl<'a> Header<'a> {
         put(EXTENSIONS, &extensions.to_be_bytes());
         if self.grants_leases {
             put(LEASES, &GRANTS_LEASES.to_be_bytes());
+        }
+        if let Some(fields) = self.balas {
+            put(BALAS, &HAS_BALAS_FIELDS.to_be_bytes());
+            put(RUN_ID, &fields.run_id.to_be_bytes());
+            put(SOURCE_PORT, &fields.source_port.to_be_bytes());
+            put(ELECTION, &[fields.election_byte()]);
         }
         put(SECOND_PORT, &self.second_port.to_be_bytes());
         put(BUS_PORT, &self.bus_port.to_be_bytes());

@@ -1,7 +1,7 @@
 //! The messages of the cluster bus, version 1 (`RCmb`), as in Redis 7.0 and 7.2.
 //!
 //! Every message has a header of [`HEADER_LEN`] bytes, with the sender, its slots and its epochs, and a body that
-//! depends on the type. All integers are big-endian. `docs/cluster-bus.md` contains all fields. Only [`LeaseMessage`]
+//! depends on the type. All integers are big-endian. `docs/cluster-bus.md` contains all fields. Only [`ShortMessage`]
 //! has another format.
 //!
 //! **Invariant:** decoding never panics, and its allocations are limited by the length of the message.
@@ -12,17 +12,17 @@ mod ext;
 mod frame;
 mod gossip;
 mod header;
-mod lease;
+mod short;
 #[cfg(test)]
 mod tests;
 
 pub use body::{Body, Heartbeat};
 pub use error::WireError;
-pub use ext::Extension;
+pub use ext::{Direction, Extension};
 pub use frame::{DEFAULT_MAX_FRAME_BYTES, Deframer, frame_len};
 pub use gossip::{GOSSIP_LEN, Gossip};
-pub use header::{HEADER_LEN, Header, MessageFlags, raw_sender, raw_type};
-pub use lease::LeaseMessage;
+pub use header::{BalasFields, HEADER_LEN, Header, MessageFlags, raw_sender, raw_type};
+pub use short::ShortMessage;
 
 use std::fmt;
 use std::sync::Arc;

@@ -45,13 +45,17 @@ prop_compose! {
         slots in slots(), ip in ip(),
         ports in any::<(u16, u16, u16)>(),
         flags in any::<u16>(), bools in any::<(bool, bool, bool, bool)>(),
+        balas in proptest::option::of(any::<(u64, u16, bool, bool)>()),
     ) -> Header<'static> {
         Header {
             sender: ids.0, master: ids.1,
             current_epoch: Epoch(epochs.0), config_epoch: Epoch(epochs.1), repl_offset: epochs.2,
             slots, ip, port: ports.0, second_port: ports.1, bus_port: ports.2,
             flags: NodeFlags::from_bits(flags), state_ok: bools.0, grants_leases: bools.3,
-            message_flags: MessageFlags { paused: bools.1, force_ack: bools.2 },
+            message_flags: MessageFlags { paused: bools.1, force_ack: bools.2, ext_data: true },
+            balas: balas.map(|(run_id, source_port, is_candidate, is_early)| {
+                BalasFields { run_id, source_port, is_candidate, is_early }
+            }),
         }
     }
 }
@@ -72,6 +76,16 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
         text().prop_map(Extension::HumanNodename),
         (node_id(), any::<u64>()).prop_map(|(node, ttl_s)| Extension::ForgottenNode { node, ttl_s }),
         any::<u64>().prop_map(|s| Extension::ShardId(ShardId::random(&mut fastrand::Rng::with_seed(s)))),
+        (any::<bool>(), node_id(), proptest::collection::vec(0..16384u16, 0..9)).prop_map(
+            |(is_source, node, slots)| {
+                let direction = if is_source { Direction::Migrating } else { Direction::Importing };
+                Extension::OpenSlots {
+                    direction,
+                    node,
+                    slots: slots.into_iter().filter_map(protocol::Slot::new).collect(),
+                }
+            }
+        ),
     ]
 }
 
@@ -155,15 +169,18 @@ fn the_length_is_checked_after_eight_bytes() {
 }
 
 #[test]
-fn only_lease_messages_are_shorter_than_a_header() {
-    for message in
-        [LeaseMessage::Request { sent_ms: 7 }, LeaseMessage::Grant { sent_ms: i64::MAX, promise_ms: 3000 }]
-    {
+fn only_short_messages_are_shorter_than_a_header() {
+    for message in [
+        ShortMessage::LeaseRequest { sent_ms: 7 },
+        ShortMessage::LeaseGrant { sent_ms: i64::MAX, promise_ms: 130_000 },
+        ShortMessage::Offset { repl_offset: u64::MAX },
+        ShortMessage::HandOver { repl_offset: 9 },
+    ] {
         let mut frame = message.encode();
         assert_eq!(frame_len(&frame, 1 << 20), Ok(Some(frame.len())));
-        assert_eq!(LeaseMessage::decode(&frame), Some(message));
+        assert_eq!(ShortMessage::decode(&frame), Some(message));
         frame[12] = 0;
-        assert_eq!(LeaseMessage::decode(&frame), None);
+        assert_eq!(ShortMessage::decode(&frame), None);
         assert!(Message::decode(&frame).is_err());
         frame[7] += 1;
         assert_eq!(frame_len(&frame, 1 << 20), Err(WireError::TooShort { len: frame.len() as u32 + 1 }));
@@ -216,6 +233,7 @@ fn plain_header(slots: &SlotSet) -> Header<'_> {
         port: 7000,
         second_port: 0,
         grants_leases: false,
+        balas: None,
         bus_port: 17000,
         flags: NodeFlags::MASTER,
         state_ok: true,

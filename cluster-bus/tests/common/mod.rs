@@ -110,6 +110,7 @@ impl SocketNode {
             }
             Action::ReplicateFrom { .. } => {
                 self.facts.master_link = MasterLink::Up { last_interaction_ms: now_ms() };
+                self.facts.has_history = true;
                 self.actions.push(action);
             }
             other => self.actions.push(other),
@@ -120,11 +121,9 @@ impl SocketNode {
         let address = SocketAddr::new(ip.as_str().parse().unwrap(), bus_port);
         match TcpStream::connect_timeout(&address, Duration::from_millis(200)) {
             Ok(stream) => {
+                let source_port = stream.local_addr().unwrap().port();
                 self.add_connection(link, stream);
-                self.step(Event::LinkUp { link });
-            }
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
-                self.step(Event::ConnectRefused { link });
+                self.step(Event::LinkUp { link, source_port });
             }
             Err(_) => self.step(Event::LinkDown { link }),
         }
@@ -152,7 +151,12 @@ impl SocketNode {
             let link = LinkId::incoming(self.incoming);
             let local_ip = stream.local_addr().unwrap().ip().into();
             self.add_connection(link, stream);
-            self.step(Event::IncomingOpened { link, peer_ip: peer.ip().into(), local_ip });
+            self.step(Event::IncomingOpened {
+                link,
+                peer_ip: peer.ip().into(),
+                source_port: peer.port(),
+                local_ip,
+            });
         }
         if now_ms() - self.last_tick_ms >= 100 {
             self.last_tick_ms = now_ms();

@@ -1,6 +1,7 @@
 //! CLUSTER and its subcommands.
 
 use crate::common::prelude::*;
+use cluster_bus::wire::Direction;
 use cluster_bus::{BumpOutcome, CommandError, Cx as BusCx, Epoch, FailoverMode, Machine, NodeId, NodeView};
 use node::client::wait::Wait;
 use node::cluster::Cluster;
@@ -334,6 +335,14 @@ fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let is = |name: &str| action.eq_ignore_ascii_case(name.as_bytes());
     const INVALID: ReplyError =
         ReplyError::fixed("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP");
+    if cx.session.is(SessionFlags::MASTER) {
+        let direction = [("migrating", Direction::Migrating), ("importing", Direction::Importing)]
+            .into_iter()
+            .find(|(name, _)| is(name));
+        let state = direction.map(|(_, direction)| direction).zip(args.next_opt().and_then(NodeId::parse));
+        cluster.with(|machine, _| machine.set_master_open_slot(slot, state));
+        return reply_ok(cx, Ok(()));
+    }
     let keys = count(cx, slot);
     let result = if is("stable") && args.is_empty() {
         step(cx, cluster, |machine, bus| machine.set_slot_stable(bus, slot))

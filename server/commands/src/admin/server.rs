@@ -48,12 +48,17 @@ fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             how.now = true;
         } else if args.flag("FORCE") {
             how.force = true;
+        } else if args.flag("FAILOVER") {
+            how.failover = true;
         } else {
             return Err(ReplyError::SYNTAX);
         }
     }
     if abort && has_options || save && no_save {
         return Err(ReplyError::SYNTAX);
+    }
+    if how.failover && cx.server.cluster.is_none() {
+        return Err(ReplyError::fixed("ERR SHUTDOWN FAILOVER is only supported in cluster mode."));
     }
     if abort {
         if !cx.server.shutdown.abort() {
@@ -71,8 +76,7 @@ fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(cx.server.data.busy.refusal());
     }
     cx.server.shutdown.ask(how, Some(cx.session.id));
-    // Blocks the client for ever: either the process ends, or the shutdown fails and replies.
-    cx.wait = Some(Wait::Replicas { replicas: usize::MAX, offset: u64::MAX, deadline_ms: None, disks: None });
+    cx.wait = Some(Wait::SHUTDOWN);
     Ok(())
 }
 

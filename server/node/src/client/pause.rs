@@ -10,8 +10,10 @@ pub struct Pause {
     until_ms: AtomicI64,
     /// Reads are paused, too.
     all: AtomicBool,
-    /// The end of the pause of writes for a failover or the shutdown; 0 if there is none.
+    /// The end of the pause of writes for a failover; 0 if there is none.
     handover_until_ms: AtomicI64,
+    /// Writes are paused for the shutdown.
+    is_ending: AtomicBool,
     /// This node is a master and may accept writes only until `lease_until_ms`.
     needs_lease: AtomicBool,
     lease_until_ms: AtomicI64,
@@ -31,9 +33,14 @@ impl Pause {
         self.all.store(false, Relaxed);
     }
 
-    /// Pauses writes until the given time, for failovers and the shutdown. 0 ends the pause.
+    /// Pauses writes until the given time, for failovers. 0 ends the pause.
     pub fn hold_writes_until(&self, until_ms: i64) {
         self.handover_until_ms.store(until_ms, Relaxed);
+    }
+
+    /// Pauses writes until the process ends, or continues them if the shutdown has failed.
+    pub fn set_ending(&self, is_ending: bool) {
+        self.is_ending.store(is_ending, Relaxed);
     }
 
     /// Sets the time until which a master may accept writes, if it needs a
@@ -63,7 +70,7 @@ impl Pause {
         let until_ms = self.until_ms.load(Relaxed);
         let handover_until_ms = self.handover_until_ms.load(Relaxed);
         let until_ms = until_ms.max(handover_until_ms);
-        until_ms != 0 && clock::steady_ms() < until_ms || self.awaits_lease()
+        until_ms != 0 && clock::steady_ms() < until_ms || self.is_ending.load(Relaxed) || self.awaits_lease()
     }
 
     #[inline]

@@ -30,6 +30,15 @@ pub enum Wait {
 }
 
 impl Wait {
+    /// The wait of SHUTDOWN, which lasts for ever: either the process ends, or the shutdown fails and replies.
+    pub const SHUTDOWN: Wait =
+        Wait::Replicas { replicas: usize::MAX, offset: u64::MAX, deadline_ms: None, disks: None };
+
+    /// Whether this is the wait of WAIT or WAITAOF.
+    pub fn is_for_replicas(&self) -> bool {
+        matches!(self, Wait::Replicas { offset, .. } if *offset != u64::MAX)
+    }
+
     /// Whether the client's thread checks again and again if the wait is over.
     pub fn is_polled(&self) -> bool {
         matches!(self, Wait::Replicas { .. } | Wait::Snapshot { .. } | Wait::Unpaused | Wait::Exclusive)

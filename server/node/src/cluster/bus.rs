@@ -6,19 +6,20 @@ use super::identity::HandshakeError;
 use super::link_states::{Protection, Unsent};
 use super::renewal::Proof;
 use super::secure::{FailedAddresses, LinkError, Opened, Security};
+use super::socket::{BusSocket, Ends};
 use crate::client::Mail;
 use crate::config::Settings;
 use crate::os::clock;
 use crate::os::log;
 use cluster_bus::wire::raw_sender;
-use cluster_bus::{Action, Event, LinkId, MasterLink, NodeId, NodeIp, ReplicationFacts};
+use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -26,6 +27,8 @@ use tokio::task::JoinHandle;
 const BACKLOG: i32 = 511;
 /// The interval of the timer, as in Redis.
 const TICK: Duration = Duration::from_millis(100);
+/// How often the replication offset is read while a manual failover waits for it.
+const OFFSET_POLL: Duration = Duration::from_millis(2);
 /// The maximum size of unsent messages per link if `cluster-link-sendbuf-limit` is 0.
 const PENDING_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of accepted links that are not open yet.
@@ -40,13 +43,13 @@ enum LinkMessage {
     Open {
         peer: Option<NodeId>,
         proof: Proof,
-        /// Set if this node has connected.
-        address: Option<SocketAddr>,
+        ends: Ends,
     },
     /// A probe has shown that the node at the other end has the same security settings as this one.
     Probed(NodeId, Proof),
     Frame(Vec<u8>),
-    Refused,
+    /// The other side has closed the connection in order.
+    Closed,
     Down,
 }
 
@@ -89,6 +92,8 @@ struct Bus<'s> {
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
     accepted: u64,
     failed_addresses: Arc<FailedAddresses>,
+    /// The running lookups of host names, by name and bus port.
+    lookups: HashMap<(String, u16), JoinHandle<()>>,
     /// The running or last save of nodes.conf.
     saving: Option<JoinHandle<()>>,
 }
@@ -105,6 +110,7 @@ impl<'s> Bus<'s> {
             to_thread,
             accepted: 0,
             failed_addresses: Arc::default(),
+            lookups: HashMap::new(),
             saving: None,
         })
     }
@@ -117,8 +123,8 @@ impl<'s> Bus<'s> {
             tokio::spawn(async move {
                 loop {
                     match listener.accept().await {
-                        Ok((stream, peer)) => {
-                            if to_accepted.send((stream, peer)).await.is_err() {
+                        Ok((stream, _)) => {
+                            if to_accepted.send(stream).await.is_err() {
                                 return;
                             }
                         }
@@ -130,22 +136,23 @@ impl<'s> Bus<'s> {
         }
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut was_waiting_for_lease = false;
+        let (mut was_waiting_for_lease, mut wants_offsets) = (false, false);
         loop {
             tokio::select! {
                 _ = tick.tick() => {
                     self.save_conf();
                     self.renew_links();
-                    let facts = facts(self.cluster);
-                    self.cluster.event(Event::Replication(facts));
+                    self.cluster.event(Event::Replication(self.cluster.facts()));
                     self.cluster.event(Event::Tick);
                 }
                 Some(action) = self.actions.recv() => self.perform(action),
                 Some((link, message)) = self.from_links.recv() => self.handle_message(link, message),
-                Some((stream, peer)) = accepted.recv() => self.accept(stream, peer),
+                Some(stream) = accepted.recv() => self.accept(stream),
+                _ = tokio::time::sleep(OFFSET_POLL), if wants_offsets => {}
             }
-            if self.cluster.view(|machine| machine.wants_offsets()) {
-                self.cluster.event(Event::Replication(facts(self.cluster)));
+            wants_offsets = self.cluster.view(|machine| machine.wants_offsets());
+            if wants_offsets {
+                self.cluster.event(Event::Replication(self.cluster.facts()));
             }
             let awaits_lease = self.cluster.data.pause.awaits_lease();
             if std::mem::replace(&mut was_waiting_for_lease, awaits_lease) && !awaits_lease {
@@ -170,7 +177,8 @@ impl<'s> Bus<'s> {
 
     fn perform(&mut self, action: Action) {
         match action {
-            Action::Connect { link, ip, bus_port } => self.connect(link, &ip, bus_port),
+            Action::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
+            Action::Resolve { host, bus_port } => self.resolve(host, bus_port),
             Action::Send { link, frame } => {
                 let Some(open) = self.links.get(&link) else {
                     return self.cluster.links.forget(link);
@@ -183,9 +191,9 @@ impl<'s> Bus<'s> {
                 if before > limit {
                     self.remove(link);
                     self.cluster.event(Event::LinkOverflowed { link });
-                } else if open.frames.send(frame).is_err() {
-                    self.remove(link);
-                    self.cluster.event(Event::LinkDown { link });
+                } else {
+                    // If the task of the link has ended, its last message says how.
+                    let _ = open.frames.send(frame);
                 }
             }
             Action::Close { link } => {
@@ -202,18 +210,21 @@ impl<'s> Bus<'s> {
     fn handle_message(&mut self, link: LinkId, message: LinkMessage) {
         let Some(open) = self.links.get_mut(&link) else { return };
         match message {
-            LinkMessage::Open { peer, proof, address } => {
+            LinkMessage::Open { peer, proof, ends } => {
                 open.peer = peer;
                 let opening = open.opening.take();
                 let protection = Protection { is_authenticated: peer.is_some(), has_tls: proof.has_tls };
                 self.cluster.links.set_protection(link, protection);
+                let address = opening.is_none().then_some(ends.peer);
                 self.cluster.renewal.lock().add(link, peer, proof, address, clock::steady_ms());
                 if let Some(peer) = peer {
                     self.close_outdated(peer, proof);
                 }
                 self.cluster.event(match opening {
-                    Some((peer_ip, local_ip)) => Event::IncomingOpened { link, peer_ip, local_ip },
-                    None => Event::LinkUp { link },
+                    Some((peer_ip, local_ip)) => {
+                        Event::IncomingOpened { link, peer_ip, source_port: ends.peer.port(), local_ip }
+                    }
+                    None => Event::LinkUp { link, source_port: ends.local.port() },
                 });
             }
             LinkMessage::Probed(peer, proof) => self.close_outdated(peer, proof),
@@ -228,9 +239,9 @@ impl<'s> Bus<'s> {
                 }
                 self.cluster.event(Event::Packet { link, frame: &frame });
             }
-            LinkMessage::Refused => {
+            LinkMessage::Closed => {
                 self.remove(link);
-                self.cluster.event(Event::ConnectRefused { link });
+                self.cluster.event(Event::LinkClosed { link });
             }
             LinkMessage::Down => {
                 self.remove(link);
@@ -267,7 +278,8 @@ impl<'s> Bus<'s> {
         let due = self.cluster.renewal.lock().tick(clock::steady_ms());
         self.close_all(due.close, "the security settings do not allow them any more");
         for (link, address) in due.probe {
-            let probe = self.open_link(address, self.security().without_fallback());
+            let probe =
+                self.open_link(address.ip().into(), address.port(), self.security().without_fallback());
             let to_thread = self.to_thread.clone();
             tokio::spawn(async move {
                 if let Ok(opened) = probe.await
@@ -286,7 +298,7 @@ impl<'s> Bus<'s> {
         self.close_all(links, format_args!("node {peer} has the present security settings too"));
     }
 
-    fn close_all(&mut self, links: Vec<LinkId>, reason: impl std::fmt::Display) {
+    fn close_all(&mut self, links: Vec<LinkId>, reason: impl Display) {
         if !links.is_empty() {
             log::notice(&format!("Closing {} outdated cluster links: {reason}.", links.len()));
         }
@@ -312,41 +324,55 @@ impl<'s> Bus<'s> {
         Security::new(&settings, &cluster.replication.tls, cluster.identities.clone(), own_id)
     }
 
-    fn connect(&mut self, link: LinkId, ip: &NodeIp, port: u16) {
-        let Ok(ip) = ip.as_str().parse::<IpAddr>() else {
-            self.cluster.event(Event::LinkDown { link });
-            return;
-        };
-        let address = SocketAddr::new(ip, port);
-        let open = self.open_link(address, self.security());
+    fn connect(&mut self, link: LinkId, host: NodeIp, port: u16) {
+        let open = self.open_link(host, port, self.security());
         self.start(link, None, async move {
-            match open.await {
-                Ok(opened) => Ok((opened, Some(address))),
-                Err(LinkError::Connect(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    Err(LinkMessage::Refused)
+            open.await.inspect_err(|error| {
+                if !matches!(error, LinkError::Connect(_)) {
+                    log_failure("to", format_args!("{host}:{port}"), error);
                 }
-                Err(LinkError::Connect(_)) => Err(LinkMessage::Down),
-                Err(error) => {
-                    log_failure("to", &address, &error);
-                    Err(LinkMessage::Down)
-                }
-            }
+            })
         });
     }
 
     /// Connects to another node, for a link or for a probe.
     fn open_link(
         &self,
-        address: SocketAddr,
+        host: NodeIp,
+        port: u16,
         security: Security,
     ) -> impl Future<Output = Result<Opened, LinkError>> + Send + use<> {
-        let timeout = Duration::from_millis(self.cluster.data.settings().cluster_node_timeout_ms.max(500));
-        let dial = move || async move { tokio::time::timeout(timeout, TcpStream::connect(address)).await? };
-        async move { security.connect(dial).await }
+        let settings = self.cluster.data.settings();
+        let timeout = Duration::from_millis(settings.cluster_node_timeout_ms.max(500));
+        async move {
+            security
+                .connect(|| BusSocket::connect(host.as_str(), port, &settings.bind_source_addr, timeout))
+                .await
+        }
     }
 
-    fn accept(&mut self, stream: TcpStream, peer: SocketAddr) {
-        let Ok(local) = stream.local_addr() else { return };
+    /// Looks up a host name on another thread, unless the last lookup is still running.
+    fn resolve(&mut self, host: String, bus_port: u16) {
+        self.lookups.retain(|_, lookup| !lookup.is_finished());
+        let cluster = self.cluster.clone();
+        self.lookups.entry((host, bus_port)).or_insert_with_key(|(host, _)| {
+            let host = host.clone();
+            tokio::spawn(async move {
+                match lookup_host((host.as_str(), bus_port)).await {
+                    Ok(found) => found.for_each(|address| {
+                        cluster.event(Event::Resolved { ip: address.ip().into(), bus_port })
+                    }),
+                    Err(error) => {
+                        log::verbose(&format!("Can't resolve {host} to find missing nodes: {error}"))
+                    }
+                }
+            })
+        });
+    }
+
+    fn accept(&mut self, stream: TcpStream) {
+        let Ok(socket) = BusSocket::new(stream) else { return };
+        let Ends { local, peer } = socket.ends;
         if self.links.values().filter(|link| link.opening.is_some()).count() >= OPENING_MAX {
             return log::verbose(&format!("Too many new cluster links. Closing the one from {peer}."));
         }
@@ -355,18 +381,14 @@ impl<'s> Bus<'s> {
         let ips = (NodeIp::from(peer.ip().to_canonical()), NodeIp::from(local.ip().to_canonical()));
         let (security, failed) = (self.security(), self.failed_addresses.clone());
         self.start(link, Some(ips), async move {
-            security.accept(stream, &failed).await.map(|opened| (opened, None)).map_err(|error| {
-                log_failure("from", &peer, &error);
-                LinkMessage::Down
-            })
+            security.accept(socket, &failed).await.inspect_err(|error| log_failure("from", peer, error))
         });
     }
 
-    /// Starts the task of a link: `open` opens it and returns the address that it has connected to. Then the task sends
-    /// and receives messages.
+    /// Starts the task of a link: `open` opens it, and then it sends and receives messages.
     fn start<F>(&mut self, link: LinkId, opening: Option<(NodeIp, NodeIp)>, open: F)
     where
-        F: Future<Output = Result<(Opened, Option<SocketAddr>), LinkMessage>> + Send + 'static,
+        F: Future<Output = Result<Opened, LinkError>> + Send + 'static,
     {
         let (frames, to_send) = mpsc::unbounded_channel();
         let unsent = self.cluster.links.unsent(link);
@@ -375,24 +397,26 @@ impl<'s> Bus<'s> {
         let task = tokio::spawn(async move {
             // Sending fails only if the process is ending.
             let send = |message| drop(to_thread.send((link, message)));
-            let (opened, address) = match open.await {
-                Ok(opened) => opened,
-                Err(message) => return send(message),
-            };
+            let Ok(opened) = open.await else { return send(LinkMessage::Down) };
             let peer = opened.peer.as_ref().map(|peer| peer.node);
-            send(LinkMessage::Open { peer, proof: opened.proof(), address });
+            send(LinkMessage::Open { peer, proof: opened.proof(), ends: opened.ends });
             let receive = |frame: &[u8]| send(LinkMessage::Frame(frame.to_vec()));
-            if let Err(error) = transfer(opened, to_send, &counter, receive).await {
-                log::debug(&format!("I/O error on a cluster link: {error}"));
-            }
-            send(LinkMessage::Down);
+            let Err(error) = transfer(opened, to_send, &counter, receive).await else {
+                return send(LinkMessage::Down);
+            };
+            log::debug(&format!("I/O error on a cluster link: {error}"));
+            send(if error.kind() == io::ErrorKind::UnexpectedEof {
+                LinkMessage::Closed
+            } else {
+                LinkMessage::Down
+            });
         });
         self.links.insert(link, Link { frames, unsent, task, opening, peer: None });
     }
 }
 
 /// Logs why a link could not be opened: at most one line per second, because anybody can cause them.
-fn log_failure(direction: &str, address: &SocketAddr, error: &LinkError) {
+fn log_failure(direction: &str, address: impl Display, error: &LinkError) {
     static LAST_SECOND: AtomicI64 = AtomicI64::new(0);
     let text = format!("Rejecting the cluster link {direction} {address}: {error}");
     let has_disconnected = match error {
@@ -407,23 +431,4 @@ fn log_failure(direction: &str, address: &SocketAddr, error: &LinkError) {
     } else {
         log::warning(&text);
     }
-}
-
-/// Returns the replication state, which elections depend on.
-fn facts(cluster: &Cluster) -> ReplicationFacts {
-    let replication = &cluster.replication;
-    // A command can delay the end of the connection, but not the last data that came before it.
-    // The state machine compares with this clock.
-    let wall_ms = |steady_ms: i64| clock::stable_wall_ms() - (clock::steady_ms() - steady_ms);
-    let last_data_ms = wall_ms(replication.master_io_ms.load(Ordering::Relaxed));
-    let master_link = if !replication.is_replica() || !replication.ever_synced.load(Ordering::Relaxed) {
-        MasterLink::Never
-    } else if replication.is_link_up() {
-        MasterLink::Up { last_interaction_ms: last_data_ms }
-    } else {
-        MasterLink::Down {
-            since_ms: wall_ms(replication.link_down_since_ms.load(Ordering::Relaxed)).min(last_data_ms),
-        }
-    };
-    ReplicationFacts { repl_offset: cluster.data.log.end(), master_link }
 }

@@ -14,16 +14,18 @@
 mod apply;
 mod bus;
 mod conf_file;
+mod facts;
 mod frames;
 pub mod endpoint;
 pub mod identity;
 pub mod link_states;
 mod renewal;
 mod secure;
+mod socket;
 
 pub use apply::{run as run_applier, settle};
 pub use bus::{bind as bind_bus, run as run_bus};
-pub use cluster_bus::RoutingTable as Routing;
+pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
 
 use crate::config::Settings;
 use crate::data::Dataset;
@@ -33,7 +35,7 @@ use crate::replication::Replication;
 use apply::{Apply, Decisions};
 use arc_swap::ArcSwap;
 use cluster_bus::{
-    Action, Config as BusConfig, Cx as BusCx, Event, LogLevel, Machine, NodeIp, NodesConf, RefusalEvidence,
+    Action, Config as BusConfig, Cx as BusCx, Event, LogLevel, Machine, NodeIp, NodesConf, Seed,
 };
 use conf_file::{ConfFile, Draft};
 use identity::Identities;
@@ -43,6 +45,7 @@ use renewal::Renewal;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::mpsc as tokio_mpsc;
 
 /// The default distance between the port for clients and the bus port.
@@ -64,6 +67,10 @@ pub struct Cluster {
     conf: ConfFile,
     /// The port of the bus. CONFIG SET port does not change it.
     bus_port: u16,
+    /// The files that the server has started with are still being loaded.
+    is_starting: AtomicBool,
+    /// These files had keys.
+    has_loaded_keys: AtomicBool,
 }
 
 struct Core {
@@ -148,6 +155,8 @@ impl Cluster {
             decisions: Decisions::default(),
             conf,
             bus_port,
+            is_starting: AtomicBool::new(true),
+            has_loaded_keys: AtomicBool::new(false),
         };
         cluster.refresh_routing();
         {
@@ -155,6 +164,7 @@ impl Cluster {
             cluster.conf.save(&core.draft())?;
             cluster.perform(&mut core, actions);
         }
+        cluster.event(Event::Replication(cluster.facts()));
         Ok(cluster)
     }
 
@@ -208,6 +218,8 @@ impl Cluster {
         let Some(db) = self.data.keyspace.db(0) else { return };
         let held: Vec<_> = protocol::Slot::all().filter(|&slot| db.key_count(slot) > 0).collect();
         self.with(|machine, cx| machine.account_for_keys(cx, &held));
+        self.has_loaded_keys.store(!held.is_empty(), Ordering::Relaxed);
+        self.is_starting.store(false, Ordering::Relaxed);
     }
 
     /// Writes nodes.conf now.
@@ -249,6 +261,7 @@ impl Cluster {
                 Action::Connect { .. }
                 | Action::Send { .. }
                 | Action::Close { .. }
+                | Action::Resolve { .. }
                 | Action::DeliverPublish { .. } => {
                     if let Action::Send { link, frame } = &action {
                         self.links.add(*link, frame.len());
@@ -305,9 +318,8 @@ fn bus_port(settings: &Settings) -> u16 {
 /// Converts the settings. `bus_port` is the port of the bus.
 fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
     let or = |announced: u16, own: u16| if announced == 0 { own } else { announced };
-    let node_timeout_ms = settings.cluster_node_timeout_ms as i64;
     BusConfig {
-        node_timeout_ms,
+        node_timeout_ms: settings.cluster_node_timeout_ms as i64,
         ping_interval_ms: settings.cluster_ping_interval_ms as i64,
         replica_validity_factor: settings.cluster_replica_validity_factor as i64,
         repl_ping_period_ms: settings.repl_ping_period_seconds as i64 * 1000,
@@ -323,6 +335,7 @@ fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
         tls_replication: settings.tls.replication,
         hostname: settings.cluster_announce_hostname.clone(),
         human_nodename: settings.cluster_announce_human_nodename.clone(),
-        refusal_evidence: RefusalEvidence::for_node_timeout(node_timeout_ms),
+        seeds: settings.cluster_seeds.split_ascii_whitespace().filter_map(Seed::parse).collect(),
+        speaks_like_redis: false,
     }
 }

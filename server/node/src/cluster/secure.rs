@@ -11,6 +11,7 @@
 
 use super::identity::{self, Authenticated, GREETING, HandshakeError, Identities, Secret};
 use super::renewal::{Policy, Proof};
+use super::socket::{BusSocket, Ends};
 use crate::config::Settings;
 use crate::os::tls::Tls;
 use cluster_bus::NodeId;
@@ -22,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
@@ -39,6 +39,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 /// A link that is ready for messages.
 pub struct Opened {
     pub stream: Box<dyn Stream>,
+    pub ends: Ends,
     /// `None` for a node without authentication, such as a stock node.
     pub peer: Option<Authenticated>,
     /// The first bytes of its first message, which were read to find out what it speaks.
@@ -113,7 +114,7 @@ impl Security {
     /// Opens a link to another node. `dial` creates a TCP connection to it.
     pub async fn connect<F>(&self, dial: impl Fn() -> F) -> Result<Opened, LinkError>
     where
-        F: Future<Output = io::Result<TcpStream>>,
+        F: Future<Output = io::Result<BusSocket>>,
     {
         let mut result = Err(LinkError::Unauthenticated);
         for secret in self.policy.ways() {
@@ -126,13 +127,13 @@ impl Security {
         result
     }
 
-    async fn connect_with(&self, stream: TcpStream, secret: Option<Secret>) -> Result<Opened, LinkError> {
-        stream.set_nodelay(true)?;
+    async fn connect_with(&self, stream: BusSocket, secret: Option<Secret>) -> Result<Opened, LinkError> {
+        let ends = stream.ends;
         let (mut stream, secret) = match &self.tls {
             None if self.policy.has_tls => return Err(LinkError::NoTls),
             None => (Box::new(stream) as Box<dyn Stream>, secret),
             Some((client, _)) => {
-                let name = stream.peer_addr()?.ip().into();
+                let name = ends.peer.ip().into();
                 let stream = TlsConnector::from(client.clone()).connect(name, stream).await;
                 let stream = stream.map_err(transport::explained)?;
                 let is_balas = stream.get_ref().1.alpn_protocol().is_some();
@@ -146,26 +147,26 @@ impl Security {
         } else if self.policy.is_auth_required {
             return Err(LinkError::Unauthenticated);
         }
-        Ok(Opened { stream, peer, first: Vec::new(), has_tls: self.policy.has_tls })
+        Ok(Opened { stream, ends, peer, first: Vec::new(), has_tls: self.policy.has_tls })
     }
 
     /// Opens a link on a socket that this node has accepted.
-    pub async fn accept(&self, stream: TcpStream, failed: &FailedAddresses) -> Result<Opened, LinkError> {
-        stream.set_nodelay(true)?;
+    pub async fn accept(&self, stream: BusSocket, failed: &FailedAddresses) -> Result<Opened, LinkError> {
+        let ends = stream.ends;
         match &self.tls {
             None if self.policy.has_tls => Err(LinkError::NoTls),
-            None => limited(self.identify(Box::new(stream))).await,
+            None => limited(self.identify(Box::new(stream), ends)).await,
             Some((_, server)) => limited(self.accept_tls(stream, server.clone(), failed)).await,
         }
     }
 
     async fn accept_tls(
         &self,
-        stream: TcpStream,
+        stream: BusSocket,
         mut config: Arc<ServerConfig>,
         failed: &FailedAddresses,
     ) -> Result<Opened, LinkError> {
-        let ip = stream.peer_addr()?.ip();
+        let (ends, ip) = (stream.ends, stream.ends.peer.ip());
         let begun =
             LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(transport::explained)?;
         let [_, without_fallback] = BUS_PROTOCOLS;
@@ -175,7 +176,7 @@ impl Security {
             Arc::make_mut(&mut config).alpn_protocols.clear();
         }
         let stream = begun.into_stream(config).await.map_err(transport::explained)?;
-        let result = self.identify(Box::new(stream)).await;
+        let result = self.identify(Box::new(stream), ends).await;
         if needs_help && matches!(result, Err(LinkError::Handshake(HandshakeError::Noise(_)))) {
             failed.add(ip);
         }
@@ -183,7 +184,7 @@ impl Security {
     }
 
     /// Finds out whether the connecting node authenticates, and who it is.
-    async fn identify(&self, mut stream: Box<dyn Stream>) -> Result<Opened, LinkError> {
+    async fn identify(&self, mut stream: Box<dyn Stream>, ends: Ends) -> Result<Opened, LinkError> {
         let Policy { secrets, has_tls, is_auth_required } = &self.policy;
         let mut first = vec![0; GREETING.len()];
         stream.read_exact(&mut first).await?;
@@ -192,11 +193,11 @@ impl Security {
                 return Err(LinkError::NoSecret);
             }
             let peer = identity::accept(&self.identities, secrets, self.own_id, &mut stream).await?;
-            return Ok(Opened { stream, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
+            return Ok(Opened { stream, ends, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
         }
         match is_auth_required {
             true => Err(LinkError::Unauthenticated),
-            false => Ok(Opened { stream, peer: None, first, has_tls: *has_tls }),
+            false => Ok(Opened { stream, ends, peer: None, first, has_tls: *has_tls }),
         }
     }
 }

@@ -187,7 +187,7 @@ pub fn strerror(error: &std::io::Error) -> String {
 }
 
 pub fn shutdown_flags(words: &[String], _old: &str) -> Parsed {
-    const CHOICES: [&str; 5] = ["default", "save", "nosave", "now", "force"];
+    const CHOICES: [&str; 6] = ["default", "save", "nosave", "now", "force", "failover"];
     let words: Vec<String> = split(words).into_iter().map(str::to_ascii_lowercase).collect();
     if words.is_empty() || words.iter().any(|word| !CHOICES.contains(&word.as_str())) {
         return Err(format!("argument(s) must be one of the following: {}", CHOICES.join(", ")));
@@ -198,6 +198,15 @@ pub fn shutdown_flags(words: &[String], _old: &str) -> Parsed {
     }
     let named: Vec<&str> = CHOICES[1..].iter().copied().filter(|choice| has(choice)).collect();
     Ok(if named.is_empty() { "default".to_owned() } else { named.join(" ") })
+}
+
+/// Hosts with optional ports.
+pub fn seeds(words: &[String], _old: &str) -> Parsed {
+    let words = split(words);
+    if words.iter().any(|word| cluster_bus::Seed::parse(word).is_none()) {
+        return Err("each seed must be HOST, HOST:PORT or HOST:PORT@BUS-PORT".into());
+    }
+    Ok(words.join(" "))
 }
 
 pub fn latency_tracking_info_percentiles(words: &[String], _old: &str) -> Parsed {

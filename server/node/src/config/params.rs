@@ -62,6 +62,7 @@ pub const PARAMS: &[Param] = &[
     Param::text("replica-announce-ip", "").alias("slave-announce-ip"),
     Param::text("masteruser", "").sensitive(),
     Param::text("cluster-announce-ip", ""),
+    Param::custom("cluster-seeds", "", custom::seeds).multi().hidden(),
     Param::text("cluster-config-file", "nodes.conf").immutable(),
     Param::custom("cluster-announce-hostname", "", custom::hostname),
     Param::custom("cluster-announce-human-nodename", "", custom::nodename),

@@ -31,7 +31,6 @@ use crate::client::Conn;
 use crate::client::Mail;
 use crate::client::conn::ExclusiveAccess;
 use crate::client::wait::BlockedOn;
-use crate::client::wait::Wait;
 use crate::client::wait::Waiter;
 use crate::client::{Session, SessionFlags};
 use crate::command::places::DbSlot;
@@ -215,10 +214,8 @@ impl Dataset {
         for state in exclusive.threads() {
             for (_, conn) in state.iter_mut() {
                 let client = conn.session.id;
-                let waits_for_replicas = conn
-                    .waiting
-                    .as_ref()
-                    .is_some_and(|waiting| matches!(waiting.wait, Wait::Replicas { .. }));
+                let waits_for_replicas =
+                    conn.waiting.as_ref().is_some_and(|waiting| waiting.wait.is_for_replicas());
                 if waits_for_replicas {
                     let mut reply = Vec::new();
                     Reply::new(&mut reply, conn.session.resp).error(&error);

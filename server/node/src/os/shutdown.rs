@@ -22,6 +22,8 @@ pub struct ShutdownOptions {
     pub now: bool,
     /// End even if saving fails.
     pub force: bool,
+    /// A master of a cluster lets a replica take over first.
+    pub failover: bool,
 }
 
 impl ShutdownOptions {
@@ -35,7 +37,7 @@ impl ShutdownOptions {
         } else {
             SaveMode::IfConfigured
         };
-        ShutdownOptions { saving, now: has("now"), force: has("force") }
+        ShutdownOptions { saving, now: has("now"), force: has("force"), failover: has("failover") }
     }
 }
 
@@ -152,8 +154,8 @@ mod tests {
     fn shutdown_options_are_parsed() {
         assert_eq!(ShutdownOptions::from_words("default"), ShutdownOptions::default());
         assert_eq!(
-            ShutdownOptions::from_words("nosave now force"),
-            ShutdownOptions { saving: SaveMode::No, now: true, force: true }
+            ShutdownOptions::from_words("nosave now force failover"),
+            ShutdownOptions { saving: SaveMode::No, now: true, force: true, failover: true }
         );
     }
 

@@ -232,6 +232,23 @@ impl Replication {
         self.feeds.store(Arc::new(feeds));
     }
 
+    /// Returns the number of connected replicas.
+    pub fn replica_count(&self) -> usize {
+        self.feeds.load().len()
+    }
+
+    /// Returns the offset up to which replies to writes may have been sent, while there are replicas.
+    pub fn sent_offset(&self) -> u64 {
+        self.sent_offset.load(Ordering::Acquire)
+    }
+
+    /// Makes the replicas acknowledge their offsets now, and not only once a second.
+    ///
+    /// Requires: this node is a master, and its role cannot change.
+    pub fn request_acks(&self) {
+        self.data.log.append_transient(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
+    }
+
     /// Whether the reply to a write that ends at `offset` must wait for [`Replication::feed`].
     #[inline]
     pub fn holds_replies(&self, offset: u64) -> bool {

@@ -1,12 +1,13 @@
 //! The shutdown, which a signal or SHUTDOWN requests. The main thread carries it out.
 //!
 //! ```text
-//!  SHUTDOWN, SIGTERM ─▶ ask ─▶ main thread: replicas catch up ─▶ stop commands ─▶ save ─▶ exit 0
-//!                                   │ SHUTDOWN ABORT                    │ saving failed, not forced
-//!                                   └────────────▶ goes on serving ◀────┘
+//!  SHUTDOWN, SIGTERM ─▶ ask ─▶ main thread: pause writes ─▶ hand over, or replicas catch up ─▶ stop commands ─▶ save ─▶ exit 0
+//!                                                               │ SHUTDOWN ABORT                                  │ failed
+//!                                                               └───────────────▶ goes on serving ◀───────────────┘
 //! ```
 
 use node::client::Mail;
+use node::cluster::{Cluster, HandoverProgress};
 use node::data::Loading;
 use node::disk::snapshot;
 use node::os::shutdown::{SaveMode, ShutdownOptions};
@@ -21,7 +22,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How often the offsets of lagging replicas are checked.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The time in which a replica can begin to take over, even with NOW or `shutdown-timeout 0`.
+const MIN_HANDOVER_MS: i64 = 1000;
+/// How long a master that has handed over still redirects clients.
+const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
 /// Waits until a shutdown succeeds. Returns the exit code, or the error of [`Shutdown::fail`].
 pub fn run(server: &Arc<Server>) -> io::Result<i32> {
@@ -36,7 +41,8 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
         }
         log::notice("User requested shutdown...");
         supervised::notify("STOPPING=1\n");
-        if !how.now && !replicas_caught_up(server) {
+        if !wait_for_replicas(server, how) {
+            set_leaving(server, false);
             log::warning("Shutdown was aborted while replicas were catching up.");
             reply_to_clients(server, &ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs."));
             continue;
@@ -59,6 +65,7 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
                 log::warning("Errors trying to shut down the server. Check the logs for more information.");
                 server.data.busy.set_ending(false);
                 drop(exclusive);
+                set_leaving(server, false);
                 reply_to_clients(server, &ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs."));
             }
         }
@@ -79,23 +86,77 @@ fn wait_for_cron(server: &Server) -> bool {
     true
 }
 
-/// Waits up to `shutdown-timeout` until the replicas have acknowledged the whole log. Returns false if the
-/// shutdown is aborted.
-fn replicas_caught_up(server: &Server) -> bool {
-    let deadline_ms = clock::steady_ms() + server.settings().shutdown_timeout_seconds as i64 * 1000;
+/// Pauses writes, and waits up to `shutdown-timeout` until a replica has taken over, if that is wanted, or until all have
+/// acknowledged the whole log. Returns false if the shutdown is aborted.
+fn wait_for_replicas(server: &Server, how: ShutdownOptions) -> bool {
+    set_leaving(server, true);
+    let timeout_ms = if how.now { 0 } else { server.settings().shutdown_timeout_seconds as i64 * 1000 };
+    let deadline_ms = clock::steady_ms() + timeout_ms;
+    if let Some(cluster) =
+        server.cluster.as_ref().filter(|_| how.failover && server.replication.has_replicas())
+    {
+        hand_over(server, cluster, deadline_ms.max(clock::steady_ms() + MIN_HANDOVER_MS));
+    }
     let lagging = || server.replication.replicas().into_iter().any(|replica| lag(server, &replica) > 0);
-    if lagging() {
+    if !how.now && lagging() {
         log::notice("Waiting for replicas before shutting down.");
         server.shutdown.set_deadline(Some(deadline_ms));
-        // New writes would only increase the lag.
-        server.data.pause.hold_writes_until(deadline_ms);
+        request_acks(server);
     }
     while lagging() && clock::steady_ms() < deadline_ms && !server.shutdown.is_aborted() {
         std::thread::sleep(POLL_INTERVAL);
     }
     server.shutdown.set_deadline(None);
-    server.data.pause.hold_writes_until(0);
     !server.shutdown.is_aborted()
+}
+
+/// Pauses writes, which replicas might miss, and takes this node out of elections. Or undoes this.
+fn set_leaving(server: &Server, is_leaving: bool) {
+    server.data.pause.set_ending(is_leaving);
+    if let Some(cluster) = &server.cluster {
+        cluster.with(|machine, _| machine.set_leaving(is_leaving));
+    }
+    server.mailboxes.post_all(|| Mail::LogMoved);
+}
+
+/// Lets a replica take over. It must begin before `deadline_ms`.
+fn hand_over(server: &Server, cluster: &Cluster, deadline_ms: i64) {
+    if server.replication.is_replica() {
+        return;
+    }
+    loop {
+        let may_begin = clock::steady_ms() < deadline_ms && server.replication.has_replicas();
+        match cluster.with(|machine, cx| machine.hand_over(cx, server.data.log.end())) {
+            HandoverProgress::Done => break,
+            _ if server.shutdown.is_aborted() => return,
+            HandoverProgress::Running => {}
+            HandoverProgress::Waiting if may_begin => {}
+            HandoverProgress::Waiting | HandoverProgress::Impossible => {
+                return log::warning("Unable to find a replica to perform the auto failover on shutdown.");
+            }
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    while !cluster.is_settled() && clock::steady_ms() < deadline_ms {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    // The writes that have waited get a redirection, so their clients know that they have not run.
+    if server.replication.is_replica() {
+        server.data.pause.set_ending(false);
+        server.mailboxes.post_all(|| Mail::LogMoved);
+        std::thread::sleep(REDIRECT_TIME);
+    }
+}
+
+/// Makes the replicas of a master acknowledge their offsets now, and not only once a second.
+fn request_acks(server: &Server) {
+    // Prevents a change of role: a replica must not append to its master's stream.
+    let _no_exclusive = server.gate.enter_background();
+    // A failover may be waiting for a replica to reach the end of the log.
+    if !server.replication.is_replica() && !server.data.pause.is_handover() {
+        server.replication.request_acks();
+        server.mailboxes.post_all(|| Mail::LogMoved);
+    }
 }
 
 /// Returns how many bytes of the log a replica has not acknowledged.

@@ -180,6 +180,10 @@ pub unsafe extern "C" fn setsockopt(
     if !is_simulated(fd) {
         return call_original!(setsockopt(fd => c_int, level => c_int, option => c_int, value => *const c_void, length => socklen_t) -> c_int);
     }
+    // The servers set this option only to a time of 0.
+    if (level, option) == (libc::SOL_SOCKET, libc::SO_LINGER) {
+        return reply(call(|kernel, process| kernel.reset_at_close(process, fd)).map(|()| 0));
+    }
     let is_timeout = level == libc::SOL_SOCKET && [libc::SO_RCVTIMEO, libc::SO_SNDTIMEO].contains(&option);
     if !is_timeout {
         return 0;

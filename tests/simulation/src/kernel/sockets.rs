@@ -47,6 +47,7 @@ pub struct Stream {
     is_ended: bool,
     /// `shutdown` was called for the direction of writing.
     has_ended: bool,
+    resets_at_close: bool,
     error: Option<Errno>,
     window: usize,
     /// A write found no space, so the thread waits for an event.
@@ -66,6 +67,7 @@ impl Stream {
             received: VecDeque::new(),
             is_ended: false,
             has_ended: false,
+            resets_at_close: false,
             error: None,
             window,
             wants_space: false,
@@ -430,11 +432,18 @@ impl Kernel {
         Ok(())
     }
 
+    /// SO_LINGER with a time of 0.
+    pub fn reset_at_close(&mut self, process: ProcessId, fd: i32) -> Result<()> {
+        if let Object::Stream(stream) = &mut self.entry(process, fd)?.object {
+            stream.resets_at_close = true;
+        }
+        Ok(())
+    }
+
     pub(super) fn close_stream(&mut self, stream: Stream) {
         let Some(peer) = stream.other_end() else { return };
         // Data that nobody has read makes the connection end with a reset, as in Linux.
-        let is_unread = !stream.received.is_empty();
-        match is_unread {
+        match !stream.received.is_empty() || stream.resets_at_close {
             true => self.send(peer, Packet::Reset),
             false if !stream.has_ended => self.send(peer, Packet::End),
             false => {}

@@ -1,0 +1,170 @@
+//! Finds nodes that have new addresses, by their host names and by the seeds.
+//!
+//! A node that moves tells its address when it connects to the others. If all have moved, nobody reaches anybody. So
+//! while a node is missing, names are resolved, and each new address gets a *probe*: a link that ends after one PING
+//! and its PONG. Both nodes take the other's address from these messages.
+//!
+//! **Invariant:** a probe adds no node. An address may belong to another cluster.
+
+use super::node::{Node, NodeIdx};
+use super::{Action, Cx, LinkId, Machine};
+use crate::flags::NodeFlags;
+use crate::id::{NodeId, NodeIp};
+use crate::wire::Header;
+use std::net::IpAddr;
+
+/// A node is missing if it has not answered on a new link for this time.
+pub(super) const MISSING_AFTER_MS: i64 = 500;
+/// Names are resolved after a tenth of the time for which a node is missing, within these limits.
+const MIN_INTERVAL_MS: i64 = 1000;
+const MAX_INTERVAL_MS: i64 = 10_000;
+/// The time that a probe may take.
+const PROBE_TIMEOUT_MS: i64 = 3000;
+/// For this time, the node that has answered a probe is assumed to have that address.
+const ANSWER_VALID_MS: i64 = 60_000;
+/// The maximum number of probes that are running or remembered.
+const PROBES_MAX: usize = 2048;
+
+/// A host at which nodes of this cluster may be found (`cluster-seeds`).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Seed {
+    /// An IP address, or a name with any number of addresses.
+    pub host: String,
+    /// `None` means the bus port of this node.
+    pub bus_port: Option<u16>,
+}
+
+impl Seed {
+    /// Parses `host`, `host:port` or `host:port@bus-port`. An IPv6 address with a port stands in brackets.
+    pub fn parse(text: &str) -> Option<Seed> {
+        if text.parse::<IpAddr>().is_ok() {
+            return Some(Seed { host: text.to_owned(), bus_port: None });
+        }
+        let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port != 0);
+        let (host, bus_port) = match text.rsplit_once(':') {
+            None => (text, None),
+            Some((host, ports)) => match ports.split_once('@') {
+                None => (host, Some(port(ports)?.checked_add(10_000)?)),
+                Some((client, bus)) => (host, Some(port(client).and(port(bus))?)),
+            },
+        };
+        let is_name =
+            !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
+        let in_brackets = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let host = if is_name { host } else { in_brackets.filter(|ip| ip.parse::<IpAddr>().is_ok())? };
+        Some(Seed { host: host.to_owned(), bus_port })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Discovery {
+    last_search_ms: i64,
+    probes: Vec<Probe>,
+}
+
+struct Probe {
+    address: (NodeIp, u16),
+    link: LinkId,
+    started_ms: i64,
+    answered_by: Option<NodeId>,
+}
+
+impl Machine {
+    /// Returns for how long a node has not been reached, or `None` if it is not missing.
+    pub(super) fn missing_for_ms(&self, cx: &Cx<'_>, idx: NodeIdx) -> Option<i64> {
+        let node = &self.nodes[idx];
+        let is_awaited = idx != self.me && !node.in_handshake() && node.ping_sent_ms != 0;
+        let missing_ms = cx.now_ms - node.ping_sent_ms;
+        (is_awaited && self.answered_link_to(idx).is_none() && missing_ms >= MISSING_AFTER_MS)
+            .then_some(missing_ms)
+    }
+
+    /// Ends old probes, and asks for the addresses of the seeds and of the missing nodes if this is due.
+    pub(super) fn search_missing_nodes(&mut self, cx: &mut Cx<'_>) {
+        let now_ms = cx.now_ms;
+        let is_over = |probe: &mut Probe| {
+            now_ms - probe.started_ms
+                > if probe.answered_by.is_some() { ANSWER_VALID_MS } else { PROBE_TIMEOUT_MS }
+        };
+        for probe in self.discovery.probes.extract_if(.., is_over).collect::<Vec<_>>() {
+            self.close_link(cx, probe.link);
+        }
+        let missing =
+            || self.nodes.iter().filter_map(|(idx, node)| Some((node, self.missing_for_ms(cx, idx)?)));
+        let Some(shortest_ms) = missing().map(|(_, missing_ms)| missing_ms).min() else { return };
+        if now_ms - self.discovery.last_search_ms < (shortest_ms / 10).clamp(MIN_INTERVAL_MS, MAX_INTERVAL_MS)
+        {
+            return;
+        }
+        let mut seeds = self.config.seeds.clone();
+        seeds.extend(missing().filter_map(|(node, _)| seed_of(node)));
+        seeds.sort();
+        seeds.dedup();
+        self.discovery.last_search_ms = now_ms;
+        for Seed { host, bus_port } in seeds {
+            cx.out.push(Action::Resolve { host, bus_port: bus_port.unwrap_or(self.config.bus_port) });
+        }
+    }
+
+    /// Starts a probe, unless it is known who is at this address.
+    pub(super) fn probe(&mut self, cx: &mut Cx<'_>, ip: NodeIp, bus_port: u16) {
+        let address = (ip, bus_port);
+        let is_reached = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
+        let is_there = |(idx, node): (NodeIdx, &Node)| {
+            idx != self.me && (node.address.ip, node.address.bus_port) == address && is_reached(idx)
+        };
+        let settles_it = |probe: &Probe| match probe.answered_by {
+            Some(id) => self.nodes.find(&id).is_some_and(is_reached),
+            None => self.links.get(probe.link).is_some(),
+        };
+        let is_known = self.nodes.iter().any(is_there)
+            || self.discovery.probes.iter().any(|probe| probe.address == address && settles_it(probe));
+        if is_known {
+            return;
+        }
+        self.discovery.probes.retain(|probe| probe.address != address);
+        if self.discovery.probes.len() < PROBES_MAX {
+            let link = self.links.open_outgoing(None, ip, cx.now_ms);
+            self.discovery.probes.push(Probe { address, link, started_ms: cx.now_ms, answered_by: None });
+            cx.out.push(Action::Connect { link, ip, bus_port });
+        }
+    }
+
+    /// Ends a probe with its answer.
+    pub(super) fn finish_probe(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+        if let Some(probe) = self.discovery.probes.iter_mut().find(|probe| probe.link == link) {
+            probe.answered_by = Some(header.sender);
+        }
+        self.locate_sender(cx, link, header);
+        self.close_link(cx, link);
+    }
+}
+
+/// Returns where a missing node can be found by name.
+fn seed_of(node: &Node) -> Option<Seed> {
+    let address = if node.has(NodeFlags::NOADDR) { node.former_address } else { node.address };
+    let ip = address.ip.as_str();
+    // Each attempt to connect resolves a name in the place of the IP, as long as the node has that address.
+    let is_former_name = node.has(NodeFlags::NOADDR) && ip.parse::<IpAddr>().is_err();
+    let host = if node.hostname.is_empty() && is_former_name { ip } else { &node.hostname };
+    let bus_port = Some(address.bus_port).filter(|port| *port != 0);
+    (!host.is_empty()).then(|| Seed { host: host.to_owned(), bus_port })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Seed;
+
+    #[test]
+    fn seeds_have_a_host_and_optional_ports() {
+        let parse = |text| Seed::parse(text).map(|seed| (seed.host, seed.bus_port));
+        assert_eq!(parse("redis.default.svc"), Some(("redis.default.svc".into(), None)));
+        assert_eq!(parse("10.0.0.1:7000"), Some(("10.0.0.1".into(), Some(17000))));
+        assert_eq!(parse("redis_1:7000@7100"), Some(("redis_1".into(), Some(7100))));
+        assert_eq!(parse("fd00::1"), Some(("fd00::1".into(), None)));
+        assert_eq!(parse("[fd00::1]:7000"), Some(("fd00::1".into(), Some(17000))));
+        for text in ["", ":7000", "a:0", "a:60000", "a:x@1", "a:1@", "a,b", "[a]:1"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+}

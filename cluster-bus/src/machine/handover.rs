@@ -1,0 +1,152 @@
+//! Manual failovers that need no operator: from a master that shuts down, and from one that has lost its data.
+//!
+//! ```text
+//!  master that shuts down                 its replicas
+//!     │──────── HandOver, offset ────────────▶│
+//!     │◀─────── MFSTART ──────────────────────│ each one, when it has reached the offset
+//!     │ the first one continues as in a manual failover
+//! ```
+
+use super::election::EXCHANGE_DELAY_MS;
+use super::node::NodeIdx;
+use super::send::Audience;
+use super::{Cx, Machine, MasterLink, notice};
+use crate::wire::ShortMessage;
+
+/// A replica that needs longer than this to reach the offset of its master does not take over.
+const REQUEST_VALID_MS: i64 = 10_000;
+
+/// The state of the handover of a node that shuts down.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HandoverProgress {
+    /// No replica has reached the offset yet.
+    Waiting,
+    /// A replica is taking over. This ends after five seconds at the latest.
+    Running,
+    /// This node has no slots.
+    Done,
+    /// No replica can take over, or one has tried in vain.
+    Impossible,
+}
+
+/// ```text
+///  No ─▶ Leaving ─▶ Asked ─MFSTART─▶ Accepted
+///  ▲────────┴─────────┴─────────────────┘ the shutdown is aborted
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Departure {
+    #[default]
+    No,
+    Leaving,
+    Asked,
+    Accepted,
+}
+
+#[derive(Default)]
+pub(crate) struct Handover {
+    departure: Departure,
+    /// On a replica: the offset at which its master wants it to take over, and until when.
+    request: Option<(u64, i64)>,
+    /// On a replica: since when it knows that its master has lost data.
+    loss_noticed_ms: Option<i64>,
+}
+
+impl Handover {
+    pub fn is_leaving(&self) -> bool {
+        self.departure != Departure::No
+    }
+
+    pub fn is_requested(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Whether this master accepts an MFSTART. While it shuts down, it accepts only the first one.
+    pub fn accept_replica(&mut self) -> bool {
+        let before = self.departure;
+        if before == Departure::Asked {
+            self.departure = Departure::Accepted;
+        }
+        before != Departure::Accepted
+    }
+
+    /// Forgets what concerned the former master of this node.
+    pub fn forget_master(&mut self) {
+        (self.request, self.loss_noticed_ms) = (None, None);
+    }
+}
+
+impl Machine {
+    /// Sets whether this node is shutting down. Meanwhile, it replaces no master by itself.
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        self.handover.departure = if is_leaving { Departure::Leaving } else { Departure::No };
+    }
+
+    /// Asks the replicas of this master to take over, and returns the progress. Call it until that is final.
+    ///
+    /// Requires: [`set_leaving`](Machine::set_leaving), and writes are paused at `repl_offset`.
+    pub fn hand_over(&mut self, cx: &mut Cx<'_>, repl_offset: u64) -> HandoverProgress {
+        if !self.me().is_voter() {
+            return HandoverProgress::Done;
+        }
+        let is_reachable = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
+        let voters = self.nodes.iter().filter(|(idx, node)| node.is_voter() && is_reachable(*idx)).count();
+        if self.handover.departure == Departure::Accepted {
+            let is_running = self.failover_replica().is_some_and(is_reachable) && voters >= self.quorum();
+            return if is_running { HandoverProgress::Running } else { HandoverProgress::Impossible };
+        }
+        let links = self.links_to_successors();
+        if links.is_empty() || voters < self.quorum() {
+            return HandoverProgress::Impossible;
+        }
+        if self.handover.departure == Departure::Leaving {
+            self.handover.departure = Departure::Asked;
+            notice(cx, "Asking the replicas to take over before the shutdown.".to_owned());
+            links
+                .into_iter()
+                .for_each(|link| self.send_short(cx, link, ShortMessage::HandOver { repl_offset }));
+        }
+        HandoverProgress::Waiting
+    }
+
+    pub(super) fn process_handover_request(&mut self, cx: &Cx<'_>, sender: NodeIdx, repl_offset: u64) {
+        if self.me().master == Some(sender) {
+            self.handover.request = Some((repl_offset, cx.now_ms + REQUEST_VALID_MS));
+        }
+    }
+
+    /// On a replica: begins a manual failover if its master has asked for it, or has lost its data.
+    pub(super) fn advance_handover(&mut self, cx: &mut Cx<'_>) {
+        let can_begin = |idx: &NodeIdx| {
+            self.may_take_over() && self.nodes[*idx].is_voter() && self.link_to(*idx).is_some()
+        };
+        let Some(master) = self.me().master.filter(can_begin) else { return self.handover.forget_master() };
+        if self.is_handover_due(cx) {
+            self.handover.request = None;
+            notice(cx, "Taking over from the master, which is shutting down.".to_owned());
+            self.begin_graceful_failover(cx, master);
+        } else if self.is_rescue_due(cx, master) {
+            notice(cx, "Taking over from the master, which has lost data that this replica has.".to_owned());
+            self.begin_graceful_failover(cx, master);
+        }
+    }
+
+    fn is_handover_due(&mut self, cx: &Cx<'_>) -> bool {
+        self.handover.request.take_if(|(_, until_ms)| *until_ms < cx.now_ms);
+        matches!(self.replication.master_link, MasterLink::Up { .. })
+            && self.handover.request.is_some_and(|(offset, _)| self.replication.repl_offset >= offset)
+    }
+
+    /// Whether it is this replica's turn to replace a master that has lost data. The replica with the most goes first.
+    fn is_rescue_due(&mut self, cx: &mut Cx<'_>, master: NodeIdx) -> bool {
+        if !self.replication.master_lost_data || self.manual.is_active() {
+            self.handover.loss_noticed_ms = None;
+            return false;
+        }
+        if self.handover.loss_noticed_ms.is_none() {
+            self.broadcast_pong(cx, Audience::MyShard);
+        }
+        let noticed_ms = *self.handover.loss_noticed_ms.get_or_insert(cx.now_ms);
+        let exchange_ms = if self.rivals(master).next().is_some() { EXCHANGE_DELAY_MS } else { 0 };
+        cx.now_ms - noticed_ms >= exchange_ms + self.turn_ms(master)
+    }
+}

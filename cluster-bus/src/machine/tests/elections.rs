@@ -1,0 +1,155 @@
+//! Who votes for whom, and when.
+
+use super::*;
+
+/// Three masters, and node 3 as a replica of node 0 that is in sync.
+fn with_replica() -> Cluster {
+    let mut cluster = Cluster::connected(4, 3);
+    cluster.replica_of(3, 0);
+    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster
+}
+
+impl Cluster {
+    fn set_link(&mut self, at: usize, master_link: MasterLink) {
+        let facts = ReplicationFacts { master_link, has_history: true, ..ReplicationFacts::default() };
+        self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
+    }
+
+    /// Takes a node away. The others see its links end with `event`.
+    fn remove(&mut self, gone: usize, event: fn(LinkId) -> Event<'static>) {
+        self.absent.push(gone);
+        let links: Vec<_> = self.links.extract_if(.., |(a, b)| a.0 == gone || b.0 == gone).collect();
+        for (at, link) in links.into_iter().flat_map(|(a, b)| [a, b]) {
+            self.call(at, |m, cx| {
+                m.step(cx, if at == gone { Event::LinkDown { link } } else { event(link) })
+            });
+        }
+    }
+
+    fn crash_master(&mut self, event: fn(LinkId) -> Event<'static>) {
+        self.remove(0, event);
+        self.set_link(3, MasterLink::Down { since_ms: self.now_ms });
+    }
+}
+
+#[test]
+fn the_end_of_the_process_starts_an_election_and_sets_no_flag() {
+    let mut cluster = with_replica();
+    let id = cluster.machines[0].my_id();
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.tick(4);
+    assert!(cluster.machines[3].is_master());
+    assert!(cluster.machines[1..].iter().all(|m| !m.node(&id).unwrap().flags.any(NodeFlags::FAILING)));
+    assert!((1..4).all(|at| !cluster.logged(at, "Cluster state changed: fail")));
+}
+
+/// A firewall can reset connections while clients still reach the master.
+#[test]
+fn reset_links_are_no_evidence() {
+    let mut cluster = with_replica();
+    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.tick(10);
+    assert!(!cluster.logged(3, "election"));
+    cluster.tick(10);
+    assert!(cluster.machines[3].is_master());
+}
+
+#[test]
+fn links_through_a_proxy_are_no_evidence() {
+    let mut cluster = Cluster::new(4);
+    cluster.has_proxy = true;
+    cluster.form(3);
+    cluster.replica_of(3, 0);
+    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.tick(10);
+    assert!(!cluster.logged(3, "election"));
+}
+
+#[test]
+fn a_replica_behind_the_announced_offset_waits_for_the_node_timeout() {
+    let mut cluster = with_replica();
+    let facts = ReplicationFacts { acknowledged_offset: 500, ..ReplicationFacts::default() };
+    cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.tick(1);
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.tick(9);
+    assert!(!cluster.logged(3, "election"));
+    cluster.tick(5);
+    assert!(cluster.machines[3].is_master());
+}
+
+#[test]
+fn a_candidate_with_an_old_epoch_learns_the_new_one_and_wins() {
+    let mut cluster = with_replica();
+    cluster.remove(3, |link| Event::LinkDown { link });
+    cluster.call(1, Machine::bump_epoch);
+    cluster.tick(6);
+    assert!(matches!(cluster.call(0, Machine::bump_epoch), BumpOutcome::Bumped(_)));
+    cluster.tick(6);
+    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.absent.retain(|at| *at != 3);
+    cluster.tick(25);
+    assert!(cluster.logged(1, "> reqEpoch") && cluster.machines[3].is_master());
+}
+
+#[test]
+fn the_offset_of_another_shard_is_not_announced() {
+    let mut cluster = with_replica();
+    let mut offset_with = |master: usize, has_history| {
+        cluster.replica_of(3, master);
+        let facts = ReplicationFacts { repl_offset: 900, has_history, ..ReplicationFacts::default() };
+        cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+        cluster.tick(10);
+        cluster.machines[2].node(&cluster.machines[3].my_id()).unwrap().repl_offset
+    };
+    assert_eq!([offset_with(0, true), offset_with(1, false), offset_with(1, true)], [900, 0, 900]);
+}
+
+#[test]
+fn masters_without_slots_do_not_make_a_node_fail() {
+    let mut cluster = Cluster::connected(3, 2);
+    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.tick(40);
+    let id = cluster.machines[0].my_id();
+    assert!(
+        cluster.machines[1..]
+            .iter()
+            .all(|m| m.node(&id).unwrap().flags.only(NodeFlags::FAILING) == NodeFlags::PFAIL)
+    );
+}
+
+#[test]
+fn a_restarted_voter_keeps_its_promises_and_its_open_votes() {
+    let mut cluster = with_replica();
+    // Node 3 gets one of the two votes that it needs.
+    cluster.remove(2, |link| Event::LinkDown { link });
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.tick(4);
+    let conf = NodesConf::parse(cluster.machines[1].nodes_conf_text().as_bytes(), false).unwrap();
+    assert_eq!(conf.open_votes, [cluster.machines[3].my_id()]);
+    let config = cluster.machines[1].config().clone();
+    let promise_ms = config.promise_ms();
+    let mut out = Vec::new();
+    let mut cx = Cx::new(cluster.now_ms, &mut cluster.rng, &mut out);
+    let again = Machine::restore(&mut cx, config, &conf);
+    let master = again.nodes.find(&cluster.machines[0].my_id()).unwrap();
+    assert!(again.votes_against(master));
+    for (passed_ms, is_bound) in [(promise_ms - 1, true), (1, false)] {
+        cx.steady_ms += passed_ms;
+        assert_eq!(again.is_bound_by_promise(&cx, master), is_bound);
+    }
+}
+
+#[test]
+fn a_candidate_gives_its_votes_back_when_its_master_returns() {
+    let mut cluster = with_replica();
+    cluster.remove(2, |link| Event::LinkDown { link });
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.tick(4);
+    assert_eq!(cluster.machines[1].nodes_conf().open_votes.len(), 1);
+    cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    cluster.tick(1);
+    assert_eq!(cluster.machines[1].nodes_conf().open_votes, []);
+}

@@ -1,0 +1,224 @@
+//! Everyday disturbances of a healthy cluster, one at a time: restarts, pauses, new addresses and failovers.
+//!
+//! None of them may lose a write (`data-is-kept`), stop a master that it does not touch (`healthy-master-writes`), or
+//! take longer than its limit (`failover-in-time`).
+
+use super::check::Violation;
+use super::net::Host;
+use super::scenario::Run;
+use super::world::HostState;
+use super::writes::Expectations;
+use crate::{FailoverMode, HandoverProgress, Machine};
+
+/// The time without writes after a crash, without the delays of messages.
+const EARLY_FAILOVER_MS: i64 = 1000;
+/// The time limit of a manual failover.
+const MANUAL_FAILOVER_MS: i64 = 5000;
+
+impl Run<'_> {
+    /// Requires: all nodes are Balas, and each master has a replica.
+    pub(super) fn disturb(&mut self) -> Result<(), Violation> {
+        for _ in 0..self.plan.restarts {
+            // Promises and votes of the last round end.
+            self.world.run_for(self.timeout_ms() * 2 + 500)?;
+            let masters = self.masters();
+            let master = masters[self.world.rng.usize(..masters.len())];
+            let others = masters.iter().copied().filter(|other| *other != master).collect();
+            self.world.expectations = Expectations { keeps_data: true, writers: others };
+            match self.world.rng.u8(..11) {
+                0 => self.pause_some()?,
+                1 => self.restart_some()?,
+                2 => self.move_some()?,
+                3 => self.restart_without_data(master)?,
+                4 => self.restart_with_new_id(master)?,
+                5 => self.restart_ahead_of_replicas(master)?,
+                6 => self.crash_until_replaced(master)?,
+                7 => self.fail_over_all()?,
+                8 => self.fail_back_and_vanish(master)?,
+                9 => self.shut_down_with_handover(master)?,
+                _ => self.crash_minority()?,
+            }
+            self.converge("disturbed")?;
+            self.world.expectations = Expectations::default();
+        }
+        Ok(())
+    }
+
+    fn timeout_ms(&self) -> i64 {
+        self.world.config.node_timeout_ms
+    }
+
+    fn masters(&self) -> Vec<Host> {
+        (0..self.hosts()).filter(|host| self.world.machine(*host).is_some_and(Machine::is_master)).collect()
+    }
+
+    /// Chooses any set of nodes. The masters among the others must keep writing.
+    fn choose_absent(&mut self) -> Vec<Host> {
+        let percent = self.world.rng.u8(10..100);
+        let absent: Vec<Host> = (0..self.hosts()).filter(|_| self.world.rng.u8(..100) < percent).collect();
+        self.world.expectations.writers =
+            self.masters().into_iter().filter(|host| !absent.contains(host)).collect();
+        absent
+    }
+
+    /// Returns an absence that stays below the node timeout, with the delays of messages and ticks.
+    fn short_absence_ms(&mut self) -> i64 {
+        let most_ms = self.timeout_ms() - 6 * self.world.config.delays.max_ms - 3 * self.world.config.tick_ms;
+        if self.world.rng.bool() { self.world.rng.i64(10..400) } else { self.world.rng.i64(10..most_ms) }
+    }
+
+    fn pause_some(&mut self) -> Result<(), Violation> {
+        let pause_ms = self.short_absence_ms();
+        for host in self.choose_absent() {
+            self.world.nodes[host].stalled_until_ms = self.world.now_ms + pause_ms;
+        }
+        self.world.run_for(pause_ms)
+    }
+
+    /// Crashes hosts, calls `meanwhile`, and starts them again before the node timeout.
+    fn restart_briefly(
+        &mut self,
+        hosts: &[Host],
+        meanwhile: impl FnOnce(&mut Self),
+    ) -> Result<(), Violation> {
+        hosts.iter().for_each(|host| self.world.crash(*host, HostState::Crashed));
+        meanwhile(self);
+        let absence_ms = self.short_absence_ms();
+        self.world.run_for(absence_ms)?;
+        hosts.iter().for_each(|host| self.world.start_process(*host));
+        Ok(())
+    }
+
+    fn restart_some(&mut self) -> Result<(), Violation> {
+        let absent = self.choose_absent();
+        self.restart_briefly(&absent, |_| {})
+    }
+
+    /// Restarts nodes at new addresses, or at those of each other.
+    fn move_some(&mut self) -> Result<(), Violation> {
+        let mut absent = self.choose_absent();
+        self.world.rng.shuffle(&mut absent);
+        self.restart_briefly(&absent, |run| {
+            for (at, host) in absent.iter().enumerate() {
+                match run.world.rng.bool() {
+                    true => run.world.move_host(*host),
+                    false => run.world.swap_addresses(*host, absent[at / 2]),
+                }
+            }
+        })
+    }
+
+    fn restart_without_data(&mut self, master: Host) -> Result<(), Violation> {
+        self.restart_briefly(&[master], |run| run.world.nodes[master].server.writes.clear())
+    }
+
+    /// The master returns without any file. When its replica has taken over, the operator adds it as a new node.
+    fn restart_with_new_id(&mut self, master: Host) -> Result<(), Violation> {
+        let (old_id, replicas) = (self.world.nodes[master].id, self.world.linked_replicas(master));
+        let state = if self.world.rng.bool() { HostState::Crashed } else { HostState::Unreachable };
+        self.world.crash(master, state);
+        self.world.erase_disk(master);
+        // Unless the end of the process is seen, the FAIL flag stops all shards for a moment.
+        self.world.expectations.writers.clear();
+        self.restart_briefly(&[master], |_| {})?;
+        let successor = self.await_writer(&replicas, self.timeout_ms() * 3)?;
+        self.world.run_for(1000)?;
+        for host in 0..self.hosts() {
+            self.world.call(host, |machine, cx| machine.forget(cx, old_id.as_bytes()).is_ok());
+        }
+        self.join_as_replica(master, successor)
+    }
+
+    /// The replicas lag, and the master comes back with more data than they have.
+    fn restart_ahead_of_replicas(&mut self, master: Host) -> Result<(), Violation> {
+        let replicas = self.world.linked_replicas(master);
+        let lag_ms = self.world.rng.i64(400..800);
+        for replica in &replicas {
+            match self.world.rng.bool() {
+                true => self.world.nodes[*replica].server.is_lagging = true,
+                false => self.world.nodes[*replica].stalled_until_ms = self.world.now_ms + lag_ms + 10,
+            }
+        }
+        self.world.run_for(lag_ms)?;
+        self.restart_briefly(&[master], |run| {
+            replicas.iter().for_each(|replica| run.world.nodes[*replica].server.is_lagging = false);
+        })
+    }
+
+    fn crash_until_replaced(&mut self, master: Host) -> Result<(), Violation> {
+        let replicas = self.world.linked_replicas(master);
+        self.world.crash(master, HostState::Crashed);
+        self.await_writer(&replicas, EARLY_FAILOVER_MS + 6 * self.world.config.delays.max_ms)?;
+        self.world.start_process(master);
+        Ok(())
+    }
+
+    /// Crashes as many masters at once as the majority allows.
+    fn crash_minority(&mut self) -> Result<(), Violation> {
+        let mut masters = self.masters();
+        self.world.rng.shuffle(&mut masters);
+        let crashed = masters.split_off(masters.len() / 2 + 1);
+        self.world.expectations.writers = masters;
+        let shards: Vec<Vec<Host>> =
+            crashed.iter().map(|master| self.world.linked_replicas(*master)).collect();
+        crashed.iter().for_each(|master| self.world.crash(*master, HostState::Crashed));
+        for replicas in shards {
+            self.await_writer(&replicas, self.timeout_ms())?;
+        }
+        crashed.iter().for_each(|master| self.world.start_process(*master));
+        Ok(())
+    }
+
+    fn fail_over_all(&mut self) -> Result<(), Violation> {
+        self.world.expectations.writers.clear();
+        let replicas: Vec<Host> =
+            self.masters().iter().map(|master| self.world.linked_replicas(*master)[0]).collect();
+        for replica in &replicas {
+            self.world.call(*replica, |machine, cx| machine.failover(cx, FailoverMode::Graceful).is_ok());
+        }
+        replicas.iter().try_for_each(|replica| self.await_writer(&[*replica], MANUAL_FAILOVER_MS).map(drop))
+    }
+
+    /// A manual failover and one back, as in a rolling update. Then the host of the master stops answering.
+    fn fail_back_and_vanish(&mut self, master: Host) -> Result<(), Violation> {
+        for next in [self.world.linked_replicas(master)[0], master] {
+            self.world.call(next, |machine, cx| machine.failover(cx, FailoverMode::Graceful).is_ok());
+            self.await_writer(&[next], MANUAL_FAILOVER_MS)?;
+            self.converge("failed over manually")?;
+        }
+        self.world.expectations.writers.clear();
+        let replicas = self.world.linked_replicas(master);
+        self.world.crash(master, HostState::Unreachable);
+        self.await_writer(&replicas, self.timeout_ms() * 3 / 2 + 2000)?;
+        self.world.start_process(master);
+        Ok(())
+    }
+
+    fn shut_down_with_handover(&mut self, master: Host) -> Result<(), Violation> {
+        self.world.call(master, |machine, _| machine.set_leaving(true));
+        self.world.nodes[master].server.is_paused = true;
+        let (offset, deadline_ms) =
+            (self.world.nodes[master].server.offset(), self.world.now_ms + MANUAL_FAILOVER_MS);
+        while self.world.call(master, |machine, cx| machine.hand_over(cx, offset))
+            != Some(HandoverProgress::Done)
+        {
+            if self.world.now_ms > deadline_ms {
+                return Err(self.violation("failover-in-time", format!("node {master} has not handed over")));
+            }
+            self.world.run_for(5)?;
+        }
+        self.restart_briefly(&[master], |_| {})
+    }
+
+    /// Waits until one of these hosts accepts writes, and returns it.
+    fn await_writer(&mut self, hosts: &[Host], limit_ms: i64) -> Result<Host, Violation> {
+        let deadline_ms = self.world.now_ms + limit_ms;
+        while self.world.now_ms <= deadline_ms {
+            if let Some(writer) = hosts.iter().find(|host| self.world.accepts_writes(**host)) {
+                return Ok(*writer);
+            }
+            self.world.run_for(10)?;
+        }
+        Err(self.violation("failover-in-time", format!("none of {hosts:?} has taken over in {limit_ms} ms")))
+    }
+}

@@ -1,0 +1,108 @@
+//! The TCP connections of the cluster bus.
+//!
+//! **Invariant:** a running node ends each of them with a reset. Other nodes take an orderly close for the end of its
+//! process, and then vote for its replica at once.
+
+use crate::os::listen::bind_address;
+use socket2::SockRef;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+
+/// A connection that is reset when it is dropped, and whose reads end without an error only after an orderly close.
+pub struct BusSocket {
+    stream: TcpStream,
+    /// The kernel reports an error only once. After that, reads look as after an orderly close.
+    has_failed: bool,
+    pub ends: Ends,
+}
+
+/// The addresses of a connection.
+#[derive(Clone, Copy)]
+pub struct Ends {
+    pub local: SocketAddr,
+    pub peer: SocketAddr,
+}
+
+impl BusSocket {
+    pub fn new(stream: TcpStream) -> io::Result<BusSocket> {
+        stream.set_nodelay(true)?;
+        let ends = Ends { local: stream.local_addr()?, peer: stream.peer_addr()? };
+        Ok(BusSocket { stream, has_failed: false, ends })
+    }
+
+    /// Connects to the first address of `host` that answers within `timeout`. `source` is `bind-source-addr`.
+    pub async fn connect(host: &str, port: u16, source: &str, timeout: Duration) -> io::Result<BusSocket> {
+        let mut result = Err(io::ErrorKind::NotFound.into());
+        for address in lookup_host((host, port)).await? {
+            result = tokio::time::timeout(timeout, connect_from(source, address))
+                .await
+                .unwrap_or_else(|late| Err(late.into()));
+            if result.is_ok() {
+                break;
+            }
+        }
+        BusSocket::new(result?)
+    }
+
+    fn watch<T>(&mut self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        self.has_failed |= matches!(poll, Poll::Ready(Err(_)));
+        poll
+    }
+}
+
+async fn connect_from(source: &str, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if !source.is_empty() {
+        let ip = match source.parse() {
+            Ok(ip) => ip,
+            Err(_) => {
+                let name = source.to_owned();
+                tokio::task::spawn_blocking(move || bind_address(&name)).await??
+            }
+        };
+        socket.bind(SocketAddr::new(ip, 0))?;
+    }
+    socket.connect(address).await
+}
+
+impl Drop for BusSocket {
+    fn drop(&mut self) {
+        // This cannot fail for an open TCP socket.
+        let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
+    }
+}
+
+impl AsyncRead for BusSocket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.has_failed {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        let poll = Pin::new(&mut self.stream).poll_read(cx, buf);
+        self.watch(poll)
+    }
+}
+
+impl AsyncWrite for BusSocket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.watch(poll)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    /// Does nothing, because this would be an orderly close.
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
