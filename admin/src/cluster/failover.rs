@@ -1,7 +1,7 @@
 //! `failover-test`: kills a master, measures how long its slots are not writable, and restarts it.
 //!
 //! 1. Write 100 keys, and wait until the replicas have them.
-//! 2. Kill the master, and wait until it is marked as failed and a replica is promoted.
+//! 2. Kill the master, and wait until a replica is promoted.
 //! 3. Check the state of the cluster and the keys.
 //! 4. Restart the node, also after an error. Check that it is a replica now, and check the cluster and the keys again.
 
@@ -39,8 +39,8 @@ struct Test<'a> {
 
 /// The effects of killing the master.
 struct Outage {
-    /// The time until another node marked it as failed.
-    detected_ms: u64,
+    /// The time until another node marked it as failed. `None` if it was replaced before the node timeout.
+    detected_ms: Option<u64>,
     /// The time until its slots were writable again.
     writable_ms: u64,
     promoted: Address,
@@ -143,10 +143,11 @@ impl<'a> Test<'a> {
 
     fn kill_and_verify(&self) -> Result<Outage, Error> {
         let outage = self.kill_and_wait()?;
+        let detected =
+            outage.detected_ms.map(|ms| format!("marked failed after {ms} ms, ")).unwrap_or_default();
         print_line!(
-            "Killed {}: marked failed after {} ms, {} took its slots over after {} ms.",
+            "Killed {}: {detected}{} took its slots over after {} ms.",
             self.node.address,
-            outage.detected_ms,
             outage.promoted,
             outage.writable_ms
         );
@@ -166,8 +167,7 @@ impl<'a> Test<'a> {
         Ok(outage)
     }
 
-    /// Kills the victim. Then repeats a write on its replicas until one succeeds, and waits until the victim is
-    /// marked as failed.
+    /// Kills the victim. Then repeats a write on its replicas until one succeeds.
     fn kill_and_wait(&self) -> Result<Outage, Error> {
         let key = self.probe_key();
         let connect =
@@ -185,9 +185,9 @@ impl<'a> Test<'a> {
             if detected_ms.is_none() && self.is_marked_failed(&mut replicas[0])? {
                 detected_ms = Some(watch.elapsed_ms());
             }
-            Ok(detected_ms.zip(written.clone()))
+            Ok(written.clone())
         })
-        .map(|(detected_ms, (writable_ms, promoted))| Outage { detected_ms, writable_ms, promoted })
+        .map(|(writable_ms, promoted)| Outage { detected_ms, writable_ms, promoted })
     }
 
     fn is_marked_failed(&self, client: &mut Client) -> Result<bool, Error> {

@@ -7,7 +7,7 @@ use protocol::request::split_quoted;
 const MASTER_NAME: &str = "mymaster";
 
 /// The default settings of a cluster. They are those of `configs/developers`, without the settings that differ between
-/// nodes.
+/// nodes, and without `shutdown-on-sigterm failover`, which Redis does not accept.
 const DEVELOPERS: &str = "\
 bind 127.0.0.1
 protected-mode yes
@@ -228,7 +228,10 @@ mod tests {
         for port in 7000..7006 {
             let path = format!("{}/../configs/developers/redis-{port}.conf", env!("CARGO_MANIFEST_DIR"));
             let file = std::fs::read_to_string(path).unwrap();
-            assert_eq!(directives(&file), directives(DEVELOPERS));
+            assert_eq!(
+                directives(&file.replace("shutdown-on-sigterm failover\n", "")),
+                directives(DEVELOPERS)
+            );
             assert_eq!(value(&file, "port"), Some(port.to_string()));
         }
     }
