@@ -15,6 +15,7 @@ pub mod server;
 pub mod script;
 pub mod memory;
 pub mod bgsave;
+pub mod failover;
 pub mod operations;
 pub mod data;
 pub mod serving;

@@ -1,7 +1,7 @@
 //! `balas-bench`, the command line of this crate. The doc comments of the arguments are the text of `--help`.
 
 use balas_bench::server::{self, Server};
-use balas_bench::{BenchError, bgsave, data, memory, serving, speed};
+use balas_bench::{BenchError, bgsave, data, failover, memory, serving, speed};
 use clap::Parser;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -48,6 +48,12 @@ struct Cli {
     /// Measure messages, scripts, transactions and many connections instead of speed
     #[arg(long)]
     server: bool,
+    /// Measure the time without writes during failovers instead of speed
+    #[arg(long)]
+    failover: bool,
+    /// Of --failover: cluster-node-timeout
+    #[arg(long, value_name = "MS", default_value_t = 5000)]
+    node_timeout: u64,
     /// Of --data: only what has one of these in its name
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
@@ -86,7 +92,10 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         serving::compare_cost(&start(&programs)?, base, args.rounds)?;
         serving::compare_connections(&programs, base)?;
     }
-    if args.memory || args.bgsave || args.data || args.server {
+    if args.failover {
+        failover::compare(&programs, args.node_timeout, args.rounds)?;
+    }
+    if args.memory || args.bgsave || args.data || args.server || args.failover {
         return Ok(());
     }
     let tests = speed::select(&args.tests)?;

@@ -29,6 +29,11 @@ pub struct Server {
 impl Server {
     /// Starts a server without save points and AOF, and waits until it replies.
     pub fn start(program: &Path) -> Result<Server, BenchError> {
+        Server::start_with(program, &[])
+    }
+
+    /// Like [`Server::start`], with more arguments.
+    pub fn start_with(program: &Path, arguments: &[&str]) -> Result<Server, BenchError> {
         let label = program.display().to_string();
         let port = free_port().map_err(BenchError::io("finding a free port"))?;
         let dir = std::env::temp_dir().join(format!("balas-bench-{}-{port}", std::process::id()));
@@ -37,6 +42,7 @@ impl Server {
         let errors = output.try_clone().map_err(BenchError::io("opening a log"))?;
         let child = pinned(program, SERVER_CORE)
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
+            .args(arguments)
             .arg("--dir")
             .arg(&dir)
             .stdin(Stdio::null())
@@ -148,6 +154,6 @@ pub fn can_pin() -> bool {
     })
 }
 
-fn free_port() -> std::io::Result<u16> {
+pub fn free_port() -> std::io::Result<u16> {
     Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
 }
