@@ -259,11 +259,12 @@ fn info_counts_what_stock_counts() {
         wait_until("the client is gone", SOON, || server.info("clients_in_timeout_table") == "0");
         server.call(&["BGSAVE"]);
         is_counted("total_forks");
+        is_counted("latest_fork_usec");
         is_counted("rdb_saves");
         wait_until("the save has ended", SOON, || server.info("rdb_bgsave_in_progress") == "0");
 
         server.ok(&["CONFIG", "RESETSTAT"]);
-        for field in ["dump_payload_sanitizations", "rdb_saves"] {
+        for field in ["dump_payload_sanitizations", "rdb_saves", "total_forks"] {
             assert_eq!(server.info(field), "0", "{:?}: {field}", server.kind);
         }
     }

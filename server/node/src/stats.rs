@@ -4,6 +4,7 @@ pub mod expiry;
 pub mod histogram;
 pub mod latency;
 pub mod slowlog;
+pub mod transfer;
 
 use crate::command::table::table;
 use crate::stats::histogram::{Distribution, Histogram};
@@ -191,6 +192,7 @@ pub struct Stats {
     /// The number of AOF rewrites that have failed since the last one that has not.
     pub failed_rewrites: AtomicU64,
     pub expiry: expiry::ExpiryStats,
+    pub transfer: transfer::Transfer,
     pub peak_memory_bytes: AtomicU64,
     /// The memory in use after the start.
     pub startup_memory_bytes: AtomicU64,

@@ -35,6 +35,8 @@ pub struct LoadProgress {
     /// 0 if the size is unknown.
     pub total_bytes: AtomicU64,
     pub loaded_bytes: AtomicU64,
+    /// The memory of the server that has written the file; 0 if it is unknown.
+    pub used_memory_bytes: AtomicU64,
 }
 
 impl LoadProgress {
@@ -42,6 +44,7 @@ impl LoadProgress {
         self.began_ms.store(now_ms, Ordering::Relaxed);
         self.total_bytes.store(total_bytes, Ordering::Relaxed);
         self.loaded_bytes.store(0, Ordering::Relaxed);
+        self.used_memory_bytes.store(0, Ordering::Relaxed);
     }
 }
 

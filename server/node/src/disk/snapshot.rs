@@ -441,6 +441,7 @@ pub fn take<W: Write, T>(
     let settings = disk.data.settings();
     let (collector, version, id, begun, head, libraries) = {
         let mut exclusive = disk.data.gate.enter_exclusive();
+        let paused_at = clock::monotonic();
         let begun = begin(&mut exclusive)?;
         let version = version_for(disk, format.version);
         let encoder = format.encoder(version, &settings);
@@ -449,6 +450,7 @@ pub fn take<W: Write, T>(
         let id = disk.data.keyspace.begin_snapshot(collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
         disk.snapshots.taken.fetch_add(1, Ordering::Relaxed);
+        disk.data.stats.count_snapshot(paused_at.elapsed());
         (collector, version, id, begun, saved_by(disk, format), disk.scripts.libraries.current())
     };
     let result = (|| {

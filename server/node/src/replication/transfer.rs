@@ -131,7 +131,10 @@ impl LinkAttempt<'_> {
             self.lock_target()?.was_in_sync = false;
         }
         let directly = self.loads_directly();
+        let progress = &self.replication.data.stats.transfer;
+        progress.begin(0, 0);
         let payload_end = self.payload_end(wire, if directly { "parser" } else { "disk" })?;
+        progress.begin(if let PayloadEnd::Length(len) = payload_end { len } else { 0 }, wire.buffer().len());
         keeping_alive(wire, |wire| {
             if directly {
                 return self.load_stream(wire, payload_end, sync);

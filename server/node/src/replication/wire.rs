@@ -58,6 +58,7 @@ impl Read for MasterReader<'_> {
                 Ok(n) => {
                     self.heard = clock::monotonic();
                     self.attempt.stats.repl_in_bytes.add(n as u64);
+                    replication.data.stats.transfer.note_read(n);
                     return Ok(n);
                 }
                 error => return error,

@@ -73,7 +73,7 @@ fn loading(text: &mut Text, cx: &Cx<'_>) {
     };
     text.field("loading_start_time", began_ms / 1000);
     text.field("loading_total_bytes", total);
-    text.field("loading_rdb_used_mem", 0);
+    text.field("loading_rdb_used_mem", progress.used_memory_bytes.load(Relaxed));
     text.field("loading_loaded_bytes", loaded);
     text.decimals("loading_loaded_perc", loaded as f64 * 100.0 / total as f64, 2);
     text.field("loading_eta_seconds", eta_s);

@@ -42,9 +42,9 @@ pub fn stats(text: &mut Text, cx: &Cx<'_>) {
     text.field("pubsub_channels", pubsub.count(SubscriptionKind::Channels));
     text.field("pubsub_patterns", pubsub.count(SubscriptionKind::Patterns));
     text.field("pubsubshard_channels", pubsub.count(SubscriptionKind::Shard));
-    text.field("latest_fork_usec", 0);
-    // Redis would have forked for each of these snapshots.
-    text.field("total_forks", cx.server.disk.snapshots.taken());
+    // Redis would have forked for each snapshot.
+    text.field("latest_fork_usec", stats.snapshot_pause_micros.load(Relaxed));
+    text.field("total_forks", stats.snapshots.load(Relaxed));
     text.field(
         "migrate_cached_sockets",
         crate::keys::migrate::cached_connections(node::os::clock::monotonic()),

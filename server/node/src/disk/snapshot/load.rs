@@ -120,9 +120,13 @@ impl Sink for DatasetLoader<'_> {
             b"redis-ver" => log::notice(&format!("Loading RDB produced by version {text}")),
             b"ctime" => {
                 let saved_s = text.parse().unwrap_or(0);
-                log::notice(&format!("RDB age {} seconds", (self.now_ms / 1000 - saved_s).max(0)));
+                log::notice(&format!(
+                    "RDB age {} seconds",
+                    (self.now_ms / 1000).saturating_sub(saved_s).max(0)
+                ));
             }
             b"used-mem" => {
+                self.disk.saves.loading.used_memory_bytes.store(text.parse().unwrap_or(0), Ordering::Relaxed);
                 let megabytes = text.parse().unwrap_or(0.0) / f64::from(1 << 20);
                 log::notice(&format!("RDB memory usage when created {megabytes:.2} Mb"));
             }
