@@ -153,3 +153,26 @@ fn a_client_that_writes_after_the_reply_to_quit_reads_the_end_of_the_stream() {
         assert_eq!(client.socket().read(&mut [0]).expect("the end, not an error"), 0);
     }
 }
+
+#[test]
+fn a_client_above_the_limit_gets_an_error_and_not_the_last_descriptor() {
+    // With the first limit, the server can raise it. The second one is too low, unless the server is privileged.
+    for (limit, expected) in [("ulimit -S -n 64", 100..=100), ("ulimit -n 130", 40..=100)] {
+        let server = Server::start_after(limit, Kind::Balas, &["maxclients 100", "io-threads 16"]);
+        let mut clients = vec![server.accepted_client()];
+        wait_until("only one client is left", SOON, || {
+            clients[0].call(&["INFO", "clients"]).to_string().contains("connected_clients:1\r")
+        });
+        loop {
+            let mut client = server.client();
+            let reply = client.call(&["PING"]).to_string();
+            if reply != "PONG" {
+                assert_eq!(reply, "-ERR max number of clients reached");
+                break;
+            }
+            clients.push(client);
+        }
+        assert!(expected.contains(&clients.len()), "{limit}: {} clients", clients.len());
+        assert_eq!(clients[0].call(&["SAVE"]).to_string(), "OK");
+    }
+}

@@ -3,25 +3,38 @@
 use crate::os::log;
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
 use nix::sys::time::TimeVal;
+use std::os::fd::RawFd;
 use std::sync::OnceLock;
 
 /// File descriptors that are reserved for files, listening sockets and links between nodes.
 const RESERVED_FILES: u64 = 32;
+
+/// File descriptors that are requested in addition if the hard limit allows it: for many IO threads, for the links of a
+/// large cluster, and for `maxclients-reserved`.
+const SPARE_FILES: u64 = 4096;
+/// The last file descriptors, which clients never get, so that files can be saved.
+const LAST_FILES: u64 = 10;
+
+/// Whether a new connection has got one of the last file descriptors. The kernel gives out the lowest one that is free.
+pub fn is_among_last_files(descriptor: RawFd) -> bool {
+    let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+    u64::from(descriptor.unsigned_abs()) + LAST_FILES >= limit
+}
 
 /// Allows the process to open enough files for `maxclients` connections. The error is the number of clients
 /// that are possible.
 pub fn raise_open_files(maxclients: usize) -> Result<(), usize> {
     let wanted = maxclients as u64 + RESERVED_FILES;
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return Ok(()) };
-    if soft >= wanted {
-        return Ok(());
+    let ample = wanted + SPARE_FILES;
+    // Only a privileged process can raise the hard limit. Any process can raise the soft limit up to the hard one.
+    let is_raised = hard < wanted && setrlimit(Resource::RLIMIT_NOFILE, ample, ample).is_ok();
+    if !is_raised && soft < ample.min(hard) {
+        // The result is checked below.
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, ample.min(hard), hard);
     }
-    // Only a privileged process can raise the hard limit. Any process can raise the soft limit up to the hard
-    // one.
-    let raised = setrlimit(Resource::RLIMIT_NOFILE, wanted, hard.max(wanted)).is_ok()
-        || hard > soft && setrlimit(Resource::RLIMIT_NOFILE, hard.min(wanted), hard).is_ok();
     let now = getrlimit(Resource::RLIMIT_NOFILE).map_or(soft, |(soft, _)| soft);
-    if raised && now >= wanted { Ok(()) } else { Err(now.saturating_sub(RESERVED_FILES) as usize) }
+    if now >= wanted { Ok(()) } else { Err(now.saturating_sub(RESERVED_FILES) as usize) }
 }
 
 /// Like [`raise_open_files`], when the process starts. Logs the result, and returns the number of clients that
@@ -32,8 +45,9 @@ pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
     match raise_open_files(maxclients) {
         Ok(()) => {
             if before < wanted {
+                let now = getrlimit(Resource::RLIMIT_NOFILE).map_or(wanted, |(soft, _)| soft);
                 log::notice(&format!(
-                    "Increased maximum number of open files to {wanted} (it was originally set to {before})."
+                    "Increased maximum number of open files to {now} (it was originally set to {before})."
                 ));
             }
             Ok(maxclients)

@@ -1,6 +1,6 @@
 //! The acceptor thread: accepts connections and distributes them to the IO threads.
 
-use super::admission::admit;
+use super::admission::{TOO_MANY_CLIENTS, admit, lacks_descriptors};
 use super::handshakes::{Ends, Handshakes, Ready};
 use super::io_thread::refusal;
 use mio::{Events, Poll, Registry, Token};
@@ -85,10 +85,13 @@ impl Acceptor<'_> {
                 let connected = self.server.stats.connected.load(Ordering::Relaxed) as usize;
                 let settings = self.server.config.settings();
                 let max = settings.maxclients + settings.maxclients_reserved;
-                let is_full = connected + self.handshakes.len() >= max;
-                match self.server.tls.context() {
-                    Some(tls) if !is_full => {
-                        let result = self.handshakes.begin(registry, &tls.server, stream, ends);
+                let is_full = connected + self.handshakes.len() >= max
+                    || lacks_descriptors(&settings, stream.as_raw_fd());
+                let counts =
+                    self.handshakes.count(&self.server.addresses, ip, settings.maxclients_per_address);
+                match (self.server.tls.context(), counts) {
+                    (Some(tls), Some(counts)) if !is_full => {
+                        let result = self.handshakes.begin(registry, &tls.server, stream, ends, counts);
                         self.finish_handshake(result);
                     }
                     // There is no way to tell the client before the handshake.
@@ -121,7 +124,11 @@ impl Acceptor<'_> {
 fn open_connection(server: &Arc<Server>, mut socket: Socket, ends: Ends) -> Option<Box<Conn>> {
     let Ends { peer, local, ip } = ends;
     let settings = server.config.settings_shared();
-    let admission = match admit(server, &settings, ip) {
+    let admission = match lacks_descriptors(&settings, socket.as_raw_fd()) {
+        true => Err(TOO_MANY_CLIENTS),
+        false => admit(server, &settings, ip),
+    };
+    let admission = match admission {
         Ok(admission) => admission,
         Err(error) => {
             let _ = socket.write(&refusal(&error));

@@ -7,9 +7,11 @@
 
 use node::client::addresses::AddressCount;
 use node::config::Settings;
+use node::os::limits;
 use node::server::Server;
 use protocol::ReplyError;
 use std::net::IpAddr;
+use std::os::fd::RawFd;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub const TOO_MANY_CLIENTS: ReplyError = ReplyError::fixed("ERR max number of clients reached");
@@ -19,6 +21,12 @@ pub struct Admission {
     pub address_count: Option<AddressCount>,
     /// Only an administrator may keep the connection.
     pub is_reserved: bool,
+}
+
+/// Whether a new connection must be refused because threads and other nodes have used up the file descriptors.
+pub fn lacks_descriptors(settings: &Settings, descriptor: RawFd) -> bool {
+    // The limit is greater than `maxclients`, so most connections need no system call.
+    descriptor as usize >= settings.maxclients && limits::is_among_last_files(descriptor)
 }
 
 /// Decides about a new connection. `ip` is `None` for a Unix socket. The error is sent to the client.

@@ -4,10 +4,12 @@
 use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+use node::client::addresses::{AddressCount, Addresses};
 use node::os::clock;
 use node::os::socket::Socket;
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use transport::TlsSession;
@@ -22,7 +24,13 @@ const FIRST_TOKEN: usize = 1 << 40;
 pub struct Ends {
     pub peer: String,
     pub local: String,
-    pub ip: Option<std::net::IpAddr>,
+    pub ip: Option<IpAddr>,
+}
+
+/// A handshake counts for its address until this value is dropped.
+pub struct Counts {
+    _among_connections: Option<AddressCount>,
+    _among_handshakes: AddressCount,
 }
 
 struct Handshake {
@@ -30,6 +38,7 @@ struct Handshake {
     session: TlsSession,
     ends: Ends,
     deadline: Instant,
+    _counts: Counts,
 }
 
 /// The clients that have not finished their handshake, in the order in which they have connected.
@@ -37,6 +46,7 @@ struct Handshake {
 pub struct Handshakes {
     pending: BTreeMap<usize, Handshake>,
     begun: usize,
+    addresses: Addresses,
 }
 
 /// A client after its handshake.
@@ -52,6 +62,15 @@ impl Handshakes {
         self.pending.len()
     }
 
+    /// Counts a new handshake for `maxclients-per-address`. Returns `None` if it must be refused. An address that has
+    /// reached the limit and has no other handshake may have this one, so that the client can read the error.
+    pub fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<Counts> {
+        let among_connections = connections.connect(ip?, max);
+        let among_handshakes =
+            self.addresses.connect(ip?, if among_connections.is_some() { 0 } else { 1 })?;
+        Some(Counts { _among_connections: among_connections, _among_handshakes: among_handshakes })
+    }
+
     /// Begins a handshake. A client's first message has often arrived already.
     pub fn begin(
         &mut self,
@@ -59,13 +78,14 @@ impl Handshakes {
         config: &Arc<ServerConfig>,
         mut stream: TcpStream,
         ends: Ends,
+        counts: Counts,
     ) -> io::Result<Option<Ready>> {
         let token = FIRST_TOKEN + self.begun;
         self.begun += 1;
         registry.register(&mut stream, Token(token), Interest::READABLE | Interest::WRITABLE)?;
         let session = TlsSession::server(config)?;
         let deadline = clock::monotonic() + TIME_LIMIT;
-        self.pending.insert(token, Handshake { stream, session, ends, deadline });
+        self.pending.insert(token, Handshake { stream, session, ends, deadline, _counts: counts });
         self.go_on(registry, token)
     }
 
