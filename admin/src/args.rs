@@ -218,7 +218,7 @@ fn option_error(error: &TlsError) -> String {
         TlsError::File { path: value, reason, .. } | TlsError::Value { value, reason, .. } => {
             format!("{option} '{value}': {reason}")
         }
-        TlsError::NoTrusted | TlsError::Tls(_) => format!("{option}: {error}"),
+        TlsError::NoTrusted | TlsError::NoRoot | TlsError::Tls(_) => format!("{option}: {error}"),
     }
 }
 

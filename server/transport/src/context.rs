@@ -1,18 +1,21 @@
 //! TLS as configured: certificates, keys, and what is accepted from others.
 
+use crate::certificate::{Certificate, Purpose};
+use crate::chain::Trusted;
 use crate::error::TlsError;
-use crate::files;
-use crate::names;
-use crate::peers::{self, CertificateSummary, PeerVerifier};
+use crate::files::{self, FileStamp};
+use crate::peers::{CertificateSummary, PeerVerifier};
 use crate::resumption::Tickets;
-use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::kx_group;
-use rustls::pki_types::CertificateDer;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use crate::signatures::{PublicKey, SCHEMES, Scheme};
+use crate::{key_exchange, names, signers};
+use rustls::client::Resumption;
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::pki_types::UnixTime;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use rustls::version::TLS12;
+use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// The protocols that two Balas nodes speak on the cluster bus inside TLS. Redis offers none. A node that offers the first
 /// one connects again in another way if its secret is refused.
@@ -60,6 +63,8 @@ pub struct TlsContext {
     pub server_certificate: Option<CertificateSummary>,
     pub client_certificate: Option<CertificateSummary>,
     pub trusted_certificate: Option<CertificateSummary>,
+    /// Problems with the trusted certificates that do not prevent the start.
+    pub warnings: Vec<TlsError>,
 }
 
 impl TlsContext {
@@ -71,11 +76,11 @@ impl TlsContext {
         if options.key_file.is_empty() {
             return Err(TlsError::Missing("tls-key-file"));
         }
-        let trusted = trusted_certificates(options)?;
-        if trusted.is_empty() && (needs_trusted || options.client_auth != ClientAuth::No) {
+        if !options.names_trusted() && (needs_trusted || options.client_auth != ClientAuth::No) {
             return Err(TlsError::NoTrusted);
         }
-        let base = Base::new(options)?;
+        let mut warnings = Vec::new();
+        let base = Base::new(options, trusted_certificates(options, &mut warnings)?)?;
         let identity =
             base.identity(&SERVER_FILES, &options.cert_file, &options.key_file, &options.key_password)?;
         let outgoing = match options.client_cert_file.is_empty() || options.client_key_file.is_empty() {
@@ -87,25 +92,23 @@ impl TlsContext {
                 &options.client_key_password,
             )?,
         };
-        let trusted_certificate =
-            trusted.iter().filter_map(CertificateSummary::of).min_by_key(|certificate| certificate.expires);
+        let trusted =
+            base.trusted.certificates.iter().filter_map(|trusted| CertificateSummary::of(&trusted.der));
         let summary = |identity: &CertifiedKey| identity.cert.first().and_then(CertificateSummary::of);
-        let server = base.server(options, &identity, trusted.clone(), options.client_auth)?;
-        let client = base.client(&outgoing, trusted.clone())?;
-        let (mut bus_server, mut bus_client) = (server.clone(), client.clone());
-        if !trusted.is_empty() {
-            bus_server = base.server(options, &identity, trusted, ClientAuth::Required)?;
-        }
+        let client = base.client(Some(outgoing.clone()), true)?;
+        let mut bus_client = client.clone();
+        let mut bus_server = base.server(options, &identity, ClientAuth::Required)?;
         bus_server.alpn_protocols = BUS_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         bus_client.alpn_protocols = bus_server.alpn_protocols.clone();
         Ok(TlsContext {
-            server: Arc::new(server),
+            server: Arc::new(base.server(options, &identity, options.client_auth)?),
             client: Arc::new(client),
             bus_server: Arc::new(bus_server),
             bus_client: Arc::new(bus_client),
             server_certificate: summary(&identity),
             client_certificate: summary(&outgoing),
-            trusted_certificate,
+            trusted_certificate: trusted.min_by_key(|certificate| certificate.expires),
+            warnings,
         })
     }
 
@@ -113,53 +116,56 @@ impl TlsContext {
     /// Without `ca_file` and `ca_folder`, the program trusts the certificates of the system. If `is_insecure` is set, it
     /// accepts every certificate.
     pub fn for_client(options: &TlsOptions, is_insecure: bool) -> Result<Arc<ClientConfig>, TlsError> {
-        let base = Base::new(options)?;
-        let verifier = if is_insecure {
-            Arc::new(PeerVerifier::accepting_all(base.provider.signature_verification_algorithms))
+        let mut warnings = Vec::new();
+        let trusted = if is_insecure {
+            Vec::new()
+        } else if options.names_trusted() {
+            trusted_certificates(options, &mut warnings)?
         } else {
-            let trusted = match options.ca_file.is_empty() && options.ca_folder.is_empty() {
-                true => files::system_certificates(),
-                false => trusted_certificates(options)?,
-            };
-            if trusted.is_empty() {
-                return Err(TlsError::Missing("tls-ca-cert-file"));
-            }
-            base.verifier(trusted, true)?
+            files::system_certificates()
         };
-        let identity = match options.cert_file.is_empty() {
-            true => None,
-            false => Some(base.identity(
-                &SERVER_FILES,
-                &options.cert_file,
-                &options.key_file,
-                &options.key_password,
-            )?),
-        };
-        let builder = base.client_builder(verifier)?;
-        let mut config = match identity {
-            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
-            None => builder.with_no_client_auth(),
-        };
-        config.enable_sni = false;
-        Ok(Arc::new(config))
+        if trusted.is_empty() && !is_insecure {
+            return Err(warnings.pop().unwrap_or(TlsError::Missing("tls-ca-cert-file")));
+        }
+        let base = Base::new(options, trusted)?;
+        let load =
+            || base.identity(&SERVER_FILES, &options.cert_file, &options.key_file, &options.key_password);
+        let identity = (!options.cert_file.is_empty()).then(load).transpose()?;
+        Ok(Arc::new(base.client(identity, !is_insecure)?))
     }
 }
 
-/// The last changes of all files that the options name. If one differs later, the files must be loaded again.
-pub fn file_times(options: &TlsOptions) -> Vec<Option<SystemTime>> {
-    let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_folder, .. } =
-        options;
-    let paths = [cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_folder];
-    paths.into_iter().map(|path| files::changed(path)).collect()
+impl TlsOptions {
+    fn names_trusted(&self) -> bool {
+        !self.ca_file.is_empty() || !self.ca_folder.is_empty()
+    }
+
+    /// Returns the stamps of all files that the options name. If one differs later, the files must be loaded again.
+    pub fn file_stamps(&self) -> Vec<Option<FileStamp>> {
+        let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_folder, .. } =
+            self;
+        let files = [cert_file, key_file, client_cert_file, client_key_file, ca_file];
+        files.into_iter().map(FileStamp::of).chain(FileStamp::of_folder(ca_folder)).collect()
+    }
 }
 
-fn trusted_certificates(options: &TlsOptions) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn trusted_certificates(
+    options: &TlsOptions,
+    warnings: &mut Vec<TlsError>,
+) -> Result<Vec<Certificate>, TlsError> {
     let mut trusted = Vec::new();
     if !options.ca_file.is_empty() {
         trusted.extend(files::certificates("tls-ca-cert-file", &options.ca_file)?);
     }
     if !options.ca_folder.is_empty() {
-        trusted.extend(files::certificates_in("tls-ca-cert-dir", &options.ca_folder)?);
+        trusted.extend(files::certificates_in("tls-ca-cert-dir", &options.ca_folder, warnings));
+    }
+    let is_root = |certificate: &Certificate| {
+        let is_trusted_for = |purpose| certificate.stored_trust(purpose) == Some(true);
+        certificate.is_self_signed() || is_trusted_for(Purpose::Client) || is_trusted_for(Purpose::Server)
+    };
+    if !trusted.is_empty() && !trusted.iter().any(is_root) {
+        warnings.push(TlsError::NoRoot);
     }
     Ok(trusted)
 }
@@ -179,31 +185,40 @@ fn algorithms() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// The algorithms, which are the same for all connections.
+/// What is the same for all connections.
 struct Base {
-    provider: Arc<CryptoProvider>,
+    suites: Vec<SupportedCipherSuite>,
     versions: Vec<&'static SupportedProtocolVersion>,
+    trusted: Arc<Trusted>,
 }
 
 impl Base {
-    fn new(options: &TlsOptions) -> Result<Base, TlsError> {
+    fn new(options: &TlsOptions, certificates: Vec<Certificate>) -> Result<Base, TlsError> {
         let versions = names::protocols(&options.protocols)
             .map_err(|reason| TlsError::value("tls-protocols", &options.protocols, reason))?;
         let mut suites = names::ciphersuites(&options.ciphersuites).map_err(|name| {
             TlsError::value("tls-ciphersuites", &options.ciphersuites, format!("'{name}' is not supported"))
         })?;
-        suites.extend(names::ciphers(&options.ciphers).ok_or_else(|| {
+        let ciphers = names::ciphers(&options.ciphers);
+        if ciphers.is_empty() && versions.contains(&&TLS12) {
             const REASON: &str =
                 "it selects none of the supported suites, which use ECDHE with AES-GCM or ChaCha20";
-            TlsError::value("tls-ciphers", &options.ciphers, REASON)
-        })?);
-        // With P-384, rustls would insist on it, which takes another round trip and three times as long.
-        let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
-        let provider = CryptoProvider { cipher_suites: suites, kx_groups, ..algorithms() };
-        Ok(Base { provider: Arc::new(provider), versions })
+            return Err(TlsError::value("tls-ciphers", &options.ciphers, REASON));
+        }
+        suites.extend(ciphers);
+        let trusted = Arc::new(Trusted { certificates, strength: names::least_strength(&options.ciphers) });
+        Ok(Base { suites, versions, trusted })
     }
 
-    /// Loads a certificate and its key.
+    fn provider(&self, groups: &[&'static dyn SupportedKxGroup]) -> Arc<CryptoProvider> {
+        Arc::new(CryptoProvider {
+            cipher_suites: self.suites.clone(),
+            kx_groups: groups.to_vec(),
+            ..algorithms()
+        })
+    }
+
+    /// Loads a certificate and its key. As in OpenSSL, a single certificate is completed with trusted ones.
     fn identity(
         &self,
         names: &FileNames,
@@ -211,39 +226,40 @@ impl Base {
         key_file: &str,
         password: &str,
     ) -> Result<Arc<CertifiedKey>, TlsError> {
-        let chain = files::certificates(names.certificate, cert_file)?;
-        let key = files::private_key(names.key, key_file, password)?;
-        let key = self.provider.key_provider.load_private_key(key);
-        let key = key.map_err(|error| TlsError::file(names.key, key_file, error.to_string()))?;
-        let of_certificate = chain.first().and_then(peers::public_key);
-        if key.public_key().is_some_and(|key| Some(key) != of_certificate) {
-            let reason = format!("it does not belong to the certificate in '{cert_file}'");
-            return Err(TlsError::file(names.key, key_file, reason));
+        let in_file = files::certificates(names.certificate, cert_file)?;
+        let own = &in_file[0];
+        let public_key = own.key.as_ref();
+        let public_key =
+            public_key.map_err(|key| TlsError::file(names.certificate, cert_file, key.to_string()))?;
+        let unusable = |reason: String| TlsError::file(names.key, key_file, reason);
+        let key = signers::signing_key(&files::private_key(names.key, key_file, password)?);
+        let key =
+            key.ok_or_else(|| unusable("the key is damaged, or of a type that is not supported".into()))?;
+        if !are_a_pair(&*key, public_key) {
+            return Err(unusable(format!("it does not belong to the certificate in '{cert_file}'")));
         }
-        Ok(Arc::new(CertifiedKey::new(chain, key)))
-    }
-
-    fn verifier(
-        &self,
-        trusted: Vec<CertificateDer<'static>>,
-        is_mandatory: bool,
-    ) -> Result<Arc<PeerVerifier>, TlsError> {
-        let algorithms = self.provider.signature_verification_algorithms;
-        Ok(Arc::new(PeerVerifier::new(trusted, algorithms, is_mandatory)?))
+        let mut chain: Vec<&Certificate> = in_file.iter().collect();
+        if in_file.len() == 1 {
+            chain.extend(self.trusted.intermediates(own, UnixTime::now().as_secs().cast_signed()));
+        }
+        Ok(Arc::new(CertifiedKey::new(
+            chain.iter().map(|certificate| certificate.der.clone()).collect(),
+            key,
+        )))
     }
 
     fn server(
         &self,
         options: &TlsOptions,
         identity: &Arc<CertifiedKey>,
-        trusted: Vec<CertificateDer<'static>>,
         client_auth: ClientAuth,
     ) -> Result<ServerConfig, TlsError> {
-        let builder = ServerConfig::builder_with_provider(self.provider.clone());
+        let builder = ServerConfig::builder_with_provider(self.provider(&key_exchange::OF_SERVER));
         let builder = builder.with_protocol_versions(&self.versions)?;
+        let (trusted, is_mandatory) = (Some(self.trusted.clone()), client_auth == ClientAuth::Required);
         let builder = builder.with_client_cert_verifier(match client_auth {
-            ClientAuth::No => WebPkiClientVerifier::no_client_auth(),
-            other => self.verifier(trusted, other == ClientAuth::Required)?,
+            ClientAuth::No => Arc::new(NoClientAuth),
+            _ => Arc::new(PeerVerifier { trusted, is_mandatory }),
         });
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.clone())));
         config.ignore_client_order = options.prefers_own_ciphers;
@@ -255,24 +271,26 @@ impl Base {
         Ok(config)
     }
 
-    fn client(
-        &self,
-        identity: &Arc<CertifiedKey>,
-        trusted: Vec<CertificateDer<'static>>,
-    ) -> Result<ClientConfig, TlsError> {
-        let resolver = Arc::new(SingleCertAndKey::from(identity.clone()));
-        let mut config =
-            self.client_builder(self.verifier(trusted, true)?)?.with_client_cert_resolver(resolver);
+    fn client(&self, identity: Option<Arc<CertifiedKey>>, verifies: bool) -> Result<ClientConfig, TlsError> {
+        let verifier = PeerVerifier { trusted: verifies.then(|| self.trusted.clone()), is_mandatory: true };
+        let builder = ClientConfig::builder_with_provider(self.provider(&key_exchange::OF_CLIENT));
+        let builder = builder.with_protocol_versions(&self.versions)?;
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match identity {
+            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+            None => builder.with_no_client_auth(),
+        };
         config.enable_sni = false;
+        // As in Redis. With `tls-session-caching no`, Redis gives tickets, but ends a handshake that uses one.
+        config.resumption = Resumption::disabled();
         Ok(config)
     }
+}
 
-    fn client_builder(
-        &self,
-        verifier: Arc<PeerVerifier>,
-    ) -> Result<rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>, TlsError> {
-        let builder = ClientConfig::builder_with_provider(self.provider.clone());
-        let builder = builder.with_protocol_versions(&self.versions)?;
-        Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
-    }
+/// Whether the public key verifies what the private key signs.
+fn are_a_pair(private: &dyn SigningKey, public: &PublicKey) -> bool {
+    const MESSAGE: &[u8] = b"balas key check";
+    let Some(signer) = private.choose_scheme(&SCHEMES.map(|scheme| scheme.name)) else { return false };
+    let signed = Scheme::named(signer.scheme()).zip(signer.sign(MESSAGE).ok());
+    signed.is_some_and(|(scheme, signature)| scheme.verifies(public, MESSAGE, &signature))
 }

@@ -12,6 +12,11 @@ pub enum TlsError {
          tls-auth-clients are enabled!"
     )]
     NoTrusted,
+    #[error(
+        "tls-ca-cert-file and tls-ca-cert-dir contain no self-signed root certificate, so no certificate of a peer \
+         can be accepted"
+    )]
+    NoRoot,
     #[error("Failed to load {directive} '{path}': {reason}")]
     File { directive: &'static str, path: String, reason: String },
     #[error("{directive} '{value}': {reason}")]
@@ -27,7 +32,7 @@ impl TlsError {
             TlsError::Missing(directive)
             | TlsError::File { directive, .. }
             | TlsError::Value { directive, .. } => directive,
-            TlsError::NoTrusted | TlsError::Tls(_) => "tls-ca-cert-file",
+            TlsError::NoTrusted | TlsError::NoRoot | TlsError::Tls(_) => "tls-ca-cert-file",
         }
     }
 

@@ -1,47 +1,63 @@
 //! Certificates and private keys in PEM files.
 
+use crate::certificate::Certificate;
+use crate::encrypted_keys;
 use crate::error::TlsError;
-use pkcs8::der::pem::PemLabel;
-use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use std::fs;
-use std::path::Path;
+use crate::pem::{self, Section};
+use rustls::pki_types::PrivateKeyDer;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-/// Reads all certificates in a file.
-pub fn certificates(directive: &'static str, path: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn sections(
+    directive: &'static str,
+    path: &str,
+    is_wanted: fn(&str) -> bool,
+) -> Result<Vec<Section>, TlsError> {
+    let file = fs::read(path).map_err(|error| TlsError::file(directive, path, error.to_string()))?;
+    pem::sections(&file, is_wanted).map_err(|error| TlsError::file(directive, path, error.to_string()))
+}
+
+/// Reads all certificates in a file. There is at least one.
+pub fn certificates(directive: &'static str, path: &str) -> Result<Vec<Certificate>, TlsError> {
     let unreadable = |reason: String| TlsError::file(directive, path, reason);
-    let text = fs::read(path).map_err(|error| unreadable(error.to_string()))?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let found = found.map_err(|error| unreadable(error.to_string()))?;
+    let is_certificate =
+        |label: &str| ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"].contains(&label);
+    let mut found = Vec::new();
+    for section in sections(directive, path, is_certificate)? {
+        let damaged = || unreadable(format!("certificate number {} is damaged", found.len() + 1));
+        found.push(Certificate::parse_stored(&section.der).ok_or_else(damaged)?);
+    }
     if found.is_empty() { Err(unreadable("it contains no certificate".into())) } else { Ok(found) }
 }
 
 /// Reads the certificates of a folder that was prepared with `openssl rehash`. As with OpenSSL, only files with such names
-/// count.
-pub fn certificates_in(
-    directive: &'static str,
-    path: &str,
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let unreadable = |reason: String| TlsError::file(directive, path, reason);
-    let mut found = Vec::new();
-    for entry in fs::read_dir(path).map_err(|error| unreadable(error.to_string()))? {
-        let entry = entry.map_err(|error| unreadable(error.to_string()))?;
-        if is_hash_name(&entry.file_name().to_string_lossy()) {
-            found.extend(certificates(directive, &entry.path().to_string_lossy())?);
-        }
-    }
-    if found.is_empty() {
-        return Err(unreadable("no file has the name of a hash. Run 'openssl rehash' on it".into()));
-    }
-    Ok(found)
+/// count, and what cannot be read does not prevent the start. It is added to `skipped`.
+pub fn certificates_in(directive: &'static str, path: &str, skipped: &mut Vec<TlsError>) -> Vec<Certificate> {
+    let files =
+        hashed_files(path).map_err(|error| error.to_string()).and_then(|files| match files.is_empty() {
+            true => Err("no file has the name of a hash. Run 'openssl rehash' on it".into()),
+            false => Ok(files),
+        });
+    let files =
+        files.map_err(|reason| skipped.push(TlsError::file(directive, path, reason))).unwrap_or_default();
+    let read = |file: &PathBuf| {
+        certificates(directive, &file.to_string_lossy()).map_err(|error| skipped.push(error))
+    };
+    files.iter().flat_map(read).flatten().collect()
 }
 
-/// Reads the certificates that this system trusts, except those that `webpki` cannot use.
-pub fn system_certificates() -> Vec<CertificateDer<'static>> {
-    let mut found = rustls_native_certs::load_native_certs().certs;
-    found.retain(|certificate| webpki::anchor_from_trusted_cert(certificate).is_ok());
-    found
+fn hashed_files(folder: &str) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(folder)?.flatten();
+    let hashed = entries.filter(|entry| is_hash_name(&entry.file_name().to_string_lossy()));
+    let mut files: Vec<PathBuf> = hashed.map(|entry| entry.path()).collect();
+    files.sort();
+    Ok(files)
+}
+
+/// Reads the certificates that this system trusts.
+pub fn system_certificates() -> Vec<Certificate> {
+    rustls_native_certs::load_native_certs().certs.iter().filter_map(|der| Certificate::parse(der)).collect()
 }
 
 /// Whether this is a name such as `5ad8a5d6.0`.
@@ -54,34 +70,47 @@ fn is_hash_name(name: &str) -> bool {
     })
 }
 
-/// Reads a private key, which may be encrypted with a password.
+/// Reads the first private key in a file, which may be encrypted with a password.
 pub fn private_key(
     directive: &'static str,
     path: &str,
     password: &str,
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
     let unreadable = |reason: String| TlsError::file(directive, path, reason);
-    let text = fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
-    if text.contains("Proc-Type: 4,ENCRYPTED") {
-        let hint = "it is encrypted in an old format. Convert it with 'openssl pkcs8 -topk8'";
-        return Err(unreadable(hint.into()));
-    }
-    let begin = format!("-----BEGIN {}-----", EncryptedPrivateKeyInfoRef::PEM_LABEL);
-    let Some(at) = text.find(&begin) else {
-        return PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| unreadable(error.to_string()));
+    let first = sections(directive, path, |label| label.ends_with("PRIVATE KEY"))?.into_iter().next();
+    let Section { label, encryption, der } =
+        first.ok_or_else(|| unreadable("it contains no private key".into()))?;
+    let der = match encryption {
+        Some(info) => encrypted_keys::traditional(&der, &info, password),
+        None if label == "ENCRYPTED PRIVATE KEY" => encrypted_keys::pkcs8(&der, password),
+        None => Ok(der),
     };
-    let (_, encrypted) =
-        SecretDocument::from_pem(text[at..].trim_end()).map_err(|error| unreadable(error.to_string()))?;
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(encrypted.as_bytes())
-        .map_err(|error| unreadable(error.to_string()))?;
-    let key =
-        encrypted.decrypt(password).map_err(|_| unreadable("the password is wrong or missing".into()))?;
-    PrivateKeyDer::try_from(key.as_bytes().to_vec()).map_err(|error| unreadable(error.to_owned()))
+    let der = der.map_err(|error| unreadable(error.to_string()))?;
+    PrivateKeyDer::try_from(der).map_err(|_| unreadable(format!("its {label} is damaged, or not supported")))
 }
 
-/// The time of the last change of a file or folder, for reloading. `None` if it does not exist.
-pub fn changed(path: &str) -> Option<std::time::SystemTime> {
-    fs::metadata(Path::new(path)).and_then(|found| found.modified()).ok()
+/// A value that changes whenever a file is written or replaced. The time of modification is not enough: `cp -p`, archives
+/// and images can set it to any value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FileStamp {
+    inode: (u64, u64),
+    bytes: u64,
+    /// In seconds and nanoseconds.
+    times: [(i64, i64); 2],
+}
+
+impl FileStamp {
+    /// Returns `None` if the file does not exist.
+    pub(crate) fn of(path: impl AsRef<Path>) -> Option<FileStamp> {
+        let file = fs::metadata(path).ok()?;
+        let times = [(file.mtime(), file.mtime_nsec()), (file.ctime(), file.ctime_nsec())];
+        Some(FileStamp { inode: (file.dev(), file.ino()), bytes: file.len(), times })
+    }
+
+    /// Returns the stamps of the files that [`certificates_in`] reads.
+    pub(crate) fn of_folder(path: &str) -> impl Iterator<Item = Option<FileStamp>> {
+        hashed_files(path).unwrap_or_default().into_iter().map(FileStamp::of)
+    }
 }
 
 #[cfg(test)]

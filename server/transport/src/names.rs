@@ -24,36 +24,24 @@ pub fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVersion>, S
 /// A cipher suite of TLS 1.2, with OpenSSL's name.
 struct Cipher {
     name: &'static str,
-    /// The words of a cipher list that select it.
+    /// The words of a cipher list that select it. `RSA` is a key exchange and `SHA256` is a MAC, which no suite here has.
     words: &'static [&'static str],
     suite: SupportedCipherSuite,
 }
 
 /// The words that select all suites, because all are strong, exchange keys by ECDHE and authenticate the data.
-const ALL: &[&str] = &[
-    "ALL",
-    "DEFAULT",
-    "COMPLEMENTOFDEFAULT",
-    "HIGH",
-    "TLSv1.2",
-    "kECDHE",
-    "kEECDH",
-    "ECDHE",
-    "EECDH",
-    "ECDH",
-    "FIPS",
-];
+const ALL: &[&str] = &["ALL", "DEFAULT", "HIGH", "TLSv1.2", "kECDHE", "kEECDH", "ECDHE", "EECDH", "ECDH"];
 
 /// The suites of TLS 1.2, in OpenSSL's order.
 const CIPHERS: [Cipher; 6] = [
     Cipher {
         name: "ECDHE-ECDSA-AES256-GCM-SHA384",
-        words: &["ECDSA", "aECDSA", "AES", "AES256", "AESGCM", "SHA384"],
+        words: &["ECDSA", "aECDSA", "AES", "AES256", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
     },
     Cipher {
         name: "ECDHE-RSA-AES256-GCM-SHA384",
-        words: &["RSA", "aRSA", "AES", "AES256", "AESGCM", "SHA384"],
+        words: &["aRSA", "AES", "AES256", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
     },
     Cipher {
@@ -63,17 +51,17 @@ const CIPHERS: [Cipher; 6] = [
     },
     Cipher {
         name: "ECDHE-RSA-CHACHA20-POLY1305",
-        words: &["RSA", "aRSA", "CHACHA20"],
+        words: &["aRSA", "CHACHA20"],
         suite: suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
     },
     Cipher {
         name: "ECDHE-ECDSA-AES128-GCM-SHA256",
-        words: &["ECDSA", "aECDSA", "AES", "AES128", "AESGCM", "SHA256"],
+        words: &["ECDSA", "aECDSA", "AES", "AES128", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
     },
     Cipher {
         name: "ECDHE-RSA-AES128-GCM-SHA256",
-        words: &["RSA", "aRSA", "AES", "AES128", "AESGCM", "SHA256"],
+        words: &["aRSA", "AES", "AES128", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     },
 ];
@@ -81,21 +69,44 @@ const CIPHERS: [Cipher; 6] = [
 impl Cipher {
     /// Whether a word of a cipher list selects this suite. `ECDHE+AESGCM` means both.
     fn is_meant(&self, word: &str) -> bool {
-        word.split('+').all(|part| part == self.name || ALL.contains(&part) || self.words.contains(&part))
+        let is_name = |part| part == self.name || Some(part) == self.suite.suite().as_str();
+        word.split('+').all(|part| is_name(part) || ALL.contains(&part) || self.words.contains(&part))
+    }
+
+    fn has_short_key(&self) -> bool {
+        self.words.contains(&"AES128")
+    }
+}
+
+/// Splits a cipher list. `!` and `@` begin a new word, also without a separator.
+fn words(text: &str) -> Vec<String> {
+    let text = text.replace('!', ":!").replace('@', ":@");
+    text.split([':', ',', ';', ' ']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+/// Returns the bits of security that `@SECLEVEL` in a cipher list demands. Levels below 2 count as 2.
+pub fn least_strength(text: &str) -> usize {
+    match words(text).iter().rev().find_map(|word| word.strip_prefix("@SECLEVEL=")) {
+        Some("3") => 128,
+        Some("4") => 192,
+        Some("5") => 256,
+        _ => 112,
     }
 }
 
 /// Parses `tls-ciphers`, a cipher list of OpenSSL: `!X` removes suites for good, `-X` until they are added again, and `+X` moves
-/// them to the end. Suites that this server does not have are ignored. Returns `None` if none is left.
-pub fn ciphers(text: &str) -> Option<Vec<SupportedCipherSuite>> {
+/// them to the end. Suites that this server does not have are ignored.
+pub fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
     let text = if text.is_empty() { "DEFAULT" } else { text };
     let mut chosen: Vec<usize> = Vec::new();
     let mut banned: Vec<usize> = Vec::new();
-    // `@STRENGTH` and `@SECLEVEL=n` change nothing: all suites are strong.
-    for word in text.split([':', ',', ' ']).filter(|word| !word.is_empty() && !word.starts_with('@')) {
+    for word in &words(text) {
+        if word == "@STRENGTH" {
+            chosen.sort_by_key(|&at| CIPHERS[at].has_short_key());
+        }
         let (sign, name) = match word.as_bytes()[0] {
             sign @ (b'!' | b'-' | b'+') => (sign, &word[1..]),
-            _ => (b' ', word),
+            _ => (b' ', word.as_str()),
         };
         let meant: Vec<usize> = (0..CIPHERS.len()).filter(|&at| CIPHERS[at].is_meant(name)).collect();
         let is_chosen = |at: &usize| chosen.contains(at);
@@ -118,11 +129,13 @@ pub fn ciphers(text: &str) -> Option<Vec<SupportedCipherSuite>> {
             }
         }
     }
-    let suites: Vec<SupportedCipherSuite> = chosen.into_iter().map(|at| CIPHERS[at].suite).collect();
-    if suites.is_empty() { None } else { Some(suites) }
+    let allows_short_keys = least_strength(text) <= 128;
+    let ciphers = chosen.into_iter().map(|at| &CIPHERS[at]);
+    ciphers.filter(|cipher| allows_short_keys || !cipher.has_short_key()).map(|cipher| cipher.suite).collect()
 }
 
-/// Parses `tls-ciphersuites`, the names of suites of TLS 1.3. Returns the first name that is unknown as an error.
+/// Parses `tls-ciphersuites`, the names of suites of TLS 1.3. Suites that this server does not have are ignored. If none is
+/// left, the error is the first name.
 pub fn ciphersuites(text: &str) -> Result<Vec<SupportedCipherSuite>, String> {
     let names = if text.is_empty() {
         "TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_128_GCM_SHA256"
@@ -135,7 +148,8 @@ pub fn ciphersuites(text: &str) -> Result<Vec<SupportedCipherSuite>, String> {
         "TLS_CHACHA20_POLY1305_SHA256" => Ok(suite::TLS13_CHACHA20_POLY1305_SHA256),
         _ => Err(name.to_owned()),
     });
-    suites.collect()
+    let supported: Vec<SupportedCipherSuite> = suites.clone().flatten().collect();
+    if supported.is_empty() { suites.collect() } else { Ok(supported) }
 }
 
 #[cfg(test)]
@@ -143,7 +157,7 @@ mod tests {
     use super::*;
 
     fn names(text: &str) -> Vec<&'static str> {
-        let suites = ciphers(text).unwrap_or_default();
+        let suites = ciphers(text);
         let name = |suite: &SupportedCipherSuite| {
             CIPHERS.iter().find(|cipher| cipher.suite == *suite).expect("in the table").name
         };
@@ -160,7 +174,23 @@ mod tests {
         assert_eq!(names("ALL:-CHACHA20:ECDHE-RSA-CHACHA20-POLY1305").len(), 5);
         assert_eq!(names("ALL:!CHACHA20:ECDHE-RSA-CHACHA20-POLY1305").len(), 4);
         assert_eq!(names("ALL:+AES256")[4..], names("AES256")[..]);
-        assert!(ciphers("AES128-SHA256").is_none());
+        assert!(ciphers("AES128-SHA256").is_empty());
+    }
+
+    #[test]
+    fn cipher_lists_select_what_they_select_in_openssl() {
+        let words = "ALL HIGH MEDIUM COMPLEMENTOFDEFAULT COMPLEMENTOFALL RSA kRSA aRSA ECDSA aECDSA ECDH ECDHE EECDH \
+            kECDHE kEECDH DHE DH AES AES128 AES256 AESGCM AESCCM CHACHA20 SHA SHA1 SHA256 SHA384 TLSv1 TLSv1.2 \
+            SSLv3 FIPS aNULL eNULL PSK CBC ECDHE+aRSA ECDHE+RSA EECDH+AESGCM";
+        let lists = words.split(' ').map(|word| format!("AES256-SHA:ALL!{word}:+AES256"));
+        let others =
+            ["DEFAULT@SECLEVEL=2", "AES128;AES256", "AES128:CHACHA20:AES256:@STRENGTH", "ALL:@SECLEVEL=4"];
+        for list in lists.chain(others.map(str::to_owned)) {
+            let output = std::process::Command::new("openssl").args(["ciphers", "-s", &list]).output();
+            let output = String::from_utf8(output.expect("openssl is installed").stdout).expect("ASCII");
+            let is_ours = |name: &&str| CIPHERS.iter().any(|cipher| cipher.name == *name);
+            assert_eq!(names(&list), output.trim().split(':').filter(is_ours).collect::<Vec<_>>(), "{list}");
+        }
     }
 
     #[test]
@@ -173,7 +203,7 @@ mod tests {
 
     #[test]
     fn unknown_suites_of_tls_1_3_are_named() {
-        assert_eq!(ciphersuites("TLS_AES_128_GCM_SHA256").map(|all| all.len()), Ok(1));
+        assert_eq!(ciphersuites("TLS_AES_128_CCM_SHA256:TLS_AES_128_GCM_SHA256").map(|all| all.len()), Ok(1));
         assert_eq!(ciphersuites("TLS_AES_128_CCM_SHA256").err().as_deref(), Some("TLS_AES_128_CCM_SHA256"));
     }
 }

@@ -2,17 +2,18 @@
 //!
 //! As in Redis, a certificate must be signed by a trusted one, and its names are not compared with the address.
 
+use crate::certificate::{Certificate, Purpose};
+use crate::chain::{LENGTH_MAX, Trusted};
+use crate::signatures::{PublicKey, SCHEMES, Scheme};
+use crate::subjects::text_of;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, PeerMisbehaved,
-    RootCertStore, SignatureScheme,
+    ProtocolVersion, SignatureScheme,
 };
 use std::sync::Arc;
-use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
-use x509_parser::oid_registry::OID_PKCS1_SHA1WITHRSA;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The part of a client's certificate that names its user, for `tls-auth-clients-user`.
@@ -29,7 +30,7 @@ impl CertificateName {
         match self {
             CertificateName::CommonName => {
                 let names = certificate.subject().iter_common_name();
-                names.filter_map(|name| name.as_str().ok()).map(str::to_owned).collect()
+                names.filter_map(|name| text_of(name.attr_value())).collect()
             }
             CertificateName::Uri => {
                 let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
@@ -64,124 +65,46 @@ impl CertificateSummary {
     }
 }
 
-/// Returns the public key of a certificate, as in the certificate.
-pub fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    Some(parse(certificate)?.public_key().raw.to_vec().into())
-}
-
 /// Verifies the certificates of the other side with the trusted certificates.
 #[derive(Debug)]
 pub struct PeerVerifier {
-    trusted: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-    subjects: Vec<DistinguishedName>,
-    algorithms: WebPkiSupportedAlgorithms,
+    /// `None` accepts every certificate whose private key the other side has.
+    pub trusted: Option<Arc<Trusted>>,
     /// Whether a client must have a certificate.
-    is_mandatory: bool,
-    accepts_all: bool,
+    pub is_mandatory: bool,
 }
 
 impl PeerVerifier {
-    /// Fails if one of the trusted certificates is damaged.
-    pub fn new(
-        trusted: Vec<CertificateDer<'static>>,
-        algorithms: WebPkiSupportedAlgorithms,
-        is_mandatory: bool,
-    ) -> Result<PeerVerifier, Error> {
-        let mut roots = RootCertStore::empty();
-        for certificate in &trusted {
-            roots.add(certificate.clone())?;
-        }
-        let subjects = roots.subjects();
-        Ok(PeerVerifier { trusted, roots, subjects, algorithms, is_mandatory, accepts_all: false })
-    }
-
-    /// Accepts every certificate whose private key the other side has.
-    pub fn accepting_all(algorithms: WebPkiSupportedAlgorithms) -> PeerVerifier {
-        let (trusted, subjects) = (Vec::new(), Vec::new());
-        let roots = RootCertStore::empty();
-        PeerVerifier { trusted, roots, subjects, algorithms, is_mandatory: true, accepts_all: true }
-    }
-
     fn verify(
         &self,
         certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
+        others: &[CertificateDer<'_>],
         now: UnixTime,
-        usage: KeyUsage,
-    ) -> Result<(), Error> {
-        if self.accepts_all {
-            return Ok(());
-        }
-        let verified = EndEntityCert::try_from(certificate).and_then(|certificate| {
-            let (algorithms, roots) = (self.algorithms.all, &self.roots.roots);
-            certificate.verify_for_usage(algorithms, roots, intermediates, now, usage, None, None).map(|_| ())
-        });
-        let error = match verified {
-            Ok(()) => return Ok(()),
-            Err(webpki::Error::UnsupportedCertVersion | webpki::Error::CaUsedAsEndEntity) => {
-                if self.is_signed_directly(certificate, now) {
-                    return Ok(());
-                }
-                CertificateError::UnknownIssuer
-            }
-            Err(webpki::Error::CertExpired { .. }) => CertificateError::Expired,
-            Err(webpki::Error::CertNotValidYet { .. }) => CertificateError::NotValidYet,
-            Err(webpki::Error::UnknownIssuer) => CertificateError::UnknownIssuer,
-            Err(error) => CertificateError::Other(OtherError(Arc::new(error))),
-        };
-        Err(error.into())
+        purpose: Purpose,
+    ) -> Result<(), CertificateError> {
+        let Some(trusted) = &self.trusted else { return Ok(()) };
+        let certificate = Certificate::parse(certificate).ok_or(CertificateError::BadEncoding)?;
+        let others: Vec<_> =
+            others.iter().take(LENGTH_MAX).filter_map(|der| Certificate::parse(der)).collect();
+        trusted.verify(&certificate, &others, purpose, now.as_secs().cast_signed())
     }
+}
 
-    /// Whether a trusted certificate has signed this one. `webpki` refuses two kinds of certificates that OpenSSL accepts and
-    /// that are common among users of Redis: those without extensions, which Redis' `gen-test-certs.sh` creates, and
-    /// self-signed ones that are trusted themselves.
-    fn is_signed_directly(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
-        let Some(signed) = parse(certificate) else { return false };
-        let now = now.as_secs() as i64;
-        let is_valid = |certificate: &X509Certificate<'_>| {
-            let validity = certificate.validity();
-            (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now)
-        };
-        let is_weak = signed.signature_algorithm.algorithm == OID_PKCS1_SHA1WITHRSA;
-        is_valid(&signed)
-            && !is_weak
-            && self.trusted.iter().any(|der| {
-                let Some(issuer) = parse(der) else { return false };
-                (issuer.is_ca() || der == certificate)
-                    && issuer.subject().as_raw() == signed.issuer().as_raw()
-                    && is_valid(&issuer)
-                    && signed.verify_signature(Some(issuer.public_key())).is_ok()
-            })
-    }
-
-    fn verify_tls12(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let key = public_key(certificate).ok_or(CertificateError::BadEncoding)?;
-        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
-        let algorithms = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-        let (_, algorithms) = algorithms.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
-        match algorithms
-            .iter()
-            .any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok())
-        {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
-        }
-    }
-
-    fn verify_tls13(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let key = public_key(certificate).ok_or(CertificateError::BadEncoding)?;
-        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+/// Verifies that the other side has the private key of its certificate.
+fn verify_handshake(
+    version: ProtocolVersion,
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = PublicKey::of(parse(certificate).ok_or(CertificateError::BadEncoding)?.public_key());
+    let key = key.map_err(|unsupported| CertificateError::Other(OtherError(Arc::new(unsupported))))?;
+    let scheme = Scheme::named(signed.scheme)
+        .filter(|scheme| version == ProtocolVersion::TLSv1_2 || scheme.is_allowed_in_tls13(&key))
+        .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+    match scheme.verifies(&key, message, signed.signature()) {
+        true => Ok(HandshakeSignatureValid::assertion()),
+        false => Err(CertificateError::BadSignature.into()),
     }
 }
 
@@ -190,8 +113,9 @@ impl ClientCertVerifier for PeerVerifier {
         self.is_mandatory
     }
 
+    /// Redis sends no names of authorities either. Those of a large file would not fit into the message.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.subjects
+        &[]
     }
 
     fn verify_client_cert(
@@ -200,7 +124,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(certificate, intermediates, now, KeyUsage::client_auth())?;
+        self.verify(certificate, intermediates, now, Purpose::Client)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -210,7 +134,7 @@ impl ClientCertVerifier for PeerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls12(message, certificate, signed)
+        verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -219,11 +143,11 @@ impl ClientCertVerifier for PeerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls13(message, certificate, signed)
+        verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        SCHEMES.map(|scheme| scheme.name).to_vec()
     }
 }
 
@@ -236,7 +160,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(certificate, intermediates, now, KeyUsage::server_auth())?;
+        self.verify(certificate, intermediates, now, Purpose::Server)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -246,7 +170,7 @@ impl ServerCertVerifier for PeerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls12(message, certificate, signed)
+        verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -255,10 +179,10 @@ impl ServerCertVerifier for PeerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_tls13(message, certificate, signed)
+        verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        SCHEMES.map(|scheme| scheme.name).to_vec()
     }
 }

@@ -1,6 +1,7 @@
 //! Tickets with which clients resume a session without a complete handshake.
 
 use rustls::crypto::ring::Ticketer;
+use rustls::pki_types::UnixTime;
 use rustls::server::ProducesTickets;
 use std::sync::Arc;
 
@@ -14,8 +15,25 @@ pub struct Tickets {
 
 impl Tickets {
     pub fn new(lifetime_seconds: u64) -> Result<Tickets, rustls::Error> {
-        let lifetime_seconds = u32::try_from(lifetime_seconds).unwrap_or(u32::MAX);
+        /// What OpenSSL takes for 0.
+        const DEFAULT_SECONDS: u32 = 2 * 60 * 60;
+        let lifetime_seconds = match lifetime_seconds {
+            0 => DEFAULT_SECONDS,
+            seconds => u32::try_from(seconds).unwrap_or(u32::MAX),
+        };
         Ok(Tickets { ticketer: Ticketer::new()?, lifetime_seconds })
+    }
+
+    fn seal(&self, session: &[u8], now_seconds: u64) -> Option<Vec<u8>> {
+        let expires = now_seconds + u64::from(self.lifetime());
+        self.ticketer.encrypt(&[&expires.to_be_bytes(), session].concat())
+    }
+
+    /// Refuses an old ticket. It would let a client in whose certificate has expired meanwhile.
+    fn open(&self, ticket: &[u8], now_seconds: u64) -> Option<Vec<u8>> {
+        let content = self.ticketer.decrypt(ticket)?;
+        let (expires, session) = content.split_first_chunk()?;
+        (now_seconds <= u64::from_be_bytes(*expires)).then(|| session.to_vec())
     }
 }
 
@@ -24,16 +42,29 @@ impl ProducesTickets for Tickets {
         true
     }
 
-    /// Returns `tls-session-cache-timeout`. Clients discard older tickets.
+    /// Returns `tls-session-cache-timeout`.
     fn lifetime(&self) -> u32 {
         self.lifetime_seconds.min(self.ticketer.lifetime())
     }
 
     fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
-        self.ticketer.encrypt(session)
+        self.seal(session, UnixTime::now().as_secs())
     }
 
     fn decrypt(&self, ticket: &[u8]) -> Option<Vec<u8>> {
-        self.ticketer.decrypt(ticket)
+        self.open(ticket, UnixTime::now().as_secs())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_is_refused_after_its_lifetime() {
+        let tickets = Tickets::new(300).unwrap();
+        let ticket = tickets.seal(b"session", 1000).unwrap();
+        assert_eq!(tickets.open(&ticket, 1300).unwrap(), b"session");
+        assert_eq!(tickets.open(&ticket, 1301), None);
     }
 }

@@ -67,7 +67,7 @@ impl TlsSession {
         Ok(TlsSession::new(Connection::Server(connection)))
     }
 
-    /// Begins a connection to another server. Sessions are resumed by the name or address `host`. It is not verified.
+    /// Begins a connection to another server. Its name or address `host` is not verified.
     pub fn client(config: &Arc<ClientConfig>, host: &str) -> io::Result<TlsSession> {
         let connection = UnbufferedClientConnection::new(config.clone(), server_name(host)).map_err(fault)?;
         Ok(TlsSession::new(Connection::Client(connection)))

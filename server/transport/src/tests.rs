@@ -1,5 +1,7 @@
 //! Connections between both sides of this crate, with certificates made for the test.
 
+use crate::certificate::{Certificate, Purpose};
+use crate::chain::Trusted;
 use crate::context::{ClientAuth, TlsContext, TlsOptions};
 use crate::error::TlsError;
 use crate::session::{Received, TlsSession};
@@ -161,9 +163,11 @@ fn the_second_connection_resumes_the_session_of_the_first() {
     for (protocols, resumes_sessions) in [("TLSv1.2", true), ("TLSv1.3", true), ("TLSv1.3", false)] {
         let options = TlsOptions { protocols: protocols.to_owned(), resumes_sessions, ..files.options() };
         let context = Arc::new(TlsContext::load(&options, true).expect("valid files"));
+        let mut config = (*context.client).clone();
+        config.resumption = rustls::client::Resumption::default();
+        let config = Arc::new(config);
         let kinds = [0, 1].map(|_| {
             let ((client, server), context) = (sockets(), context.clone());
-            let config = context.client.clone();
             let serving = std::thread::spawn(move || echo(&context, server));
             let mut client = Stream::connect(client, Some(&config), "localhost").expect("a handshake");
             // The ticket comes after the handshake.
@@ -304,6 +308,30 @@ fn damaged_handshakes_end_with_an_error() {
         assert!(server.handshake(&mut socket).is_err(), "seed {seed}: the client has never answered");
         server.close(&mut socket);
     }
+}
+
+#[test]
+fn damaged_certificates_are_refused() {
+    let files = Files::create();
+    let read = |name| crate::files::certificates("tls-cert-file", &files.path(name)).expect("a valid file");
+    let (trusted, node) = (Trusted { certificates: read("ca.crt"), strength: 0 }, read("node.crt").remove(0));
+    let verify = |peer: &Certificate| trusted.verify(peer, &[], Purpose::Client, *node.validity.start());
+    assert_eq!(verify(&node), Ok(()));
+    for (at, bit) in (0..node.der.len()).flat_map(|at| [(at, 1), (at, 0x10), (at, 0x80)]) {
+        let mut der = node.der.to_vec();
+        der[at] ^= bit;
+        assert!(Certificate::parse(&der).is_none_or(|peer| verify(&peer).is_err()), "{bit} at {at}");
+    }
+}
+
+#[test]
+fn a_replaced_file_is_noticed_although_it_has_the_same_time() {
+    let (files, other) = (Files::create(), Files::create());
+    let (path, before) = (files.path("node.key"), files.options().file_stamps());
+    let modified = fs::metadata(&path).and_then(|file| file.modified()).expect("a time");
+    fs::rename(other.path("node.key"), &path).expect("the same file system");
+    fs::File::open(&path).and_then(|file| file.set_modified(modified)).expect("our file");
+    assert_ne!(files.options().file_stamps(), before);
 }
 
 #[test]

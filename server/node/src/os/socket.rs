@@ -54,11 +54,21 @@ impl Socket {
 
     /// Closes the connection, even if there are other handles for the socket.
     pub fn shutdown(&self) {
+        self.end_tls();
         // Fails if the other side has closed it already.
         let _ = match self {
             Socket::Tcp(stream) | Socket::Tls(stream, _) => stream.shutdown(Shutdown::Both),
             Socket::Unix(stream) => stream.shutdown(Shutdown::Both),
         };
+    }
+
+    /// Tells a TLS peer that the connection ends on purpose (`close_notify`), as far as the socket accepts it.
+    fn end_tls(&self) {
+        if let Socket::Tls(stream, session) = self
+            && let Some(mut session) = session.try_lock()
+        {
+            session.close(&mut &*stream);
+        }
     }
 
     /// Holds back the last packet until [`Socket::end_output`], so that a client reads the last reply together
@@ -108,6 +118,14 @@ impl Socket {
                 Socket::Unix(UnixStream::from_std(stream))
             }
         })
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if matches!(self, Socket::Tls(_, session) if Arc::strong_count(session) == 1) {
+            self.end_tls();
+        }
     }
 }
 

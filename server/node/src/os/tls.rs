@@ -6,9 +6,8 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
-use std::time::SystemTime;
 use transport::rustls::ClientConfig;
-use transport::{TlsContext, TlsError};
+use transport::{FileStamp, TlsContext, TlsError};
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// The log contains a warning each day if the certificate expires within this time.
@@ -24,8 +23,8 @@ pub struct Tls {
 
 #[derive(Default)]
 struct Files {
-    /// The last changes of the files when they were loaded.
-    changed: Vec<Option<SystemTime>>,
+    /// The stamps of the files when they were loaded.
+    stamps: Vec<Option<FileStamp>>,
     /// The day of the last warning.
     warned_day: i64,
 }
@@ -42,9 +41,10 @@ impl Tls {
             return Ok(());
         }
         // Before the files are read: a change meanwhile is noticed later.
-        files.changed = transport::context::file_times(&settings.options);
+        files.stamps = settings.options.file_stamps();
         let context = TlsContext::load(&settings.options, settings.connects_to_others());
         let context = context.inspect_err(|error| log::warning(&error.to_string()))?;
+        context.warnings.iter().for_each(|warning| log::warning(&format!("WARNING: {warning}")));
         self.context.store(Some(Arc::new(context)));
         Ok(())
     }
@@ -57,9 +57,7 @@ impl Tls {
         let mut files = self.files.lock();
         let settings = config.settings_shared();
         let is_due = |seconds: u64| seconds > 0 && (now_seconds as u64).is_multiple_of(seconds);
-        if is_due(settings.tls.reload_seconds)
-            && transport::context::file_times(&settings.tls.options) != files.changed
-        {
+        if is_due(settings.tls.reload_seconds) && settings.tls.options.file_stamps() != files.stamps {
             match self.load(&mut files, &settings.tls) {
                 Ok(()) => log::notice("TLS materials reloaded successfully"),
                 Err(_) => log::warning("The new TLS files cannot be used. The old certificates stay in use."),

@@ -1,0 +1,332 @@
+//! The parts of a certificate that decide whether it is accepted.
+
+use crate::signatures::{Algorithm, PublicKey, Unsupported, dotted};
+use crate::subjects::{Constraints, DistinguishedName, Name, is_host_name, text_of};
+use pkcs8::AlgorithmIdentifierRef;
+use pkcs8::der::Decode;
+use pkcs8::der::asn1::{AnyRef, BitStringRef};
+use rustls::pki_types::CertificateDer;
+use std::ops::RangeInclusive;
+use x509_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag};
+use x509_parser::prelude::{
+    ExtendedKeyUsage, GeneralName, KeyUsage, NSCertType, ParsedExtension, X509Certificate, X509Extension,
+    X509Version,
+};
+
+/// The extensions that are checked. A certificate in which one of them is damaged or repeated is refused.
+const CHECKED: [&str; 8] = [
+    "2.5.29.14",             // subjectKeyIdentifier
+    "2.5.29.15",             // keyUsage
+    "2.5.29.17",             // subjectAltName
+    "2.5.29.19",             // basicConstraints
+    "2.5.29.30",             // nameConstraints
+    "2.5.29.35",             // authorityKeyIdentifier
+    "2.5.29.37",             // extKeyUsage
+    "2.16.840.1.113730.1.1", // nsCertType
+];
+/// The extensions that OpenSSL allows to be critical, although it checks them only on request. Redis does not request it.
+const IGNORED: [&str; 6] = [
+    "2.5.29.31",            // cRLDistributionPoints
+    "2.5.29.32",            // certificatePolicies
+    "2.5.29.33",            // policyMappings
+    "2.5.29.36",            // policyConstraints
+    "2.5.29.54",            // inhibitAnyPolicy
+    "1.3.6.1.5.5.7.48.1.5", // OCSP noCheck
+];
+
+/// The side of a connection that a certificate is used for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Purpose {
+    Client,
+    Server,
+}
+
+/// An extension, by its object identifier, that makes a certificate invalid.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum BadExtension {
+    #[error("has the critical extension {0}, which is not known")]
+    Critical(String),
+    #[error("has a damaged or repeated extension {0}")]
+    Damaged(String),
+}
+
+/// What a certificate says about the certificate of its issuer.
+#[derive(Default, Debug)]
+struct IssuerHint {
+    key_id: Option<Vec<u8>>,
+    serial: Option<Vec<u8>>,
+    issuer: Option<DistinguishedName>,
+}
+
+/// The purposes that `openssl x509 -addtrust` and `-addreject` have stored after a certificate.
+#[derive(Default, Debug)]
+struct StoredTrust {
+    trusted: Option<Vec<String>>,
+    rejected: Vec<String>,
+}
+
+#[derive(Default, Debug)]
+struct Extensions {
+    key_id: Option<Vec<u8>>,
+    issuer_hint: IssuerHint,
+    is_authority: Option<bool>,
+    path_length: Option<u32>,
+    key_usage: Option<KeyUsage>,
+    purposes: Option<Vec<Purpose>>,
+    netscape_type: Option<NSCertType>,
+    names: Vec<Name>,
+    constraints: Constraints,
+    bad: Option<BadExtension>,
+}
+
+#[derive(Debug)]
+pub struct Certificate {
+    pub der: CertificateDer<'static>,
+    /// The common name, or another part of the subject, for messages.
+    pub title: String,
+    /// In seconds since 1970.
+    pub validity: RangeInclusive<i64>,
+    pub key: Result<PublicKey, Unsupported>,
+    pub algorithm: Result<Algorithm, Unsupported>,
+    subject: DistinguishedName,
+    issuer: DistinguishedName,
+    serial: Vec<u8>,
+    is_version_1: bool,
+    /// The common names that look like host names, unless an extension has host names.
+    common_hosts: Vec<Name>,
+    signed_part: Vec<u8>,
+    signature: Vec<u8>,
+    extensions: Extensions,
+    trust: StoredTrust,
+}
+
+impl Certificate {
+    /// Parses a certificate that a peer has sent.
+    pub fn parse(der: &[u8]) -> Option<Certificate> {
+        Certificate::parse_first(der).and_then(|(certificate, rest)| rest.is_empty().then_some(certificate))
+    }
+
+    /// Parses a certificate of a file, which may be followed by the purposes for which it is trusted.
+    pub fn parse_stored(der: &[u8]) -> Option<Certificate> {
+        let (certificate, rest) = Certificate::parse_first(der)?;
+        let trust = if rest.is_empty() { StoredTrust::default() } else { StoredTrust::parse(rest)? };
+        Some(Certificate { trust, ..certificate })
+    }
+
+    fn parse_first(der: &[u8]) -> Option<(Certificate, &[u8])> {
+        let (rest, parsed) = X509Certificate::from_der(der).ok()?;
+        let der = &der[..der.len() - rest.len()];
+        if parsed.signature_algorithm != parsed.tbs_certificate.signature || !has_strict_frame(der) {
+            return None;
+        }
+        let subject = DistinguishedName::of(parsed.subject());
+        let mut extensions = Extensions::of(parsed.extensions());
+        let has_hosts = extensions.names.iter().any(|name| matches!(name, Name::Host(_)));
+        let common_names = parsed.subject().iter_common_name().filter_map(|name| text_of(name.attr_value()));
+        let emails =
+            parsed.subject().iter_email().map(|email| text_of(email.attr_value()).unwrap_or_default());
+        extensions.names.extend(emails.map(Name::Email));
+        extensions.names.extend((!subject.is_empty()).then(|| Name::Directory(subject.clone())));
+        let mut attributes = parsed.subject().iter_common_name().chain(parsed.subject().iter_attributes());
+        let title = attributes.find_map(|attribute| text_of(attribute.attr_value()));
+        let validity = parsed.validity();
+        let certificate = Certificate {
+            der: der.to_vec().into(),
+            title: title.unwrap_or_default().chars().take(200).flat_map(char::escape_debug).collect(),
+            validity: validity.not_before.timestamp()..=validity.not_after.timestamp(),
+            key: PublicKey::of(parsed.public_key()),
+            algorithm: Algorithm::of(&parsed.signature_algorithm),
+            subject,
+            issuer: DistinguishedName::of(parsed.issuer()),
+            serial: parsed.raw_serial().to_vec(),
+            is_version_1: parsed.version() == X509Version::V1,
+            common_hosts: common_names
+                .filter(|name| !has_hosts && is_host_name(name))
+                .map(Name::Host)
+                .collect(),
+            signed_part: parsed.tbs_certificate.as_ref().to_vec(),
+            signature: parsed.signature_value.data.to_vec(),
+            extensions,
+            trust: StoredTrust::default(),
+        };
+        Some((certificate, rest))
+    }
+
+    /// Whether this certificate names the other one as its issuer. The signature is not verified.
+    pub fn names_as_issuer(&self, other: &Certificate) -> bool {
+        fn agree<T: PartialEq>(one: Option<&T>, other: Option<&T>) -> bool {
+            one.zip(other).is_none_or(|(one, other)| one == other)
+        }
+        let hint = &self.extensions.issuer_hint;
+        let algorithm_and_key = self.algorithm.as_ref().ok().zip(other.key.as_ref().ok());
+        self.issuer == other.subject
+            && agree(hint.key_id.as_ref(), other.extensions.key_id.as_ref())
+            && agree(hint.serial.as_ref(), Some(&other.serial))
+            && agree(hint.issuer.as_ref(), Some(&other.issuer))
+            && algorithm_and_key.is_none_or(|(algorithm, key)| algorithm.fits(key.kind))
+    }
+
+    pub fn is_self_signed(&self) -> bool {
+        self.names_as_issuer(self)
+    }
+
+    /// Whether subject and issuer have the same name, as when an authority signs its next key.
+    pub fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    pub fn is_signed_by(&self, issuer: &Certificate) -> bool {
+        let (Ok(algorithm), Ok(key)) = (&self.algorithm, &issuer.key) else { return false };
+        key.verifies(*algorithm, &self.signed_part, &self.signature)
+    }
+
+    /// Whether this certificate may sign others. Only the last one of a chain may lack the extension that says so.
+    pub fn is_authority(&self, is_last: bool) -> bool {
+        let Extensions { is_authority, key_usage, netscape_type, .. } = &self.extensions;
+        let is_old_authority = || {
+            self.is_version_1 && self.is_self_signed()
+                || key_usage.is_some()
+                || netscape_type.as_ref().is_some_and(NSCertType::ssl_ca)
+        };
+        key_usage.is_none_or(|usage| usage.key_cert_sign())
+            && is_authority.unwrap_or_else(|| is_last && is_old_authority())
+    }
+
+    /// Whether the extended key usage allows a purpose. It counts for authorities too.
+    pub fn allows(&self, purpose: Purpose) -> bool {
+        self.extensions.purposes.as_ref().is_none_or(|purposes| purposes.contains(&purpose))
+    }
+
+    /// Whether the other extensions allow the owner of this certificate to be a client or a server.
+    pub fn allows_handshakes(&self, purpose: Purpose) -> bool {
+        let is_server = purpose == Purpose::Server;
+        let usage_fits = |usage: KeyUsage| {
+            usage.digital_signature() || usage.key_agreement() || is_server && usage.key_encipherment()
+        };
+        let type_fits = |kind: &NSCertType| if is_server { kind.ssl_server() } else { kind.ssl_client() };
+        self.extensions.key_usage.is_none_or(usage_fits)
+            && self.extensions.netscape_type.as_ref().is_none_or(type_fits)
+    }
+
+    /// Returns what the file of this certificate says about a purpose, if anything.
+    pub fn stored_trust(&self, purpose: Purpose) -> Option<bool> {
+        const ANY_PURPOSE: &str = "2.5.29.37.0";
+        let wanted = match purpose {
+            Purpose::Server => "1.3.6.1.5.5.7.3.1",
+            Purpose::Client => "1.3.6.1.5.5.7.3.2",
+        };
+        let is_in = |list: &Vec<String>| list.iter().any(|oid| oid == wanted || oid == ANY_PURPOSE);
+        if is_in(&self.trust.rejected) { Some(false) } else { self.trust.trusted.as_ref().map(is_in) }
+    }
+
+    /// Returns how many authorities may be between this one and a peer.
+    pub fn path_length(&self) -> Option<u32> {
+        self.extensions.path_length
+    }
+
+    pub fn bad_extension(&self) -> Option<&BadExtension> {
+        self.extensions.bad.as_ref()
+    }
+
+    /// Whether the name constraints of this authority allow all names of a certificate below it.
+    pub fn allows_names_of(&self, other: &Certificate, is_of_peer: bool) -> bool {
+        let common_hosts = other.common_hosts.iter().filter(|_| is_of_peer);
+        other.extensions.names.iter().chain(common_hosts).all(|name| self.extensions.constraints.allow(name))
+    }
+}
+
+/// Whether the parts of a certificate that are not signed are valid DER. `x509-parser` ignores some of their bits.
+fn has_strict_frame(der: &[u8]) -> bool {
+    let signature = AnyRef::from_der(der).and_then(|certificate| {
+        certificate.sequence(|fields| {
+            AnyRef::decode(fields)?;
+            AlgorithmIdentifierRef::decode(fields)?;
+            BitStringRef::decode(fields)
+        })
+    });
+    signature.is_ok_and(|signature| signature.unused_bits() == 0)
+}
+
+impl Extensions {
+    fn of(all: &[X509Extension<'_>]) -> Extensions {
+        let (mut extensions, mut seen) = (Extensions::default(), Vec::new());
+        for extension in all {
+            let oid = dotted(&extension.oid);
+            if !CHECKED.contains(&oid.as_str()) {
+                if extension.critical && !IGNORED.contains(&oid.as_str()) {
+                    extensions.bad = Some(BadExtension::Critical(oid));
+                }
+            } else if seen.contains(&oid) || !extensions.add(extension.parsed_extension()) {
+                extensions.bad = Some(BadExtension::Damaged(oid));
+            } else {
+                seen.push(oid);
+            }
+        }
+        extensions
+    }
+
+    /// Returns false if the extension is damaged.
+    fn add(&mut self, extension: &ParsedExtension<'_>) -> bool {
+        match extension {
+            ParsedExtension::SubjectKeyIdentifier(id) => self.key_id = Some(id.0.to_vec()),
+            ParsedExtension::AuthorityKeyIdentifier(hint) => {
+                let directory = |name: &GeneralName<'_>| match name {
+                    GeneralName::DirectoryName(name) => Some(DistinguishedName::of(name)),
+                    _ => None,
+                };
+                self.issuer_hint = IssuerHint {
+                    key_id: hint.key_identifier.as_ref().map(|id| id.0.to_vec()),
+                    serial: hint.authority_cert_serial.map(<[u8]>::to_vec),
+                    issuer: hint.authority_cert_issuer.iter().flatten().find_map(directory),
+                };
+            }
+            ParsedExtension::BasicConstraints(basic) => {
+                (self.is_authority, self.path_length) = (Some(basic.ca), basic.path_len_constraint);
+            }
+            ParsedExtension::KeyUsage(usage) => self.key_usage = Some(*usage),
+            ParsedExtension::ExtendedKeyUsage(usage) => self.purposes = Some(purposes(usage)),
+            ParsedExtension::NSCertType(kind) => self.netscape_type = Some(*kind),
+            ParsedExtension::SubjectAlternativeName(names) => {
+                self.names = names.general_names.iter().map(Name::of).collect();
+            }
+            ParsedExtension::NameConstraints(constraints) => self.constraints = Constraints::of(constraints),
+            _ => return false,
+        }
+        true
+    }
+}
+
+/// As in OpenSSL, `anyExtendedKeyUsage` allows nothing.
+fn purposes(usage: &ExtendedKeyUsage<'_>) -> Vec<Purpose> {
+    let purposes =
+        [usage.client_auth.then_some(Purpose::Client), usage.server_auth.then_some(Purpose::Server)];
+    purposes.into_iter().flatten().collect()
+}
+
+impl StoredTrust {
+    /// Parses `SEQUENCE { trust SEQUENCE OF OID OPTIONAL, reject [0] SEQUENCE OF OID OPTIONAL, … }`.
+    fn parse(der: &[u8]) -> Option<StoredTrust> {
+        let oids = |list: &Any<'_>| -> Option<Vec<String>> {
+            elements(list.data)?.iter().map(|oid| Some(dotted(&Oid::try_from(oid).ok()?))).collect()
+        };
+        let mut trust = StoredTrust::default();
+        for field in elements(elements(der)?.first()?.data)? {
+            match (field.class(), field.tag()) {
+                (Class::Universal, Tag::Sequence) => trust.trusted = Some(oids(&field)?),
+                (Class::ContextSpecific, Tag(0)) => trust.rejected = oids(&field)?,
+                _ => {}
+            }
+        }
+        Some(trust)
+    }
+}
+
+fn elements(mut der: &[u8]) -> Option<Vec<Any<'_>>> {
+    let mut elements = Vec::new();
+    while !der.is_empty() {
+        let (rest, element) = Any::from_der(der).ok()?;
+        elements.push(element);
+        der = rest;
+    }
+    Some(elements)
+}

@@ -1,0 +1,51 @@
+//! The groups in which keys are exchanged.
+
+use p521::ecdh::EphemeralSecret;
+use p521::elliptic_curve::Generate;
+use p521::elliptic_curve::sec1::ToSec1Point;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
+use rustls::{Error, NamedGroup, PeerMisbehaved};
+
+/// With P-384, rustls would insist on it, which takes another round trip and three times as long.
+pub static OF_SERVER: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
+/// In TLS 1.2, a server uses its certificate only if the client offers the certificate's curve here.
+pub static OF_CLIENT: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
+
+/// The group that `ring` lacks.
+#[derive(Debug)]
+struct P521;
+
+impl SupportedKxGroup for P521 {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
+        let secret = EphemeralSecret::try_generate().map_err(|_| Error::FailedToGetRandomBytes)?;
+        let public = secret.public_key().to_sec1_point(false).as_bytes().to_vec();
+        Ok(Box::new(Exchange { secret, public }))
+    }
+
+    fn name(&self) -> NamedGroup {
+        NamedGroup::secp521r1
+    }
+}
+
+struct Exchange {
+    secret: EphemeralSecret,
+    public: Vec<u8>,
+}
+
+impl ActiveKeyExchange for Exchange {
+    fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
+        // TLS allows no compressed points, which are shorter.
+        let key = p521::PublicKey::from_sec1_bytes(peer).ok().filter(|_| peer.len() == self.public.len());
+        let shared = self.secret.diffie_hellman(&key.ok_or(PeerMisbehaved::InvalidKeyShare)?);
+        Ok(SharedSecret::from(&shared.raw_secret_bytes()[..]))
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        &self.public
+    }
+
+    fn group(&self) -> NamedGroup {
+        NamedGroup::secp521r1
+    }
+}

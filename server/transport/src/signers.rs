@@ -1,0 +1,97 @@
+//! Signs handshakes with the private keys that `ring` refuses: P-521, keys on a curve without their public part, RSA
+//! keys of other sizes than 2048, 3072 and 4096 bits, and keys of the type RSA-PSS.
+
+use crate::signatures::RSA_PSS_PSS;
+use p256::ecdsa::signature::Signer as _;
+use pkcs8::PrivateKeyInfoRef;
+use rsa::pkcs1::DecodeRsaPrivateKey;
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::{Signer, SigningKey};
+use rustls::{Error, SignatureAlgorithm, SignatureScheme};
+use sha2::Sha256;
+use std::sync::Arc;
+
+/// Returns `None` if the key is damaged, or of a type that is not supported.
+pub fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
+    any_supported_type(der).ok().or_else(|| Some(Arc::new(SharedKey(Arc::new(Key::parse(der)?)))))
+}
+
+enum Key {
+    P256(p256::ecdsa::SigningKey),
+    P384(p384::ecdsa::SigningKey),
+    P521(p521::ecdsa::SigningKey),
+    Rsa(rsa::PrivateKey, SignatureScheme),
+}
+
+impl Key {
+    fn parse(der: &PrivateKeyDer<'_>) -> Option<Key> {
+        match der {
+            PrivateKeyDer::Pkcs1(key) => Key::rsa(key.secret_pkcs1_der(), SignatureScheme::RSA_PSS_SHA256),
+            PrivateKeyDer::Sec1(key) => Key::on_curve(key.secret_sec1_der()),
+            other => {
+                let info = PrivateKeyInfoRef::try_from(other.secret_der()).ok()?;
+                let key = info.private_key.as_bytes();
+                match info.algorithm.oid {
+                    rsa::pkcs1::ALGORITHM_OID => Key::rsa(key, SignatureScheme::RSA_PSS_SHA256),
+                    p256::elliptic_curve::ALGORITHM_OID => Key::on_curve(key),
+                    _ => Key::rsa(key, RSA_PSS_PSS[0]),
+                }
+            }
+        }
+    }
+
+    fn rsa(der: &[u8], scheme: SignatureScheme) -> Option<Key> {
+        Some(Key::Rsa(rsa::PrivateKey::from_pkcs1_der(der).ok()?, scheme))
+    }
+
+    /// A key is too long for the curves before its own.
+    fn on_curve(der: &[u8]) -> Option<Key> {
+        let key = p256::SecretKey::from_sec1_der(der).map(|key| Key::P256(key.into()));
+        let key = key.or_else(|_| p384::SecretKey::from_sec1_der(der).map(|key| Key::P384(key.into())));
+        key.or_else(|_| p521::SecretKey::from_sec1_der(der).map(|key| Key::P521(key.into()))).ok()
+    }
+}
+
+#[derive(Clone)]
+struct SharedKey(Arc<Key>);
+
+impl std::fmt::Debug for SharedKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("SharedKey").field(&self.scheme()).finish()
+    }
+}
+
+impl SigningKey for SharedKey {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        offered.contains(&self.scheme()).then(|| Box::new(self.clone()) as Box<dyn Signer>)
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        match *self.0 {
+            Key::Rsa(..) => SignatureAlgorithm::RSA,
+            _ => SignatureAlgorithm::ECDSA,
+        }
+    }
+}
+
+impl Signer for SharedKey {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
+        let signature = match &*self.0 {
+            Key::P256(key) => key.try_sign(message).ok().map(|der: p256::ecdsa::DerSignature| der.to_bytes()),
+            Key::P384(key) => key.try_sign(message).ok().map(|der: p384::ecdsa::DerSignature| der.to_bytes()),
+            Key::P521(key) => key.try_sign(message).ok().map(|der: p521::ecdsa::DerSignature| der.to_bytes()),
+            Key::Rsa(key, _) => key.pss_sign::<Sha256>(message).ok().map(Vec::into_boxed_slice),
+        };
+        signature.map(Vec::from).ok_or_else(|| Error::General("the private key cannot sign".into()))
+    }
+
+    fn scheme(&self) -> SignatureScheme {
+        match *self.0 {
+            Key::P256(_) => SignatureScheme::ECDSA_NISTP256_SHA256,
+            Key::P384(_) => SignatureScheme::ECDSA_NISTP384_SHA384,
+            Key::P521(_) => SignatureScheme::ECDSA_NISTP521_SHA512,
+            Key::Rsa(_, scheme) => scheme,
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The names in certificates, and the constraints with which an authority limits them (RFC 5280, 4.2.1.10).
+
+use crate::signatures::dotted;
+use x509_parser::asn1_rs::{Any, Tag};
+use x509_parser::prelude::{GeneralName, GeneralSubtree, NameConstraints, X509Name};
+
+/// The name of a subject or issuer. As in OpenSSL, names that differ in case, in white space or in the encoding of their
+/// strings are equal.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DistinguishedName(Vec<Vec<Attribute>>);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Attribute {
+    oid: Vec<u8>,
+    /// Bytes for a value that is no string.
+    value: Result<String, Vec<u8>>,
+}
+
+impl DistinguishedName {
+    pub fn of(name: &X509Name<'_>) -> DistinguishedName {
+        let canonical =
+            |text: String| text.to_ascii_lowercase().split_ascii_whitespace().collect::<Vec<_>>().join(" ");
+        let mut parts = Vec::new();
+        for part in name.iter() {
+            let attributes = part.iter().map(|attribute| Attribute {
+                oid: attribute.attr_type().as_bytes().to_vec(),
+                value: text_of(attribute.attr_value())
+                    .map(canonical)
+                    .ok_or_else(|| attribute.as_slice().to_vec()),
+            });
+            let mut attributes: Vec<Attribute> = attributes.collect();
+            attributes.sort();
+            parts.push(attributes);
+        }
+        DistinguishedName(parts)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Decodes any of the string types of ASN.1.
+pub fn text_of(value: &Any<'_>) -> Option<String> {
+    let of_width = |width: usize| {
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
+        value.data.chunks(width).map(|bytes| char::from_u32(number(bytes))).collect()
+    };
+    match value.tag() {
+        Tag::Utf8String => String::from_utf8(value.data.to_vec()).ok(),
+        Tag::PrintableString | Tag::NumericString | Tag::Ia5String | Tag::VisibleString | Tag::T61String => {
+            of_width(1)
+        }
+        Tag::BmpString => of_width(2),
+        Tag::UniversalString => of_width(4),
+        _ => None,
+    }
+}
+
+/// A name of the owner of a certificate, or a constraint for such names.
+#[derive(Clone, Debug)]
+pub enum Name {
+    Email(String),
+    Host(String),
+    Directory(DistinguishedName),
+    Uri(String),
+    /// In a constraint, the mask follows the address.
+    Address(Vec<u8>),
+    /// A name of this kind that cannot be compared.
+    Opaque(u32),
+}
+
+impl Name {
+    pub fn of(name: &GeneralName<'_>) -> Name {
+        /// An email address with other characters than ASCII.
+        const SMTP_UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
+        match name {
+            GeneralName::RFC822Name(email) => Name::Email((*email).to_owned()),
+            GeneralName::DNSName(host) => Name::Host((*host).to_owned()),
+            GeneralName::DirectoryName(name) => Name::Directory(DistinguishedName::of(name)),
+            GeneralName::URI(uri) => Name::Uri((*uri).to_owned()),
+            GeneralName::IPAddress(address) => Name::Address(address.to_vec()),
+            GeneralName::OtherName(oid, _) => Name::Opaque(u32::from(dotted(oid) == SMTP_UTF8_MAILBOX)),
+            GeneralName::X400Address(_) => Name::Opaque(3),
+            GeneralName::EDIPartyName(_) => Name::Opaque(5),
+            GeneralName::RegisteredID(_) => Name::Opaque(8),
+            GeneralName::Invalid(tag, _) => Name::Opaque(tag.0),
+        }
+    }
+
+    /// Returns the tag of the name in ASN.1.
+    fn kind(&self) -> u32 {
+        match self {
+            Name::Email(_) => 1,
+            Name::Host(_) => 2,
+            Name::Directory(_) => 4,
+            Name::Uri(_) => 6,
+            Name::Address(_) => 7,
+            Name::Opaque(kind) => *kind,
+        }
+    }
+
+    /// Compares with a constraint of the same kind. Returns `None` if this is not possible.
+    fn is_within(&self, constraint: &Name) -> Option<bool> {
+        Some(match (self, constraint) {
+            (Name::Host(host), Name::Host(base)) => {
+                base.is_empty() || is_at(host, base) || is_at(host, &format!(".{base}"))
+            }
+            (Name::Email(email), Name::Email(base)) => {
+                let (user, host) = email.rsplit_once('@')?;
+                let (base_user, base) = base.rsplit_once('@').unwrap_or(("", base));
+                (base_user.is_empty() || base_user == user) && is_at(host, base)
+            }
+            (Name::Uri(uri), Name::Uri(base)) => {
+                let authority = uri.split_once("://")?.1.split(['/', '?', '#']).next()?;
+                let host = authority.rsplit('@').next()?.split(':').next().filter(|host| !host.is_empty())?;
+                is_at(host, base)
+            }
+            (Name::Directory(name), Name::Directory(base)) => name.0.starts_with(&base.0),
+            (Name::Address(address), Name::Address(base)) => {
+                if ![4, 16].contains(&address.len()) || ![8, 32].contains(&base.len()) {
+                    return None;
+                }
+                let (network, mask) = base.split_at(base.len() / 2);
+                address.len() == mask.len()
+                    && (0..mask.len()).all(|at| (address[at] ^ network[at]) & mask[at] == 0)
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Whether a host is `base`. If `base` begins with a dot: whether the host is in that domain.
+fn is_at(host: &str, base: &str) -> bool {
+    let (host, base) = (host.to_ascii_lowercase(), base.to_ascii_lowercase());
+    if base.starts_with('.') { host.ends_with(&base) } else { host == base }
+}
+
+/// Whether a common name counts as a host name: it must have several labels.
+pub fn is_host_name(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.trim_matches('-') == label
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    name.contains('.') && name.split('.').all(is_label)
+}
+
+/// The names that the certificates below an authority may have.
+#[derive(Default, Debug)]
+pub struct Constraints {
+    permitted: Vec<Name>,
+    excluded: Vec<Name>,
+}
+
+impl Constraints {
+    pub fn of(extension: &NameConstraints<'_>) -> Constraints {
+        let names = |trees: &Option<Vec<GeneralSubtree<'_>>>| {
+            trees.iter().flatten().map(|tree| Name::of(&tree.base)).collect()
+        };
+        Constraints {
+            permitted: names(&extension.permitted_subtrees),
+            excluded: names(&extension.excluded_subtrees),
+        }
+    }
+
+    pub fn allow(&self, name: &Name) -> bool {
+        let results = |constraints: &[Name]| -> Option<Vec<bool>> {
+            constraints
+                .iter()
+                .filter(|base| base.kind() == name.kind())
+                .map(|base| name.is_within(base))
+                .collect()
+        };
+        results(&self.permitted).is_some_and(|within| within.is_empty() || within.contains(&true))
+            && results(&self.excluded).is_some_and(|within| !within.contains(&true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_name_has_its_own_rule() {
+        type Kind = fn(String) -> Name;
+        let cases: [(Kind, &str, &str, Option<bool>); 14] = [
+            (Name::Host, "A.example.com", "example.COM", Some(true)),
+            (Name::Host, "example.com", "example.com", Some(true)),
+            (Name::Host, "badexample.com", "example.com", Some(false)),
+            (Name::Host, "example.com", ".example.com", Some(false)),
+            (Name::Email, "a@example.com", "example.com", Some(true)),
+            (Name::Email, "a@b.example.com", "example.com", Some(false)),
+            (Name::Email, "a@b.example.com", ".example.com", Some(true)),
+            (Name::Email, "A@example.com", "a@example.com", Some(false)),
+            (Name::Email, "example.com", "example.com", None),
+            (Name::Uri, "spiffe://example.com:1/a", "example.com", Some(true)),
+            (Name::Uri, "spiffe://a.example.com", "example.com", Some(false)),
+            (Name::Uri, "spiffe://example.com:a@other.com", "example.com", Some(false)),
+            (Name::Uri, "spiffe://other.com/.example.com", ".example.com", Some(false)),
+            (Name::Uri, "urn:example.com", "example.com", None),
+        ];
+        for (kind, name, base, expected) in cases {
+            assert_eq!(kind(name.into()).is_within(&kind(base.into())), expected, "{name} in {base}");
+        }
+    }
+}
