@@ -55,9 +55,9 @@ pub fn compare_replicas(run: &Run) -> io::Result<()> {
         servers.all().map(|node| servers.info(node, "replication")).collect::<Result<_, _>>()?;
     let mut pairs = Vec::new();
     for (node, info) in infos.iter().enumerate().filter(|(_, info)| info.text("role") == "slave") {
-        let is_master =
-            |&other: &usize| servers.addresses[other].ip().to_string() == info.text("master_host");
-        let master = servers.all().find(is_master).expect("one of the servers");
+        let is_master = |&other: &usize| servers.address(other).ip().to_string() == info.text("master_host");
+        let master =
+            servers.all().find(is_master).map_or_else(|| fail("a replica has an old address"), Ok)?;
         let is_same = |field| info.text(field) == infos[master].text(field);
         if info.text("master_link_status") != "up"
             || !is_same("master_replid")

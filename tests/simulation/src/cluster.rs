@@ -102,7 +102,7 @@ fn allowed_overlap(run: &Run) -> Duration {
 }
 
 /// Makes a cluster of new servers.
-fn form(run: &Run) {
+pub fn form(run: &Run) {
     let servers = &run.servers;
     let mut ids = Vec::new();
     for node in servers.all() {
@@ -113,7 +113,7 @@ fn form(run: &Run) {
             let (first, end) = (SLOTS * node / MASTERS, SLOTS * (node + 1) / MASTERS);
             client.ok(&["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &(end - 1).to_string()]);
         }
-        let first = servers.addresses[0];
+        let first = servers.address(0);
         client.ok(&["CLUSTER", "MEET", &first.ip().to_string(), &first.port().to_string()]);
     }
     for replica in servers.all().skip(MASTERS) {
@@ -133,7 +133,7 @@ fn form(run: &Run) {
 }
 
 /// Succeeds if the cluster is up for all servers, and they agree who serves which slots.
-fn compare_views(servers: &Servers) -> io::Result<()> {
+pub fn compare_views(servers: &Servers) -> io::Result<()> {
     let mut views = Views::default();
     for node in servers.all() {
         let mut client = servers.connect(node)?;

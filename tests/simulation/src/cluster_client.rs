@@ -108,7 +108,7 @@ impl ClusterClient<'_> {
             let kind = words.next()?;
             let address = words.nth(1);
             let node =
-                || self.servers.addresses.iter().position(|other| Some(&*other.to_string()) == address);
+                || self.servers.all().find(|&node| Some(&*self.servers.address(node).to_string()) == address);
             match kind {
                 "-MOVED" => Some(Redirect::Moved(node())),
                 "-ASK" => Some(Redirect::Ask(node())),

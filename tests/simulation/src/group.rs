@@ -18,7 +18,7 @@ pub fn run(run: &Run) -> Clients {
     let clients = schedule::run(run, |fault| disturb(run, fault));
     wait_for("the servers do not accept their roles", || {
         promote(run, run.master());
-        let master = run.servers.addresses[run.master()].ip().to_string();
+        let master = run.servers.address(run.master()).ip().to_string();
         run.servers.all().try_for_each(|node| {
             let expected = if node == run.master() { "" } else { &master };
             let info = run.servers.info(node, "replication")?;
@@ -46,10 +46,17 @@ fn disturb(run: &Run, fault: &Fault) {
             let _ = follow_in_long_batch(run, node, master);
             run.allow_loss(node);
         }
-        Fault::Restart { node, ms, .. } => {
-            run.servers.disturb(fault);
+        Fault::Restart { node, cause, ms } => {
+            // Half of the replicas have their master in their configuration. The others start as masters.
+            let role = || {
+                let master = Some(run.master()).filter(|&master| master != node && ms % 2 == 0);
+                let address = master.map(|master| run.servers.address(master));
+                address.map_or(Vec::new(), |address| {
+                    vec!["--replicaof".into(), address.ip().to_string(), address.port().to_string()]
+                })
+            };
+            run.servers.restart(node, cause, Duration::from_millis(ms), role);
             run.allow_loss(node);
-            // It starts as a master.
             sleep(Duration::from_millis(ms));
             follow(run, node, run.master());
         }
@@ -60,7 +67,7 @@ fn disturb(run: &Run, fault: &Fault) {
 /// Makes a server a replica, unless it is the master of the group.
 fn follow(run: &Run, node: usize, master: usize) {
     if node != run.master() {
-        let address = run.servers.addresses[master];
+        let address = run.servers.address(master);
         run.servers.tell(node, &["REPLICAOF", &address.ip().to_string(), &address.port().to_string()]);
         run.allow_loss(node);
     }
@@ -68,7 +75,7 @@ fn follow(run: &Run, node: usize, master: usize) {
 
 /// Changes the master of a replica while it has not applied all that it has received from the old one.
 fn follow_in_long_batch(run: &Run, node: usize, master: usize) -> io::Result<()> {
-    let (mut client, address) = (run.servers.connect_during_batch(node)?, run.servers.addresses[master]);
+    let (mut client, address) = (run.servers.connect_during_batch(node)?, run.servers.address(master));
     let (ip, port) = (address.ip().to_string(), address.port().to_string());
     client.try_send_all(&[["REPLICAOF", &ip, &port], ["DEBUG", "SLEEP", "0.01"]])?;
     (0..3).try_for_each(|_| client.try_receive().map(drop))
@@ -83,7 +90,7 @@ fn promote(run: &Run, master: usize) {
 
 /// Lets the master and a replica exchange their roles. The other replicas then form a chain.
 fn hand_over(run: &Run, node: usize) {
-    let (old, address) = (run.master(), run.servers.addresses[node]);
+    let (old, address) = (run.master(), run.servers.address(node));
     let (ip, port) = (address.ip().to_string(), address.port().to_string());
     run.servers.tell(old, &["FAILOVER", "TO", &ip, &port, "TIMEOUT", "100"]);
     sleep(Duration::from_millis(100));

@@ -31,6 +31,9 @@ pub trait Host: Send + Sync {
     /// Removes from the files what a power failure may remove. Only a simulation can do this.
     fn lose_unsynced_data(&self) {}
 
+    /// Sets the address for the next start. Only a simulation can do this.
+    fn set_ip(&self, _ip: Ipv4Addr) {}
+
     /// Sets the wall clock. Only a simulation can do this.
     fn move_clock(&self, _ms: i64) {}
 

@@ -16,6 +16,7 @@ mod at_rest;
 mod group;
 mod resharding;
 mod cluster;
+mod restarts;
 
 use at_rest::Resources;
 use clap::Parser;
@@ -24,7 +25,7 @@ use hosts::simulated::{self, SimulatedHost};
 use kernel::Kernel;
 use nix::sys::signal::Signal;
 use nix::sys::wait::WaitStatus;
-use plan::{Kind, Plan};
+use plan::{Kind, Plan, Promise};
 use report::Detail;
 use run::Run;
 use servers::{Servers, wait_for};
@@ -53,6 +54,9 @@ struct Options {
     /// Skip the seeds of other kinds
     #[arg(long)]
     only: Option<Kind>,
+    /// Skip the seeds with other promises
+    #[arg(long)]
+    promise: Option<Promise>,
     /// Also fail if an acknowledged write is lost, although asynchronous replication allows this
     #[arg(long)]
     count_losses: bool,
@@ -160,7 +164,9 @@ fn run_seeds(options: &Options) -> bool {
             break;
         }
         let plan = options.plan(seed);
-        if options.only.is_some_and(|kind| plan.kind != kind) {
+        if options.only.is_some_and(|kind| plan.kind != kind)
+            || options.promise.is_some_and(|promise| plan.promise != promise)
+        {
             continue;
         }
         if running.len() == jobs {
@@ -240,7 +246,7 @@ fn simulate(plan: &Plan, detail: Detail, folder: &Path) {
     kernel::begin(kernel);
     report::begin(detail);
     run(plan, folder, |node, folder| {
-        Box::new(SimulatedHost { ip: hosts::ip(node), folder: folder.to_owned() })
+        Box::new(SimulatedHost { ip: hosts::ip(node).into(), folder: folder.to_owned() })
     });
     // These figures differ if a seed does not give the same order of events twice.
     report::note(&kernel::now(|kernel, _| {
@@ -263,10 +269,10 @@ fn run(plan: &Plan, folder: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn ho
     let run = Run::new(plan, Servers::start(plan, folder, new_host));
     let resources = |node| wait_for("a new server has clients", || Resources::read(&run, node));
     let at_start: Vec<Resources> = run.servers.all().map(resources).collect();
-    let clients = match plan.kind {
-        Kind::Group => group::run(&run),
-        Kind::Cluster => cluster::run(&run),
-    };
-    clients.check(&run);
+    match plan.kind {
+        Kind::Group => group::run(&run).check(&run),
+        Kind::Cluster if plan.promise == Promise::SurvivesRestarts => restarts::run(&run),
+        Kind::Cluster => cluster::run(&run).check(&run),
+    }
     at_rest::check(&run, &at_start);
 }

@@ -1,8 +1,10 @@
 //! What happens in a run: the servers and their settings, the clients, and the faults. All of it follows from the seed.
 
 mod faults;
+mod restarts;
 
 pub use faults::{Cause, Fault};
+pub use restarts::{Address, Lost, partner};
 
 use crate::kernel::{Defect, Filter, MS, Tuning};
 use fastrand::Rng;
@@ -10,7 +12,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// What a run checks besides the rules that always hold. Each promise excludes some faults.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Promise {
     /// Any write can get lost.
     Nothing,
@@ -22,6 +24,9 @@ pub enum Promise {
     Confirmed,
     /// Network and disks are fast. Replicas do not lag, and CLUSTER FAILOVER succeeds at once.
     NoDelays,
+    /// Nodes of a cluster restart, also without their files or at other addresses. This stops no other shard, and loses
+    /// no write that another node has.
+    SurvivesRestarts,
 }
 
 /// What a client does. `clients/` has the details.
@@ -111,6 +116,10 @@ const MAX_GROUP: usize = 4;
 impl Plan {
     pub fn new(seed: u64) -> Plan {
         use Promise::*;
+        // This uses no random number, so that the other seeds keep their plans.
+        if seed % 7 == 1 {
+            return restarts::plan(seed);
+        }
         let rng = &mut Rng::with_seed(seed);
         let kind = if rng.u32(0..4) == 0 { Kind::Cluster } else { Kind::Group };
         let (nodes, promises) = match kind {
@@ -212,6 +221,11 @@ impl Plan {
     /// Leaves out what only a simulation can do, and allows for the delays of a real machine.
     pub fn adapt_to_real_processes(&mut self) {
         self.faults.retain(|timed| !matches!(timed.fault, Fault::Clock { .. } | Fault::Defect { .. }));
+        for timed in &mut self.faults {
+            if let Fault::Return { address, .. } = &mut timed.fault {
+                *address = Address::Same;
+            }
+        }
         self.tuning.latency_ns = (0, MS);
         self.tuning.sync_ns = (0, 100 * MS);
         self.tuning.longest_stall_ns = 20 * MS;

@@ -116,7 +116,7 @@ fn survey(servers: &Servers, slot: &str) -> Result<Vec<Master>, String> {
         };
         if me[2].contains("master") {
             masters.push(Master {
-                address: servers.addresses[node],
+                address: servers.address(node),
                 client,
                 id: me[0].to_owned(),
                 is_owner: me[8..].iter().any(|range| contains(range, slot)),

@@ -2,14 +2,14 @@
 
 use crate::hosts::{self, Host};
 use crate::kernel::{Filter, ProcessState};
-use crate::plan::{Cause, Fault, Plan, Settings};
+use crate::plan::{Cause, Fault, Lost, Plan, Settings};
 use crate::report::{self, lock, note, violation};
 use balas_tests::resp::{Client, Value};
 use std::fmt::Display;
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread::sleep;
 use std::time::Duration;
@@ -31,6 +31,8 @@ const COMMON_SETTINGS: [(&str, &str); 8] = [
 
 struct Server {
     host: Box<dyn Host>,
+    ip: Mutex<Ipv4Addr>,
+    folder: PathBuf,
     args: Vec<String>,
     /// Held while the server restarts.
     restart: Mutex<()>,
@@ -38,7 +40,6 @@ struct Server {
 
 pub struct Servers {
     servers: Vec<Server>,
-    pub addresses: Vec<SocketAddrV4>,
 }
 
 impl Servers {
@@ -53,12 +54,9 @@ impl Servers {
             }
             let host = new_host(node, &folder);
             host.start(&args);
-            Server { host, args, restart: Mutex::default() }
+            Server { host, ip: hosts::ip(node).into(), folder, args, restart: Mutex::default() }
         };
-        let servers = Servers {
-            servers: plan.servers.iter().enumerate().map(start).collect(),
-            addresses: (0..plan.servers.len()).map(|node| SocketAddrV4::new(hosts::ip(node), PORT)).collect(),
-        };
+        let servers = Servers { servers: plan.servers.iter().enumerate().map(start).collect() };
         servers.all().for_each(|node| drop(servers.connect_when_ready(node)));
         servers
     }
@@ -72,8 +70,18 @@ impl Servers {
         &*self.servers[node].host
     }
 
+    pub fn address(&self, node: usize) -> SocketAddrV4 {
+        SocketAddrV4::new(*lock(&self.servers[node].ip), PORT)
+    }
+
+    /// Sets the address at which a server that has ended starts again.
+    pub fn set_ip(&self, node: usize, ip: Ipv4Addr) {
+        *lock(&self.servers[node].ip) = ip;
+        self.host(node).set_ip(ip);
+    }
+
     pub fn connect(&self, node: usize) -> io::Result<Client> {
-        Client::connect_to(self.addresses[node])
+        Client::connect_to(self.address(node))
     }
 
     /// Connects as soon as the server has loaded its data, and its disk works.
@@ -126,6 +134,7 @@ impl Servers {
             Fault::Promote { .. }
             | Fault::HandOver { .. }
             | Fault::Follow { .. }
+            | Fault::Return { .. }
             | Fault::MoveSlot { .. } => {}
             Fault::Busy { node, ms } => {
                 self.tell(node, &["DEBUG", "SLEEP", &time(ms).as_secs_f64().to_string()])
@@ -137,7 +146,7 @@ impl Servers {
                 let ways: Vec<_> = self.all().filter(|&from| from != node).map(|from| (from, node)).collect();
                 self.filter(&ways, filter, time(ms));
             }
-            Fault::Restart { node, cause, ms } => self.restart(node, cause, time(ms)),
+            Fault::Restart { node, cause, ms } => self.restart(node, cause, time(ms), Vec::new),
             Fault::Defect { node, defect, ms } => {
                 // A server does not start on a defective system.
                 let no_restart = lock(&self.servers[node].restart);
@@ -168,20 +177,52 @@ impl Servers {
         ways.iter().for_each(|&(from, to)| self.host(to).remove_filter(hosts::ip(from), filter));
     }
 
-    fn restart(&self, node: usize, cause: Cause, downtime: Duration) {
-        let Server { host, args, restart } = &self.servers[node];
-        let _restart = lock(restart);
+    /// Ends a server and starts it again. `more_args` is called just before the start.
+    pub fn restart(
+        &self,
+        node: usize,
+        cause: Cause,
+        downtime: Duration,
+        more_args: impl Fn() -> Vec<String>,
+    ) {
+        let _restart = lock(&self.servers[node].restart);
+        self.stop(node, cause);
+        sleep(downtime);
+        self.start_again(node, &more_args());
+    }
+
+    pub fn stop(&self, node: usize, cause: Cause) {
         self.check_running(node);
         if cause == Cause::Shutdown {
             self.tell(node, &["SHUTDOWN", "SAVE"]);
         }
         note(&format!("server {node} ends: {cause:?}"));
-        host.kill();
+        self.host(node).kill();
         if cause == Cause::PowerFailure {
-            host.lose_unsynced_data();
+            self.host(node).lose_unsynced_data();
         }
-        sleep(downtime);
-        host.start(args);
+    }
+
+    pub fn start_again(&self, node: usize, more_args: &[String]) {
+        self.host(node).start(&[&self.servers[node].args, more_args].concat());
+    }
+
+    /// Removes files of a server that has ended.
+    pub fn remove_files(&self, node: usize, lost: Lost) {
+        let entries = std::fs::read_dir(&self.servers[node].folder).expect("the folder of the server");
+        let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+        paths.retain(|path| match lost {
+            Lost::Nothing => false,
+            Lost::Data => {
+                !path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"nodes."))
+            }
+            Lost::Everything => true,
+        });
+        for path in paths {
+            let removed =
+                if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
+            removed.expect("the files can be changed");
+        }
     }
 
     fn evict(&self, node: usize, all_keys: bool, duration: Duration) {

@@ -4,11 +4,12 @@ use super::Host;
 use crate::calls;
 use crate::kernel::{self, Defect, Filter, Kernel, MS, ProcessId, ProcessState};
 use crate::real::{self, Library};
+use crate::report::lock;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 /// The copies of the server's library. Each start of a server uses the next one.
@@ -40,21 +41,25 @@ fn copy_library(number: usize) -> io::Result<PathBuf> {
 }
 
 pub struct SimulatedHost {
-    pub ip: Ipv4Addr,
+    pub ip: Mutex<Ipv4Addr>,
     /// The server's `dir`.
     pub folder: PathBuf,
 }
 
 impl SimulatedHost {
+    fn ip(&self) -> Ipv4Addr {
+        *lock(&self.ip)
+    }
+
     fn with_process<R>(&self, f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
-        kernel::now(|kernel, _| f(kernel, kernel.process_of(self.ip).expect("the server was started")))
+        kernel::now(|kernel, _| f(kernel, kernel.process_of(self.ip()).expect("the server was started")))
     }
 }
 
 impl Host for SimulatedHost {
     fn start(&self, args: &[String]) {
         let library = COPIES.get().expect("loaded before")[USED.fetch_add(1, Ordering::Relaxed)];
-        let process = kernel::now(|kernel, _| kernel.add_process(self.ip));
+        let process = kernel::now(|kernel, _| kernel.add_process(self.ip()));
         let args = args.to_vec();
         calls::start_in(
             process,
@@ -80,11 +85,11 @@ impl Host for SimulatedHost {
     }
 
     fn add_filter(&self, from: Ipv4Addr, filter: Filter) {
-        kernel::now(|kernel, _| kernel.add_filter(from, self.ip, filter));
+        kernel::now(|kernel, _| kernel.add_filter(from, self.ip(), filter));
     }
 
     fn remove_filter(&self, from: Ipv4Addr, filter: Filter) {
-        kernel::now(|kernel, _| kernel.remove_filter(from, self.ip, filter));
+        kernel::now(|kernel, _| kernel.remove_filter(from, self.ip(), filter));
     }
 
     fn open_files(&self) -> usize {
@@ -93,6 +98,10 @@ impl Host for SimulatedHost {
 
     fn lose_unsynced_data(&self) {
         kernel::now(|kernel, _| kernel.lose_unsynced_data(&self.folder)).expect("the files can be changed");
+    }
+
+    fn set_ip(&self, ip: Ipv4Addr) {
+        *lock(&self.ip) = ip;
     }
 
     fn move_clock(&self, ms: i64) {

@@ -1,6 +1,6 @@
 //! What can disturb the servers.
 
-use super::{Kind, Promise, pick};
+use super::{Address, Kind, Lost, Promise, pick};
 use crate::kernel::{Defect, Filter};
 use fastrand::Rng;
 
@@ -22,6 +22,8 @@ pub enum Fault {
     Firewall { node: usize, filter: Filter, ms: u64 },
     /// The process ends, and starts again after a while.
     Restart { node: usize, cause: Cause, ms: u64 },
+    /// Like `Restart`, for a node of a cluster that may lose files or get another address.
+    Return { node: usize, cause: Cause, lost: Lost, address: Address, ms: u64 },
     /// The wall clock is set.
     Clock { node: usize, ms: i64 },
     /// System calls fail or hang.
@@ -102,9 +104,10 @@ impl Fault {
 
     /// Whether the promise can be kept in spite of this fault.
     pub(super) fn allows(&self, promise: Promise) -> bool {
-        use Promise::{Acknowledged, AllButTwoSeconds, Confirmed, NoDelays, Nothing};
+        use Promise::{Acknowledged, AllButTwoSeconds, Confirmed, NoDelays, Nothing, SurvivesRestarts};
         match (promise, self) {
             (Nothing, _) => true,
+            (SurvivesRestarts, _) => matches!(self, Fault::Return { .. } | Fault::Promote { .. }),
             (_, Fault::Evict { all_keys, .. }) => !all_keys,
             // A paused replica does not apply the writes of its master.
             (NoDelays, Fault::PauseWrites { node, .. }) => *node == 0,
@@ -134,7 +137,7 @@ impl Fault {
             Fault::Command { .. } | Fault::Follow { .. } => 50,
             Fault::Busy { ms, .. } | Fault::PauseWrites { ms, .. } => ms,
             Fault::Defect { ms, .. } => ms + REPAIR_MS,
-            Fault::Restart { ms, .. } => ms + SHUTDOWN_MS,
+            Fault::Restart { ms, .. } | Fault::Return { ms, .. } => ms + SHUTDOWN_MS,
             Fault::Stop { ms, .. } | Fault::Cut { ms, .. } | Fault::Firewall { ms, .. } => match kind {
                 Kind::Group => ms,
                 Kind::Cluster => ms + FAILOVER_MS,
