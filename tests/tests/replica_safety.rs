@@ -96,6 +96,24 @@ fn a_replica_that_is_ahead_by_messages_only_continues_after_its_master_has_crash
 }
 
 #[test]
+fn a_new_replication_id_or_flushall_is_no_loss_of_data() {
+    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+        let (master, replica, _paused) = shard(kind);
+        for (syncs, node) in [(2, &replica), (3, &master)] {
+            node.ok(&["DEBUG", "CHANGE-REPL-ID"]);
+            master.call(&["CLIENT", "KILL", "TYPE", "replica"]);
+            wait_until("there is another full sync", SOON, || master.syncs().0 == syncs);
+            replica.wait_until_in_sync(&master);
+        }
+        let mut client = master.client();
+        for line in ["MULTI", "CLIENT KILL TYPE replica", "FLUSHALL", "DEBUG CHANGE-REPL-ID", "EXEC"] {
+            client.call_line(line);
+        }
+        wait_until("the replica is empty", SOON, || replica.ask(&["DBSIZE"]) == "0");
+    }
+}
+
+#[test]
 fn a_replica_does_not_copy_a_stranger_at_the_address_of_its_master() {
     for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
         let (mut master, replica, _paused) = shard(Kind::Balas);
@@ -126,7 +144,6 @@ fn a_replica_that_cannot_apply_a_write_confirms_nothing_until_a_full_sync() {
     master.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     assert_replicates(&master, &replica);
     assert_eq!(replica.info("slave_priority"), "100");
-    replica.kill();
     replica.restart();
 }
 
@@ -148,21 +165,17 @@ fn an_error_inside_a_transaction_causes_a_full_sync_unless_the_replica_is_writab
 
 #[test]
 fn a_replica_keeps_its_data_if_it_cannot_load_the_snapshot() {
-    let master = start(&[]);
-    let mut client = master.client();
-    client.call_line("SELECT 9");
-    client.call_line("SET key 1");
+    if !Kind::Stock.is_installed() {
+        return;
+    }
+    let master = Server::start_for_replication(Kind::Stock, &[]);
+    write_to_db_3(&master, "value");
     for load in ["repl-diskless-load disabled", "repl-diskless-load swapdb"] {
         let replica = start(&["databases 2", load]);
         replica.ok(&["SET", "own", "1"]);
-        if Kind::Stock.is_installed() {
-            let stock = Server::start_for_replication(Kind::Stock, &[]);
-            stock.replicate(master.port);
-            stock.wait_until_linked();
-            replica.replicate(stock.port);
-            wait_until("the replica reports it", SOON, || replica.info("slave_priority") == "0");
-            assert_eq!(replica.ask(&["GET", "own"]), "1");
-        }
+        replica.replicate(master.port);
+        wait_until("the replica reports it", SOON, || replica.info("slave_priority") == "0");
+        assert_eq!(replica.ask(&["GET", "own"]), "1");
     }
 }
 

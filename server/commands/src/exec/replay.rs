@@ -172,7 +172,9 @@ fn read_file(
     let offset = reader.offset();
     let (buffered, rest) = reader.into_parts();
     let rest = io::Cursor::new(buffered).chain(rest);
-    replay(server, settings, storage, &path, file, (rest, offset), exclusive)
+    let seal = replay(server, settings, storage, &path, file, (rest, offset), exclusive)?;
+    let saved_at = filler.repl_id.zip(filler.repl_offset);
+    Ok(seal.or(saved_at.map(|(replid, offset)| Seal::of_base(Position { replid, offset, stream_db: 0 }))))
 }
 
 fn read_head(source: &mut impl Read, head: &mut [u8]) -> io::Result<usize> {

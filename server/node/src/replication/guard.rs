@@ -108,7 +108,8 @@ impl LinkAttempt<'_> {
         let has_started_empty = field("role") == Some("master")
             && field("second_repl_offset") == Some("-1")
             && (has_loaded_none || !has_keys);
-        if self.was_refused(replid) || has_started_empty && self.is_new_history(replid, offset) {
+        let is_unused = !has_keys || field("repl_backlog_active") == Some("0");
+        if self.was_refused(replid) || has_started_empty && self.is_new_history(replid, offset, is_unused) {
             return self.refuse("without its data", Some(replid));
         }
         self.acceptable()
@@ -116,15 +117,15 @@ impl LinkAttempt<'_> {
 
     /// Checks a full sync after [`Verdict::Unknown`]. `has_keys` is false if the snapshot is known to have none.
     pub(super) fn check_snapshot(&self, replid: &str, offset: u64, has_keys: bool) -> io::Result<()> {
-        let is_lost = self.was_refused(replid) || !has_keys && self.is_new_history(replid, offset);
+        let is_lost = self.was_refused(replid) || !has_keys && self.is_new_history(replid, offset, true);
         if is_lost { self.refuse("without its data", Some(replid)) } else { Ok(()) }
     }
 
     /// Whether a server with this replication ID and offset has begun anew. One that has only changed its ID keeps its
-    /// offset.
-    fn is_new_history(&self, replid: &str, offset: u64) -> bool {
+    /// offset. If both offsets are 0, `is_unused` decides: the server has no keys, or has not had a replica.
+    fn is_new_history(&self, replid: &str, offset: u64, is_unused: bool) -> bool {
         let data = &self.replication.data;
-        replid != data.history.ids().replid && (offset == 0 || offset < data.log.end())
+        replid != data.history.ids().replid && (offset == 0 && is_unused || offset < data.log.end())
     }
 
     /// Whether the master was refused with this replication ID. It may have accepted writes since.
@@ -137,6 +138,8 @@ impl LinkAttempt<'_> {
         let target = replication.target.lock();
         replication.is_guarded()
             && target.has_history()
+            // After DEBUG CHANGE-REPL-ID on this node, the master cannot know its history.
+            && target.synced_replid == replication.data.history.ids().replid
             && target.loss != Loss::Accepted
             && !replication.data.keyspace.is_empty()
     }

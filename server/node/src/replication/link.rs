@@ -369,6 +369,7 @@ impl LinkAttempt<'_> {
             replication.close_feeds();
         }
         data.history.share();
+        self.lock_target()?.synced(&self.master, data.history.ids().replid);
         log::notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
         Ok(())
     }
@@ -403,7 +404,7 @@ impl LinkAttempt<'_> {
         let ack = super::acknowledgement(replication);
         write_command(conn.output.for_appending(), ack.iter().map(String::as_bytes));
         let mut target = self.lock_target()?;
-        (target.synced_with, target.has_moved, target.loss) = (Some(self.master.name()), false, Loss::None);
+        (target.has_moved, target.loss) = (false, Loss::None);
         replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
         replication.link.store(id, Ordering::Relaxed);
         replication.set_link_state(LinkState::Up);

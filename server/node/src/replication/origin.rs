@@ -68,7 +68,8 @@ impl Replication {
                 if history.is_unknown.load(Ordering::Relaxed) {
                     history.begin(ids.replid);
                 }
-                self.target.lock().synced_with = Some(master);
+                let mut target = self.target.lock();
+                (target.synced_with, target.synced_replid) = (Some(master), history.ids().replid);
             }
             _ => {}
         }

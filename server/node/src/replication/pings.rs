@@ -20,7 +20,8 @@ impl LinkAttempt<'_> {
         let (replication, log) = (self.replication, &self.replication.data.log);
         let mut exclusive = self.enter_exclusive()?;
         if replication.data.history.is_unknown.load(Ordering::Relaxed) {
-            return Ok(false);
+            // After a write that could not be applied, the log still shows how far this node has come.
+            return Ok(replication.ever_synced.load(Ordering::Relaxed) && log.end() <= offset);
         }
         let Some(len @ 1..) = log.end().checked_sub(offset) else { return Ok(true) };
         let mut stream = Vec::new();

@@ -38,6 +38,8 @@ pub(super) struct Target {
     pub master: Option<Master>,
     /// The name of the master from which the dataset came.
     pub synced_with: Option<String>,
+    /// The replication ID that came with it.
+    pub synced_replid: String,
     /// The master has got another address since the link was made.
     pub has_moved: bool,
     /// When the link broke, everything that had arrived was applied.
@@ -78,9 +80,10 @@ impl Target {
         self.was_in_sync = false;
     }
 
-    /// Records that a full sync has loaded the dataset of `master`.
-    pub fn dataset_replaced(&mut self, master: &Master) {
+    /// Records that a full sync or a partial resync with `master` has succeeded.
+    pub fn synced(&mut self, master: &Master, replid: String) {
         self.synced_with = self.master.is_some().then(|| master.name());
+        self.synced_replid = replid;
         self.failure = None;
     }
 
@@ -101,7 +104,9 @@ impl Target {
         let failure = self.failure.take().filter(|_| master.is_some());
         let failures = (u32::from(failure.is_some()), self.failures.1);
         let generation = self.generation + 1;
-        *self = Target { generation, master, synced_with, failure, failures, ..Target::default() };
+        let synced_replid = std::mem::take(&mut self.synced_replid);
+        *self =
+            Target { generation, master, synced_with, synced_replid, failure, failures, ..Target::default() };
     }
 }
 

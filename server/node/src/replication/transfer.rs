@@ -340,7 +340,7 @@ impl LinkAttempt<'_> {
         let replication = self.replication;
         let position = sync.position.clone().or_else(|| loaded.repl_id.clone().zip(loaded.repl_offset));
         let (replid, offset) = position.unwrap_or_else(|| (random::hex(40), 0));
-        replication.target.lock().dataset_replaced(&self.master);
+        replication.target.lock().synced(&self.master, replid.clone());
         replication.data.history.begin(replid);
         replication.data.history.share();
         replication.data.history.is_unknown.store(false, Ordering::Relaxed);

@@ -25,6 +25,8 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time in which a replica can begin to take over, even with NOW or `shutdown-timeout 0`.
 const MIN_HANDOVER_MS: i64 = 1000;
+/// How long the shutdown waits for the first rewrite of the AOF.
+const FIRST_AOF_BASE_MS: i64 = 2000;
 /// How long a master that has handed over still redirects clients.
 const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
@@ -46,6 +48,9 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
             log::warning("Shutdown was aborted while replicas were catching up.");
             reply_to_clients(server, &ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs."));
             continue;
+        }
+        if !how.force {
+            wait_for_first_aof_base(server);
         }
         // If nothing is saved, the results of slow scripts do not matter.
         server.data.busy.set_ending(how.saving == SaveMode::No);
@@ -69,6 +74,14 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
                 reply_to_clients(server, &ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs."));
             }
         }
+    }
+}
+
+/// Gives the first rewrite of the AOF a moment to end, because it prevents the shutdown. Each full sync starts one.
+fn wait_for_first_aof_base(server: &Server) {
+    let deadline_ms = clock::steady_ms() + FIRST_AOF_BASE_MS;
+    while server.disk.aof.writes_first_base() && clock::steady_ms() < deadline_ms {
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -100,6 +100,12 @@ pub struct Seal {
 }
 
 impl Seal {
+    /// Returns the position in the header of an RDB base. It shows how far the AOF has come at least, but is never
+    /// [valid](Seal::is_valid).
+    pub fn of_base(position: Position) -> Seal {
+        Seal { position, checksum: None, line: Vec::new(), end: u64::MAX }
+    }
+
     /// Replaces `last` if an annotation is a seal. It begins at `start` of the file, where `db` is selected.
     pub fn read(last: &mut Option<Seal>, line: &[u8], start: u64, db: usize) -> Option<()> {
         let text = std::str::from_utf8(line).ok()?.trim_end();
