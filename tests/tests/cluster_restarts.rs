@@ -109,6 +109,20 @@ fn a_replica_takes_over_from_a_master_that_has_lost_its_data() {
 }
 
 #[test]
+fn a_replica_that_returns_late_does_not_undo_the_writes_of_an_empty_master() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 4], &[]);
+    cluster.form(3);
+    fill(&cluster, 10);
+    cluster.nodes[3].pause();
+    cluster.nodes[0].kill();
+    cluster.nodes[0].restart();
+    wait_until("the master serves", SOON, || cluster.nodes[0].ask(&["SET", "{b}new", "1"]) == "OK");
+    cluster.nodes[3].resume();
+    wait_until("the replica has its data", SOON, || cluster.nodes[3].ask(&["DBSIZE"]) == "1");
+    assert!(cluster.nodes[0].is_master());
+}
+
+#[test]
 fn a_master_that_returns_with_a_new_id_fails_and_is_replaced() {
     let mut cluster = Cluster::start(&[Kind::Balas; 4], &[]);
     cluster.form(3);

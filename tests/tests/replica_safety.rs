@@ -65,19 +65,24 @@ fn a_replica_keeps_its_keys_if_its_master_restarts_empty_until_an_operator_accep
 
 #[test]
 fn a_replica_keeps_writes_that_a_crash_has_lost_but_follows_a_restored_backup() {
-    for is_crash in [true, false] {
+    for (is_crash, is_restored) in [(true, false), (false, false), (false, true)] {
         let (mut master, replica, _paused) = shard(Kind::Balas);
         master.ok(&["SAVE"]);
         master.ok(&["SET", "{b}new", "1"]);
         replica.wait_until_in_sync(&master);
         if is_crash {
             master.kill();
-            master.restart();
+        }
+        if is_restored {
+            let (backup, dump) = (master.folder.join("backup"), master.folder.join("dump.rdb"));
+            std::fs::copy(&dump, &backup).and_then(|_| std::fs::rename(&backup, &dump)).unwrap();
+        }
+        master.restart();
+        if is_restored {
+            wait_until("the replica has the backup", SOON, || replica.ask(&["DBSIZE"]) == "1");
+        } else {
             wait_until_refused(&replica);
             assert_eq!(replica.ask(&["DBSIZE"]), "2");
-        } else {
-            master.restart();
-            wait_until("the replica has the backup", SOON, || replica.ask(&["DBSIZE"]) == "1");
         }
     }
 }

@@ -213,20 +213,27 @@ impl Machine {
         if last_one_gone && self.config.allow_replica_migration {
             self.become_replica_of_new_owner(cx, owner);
         }
-        if owner == self.me && self.slots.importing.remove(&slot).is_some() {
-            let until_ms = cx.now_ms + IMPORT_PROTECTION_TIMEOUTS * self.config.node_timeout_ms;
-            self.slots.imported.insert(slot, Imported { until_ms, reclaims_left: IMPORT_RECLAIMS });
-            if self.bump_without_consensus(cx) {
-                notice(cx, format!("configEpoch updated after importing slot {slot}"));
-            }
-            self.broadcast_pong(cx, Audience::Everybody);
-            // If this is its first slot, this master has no lease yet.
-            self.renew_lease(cx);
+        if owner == self.me && self.slots.importing.contains_key(&slot) {
+            self.end_import(cx, slot);
         }
         self.todo.save_and_update();
         self.todo.open_slots |= was_open;
         self.finish_call(cx, start);
         Ok(())
+    }
+
+    /// Tells all nodes that this one owns a slot that it was importing.
+    pub(super) fn end_import(&mut self, cx: &mut Cx<'_>, slot: Slot) {
+        self.slots.importing.remove(&slot);
+        let until_ms = cx.now_ms + IMPORT_PROTECTION_TIMEOUTS * self.config.node_timeout_ms;
+        self.slots.imported.insert(slot, Imported { until_ms, reclaims_left: IMPORT_RECLAIMS });
+        if self.bump_without_consensus(cx) {
+            notice(cx, format!("configEpoch updated after importing slot {slot}"));
+        }
+        self.broadcast_pong(cx, Audience::Everybody);
+        // If this is its first slot, this master has no lease yet.
+        self.renew_lease(cx);
+        self.todo.save_and_update();
     }
 
     fn require_master(&self) -> Result<(), CommandError> {

@@ -143,14 +143,15 @@ impl Machine {
         }
     }
 
-    /// Returns this node's master if it has slots, and there is a cause to replace it.
+    /// Returns this node's master if there is a cause to replace it.
     fn master_to_replace(&self) -> Option<(NodeIdx, Cause)> {
-        let idx =
-            self.me().master.filter(|idx| self.me().is_replica() && !self.nodes[*idx].slots.is_empty())?;
+        let idx = self.me().master.filter(|_| self.me().is_replica())?;
         if self.manual.can_start() {
             return Some((idx, Cause::Manual));
         }
-        if !self.may_take_over() {
+        // Only an operator replaces a master that has no keys to serve.
+        let is_needed = self.nodes[idx].is_voter() || !self.master_open_slots.is_empty();
+        if !self.may_take_over() || !is_needed {
             return None;
         }
         if self.nodes[idx].is_failed() {
@@ -171,7 +172,7 @@ impl Machine {
     fn can_be_elected_early(&self, master: NodeIdx) -> bool {
         let understands = |node: &Node| node.is_voter() && node.is_balas && node.lease.grants_leases;
         let voters = self.nodes.iter().filter(|(idx, node)| *idx != master && understands(node)).count();
-        self.nodes[master].lease.grants_leases && voters >= self.quorum()
+        understands(&self.nodes[master]) && voters >= self.quorum()
     }
 
     /// Ends an election whose cause has disappeared. Until the voters hear of it, they grant the master no lease.
@@ -189,15 +190,21 @@ impl Machine {
         if self.config.replica_validity_factor == 0 || self.replication.master_lost_data {
             return true;
         }
-        let age_ms = match self.replication.master_link {
-            MasterLink::Never => return false,
-            MasterLink::Up { last_interaction_ms } => now_ms - last_interaction_ms,
-            MasterLink::Down { since_ms } => now_ms - since_ms,
-        };
+        let Some(age_ms) = self.last_in_sync_ms().map(|at_ms| now_ms - at_ms) else { return false };
         let timeout_ms = self.config.node_timeout_ms;
         let age_ms = if age_ms > timeout_ms { age_ms - timeout_ms } else { age_ms };
         let limit_ms = timeout_ms.saturating_mul(self.config.replica_validity_factor);
         age_ms <= limit_ms.saturating_add(self.config.repl_ping_period_ms)
+    }
+
+    /// Returns when this replica last heard of the master from which its data came.
+    pub(super) fn last_in_sync_ms(&self) -> Option<i64> {
+        match self.replication.master_link {
+            // The offset is 0 once a full sync has begun to replace the data.
+            MasterLink::Never => self.data_of_shard_ms.filter(|_| self.replication.repl_offset > 0),
+            MasterLink::Up { last_interaction_ms } => Some(last_interaction_ms),
+            MasterLink::Down { since_ms } => Some(since_ms),
+        }
     }
 
     /// Returns the other replicas of `master` that may replace it.

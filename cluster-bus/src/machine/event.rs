@@ -91,8 +91,8 @@ pub struct ReplicationFacts {
     pub connected_replicas: usize,
     /// The server is still loading the files that it has started with.
     pub is_starting: bool,
-    /// These files had no keys.
-    pub is_empty: bool,
+    /// On a master: these files had no keys, or are older than its last writes.
+    pub may_lack_data: bool,
     /// On a replica: its data came from its current master.
     pub has_history: bool,
     /// On a replica: when its link broke, writes had arrived that it has not applied.

@@ -23,7 +23,7 @@ pub enum HandoverProgress {
     Waiting,
     /// A replica is taking over. This ends after five seconds at the latest.
     Running,
-    /// This node has no slots.
+    /// This node has no slots, and imports none.
     Done,
     /// No replica can take over, or one has tried in vain.
     Impossible,
@@ -85,7 +85,7 @@ impl Machine {
     ///
     /// Requires: [`set_leaving`](Machine::set_leaving), and writes are paused at `repl_offset`.
     pub fn hand_over(&mut self, cx: &mut Cx<'_>, repl_offset: u64) -> HandoverProgress {
-        if !self.me().is_voter() {
+        if !self.me().is_voter() && !self.slots.has_open() {
             return HandoverProgress::Done;
         }
         let is_reachable = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
@@ -117,7 +117,7 @@ impl Machine {
     /// On a replica: begins a manual failover if its master has asked for it, or has lost its data.
     pub(super) fn advance_handover(&mut self, cx: &mut Cx<'_>) {
         let can_begin = |idx: &NodeIdx| {
-            self.may_take_over() && self.nodes[*idx].is_voter() && self.link_to(*idx).is_some()
+            self.may_take_over() && self.nodes[*idx].is_master() && self.link_to(*idx).is_some()
         };
         let Some(master) = self.me().master.filter(can_begin) else { return self.handover.forget_master() };
         if self.is_handover_due(cx) {

@@ -49,6 +49,7 @@ impl Machine {
             self.process_open_slots(link, sender, extensions);
             self.resolve_epoch_collision(cx, sender, header);
             self.follow_grandmaster(cx);
+            self.follow_successor_without_slots(cx, sender);
         }
         self.process_gossip(cx, sender, gossip);
         self.process_extensions(cx, sender, extensions);

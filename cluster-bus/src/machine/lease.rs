@@ -102,6 +102,18 @@ impl Machine {
         }
     }
 
+    /// Gives up the part of the leases that a lower node timeout does not allow. The next requests tell the voters.
+    pub(super) fn shorten_leases(&mut self, cx: &Cx<'_>) {
+        self.leases_shortened_ms = cx.steady_ms;
+        let end_ms = cx.steady_ms + usable_ms(self.config.promise_ms());
+        for idx in self.nodes.indices() {
+            let lease = &mut self.nodes[idx].lease;
+            (lease.supported_until_ms, lease.request_due_ms) =
+                (lease.supported_until_ms.min(Some(end_ms)), None);
+        }
+        self.todo.lease = true;
+    }
+
     /// Sends the requests that are due, and one to each master if the lease has ended. Also if no lease is needed yet,
     /// because a third master can be added at any time. A master that is loading its data requests none, so that a
     /// replica can replace it meanwhile.
@@ -119,7 +131,8 @@ impl Machine {
             }
             if let Some(link) = self.answered_link_to(idx) {
                 self.nodes[idx].lease.request_due_ms = Some(cx.steady_ms + self.config.lease_interval_ms());
-                self.send_short(cx, link, ShortMessage::LeaseRequest { sent_ms: cx.steady_ms });
+                let limit_ms = u32::try_from(self.config.promise_ms()).unwrap_or(0);
+                self.send_short(cx, link, ShortMessage::LeaseRequest { sent_ms: cx.steady_ms, limit_ms });
             }
         }
     }
@@ -130,6 +143,7 @@ impl Machine {
         link: LinkId,
         master: NodeIdx,
         sent_ms: i64,
+        limit_ms: u32,
     ) {
         let is_granted = self.config.grants_leases()
             && self.me().is_voter()
@@ -144,18 +158,21 @@ impl Machine {
             () if node.is_balas => i64::from(u32::MAX),
             () => i64::from(u16::MAX),
         };
-        let promise_ms = self.config.promise_ms().min(most_ms);
+        let limit_ms = i64::from(if limit_ms == 0 { u32::MAX } else { limit_ms });
+        let promise_ms = self.config.promise_ms().min(most_ms).min(limit_ms);
         self.note_serving(master, link);
         let lease = &mut self.nodes[master].lease;
-        lease.promised_until_ms = lease.promised_until_ms.max(Some(cx.steady_ms + promise_ms));
+        lease.promised_until_ms =
+            lease.promised_until_ms.clamp(Some(cx.steady_ms + promise_ms), Some(cx.steady_ms + limit_ms));
         self.send_short(cx, link, ShortMessage::LeaseGrant { sent_ms, promise_ms: promise_ms as u32 });
     }
 
     pub(super) fn process_lease_grant(&mut self, cx: &Cx<'_>, voter: NodeIdx, sent_ms: i64, promise_ms: i64) {
-        // A time in the future is not from a request of this node.
-        if sent_ms > cx.steady_ms {
+        // A time in the future is not from a request of this node. A later request may have shortened an old promise.
+        if sent_ms > cx.steady_ms || sent_ms <= self.leases_shortened_ms {
             return;
         }
+        let promise_ms = promise_ms.min(self.config.promise_ms());
         let lease = &mut self.nodes[voter].lease;
         let until_ms = sent_ms.saturating_add(usable_ms(promise_ms));
         lease.supported_until_ms = lease.supported_until_ms.max(Some(until_ms));

@@ -105,6 +105,8 @@ pub struct Machine {
     /// This replica has its data from an earlier master of its shard. So its offset counts before it has synchronized
     /// with the current one.
     has_data_of_shard: bool,
+    /// When this replica last had the writes of that earlier master.
+    data_of_shard_ms: Option<i64>,
     replication: ReplicationFacts,
     /// The master and its address in the last [`Action::ReplicateFrom`].
     replicates_from: Option<(NodeId, NodeIp, u16)>,
@@ -122,6 +124,8 @@ pub struct Machine {
     pfail_announcement_pending: bool,
     /// Until when this master may accept writes, by the steady clock.
     writes_until_ms: i64,
+    /// When the node timeout was last lowered, by the steady clock.
+    leases_shortened_ms: i64,
     todo: Todo,
 }
 
@@ -184,7 +188,13 @@ impl Machine {
     /// Applies new settings.
     pub fn reconfigure(&mut self, cx: &mut Cx<'_>, config: Config) {
         let start = cx.out.len();
-        self.config = config;
+        let before = std::mem::replace(&mut self.config, config);
+        if self.config.promise_ms() < before.promise_ms() {
+            self.shorten_leases(cx);
+        }
+        if self.config.grants_leases() != before.grants_leases() {
+            self.todo.routing = true;
+        }
         self.apply_config();
         self.finish_call(cx, start);
     }

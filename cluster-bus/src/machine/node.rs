@@ -106,6 +106,10 @@ impl Node {
     pub fn note_sender(&mut self, header: &Header<'_>) {
         self.seen_alive = true;
         self.lease.grants_leases = header.grants_leases;
+        if !header.grants_leases {
+            // It uses none either.
+            self.lease.promised_until_ms = None;
+        }
         self.is_balas = header.balas.is_some();
     }
 

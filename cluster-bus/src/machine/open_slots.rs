@@ -77,7 +77,31 @@ impl Machine {
                 _ => continue,
             };
             slots.insert(slot, other);
+            self.slots.inherited.insert(slot);
             notice(cx, format!("Continuing to {verb} slot {slot} {preposition} node {}", self.label(other)));
+        }
+    }
+
+    /// Takes the slots whose import this node has inherited, and which their source has given away. The old master has
+    /// then got SETSLOT NODE, and has ended before anybody heard of it.
+    pub(super) fn complete_inherited_imports(&mut self, cx: &mut Cx<'_>) {
+        let importing = &self.slots.importing;
+        self.slots.inherited.retain(|slot| importing.contains_key(slot));
+        let is_given_away = |slot: &Slot| {
+            let source = &self.nodes[importing[slot]];
+            // A source that gives away its last slot becomes a replica of the target.
+            let has_joined = source.is_replica() && source.shard == self.me().shard;
+            self.slots.is_unclaimed(*slot) && (source.slots.contains(*slot) || has_joined)
+        };
+        let given_away: Vec<Slot> = self.slots.inherited.iter().copied().filter(is_given_away).collect();
+        for slot in given_away {
+            notice(
+                cx,
+                format!("Completing the import of slot {slot}, which its source does not claim any more."),
+            );
+            self.unassign(slot);
+            self.assign(slot, self.me);
+            self.end_import(cx, slot);
         }
     }
 
@@ -103,7 +127,9 @@ impl Machine {
         if node.is_voter() {
             return idx;
         }
-        let owner = self.nodes.iter().find(|(_, other)| other.is_voter() && other.shard == node.shard);
-        owner.map_or(idx, |(owner, _)| owner)
+        let masters = self.nodes.iter().filter(|(_, other)| other.is_master() && other.shard == node.shard);
+        masters
+            .max_by_key(|(_, other)| (other.is_voter(), other.config_epoch))
+            .map_or(idx, |(master, _)| master)
     }
 }

@@ -78,7 +78,9 @@ impl Machine {
         let Some(sender) = self.links.get(link).and_then(|entry| entry.node) else { return };
         self.nodes[sender].data_received_ms = cx.now_ms;
         match message {
-            ShortMessage::LeaseRequest { sent_ms } => self.process_lease_request(cx, link, sender, sent_ms),
+            ShortMessage::LeaseRequest { sent_ms, limit_ms } => {
+                self.process_lease_request(cx, link, sender, sent_ms, limit_ms);
+            }
             ShortMessage::LeaseGrant { sent_ms, promise_ms } => {
                 self.process_lease_grant(cx, sender, sent_ms, i64::from(promise_ms));
             }

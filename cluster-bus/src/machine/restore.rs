@@ -83,6 +83,7 @@ impl Machine {
             master_open_slots: Default::default(),
             sync: Default::default(),
             has_data_of_shard: false,
+            data_of_shard_ms: None,
             replication: ReplicationFacts::default(),
             replicates_from: None,
             blacklist: BTreeMap::new(),
@@ -93,6 +94,7 @@ impl Machine {
             last_pfail_announcement_ms: 0,
             pfail_announcement_pending: false,
             writes_until_ms: i64::MIN,
+            leases_shortened_ms: i64::MIN,
             todo: Todo::default(),
         }
     }

@@ -59,7 +59,7 @@ impl Machine {
     pub(super) fn become_replica_of(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         let me = self.me;
         if self.me().master != Some(master) {
-            self.forget_master(master);
+            self.forget_master(cx, master);
         }
         if self.me().is_master() {
             let node = self.me_mut();
@@ -81,10 +81,12 @@ impl Machine {
 
     /// Forgets what concerned the former master of this node. The offset counts in the shard of `next` only if the data
     /// is from there.
-    fn forget_master(&mut self, next: NodeIdx) {
+    fn forget_master(&mut self, cx: &Cx<'_>, next: NodeIdx) {
         let had_data_of_shard =
             self.me().is_master() || self.replication.has_history || self.has_data_of_shard;
         self.has_data_of_shard = had_data_of_shard && self.nodes[next].shard == self.me().shard;
+        let in_sync_ms = if self.manual.writes_paused() { Some(cx.now_ms) } else { self.last_in_sync_ms() };
+        self.data_of_shard_ms = in_sync_ms.filter(|_| self.has_data_of_shard);
         let repl_offset = if self.has_data_of_shard { self.replication.repl_offset } else { 0 };
         self.replication = ReplicationFacts {
             repl_offset,
@@ -110,6 +112,18 @@ impl Machine {
         cx.out.push(Action::ReplicateFrom { node: node.id, ip, port });
     }
 
+    /// Follows a node that has replaced the master of this shard, if that has no slots. Otherwise, the claim of the slots
+    /// shows the failover.
+    pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
+        let Some(master) = self.my_shard_master().map(|idx| &self.nodes[idx]) else { return };
+        let node = &self.nodes[sender];
+        let is_successor =
+            node.is_master() && node.shard == master.shard && node.config_epoch > master.config_epoch;
+        if is_successor && master.slots.is_empty() && node.slots.is_empty() {
+            self.become_replica_of_new_owner(cx, sender);
+        }
+    }
+
     /// If the master of this node has become a replica, follows its master instead.
     pub(super) fn follow_grandmaster(&mut self, cx: &mut Cx<'_>) {
         let grandmaster = self.me().master.and_then(|master| self.nodes[master].master);
@@ -133,6 +147,7 @@ impl Machine {
     pub(super) fn become_master(&mut self, cx: &mut Cx<'_>) {
         self.set_node_as_master(self.me);
         self.replicates_from = None;
+        self.data_of_shard_ms = None;
         self.forget_leases();
         cx.out.push(Action::BecomeMaster);
     }

@@ -3,7 +3,7 @@
 use super::node::NodeIdx;
 use crate::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The value for a slot without an owner.
 const NO_OWNER: u16 = u16::MAX;
@@ -14,6 +14,8 @@ pub(crate) struct SlotTable {
     owners: Box<[u16; SLOT_COUNT]>,
     pub migrating: BTreeMap<Slot, NodeIdx>,
     pub importing: BTreeMap<Slot, NodeIdx>,
+    /// The open slots that this node has from the master that it has replaced.
+    pub inherited: BTreeSet<Slot>,
     /// Slots that this node has recently imported.
     pub imported: BTreeMap<Slot, Imported>,
     /// Slots that their owner no longer claims. Clients are still redirected to it, but UPDATE messages do not contain
@@ -37,6 +39,7 @@ impl Default for SlotTable {
             owners: Box::new([NO_OWNER; SLOT_COUNT]),
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
+            inherited: BTreeSet::new(),
             imported: BTreeMap::new(),
             unclaimed: SlotSet::default(),
         }

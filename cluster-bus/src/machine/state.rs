@@ -60,7 +60,7 @@ impl Machine {
 
     /// Whether this master does not serve yet, because a replica may have replaced it or may have more data.
     ///
-    /// It need not wait if it has a lease and its replicas are connected. If it has restarted without keys, it waits for
+    /// It need not wait if it has a lease and its replicas are connected. If it may have lost data, it waits for
     /// them until the node timeout.
     fn waits_after_start(&self, cx: &Cx<'_>) -> bool {
         let Some(ready_ms) = self.state.ready_ms else { return true };
@@ -69,7 +69,7 @@ impl Machine {
         let awaits_replicas = self.replication.connected_replicas < replicas;
         let delay_ms = match () {
             () if !self.state.is_restarted_master => WRITABLE_DELAY_MS,
-            () if awaits_replicas && self.replication.is_empty => {
+            () if awaits_replicas && self.replication.may_lack_data => {
                 self.config.node_timeout_ms.max(WRITABLE_DELAY_MS)
             }
             () if !awaits_replicas && self.is_confirmed_by_leases(cx) => 0,

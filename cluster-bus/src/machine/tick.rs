@@ -24,6 +24,7 @@ impl Machine {
         self.renew_lease(cx);
         self.check_lease(cx);
         self.announce_offset(cx);
+        self.complete_inherited_imports(cx);
         self.expire_manual_failover(cx);
         if self.me().is_replica() {
             self.advance_handover(cx);

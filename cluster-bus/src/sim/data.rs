@@ -74,7 +74,7 @@ impl World {
             acknowledged_offset: server.offset(),
             master_link: server.link,
             connected_replicas: self.linked_replicas(host).len(),
-            is_empty: server.started_empty,
+            may_lack_data: server.started_empty,
             has_history: server.has_history(),
             master_lost_data: server.master_lost_data,
             ..ReplicationFacts::default()
@@ -117,6 +117,10 @@ impl World {
             return;
         }
         let (replica, master) = (&self.nodes[host].server, &self.nodes[source].server);
+        if master.follows.is_some() && !master.is_linked() {
+            // NOMASTERLINK
+            return self.nodes[host].server.lose_link();
+        }
         let pairs = || replica.writes.iter().zip(&master.writes);
         let is_prefix =
             replica.writes.last() == replica.writes.len().checked_sub(1).and_then(|at| master.writes.get(at));

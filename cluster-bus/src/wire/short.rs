@@ -17,30 +17,22 @@ const OFFSET: u16 = 0xba42;
 const HAND_OVER: u16 = 0xba43;
 
 // Offsets of the fields.
-const PROMISE_HIGH: usize = 10;
-const PROMISE_LOW: usize = 14;
+const DURATION_HIGH: usize = 10;
+const DURATION_LOW: usize = 14;
 const VALUE: usize = 16;
 
 /// A short message. `sent_ms` is the time of the request, by the clock of the requesting master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShortMessage {
-    LeaseRequest {
-        sent_ms: i64,
-    },
+    /// The sender uses no promise, also no earlier one, for longer than `limit_ms` from now. 0 means no limit.
+    LeaseRequest { sent_ms: i64, limit_ms: u32 },
     /// The sender votes for no replica of the receiver for `promise_ms`. A node without Balas' fields reads only the
     /// lower 16 bits.
-    LeaseGrant {
-        sent_ms: i64,
-        promise_ms: u32,
-    },
+    LeaseGrant { sent_ms: i64, promise_ms: u32 },
     /// From a master to its replica: the writes up to this offset may have been acknowledged to clients.
-    Offset {
-        repl_offset: u64,
-    },
+    Offset { repl_offset: u64 },
     /// From a master that is shutting down to its replica: start a manual failover after reaching this offset.
-    HandOver {
-        repl_offset: u64,
-    },
+    HandOver { repl_offset: u64 },
 }
 
 impl ShortMessage {
@@ -50,13 +42,11 @@ impl ShortMessage {
             return None;
         }
         let value = u64_at(frame, VALUE).ok()?;
+        let (high, low) = (u16_at(frame, DURATION_HIGH).ok()?, u16_at(frame, DURATION_LOW).ok()?);
+        let (sent_ms, duration_ms) = (value.cast_signed(), u32::from(high) << 16 | u32::from(low));
         match u16_at(frame, TYPE).ok()? {
-            LEASE_REQUEST => Some(ShortMessage::LeaseRequest { sent_ms: value.cast_signed() }),
-            LEASE_GRANT => {
-                let (high, low) = (u16_at(frame, PROMISE_HIGH).ok()?, u16_at(frame, PROMISE_LOW).ok()?);
-                let promise_ms = u32::from(high) << 16 | u32::from(low);
-                Some(ShortMessage::LeaseGrant { sent_ms: value.cast_signed(), promise_ms })
-            }
+            LEASE_REQUEST => Some(ShortMessage::LeaseRequest { sent_ms, limit_ms: duration_ms }),
+            LEASE_GRANT => Some(ShortMessage::LeaseGrant { sent_ms, promise_ms: duration_ms }),
             OFFSET => Some(ShortMessage::Offset { repl_offset: value }),
             HAND_OVER => Some(ShortMessage::HandOver { repl_offset: value }),
             _ => None,
@@ -64,22 +54,24 @@ impl ShortMessage {
     }
 
     pub fn encode(self) -> [u8; SHORT_LEN] {
-        let (message_type, value, promise_ms) = match self {
-            ShortMessage::LeaseRequest { sent_ms } => (LEASE_REQUEST, sent_ms.cast_unsigned(), 0),
+        let (message_type, value, duration_ms) = match self {
+            ShortMessage::LeaseRequest { sent_ms, limit_ms } => {
+                (LEASE_REQUEST, sent_ms.cast_unsigned(), limit_ms)
+            }
             ShortMessage::LeaseGrant { sent_ms, promise_ms } => {
                 (LEASE_GRANT, sent_ms.cast_unsigned(), promise_ms)
             }
             ShortMessage::Offset { repl_offset } => (OFFSET, repl_offset, 0),
             ShortMessage::HandOver { repl_offset } => (HAND_OVER, repl_offset, 0),
         };
-        let promise = promise_ms.to_be_bytes();
+        let duration = duration_ms.to_be_bytes();
         let mut frame = [0; SHORT_LEN];
         frame[..4].copy_from_slice(SIGNATURE);
         frame[4..8].copy_from_slice(&(SHORT_LEN as u32).to_be_bytes());
         frame[8..10].copy_from_slice(&VERSION.to_be_bytes());
-        frame[PROMISE_HIGH..PROMISE_HIGH + 2].copy_from_slice(&promise[..2]);
+        frame[DURATION_HIGH..DURATION_HIGH + 2].copy_from_slice(&duration[..2]);
         frame[TYPE..TYPE + 2].copy_from_slice(&message_type.to_be_bytes());
-        frame[PROMISE_LOW..PROMISE_LOW + 2].copy_from_slice(&promise[2..]);
+        frame[DURATION_LOW..DURATION_LOW + 2].copy_from_slice(&duration[2..]);
         frame[VALUE..].copy_from_slice(&value.to_be_bytes());
         frame
     }

@@ -171,7 +171,7 @@ fn the_length_is_checked_after_eight_bytes() {
 #[test]
 fn only_short_messages_are_shorter_than_a_header() {
     for message in [
-        ShortMessage::LeaseRequest { sent_ms: 7 },
+        ShortMessage::LeaseRequest { sent_ms: 7, limit_ms: 70_000 },
         ShortMessage::LeaseGrant { sent_ms: i64::MAX, promise_ms: 130_000 },
         ShortMessage::Offset { repl_offset: u64::MAX },
         ShortMessage::HandOver { repl_offset: 9 },

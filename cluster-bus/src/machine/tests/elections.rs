@@ -153,3 +153,66 @@ fn a_candidate_gives_its_votes_back_when_its_master_returns() {
     cluster.tick(1);
     assert_eq!(cluster.machines[1].nodes_conf().open_votes, []);
 }
+
+#[test]
+fn a_lower_node_timeout_shortens_the_promises() {
+    let mut cluster = with_replica();
+    for node_timeout_ms in [600_000, 1000] {
+        for at in 0..4 {
+            let config = Config { node_timeout_ms, ..cluster.machines[at].config().clone() };
+            cluster.call(at, |m, cx| m.reconfigure(cx, config));
+        }
+        cluster.tick(12);
+    }
+    assert!(cluster.machines[0].writes_until_ms() < cluster.now_ms + 2000);
+    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.tick(20);
+    assert!(cluster.machines[3].is_master());
+}
+
+#[test]
+fn a_replica_replaces_a_new_master_that_it_has_never_reached() {
+    let mut cluster = Cluster::connected(5, 3);
+    for replica in [3, 4] {
+        cluster.replica_of(replica, 0);
+    }
+    let master_link = MasterLink::Up { last_interaction_ms: cluster.now_ms };
+    let facts = ReplicationFacts { repl_offset: 90, master_link, has_history: true, ..Default::default() };
+    cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
+    cluster.remove(3, |link| Event::LinkDown { link });
+    let facts = ReplicationFacts { repl_offset: 90, ..Default::default() };
+    cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.tick(25);
+    assert!(cluster.machines[4].is_master());
+}
+
+#[test]
+fn a_master_that_imports_its_first_slot_is_replaced() {
+    let mut cluster = Cluster::connected(5, 3);
+    cluster.replica_of(4, 3);
+    cluster.set_link(4, MasterLink::Up { last_interaction_ms: cluster.now_ms });
+    let (slot, ids) = (Slot::new(0).unwrap(), [cluster.id(0), cluster.id(3)]);
+    cluster.call(3, |m, cx| m.set_slot_importing(cx, slot, ids[0].as_bytes())).unwrap();
+    cluster.call(0, |m, cx| m.set_slot_migrating(cx, slot, ids[1].as_bytes())).unwrap();
+    cluster.remove(3, |link| Event::LinkDown { link });
+    cluster.tick(25);
+    assert_eq!(cluster.machines[0].routing().migrating_to(slot).unwrap().id, cluster.machines[4].my_id());
+    assert!(cluster.machines[4].routing().importing_from(slot).is_some());
+    cluster.absent.clear();
+    cluster.tick(10);
+    assert!(!cluster.machines[3].is_master());
+}
+
+#[test]
+fn a_new_master_completes_an_import_that_the_source_has_ended() {
+    let mut cluster = with_replica();
+    let (slot, ids) = (Slot::new(16383).unwrap(), [cluster.id(0), cluster.id(2)]);
+    cluster.call(0, |m, cx| m.set_slot_importing(cx, slot, ids[1].as_bytes())).unwrap();
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.call(2, |m, cx| m.set_slot_node(cx, slot, ids[0].as_bytes(), 0)).unwrap();
+    cluster.tick(20);
+    let successor = cluster.machines[3].my_id();
+    assert!(cluster.machines[1..].iter().all(|m| m.routing().owner(slot).unwrap().id == successor));
+}

@@ -382,7 +382,11 @@ fn protocol(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn sleep(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let seconds: f64 =
         std::str::from_utf8(args.bytes()?).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0);
-    std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or_default());
+    let sleep = || std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or_default());
+    match &cx.server.cluster {
+        Some(cluster) => cluster.hold_still(sleep),
+        None => sleep(),
+    }
     cx.reply.ok();
     Ok(())
 }

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering;
 impl Cluster {
     /// Returns the replication state, which elections depend on.
     pub(super) fn facts(&self) -> ReplicationFacts {
+        // First, because the other facts are valid only after the start.
+        let is_starting = self.is_starting.load(Ordering::Acquire);
         let replication = &self.replication;
         let standing = replication.standing();
         // As in Redis, clients are not sent to a replica whose data is being replaced.
@@ -18,8 +20,8 @@ impl Cluster {
             acknowledged_offset: replication.sent_offset(),
             master_link: self.master_link(),
             connected_replicas: replication.replica_count(),
-            is_starting: self.is_starting.load(Ordering::Relaxed),
-            is_empty: !self.has_loaded_keys.load(Ordering::Relaxed),
+            is_starting,
+            may_lack_data: replication.may_lack_data(),
             has_history: standing.has_history,
             has_unapplied_writes: !standing.was_in_sync,
             master_lost_data: standing.master_lost_data,

@@ -50,6 +50,8 @@ use tokio::sync::mpsc as tokio_mpsc;
 
 /// The default distance between the port for clients and the bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
+/// Longer timeouts than these 35 years are shortened, so that their multiples cannot overflow.
+const TIME_MAX_MS: i64 = 1 << 40;
 
 pub struct Cluster {
     pub data: Arc<Dataset>,
@@ -69,8 +71,6 @@ pub struct Cluster {
     bus_port: u16,
     /// The files that the server has started with are still being loaded.
     is_starting: AtomicBool,
-    /// These files had keys.
-    has_loaded_keys: AtomicBool,
 }
 
 struct Core {
@@ -156,7 +156,6 @@ impl Cluster {
             conf,
             bus_port,
             is_starting: AtomicBool::new(true),
-            has_loaded_keys: AtomicBool::new(false),
         };
         cluster.refresh_routing();
         {
@@ -176,6 +175,12 @@ impl Cluster {
     pub fn links_bytes(&self) -> u64 {
         let (links, waiting) = self.links.total();
         (links * bus::LINK_BYTES + waiting) as u64
+    }
+
+    /// Stops the cluster bus while `f` runs, for DEBUG SLEEP.
+    pub fn hold_still(&self, f: impl FnOnce()) {
+        let _core = self.core.lock();
+        f();
     }
 
     /// Reads the state machine.
@@ -218,8 +223,11 @@ impl Cluster {
         let Some(db) = self.data.keyspace.db(0) else { return };
         let held: Vec<_> = protocol::Slot::all().filter(|&slot| db.key_count(slot) > 0).collect();
         self.with(|machine, cx| machine.account_for_keys(cx, &held));
-        self.has_loaded_keys.store(!held.is_empty(), Ordering::Relaxed);
-        self.is_starting.store(false, Ordering::Relaxed);
+    }
+
+    /// Lets this node take part as a master, because its data is loaded.
+    pub fn note_loaded(&self) {
+        self.is_starting.store(false, Ordering::Release);
     }
 
     /// Writes nodes.conf now.
@@ -319,8 +327,8 @@ fn bus_port(settings: &Settings) -> u16 {
 fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
     let or = |announced: u16, own: u16| if announced == 0 { own } else { announced };
     BusConfig {
-        node_timeout_ms: settings.cluster_node_timeout_ms as i64,
-        ping_interval_ms: settings.cluster_ping_interval_ms as i64,
+        node_timeout_ms: (settings.cluster_node_timeout_ms as i64).min(TIME_MAX_MS),
+        ping_interval_ms: (settings.cluster_ping_interval_ms as i64).min(TIME_MAX_MS),
         replica_validity_factor: settings.cluster_replica_validity_factor as i64,
         repl_ping_period_ms: settings.repl_ping_period_seconds as i64 * 1000,
         migration_barrier: settings.cluster_migration_barrier,

@@ -4,6 +4,8 @@ use crate::config::{Settings, strerror};
 use crate::disk::Disk;
 use crate::disk::snapshot::Job;
 use crate::os::clock;
+use crate::os::files;
+use parking_lot::Mutex;
 use protocol::ReplyError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
@@ -26,6 +28,8 @@ pub struct Saves {
     pub saves: AtomicU64,
     pub loading: LoadProgress,
     last_try_ms: AtomicI64,
+    /// The [version](files::version) of the RDB file that this process has started with, or has written last.
+    own_dump: Mutex<String>,
 }
 
 /// The progress of loading a dataset.
@@ -63,7 +67,17 @@ impl Saves {
             saves: AtomicU64::new(0),
             loading: LoadProgress::default(),
             last_try_ms: AtomicI64::new(0),
+            own_dump: Mutex::default(),
         }
+    }
+
+    /// Records that the present RDB file is not one that an operator has put there since the start.
+    pub fn note_own_dump(&self, settings: &Settings) {
+        *self.own_dump.lock() = files::version(&settings.dbfilename);
+    }
+
+    pub fn own_dump(&self) -> String {
+        self.own_dump.lock().clone()
     }
 
     /// Whether writes fail because a save or an AOF write has failed.

@@ -659,6 +659,7 @@ fn note_saved(disk: &Disk, changes: u64) {
     saves.saves.fetch_add(1, Ordering::Relaxed);
     saves.changes_at_save.store(changes, Ordering::Relaxed);
     saves.last_save_ms.store(clock::now_ms(), Ordering::Relaxed);
+    saves.note_own_dump(&disk.data.settings());
     log::notice("DB saved on disk");
 }
 

@@ -3,14 +3,17 @@
 //! A *guarded* replica refuses a full sync in two cases, and waits to be promoted:
 //!
 //! - The master has started without data, and the replica has keys that came from it.
-//! - The master has started after a crash, and the replica ran on and has writes that the master's files lack.
+//! - The master has started after a crash or a shutdown without saving, and the replica ran on and has writes that the
+//!   master's files lack.
+//!
+//! A replica that comes too late for this, when the master has long had new writes, accepts it.
 //!
 //! Balas [tells](super::origin) how it has started. Of other servers, only the first case can be seen: in INFO, or, if
 //! the link may not use INFO, in a snapshot without keys.
 
 use super::Replication;
 use super::link::{LinkAttempt, fault};
-use super::origin::{HistoryReport, Start};
+use super::origin::{HistoryReport, NOTICE_MS, Start};
 use super::target::{Loss, Master};
 use super::wire::MasterConn;
 use crate::os::log;
@@ -105,9 +108,11 @@ impl LinkAttempt<'_> {
         let has_loaded_none =
             field("aof_enabled") == Some("0") && field("rdb_last_load_keys_loaded") == Some("0");
         // A server that was a replica has a second ID, and may have got its keys from the stream.
+        let uptime_s = field("uptime_in_seconds").and_then(|seconds| seconds.parse::<i64>().ok());
+        let is_young = uptime_s.is_some_and(|seconds| seconds <= NOTICE_MS / 1000);
         let has_started_empty = field("role") == Some("master")
             && field("second_repl_offset") == Some("-1")
-            && (has_loaded_none || !has_keys);
+            && (has_loaded_none && is_young || !has_keys);
         let is_unused = !has_keys || field("repl_backlog_active") == Some("0");
         if self.was_refused(replid) || has_started_empty && self.is_new_history(replid, offset, is_unused) {
             return self.refuse("without its data", Some(replid));

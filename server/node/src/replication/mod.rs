@@ -310,6 +310,7 @@ impl Replication {
         let settings = self.data.settings();
         let timeout_ms = settings.repl_timeout_seconds as i64 * 1000;
         self.record_role();
+        self.age_origin();
         if self.is_replica() {
             let link = self.link.load(Ordering::Relaxed);
             if link != 0 {

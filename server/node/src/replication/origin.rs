@@ -10,6 +10,7 @@
 use super::Replication;
 use super::state_file::Record;
 use crate::data::history::ReplicationIds;
+use crate::os::clock;
 use std::fmt;
 use std::sync::atomic::Ordering;
 
@@ -17,6 +18,9 @@ use std::sync::atomic::Ordering;
 pub const CAPABILITY: &str = "balas";
 /// The reply of a master that knows [`CAPABILITY`].
 pub const CAPABLE_REPLY: &str = "OK balas";
+
+/// The time that a replica has to notice a loss of data after the first write of its master.
+pub(super) const NOTICE_MS: i64 = 5000;
 
 /// How a master has started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -26,7 +30,7 @@ pub(super) enum Start {
     Intact,
     /// Without keys.
     Empty,
-    /// After a crash, from files that may lack its last writes.
+    /// After a crash or a shutdown without saving, from files that may lack its last writes.
     Crashed,
 }
 
@@ -38,6 +42,12 @@ pub(super) struct Origin {
     is_empty: bool,
     /// The replication ID that the last process had when it crashed, and up to which offset the files had its writes.
     crash: Option<(String, Option<u64>)>,
+    /// The value of [`Dataset::changes`](crate::data::Dataset::changes) after the start.
+    changes: u64,
+    /// When the first write was noticed, by [`clock::steady_ms`].
+    first_write_ms: Option<i64>,
+    /// When a replica was last told that this node has lost data.
+    reported_ms: Option<i64>,
 }
 
 /// What a master knows about the history of a replica's dataset.
@@ -55,7 +65,8 @@ impl Replication {
     ///
     /// Requires: the dataset is loaded.
     pub fn note_start(&self, position: Option<(String, u64)>) {
-        let history = &self.data.history;
+        let (history, settings) = (&self.data.history, self.data.settings());
+        self.disk.saves.note_own_dump(&settings);
         let offset_in = |ids: &ReplicationIds| {
             let (replid, offset) = position.as_ref()?;
             let until = u64::try_from(ids.second_offset - 1).ok().filter(|_| *replid == ids.replid2);
@@ -63,7 +74,13 @@ impl Replication {
         };
         let mut crash = None;
         match self.state_file.load() {
-            Some(Record::Master { ids }) => crash = Some((ids.replid.clone(), offset_in(&ids))),
+            // An operator has put a backup in the place of the old file.
+            Some(Record::Unsaved { dump, .. }) if dump != self.disk.saves.own_dump() => {}
+            Some(Record::Master { ids } | Record::Unsaved { ids, .. }) => {
+                // An AOF without a known offset may have more than any replica.
+                let offset = offset_in(&ids);
+                crash = (offset.is_some() || !settings.appendonly).then_some((ids.replid, offset));
+            }
             Some(Record::Replica { master, ids }) if self.is_replica() && offset_in(&ids).is_some() => {
                 if history.is_unknown.load(Ordering::Relaxed) {
                     history.begin(ids.replid);
@@ -75,13 +92,40 @@ impl Replication {
         }
         if !self.is_replica() {
             let is_empty = self.data.keyspace.is_empty();
-            *self.origin.lock() = Origin { replid: history.ids().replid, is_empty, crash };
+            *self.origin.lock() = Origin {
+                replid: history.ids().replid,
+                is_empty,
+                crash,
+                changes: self.data.changes(),
+                ..Origin::default()
+            };
         }
     }
 
-    /// Records an orderly shutdown, so that the next start does not count as one after a crash.
-    pub fn note_shutdown(&self) {
-        self.state_file.end();
+    /// Whether this master has started without keys, or from an RDB file that is older than its last writes.
+    pub fn may_lack_data(&self) -> bool {
+        let origin = self.origin.lock();
+        origin.is_empty || origin.crash.is_some() && !self.data.settings().appendonly
+    }
+
+    /// Records an orderly shutdown. If the dataset is on disk, the next start does not count as one after a crash.
+    pub fn note_shutdown(&self, is_on_disk: bool) {
+        self.state_file.end((!is_on_disk).then(|| self.disk.saves.own_dump()));
+    }
+
+    /// Forgets how this master has started once it has writes of its own, which a replica that takes over would undo. A
+    /// replica that has noticed the loss in time keeps it known by asking again.
+    pub(super) fn age_origin(&self) {
+        let (mut origin, now_ms) = (self.origin.lock(), clock::steady_ms());
+        if origin.replid.is_empty() || self.data.changes() == origin.changes {
+            return;
+        }
+        // A master in a cluster has waited for its replicas before its first write.
+        let notice_ms = if self.data.settings().cluster_enabled { 0 } else { NOTICE_MS };
+        let is_established = now_ms - *origin.first_write_ms.get_or_insert(now_ms) >= notice_ms;
+        if is_established && origin.reported_ms.is_none_or(|reported_ms| now_ms - reported_ms > NOTICE_MS) {
+            *origin = Origin::default();
+        }
     }
 
     /// Handles FLUSHALL. From now on, the keys that replicas have are missing here on purpose.
@@ -92,7 +136,8 @@ impl Replication {
 
     /// Returns the reply to REPLCONF HISTORY.
     pub fn report_history(&self, replid: &[u8], node_id: Option<String>) -> HistoryReport {
-        let (ids, origin) = (self.data.history.ids(), self.origin.lock());
+        self.age_origin();
+        let (ids, mut origin) = (self.data.history.ids(), self.origin.lock());
         let left_at = u64::try_from(ids.second_offset - 1).ok().filter(|_| replid == ids.replid2.as_bytes());
         let crash = origin.crash.as_ref().filter(|(crashed, _)| replid == crashed.as_bytes());
         let (start, left_at) = match crash {
@@ -101,6 +146,9 @@ impl Replication {
             Some((_, offset)) => (Start::Crashed, *offset),
             None => (Start::Intact, left_at),
         };
+        if start != Start::Intact {
+            origin.reported_ms = Some(clock::steady_ms());
+        }
         HistoryReport { node_id, start, left_at }
     }
 }

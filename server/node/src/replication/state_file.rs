@@ -3,7 +3,8 @@
 //!
 //! ```text
 //!  replica CREATED REPLID REPLID2 SECOND_OFFSET MASTER     the dataset came from this master
-//!  master CREATED REPLID REPLID2 SECOND_OFFSET             replicas have this history. An orderly shutdown removes the file
+//!  master CREATED REPLID REPLID2 SECOND_OFFSET             replicas have this history. A shutdown that saves removes the file
+//!  unsaved CREATED REPLID REPLID2 SECOND_OFFSET DUMP       the same, after a shutdown that has left this old RDB file
 //! ```
 //!
 //! CREATED is the time when the file was created. It differs in a copy, so a backup of a running master's folder does
@@ -25,8 +26,18 @@ const MAX_BYTES: u64 = 1024;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Record {
-    Master { ids: ReplicationIds },
-    Replica { master: String, ids: ReplicationIds },
+    Master {
+        ids: ReplicationIds,
+    },
+    /// `dump` is the [version](crate::os::files::version) of the RDB file.
+    Unsaved {
+        dump: String,
+        ids: ReplicationIds,
+    },
+    Replica {
+        master: String,
+        ids: ReplicationIds,
+    },
 }
 
 #[derive(Default)]
@@ -60,7 +71,11 @@ impl StateFile {
 
     fn save(&self) -> io::Result<()> {
         let ended = self.ended.lock();
-        let Some(record) = self.record.lock().clone().filter(|_| !*ended) else { return Ok(()) };
+        let record = self.record.lock().clone().filter(|_| !*ended);
+        record.map_or(Ok(()), |record| Self::write(&record))
+    }
+
+    fn write(record: &Record) -> io::Result<()> {
         let temporary = format!("temp-{}-{NAME}", std::process::id());
         let saved = File::create(&temporary).and_then(|mut file| {
             file.write_all(record.line(&creation_time(&file)).as_bytes())?;
@@ -71,12 +86,16 @@ impl StateFile {
         saved.inspect_err(|_| drop(fs::remove_file(&temporary)))
     }
 
-    /// Records an orderly shutdown.
-    pub fn end(&self) {
+    /// Records an orderly shutdown. `old_dump` is the version of the RDB file if the dataset was not saved.
+    pub fn end(&self, old_dump: Option<String>) {
         *self.ended.lock() = true;
-        if matches!(*self.record.lock(), Some(Record::Master { .. })) {
+        let Some(Record::Master { ids } | Record::Unsaved { ids, .. }) = self.record.lock().clone() else {
+            return;
+        };
+        match old_dump {
+            Some(dump) => Self::write(&Record::Unsaved { dump, ids }).unwrap_or_else(|error| warn(&error)),
             // The file does not exist if it could not be saved.
-            let _ = fs::remove_file(NAME).and_then(|()| sync_folder(Path::new(".")));
+            None => drop(fs::remove_file(NAME).and_then(|()| sync_folder(Path::new(".")))),
         }
     }
 }
@@ -97,6 +116,7 @@ impl Record {
             |ids: &ReplicationIds| format!("{created} {} {} {}", ids.replid, ids.replid2, ids.second_offset);
         match self {
             Record::Master { ids } => format!("master {}\n", words(ids)),
+            Record::Unsaved { dump, ids } => format!("unsaved {} {dump}\n", words(ids)),
             Record::Replica { master, ids } => format!("replica {} {}\n", words(ids), master.escape_debug()),
         }
     }
@@ -108,6 +128,7 @@ impl Record {
         let ids = ReplicationIds { replid, replid2, second_offset: words.next()?.parse().ok()? };
         match role {
             "master" if is_original => Some(Record::Master { ids }),
+            "unsaved" if is_original => Some(Record::Unsaved { dump: words.next()?.to_owned(), ids }),
             "replica" => Some(Record::Replica { master: words.next()?.to_owned(), ids }),
             _ => None,
         }

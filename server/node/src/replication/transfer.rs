@@ -99,6 +99,7 @@ impl TemporaryFile {
             );
             std::fs::remove_file(&settings.dbfilename)?;
         }
+        replication.disk.saves.note_own_dump(&settings);
         Ok(replaced)
     }
 }

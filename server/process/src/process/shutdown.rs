@@ -60,7 +60,7 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
         log_lagging(server);
         match write_to_disk(server, how) {
             Ok(()) => {
-                finish(server);
+                finish(server, how);
                 // The other threads stay stopped until the process has ended.
                 std::mem::forget(exclusive);
                 return Ok(0);
@@ -206,12 +206,18 @@ fn reply_to_clients(server: &Server, error: &ReplyError) {
     }
 }
 
+fn saves_snapshot(server: &Server, how: ShutdownOptions) -> bool {
+    match how.saving {
+        SaveMode::Yes => true,
+        SaveMode::No => false,
+        SaveMode::IfConfigured => !server.settings().save.is_empty(),
+    }
+}
+
 /// Writes the AOF, the dataset and nodes.conf to disk before the process ends. The error says why it cannot end.
 ///
 /// Requires: exclusive access.
 fn write_to_disk(server: &Server, how: ShutdownOptions) -> Result<(), String> {
-    use node::os::shutdown::SaveMode;
-    use node::os::supervised;
     if server.settings().appendonly && server.disk.aof.writes_first_base() {
         if !how.force {
             supervised::notify("STATUS=Writing initial AOF, can't exit.\n");
@@ -227,12 +233,7 @@ fn write_to_disk(server: &Server, how: ShutdownOptions) -> Result<(), String> {
     if let Err(error) = server.disk.aof.finish_for_good(&server.disk) {
         log::warning(&format!("Error writing the append only file at exit: {error}."));
     }
-    let save = match how.saving {
-        SaveMode::Yes => true,
-        SaveMode::No => false,
-        SaveMode::IfConfigured => !server.settings().save.is_empty(),
-    };
-    if save {
+    if saves_snapshot(server, how) {
         log::notice("Saving the final RDB snapshot before exiting.");
         supervised::notify("STATUS=Saving the final RDB snapshot\n");
         if snapshot::save_exclusive(&server.disk).is_err() {
@@ -251,8 +252,8 @@ fn write_to_disk(server: &Server, how: ShutdownOptions) -> Result<(), String> {
     Ok(())
 }
 
-fn finish(server: &Server) {
-    server.replication.note_shutdown();
+fn finish(server: &Server, how: ShutdownOptions) {
+    server.replication.note_shutdown(server.settings().appendonly || saves_snapshot(server, how));
     server.disk.snapshots.end();
     server.disk.aof.end(&server.disk);
     let values = server.config.values();
