@@ -17,9 +17,18 @@ impl Group {
     /// Starts the processes, and waits until all Sentinels know each other and the replicas. `settings` are the lines of
     /// sentinel.conf for the master, without `sentinel` and its name: `down-after-milliseconds 2000`.
     pub fn start(servers: &[Kind], sentinels: &[Kind], settings: &[&str]) -> Group {
-        let servers = Server::start_all(servers, &["bind 127.0.0.1", "repl-diskless-sync-delay 0"]);
+        Group::start_with(servers, &[], sentinels, settings)
+    }
+
+    /// As [`Group::start`], with more lines for the redis.conf of all servers.
+    pub fn start_with(servers: &[Kind], directives: &[&str], sentinels: &[Kind], settings: &[&str]) -> Group {
+        let directives = [&["bind 127.0.0.1", "repl-diskless-sync-delay 0"], directives].concat();
+        let servers = Server::start_all(servers, &directives);
         let port = servers[0].port.to_string();
         servers[1..].iter().for_each(|server| server.ok(&["REPLICAOF", "127.0.0.1", &port]));
+        wait_until("the replicas have synchronized", SOON, || {
+            servers[1..].iter().all(|server| server.info("master_link_status") == "up")
+        });
         let quorum = sentinels.len() / 2 + 1;
         let mut directives = vec!["bind 127.0.0.1".to_owned()];
         directives.push(format!("sentinel monitor {MASTER} 127.0.0.1 {port} {quorum}"));
@@ -49,6 +58,18 @@ impl Group {
                 has(sentinel, "SENTINELS", self.sentinels.len() - 1)
                     && has(sentinel, "REPLICAS", self.servers.len() - 1)
             })
+        });
+    }
+
+    /// Waits until the Sentinels would replace the master early, and all servers know that they are watched. Requires: all
+    /// processes are Balas.
+    pub fn wait_for_early_failover(&self) {
+        wait_until("an early failover is possible", SOON, || {
+            self.sentinels.iter().all(|sentinel| sentinel.log().contains("can be replaced early"))
+                && self
+                    .servers
+                    .iter()
+                    .all(|server| server.info("sentinel_watch").contains("early_failover=1"))
         });
     }
 

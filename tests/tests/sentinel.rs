@@ -58,6 +58,7 @@ fn a_mixed_group_survives_a_crash_a_hang_and_restarts() {
 #[test]
 fn a_crash_is_noticed_before_down_after_milliseconds() {
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas; 3], &["down-after-milliseconds 3600000"]);
+    group.wait_for_early_failover();
     let old = group.servers[0].port;
     group.servers[0].kill();
     group.wait_for_master_after(old);
@@ -257,6 +258,7 @@ fn settings_that_two_clients_change_at_once_are_all_stored() {
 #[test]
 fn a_sentinel_continues_while_its_file_cannot_be_saved() {
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas], &[]);
+    group.wait_for_early_failover();
     let path = group.sentinels[0].folder.join("redis.conf");
     let other = group.sentinels[0].folder.join("moved");
     std::fs::rename(&path, &other).expect("it exists");
@@ -285,6 +287,7 @@ fn scripts_are_run_with_events_and_a_hanging_one_is_killed() {
     std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o700)).expect("its owner");
     let setting = format!("notification-script {}", script.display());
     let mut group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[&setting]);
+    group.wait_for_early_failover();
     let sentinel = &group.sentinels[0];
     sentinel.ok(&["SENTINEL", "DEBUG", "script-max-runtime", "1000"]);
     let mut subscriber = sentinel.client();

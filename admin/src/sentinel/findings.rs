@@ -153,6 +153,12 @@ impl Findings {
             self.problem(format!("{name}: {address} should be the master, but is a replica"));
         }
         self.check_password(name, &address, answer);
+        if answer.info.text("sentinel_watch").contains("early_failover=0") {
+            self.note(format!(
+                "{name}: a crash of {address} is noticed only after down-after-milliseconds. An early failover needs \
+                 crash-detection, a writable folder, and a master that can become a replica"
+            ));
+        }
         if answer.has_setting("min-replicas-to-write", "0") {
             self.note(format!(
                 "{name}: min-replicas-to-write is 0, so a master that is cut off from the others accepts writes that \
@@ -217,6 +223,12 @@ fn replication_problem(info: &Info, master: &Address) -> Option<String> {
     let followed = Address::new(info.text("master_host"), info.number("master_port").unwrap_or(0) as u16);
     if !is_same(&followed, master) {
         return Some(format!("follows {followed} instead of {master}"));
+    }
+    if info.text("master_lost_data") == "1" {
+        return Some(format!(
+            "keeps its data, because the master has lost its own. REPLICAOF {} {} gives it up",
+            followed.host, followed.port
+        ));
     }
     (info.text("master_link_status") != "up").then(|| "has no link to the master".to_owned())
 }

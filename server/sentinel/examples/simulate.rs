@@ -1,11 +1,14 @@
 //! Simulates Sentinels. The seed determines the run.
 //!
 //! ```text
-//! simulate [--seed N] [--runs N] [--servers N] [--sentinels N] [--quorum N] [--faults N] [--verbose true]
+//! simulate [--seed N] [--runs N | --seconds N] [--servers N] [--sentinels N] [--quorum N] [--drills N] [--faults N]
+//!          [--verbose true]
 //! ```
 
 use balas_sentinel::sim::{Plan, run};
 use std::process::ExitCode;
+use std::sync::mpsc::channel;
+use std::time::Duration;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -19,13 +22,23 @@ fn main() -> ExitCode {
         servers: number("--servers", default.servers),
         sentinels: number("--sentinels", default.sentinels),
         quorum: number("--quorum", default.quorum),
+        drills: number("--drills", default.drills),
         faults: number("--faults", default.faults),
         verbose: value("--verbose") == Some("true"),
     };
     let first = number("--seed", 0) as u64;
-    let runs = number("--runs", 1) as u64;
-    let (mut failed, mut elections, mut failover_ms) = (0, 0, Vec::new());
-    for seed in first..first + runs {
+    let seconds = value("--seconds").and_then(|seconds| seconds.parse().ok());
+    let most_runs = number("--runs", if seconds.is_some() { usize::MAX } else { 1 });
+    let (timer, time_is_up) = channel();
+    if let Some(seconds) = seconds {
+        std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_secs(seconds));
+            timer.send(())
+        });
+    }
+    let (mut runs, mut failed, mut elections, mut failover_ms) = (0, 0, 0, Vec::new());
+    for seed in (first..).take(most_runs).take_while(|_| time_is_up.try_recv().is_err()) {
+        runs += 1;
         match run(seed, &plan) {
             Ok(outcome) => {
                 elections += outcome.elections_won;

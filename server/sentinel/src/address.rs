@@ -1,6 +1,7 @@
 //! The address of an instance.
 
 use std::fmt;
+use std::net::IpAddr;
 
 /// An IP address or a host name, and a port.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -12,6 +13,17 @@ pub struct Address {
 impl Address {
     pub fn new(host: impl Into<String>, port: u16) -> Address {
         Address { host: host.into(), port }
+    }
+
+    /// Returns whether the host is anything but an IP address.
+    pub fn has_name(&self) -> bool {
+        self.host.parse::<IpAddr>().is_err()
+    }
+
+    /// Returns whether the host has the length and the characters of an IP address or a host name.
+    pub fn is_well_formed(&self) -> bool {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '%');
+        (1..=255).contains(&self.host.len()) && self.host.chars().all(is_allowed)
     }
 }
 

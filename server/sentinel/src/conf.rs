@@ -6,9 +6,8 @@
 
 use crate::address::Address;
 use crate::settings::{Conf, GlobalOptions, MasterConf, MasterOptions};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::net::IpAddr;
 
 /// An error in sentinel.conf.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -274,6 +273,19 @@ impl Statement {
         ConfError { line: self.line, text: self.text.clone(), problem }
     }
 
+    /// Returns what the statement defines, if that must not be defined twice.
+    fn subject(&self) -> Option<[String; 3]> {
+        let name = directive_name(&self.words[0]);
+        let rest = match (name.as_str(), &self.words[1..]) {
+            ("monitor", _) => String::new(),
+            ("known-replica", [_, host, port]) => format!("{host} {port}"),
+            ("known-sentinel", [_, _, _, id]) => id.clone(),
+            ("rename-command", [_, old, _]) => old.to_ascii_uppercase(),
+            _ => return None,
+        };
+        Some([name, self.words.get(1)?.clone(), rest])
+    }
+
     /// The order in which Redis processes the statements: global settings, masters, then everything that needs a master.
     fn phase(&self) -> u8 {
         let name = self.words[0].to_ascii_lowercase();
@@ -300,6 +312,7 @@ impl Conf {
                 }
             }
         }
+        remove_superseded(&mut statements);
         statements.sort_by_key(Statement::phase);
         let mut conf = Conf::default();
         for statement in &statements {
@@ -379,7 +392,7 @@ impl Conf {
     pub fn rewrite(&self, old: &str) -> String {
         let mut file = File::read(old);
         if let Some(id) = &self.my_id {
-            file.put("myid", id);
+            file.put("myid", &quoted(id));
         }
         let (before_masters, after_masters) = GLOBAL.split_at(3);
         before_masters.iter().for_each(|row| file.put_global(row, &self.options));
@@ -392,6 +405,18 @@ impl Conf {
     }
 }
 
+/// Removes statements that are repeated before `current-epoch`. A Sentinel writes its whole state there, also what it has read
+/// from included files, which it cannot change.
+fn remove_superseded(statements: &mut Vec<Statement>) {
+    let is_end = |statement: &Statement| statement.words[0].eq_ignore_ascii_case("current-epoch");
+    let mut later = BTreeSet::new();
+    for at in (0..statements.iter().rposition(is_end).unwrap_or_default()).rev() {
+        if statements[at].subject().is_some_and(|subject| !later.insert(subject)) {
+            statements.remove(at);
+        }
+    }
+}
+
 fn epoch_of(word: &str) -> u64 {
     let length = word.bytes().take_while(u8::is_ascii_digit).count();
     word[..length].parse().unwrap_or_default()
@@ -399,10 +424,11 @@ fn epoch_of(word: &str) -> u64 {
 
 fn address_of(host: &str, port: &str, resolve_hostnames: bool) -> Result<Address, Problem> {
     let port = u16::try_from(number(port)).map_err(|_| Problem::Port)?;
-    if !resolve_hostnames && host.parse::<IpAddr>().is_err() {
+    let address = Address::new(host, port);
+    if !resolve_hostnames && address.has_name() {
         return Err(Problem::Host);
     }
-    Ok(Address::new(host, port))
+    Ok(address)
 }
 
 fn is_sentinel_line(line: &str) -> bool {
@@ -485,7 +511,7 @@ impl File {
     fn put_master(&mut self, master: &MasterConf) {
         let MasterConf { address, options, .. } = master;
         let name = quoted(&master.name);
-        self.put("monitor", &format!("{name} {} {} {}", address.host, address.port, options.quorum));
+        self.put("monitor", &format!("{name} {} {} {}", quoted(&address.host), address.port, options.quorum));
         for row in &PER_MASTER {
             if let Some(value) = (row.show)(options) {
                 self.put(row.name, &format!("{name} {}", quoted(&value)));
@@ -494,10 +520,10 @@ impl File {
         self.put("config-epoch", &format!("{name} {}", master.config_epoch));
         self.put("leader-epoch", &format!("{name} {}", master.leader_epoch));
         for Address { host, port } in &master.replicas {
-            self.put("known-replica", &format!("{name} {host} {port}"));
+            self.put("known-replica", &format!("{name} {} {port}", quoted(host)));
         }
         for (id, Address { host, port }) in &master.sentinels {
-            self.put("known-sentinel", &format!("{name} {host} {port} {id}"));
+            self.put("known-sentinel", &format!("{name} {} {port} {}", quoted(host), quoted(id)));
         }
         for (old, new) in &options.renamed_commands {
             self.put("rename-command", &format!("{name} {} {}", quoted(old), quoted(new)));
@@ -577,6 +603,13 @@ sentinel current-epoch 0
         assert_eq!(text, expected);
         assert_eq!(parse(&text), Ok(conf.clone()));
         assert_eq!(conf.rewrite(&text), text, "nothing has changed");
+    }
+
+    #[test]
+    fn the_saved_state_replaces_that_of_an_included_file() {
+        let mut conf = parse(FILE).expect("valid");
+        conf.masters[0].address = Address::new("10.0.0.3", 6379);
+        assert_eq!(parse(&format!("{FILE}{}", conf.rewrite(""))), Ok(conf));
     }
 
     #[test]

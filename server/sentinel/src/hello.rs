@@ -1,7 +1,7 @@
 //! The messages with which Sentinels find each other and announce the current master.
 
 use crate::address::Address;
-use crate::settings::{Epoch, SentinelId};
+use crate::settings::{Epoch, SentinelId, is_sentinel_id};
 use std::fmt;
 
 /// A message on the channel `__sentinel__:hello`. `Display` returns its text:
@@ -27,7 +27,7 @@ impl Hello {
         };
         Some(Hello {
             sentinel: Address::new(host, port.parse().ok()?),
-            id: id.to_owned(),
+            id: is_sentinel_id(id).then(|| id.to_owned())?,
             current_epoch: current_epoch.parse().ok()?,
             master_name: name.to_owned(),
             master: Address::new(master_host, master_port.parse().ok()?),

@@ -1,16 +1,26 @@
 //! Host names and their IP addresses.
 //!
-//! An instance can be known by its name and by its IP address, for example if `sentinel monitor` contains a name and a
-//! replica reports the IP address of its master. The caller of the state machine resolves the names.
+//! An instance can be known by several names and by its IP address, for example if `sentinel monitor` contains a name and a
+//! replica reports another name of its master. The caller of the state machine resolves the names.
 
 use crate::address::Address;
 use std::collections::HashMap;
+use std::net::IpAddr;
 
 /// The resolved host names, and whether names are shown (`announce-hostnames`).
 #[derive(Clone, Default, Debug)]
 pub struct Hosts {
-    ips: HashMap<String, String>,
+    /// A name stays here while its lookups fail.
+    names: HashMap<String, Resolved>,
     shows_names: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Resolved {
+    /// Never empty. Connections go to the first one.
+    ips: Vec<IpAddr>,
+    /// The first one as text.
+    shown: String,
 }
 
 impl Hosts {
@@ -19,27 +29,46 @@ impl Hosts {
         self.shows_names = shows_names;
     }
 
-    /// Stores the present IP address of a host name.
-    pub fn resolved(&mut self, name: &str, ip: String) {
-        if name != ip {
-            self.ips.insert(name.to_owned(), ip);
+    /// Stores the present IP addresses of a host name. The one that is in use stays so while the name has it.
+    pub fn resolved(&mut self, name: &str, mut ips: Vec<IpAddr>) {
+        ips.iter_mut().for_each(|ip| *ip = ip.to_canonical());
+        let old = self.names.get(name).map(|old| old.ips[0]);
+        match ips.iter().position(|ip| Some(*ip) == old) {
+            Some(at) => ips.swap(0, at),
+            // The name has moved to an address that another host has given up. The name of that host may not resolve any
+            // more. If it is only another name of this host, its next lookup restores it.
+            None if old.is_some() => self.names.retain(|_, other| !ips.contains(&other.ips[0])),
+            None => {}
         }
+        if let Some(shown) = ips.first().map(IpAddr::to_string) {
+            self.names.insert(name.to_owned(), Resolved { ips, shown });
+        }
+    }
+
+    /// Forgets the names that are not in use.
+    pub fn retain(&mut self, is_used: impl Fn(&str) -> bool) {
+        self.names.retain(|name, _| is_used(name));
     }
 
     /// Returns how a host is named in replies, events and messages to other instances.
     pub fn shown<'a>(&'a self, host: &'a str) -> &'a str {
-        if self.shows_names { host } else { self.ip_of(host) }
+        self.names.get(host).filter(|_| !self.shows_names).map_or(host, |resolved| &resolved.shown)
     }
 
-    fn ip_of<'a>(&'a self, host: &'a str) -> &'a str {
-        self.ips.get(host).map_or(host, String::as_str)
+    /// Returns the IP address to connect to, or `None` for a name that has not been resolved.
+    pub fn ip(&self, host: &str) -> Option<IpAddr> {
+        self.ips(host).next()
     }
 
-    /// Returns whether two addresses belong to the same instance. Two different names never do: an IP address that one of
-    /// them had may now belong to the other one.
+    fn ips(&self, host: &str) -> impl Iterator<Item = IpAddr> {
+        let resolved = self.names.get(host).into_iter().flat_map(|resolved| resolved.ips.iter().copied());
+        host.parse().ok().map(|ip: IpAddr| ip.to_canonical()).into_iter().chain(resolved)
+    }
+
+    /// Returns whether two addresses belong to the same instance, however they are spelled.
     pub fn are_same(&self, a: &Address, b: &Address) -> bool {
-        let are_names = || self.ips.contains_key(&a.host) && self.ips.contains_key(&b.host);
-        a.port == b.port && (a.host == b.host || self.ip_of(&a.host) == self.ip_of(&b.host) && !are_names())
+        let share_an_ip = || self.ips(&a.host).any(|ip| self.ips(&b.host).any(|other| other == ip));
+        a.port == b.port && (a.host.eq_ignore_ascii_case(&b.host) || share_an_ip())
     }
 }
 
@@ -47,18 +76,38 @@ impl Hosts {
 mod tests {
     use super::*;
 
+    fn resolve(hosts: &mut Hosts, name: &str, ips: &[&str]) {
+        hosts.resolved(name, ips.iter().map(|ip| ip.parse().expect("an IP address")).collect());
+    }
+
+    fn same(hosts: &Hosts, a: &str, b: &str) -> bool {
+        hosts.are_same(&Address::new(a, 1), &Address::new(b, 1))
+    }
+
     #[test]
-    fn a_name_and_its_ip_address_are_the_same_host() {
+    fn all_spellings_of_an_address_are_the_same_host() {
         let mut hosts = Hosts::default();
-        let same = |hosts: &Hosts, a: &str, b: &str| hosts.are_same(&Address::new(a, 1), &Address::new(b, 1));
         assert!(!same(&hosts, "one", "10.0.0.1"));
-        hosts.resolved("one", "10.0.0.1".to_owned());
-        hosts.resolved("two", "10.0.0.1".to_owned());
-        assert!(same(&hosts, "one", "10.0.0.1") && same(&hosts, "10.0.0.1", "two"));
-        assert!(!same(&hosts, "one", "two"));
+        resolve(&mut hosts, "one", &["10.0.0.1", "fd00::1"]);
+        resolve(&mut hosts, "one.example", &["10.0.0.1"]);
+        for other in ["ONE", "one.example", "10.0.0.1", "::ffff:10.0.0.1", "FD00:0:0::1"] {
+            assert!(same(&hosts, "one", other), "{other}");
+        }
         assert!(!hosts.are_same(&Address::new("one", 1), &Address::new("one", 2)));
         assert_eq!(hosts.shown("one"), "10.0.0.1");
         hosts.show_names(true);
         assert_eq!(hosts.shown("one"), "one");
+    }
+
+    #[test]
+    fn a_name_keeps_its_address_until_it_has_another_or_another_name_takes_it() {
+        let mut hosts = Hosts::default();
+        resolve(&mut hosts, "one", &["10.0.0.1"]);
+        resolve(&mut hosts, "two", &["10.0.0.2"]);
+        resolve(&mut hosts, "one", &[]);
+        resolve(&mut hosts, "one", &["10.0.0.9", "10.0.0.1"]);
+        assert_eq!(hosts.shown("one"), "10.0.0.1");
+        resolve(&mut hosts, "two", &["10.0.0.1"]);
+        assert_eq!((hosts.ip("one"), hosts.shown("two")), (None, "10.0.0.1"));
     }
 }

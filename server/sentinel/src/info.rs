@@ -1,6 +1,7 @@
 //! The fields of INFO that a Sentinel uses.
 
 use crate::address::Address;
+use crate::notice::{Fields, WatchState};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
@@ -22,7 +23,16 @@ impl Role {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Info {
     pub run_id: Option<String>,
+    pub uptime_ms: i64,
     pub role: Option<Role>,
+    pub is_loading: bool,
+    pub has_keys: bool,
+    /// The replication ID, and the offset in its history.
+    pub replid: Option<String>,
+    pub offset: u64,
+    /// The history from which the present one has begun, and the offset at which it did.
+    pub previous_replid: Option<String>,
+    pub previous_offset: u64,
     /// A master's replicas.
     pub replicas: Vec<Address>,
     /// The master of a replica.
@@ -35,6 +45,10 @@ pub struct Info {
     pub replica_offset: Option<u64>,
     /// `replica_announced`: SENTINEL REPLICAS lists this replica.
     pub replica_announced: Option<bool>,
+    /// `master_lost_data` of a Balas replica: it keeps its data, because its master has restarted without.
+    pub master_lost_data: bool,
+    /// Only Balas servers have one.
+    pub watch_state: Option<WatchState>,
 }
 
 impl Info {
@@ -53,17 +67,27 @@ impl Info {
                         _ => None,
                     }
                 }
+                "uptime_in_seconds" => info.uptime_ms = ms_of(value),
+                "loading" => info.is_loading = value == "1",
+                "master_replid" => info.replid = Some(value.to_owned()),
+                "master_repl_offset" => info.offset = value.parse().unwrap_or_default(),
+                "master_replid2" => info.previous_replid = Some(value.to_owned()),
+                // The value is the first offset of the present history.
+                "second_repl_offset" => {
+                    info.previous_offset = value.parse().unwrap_or(0u64).saturating_sub(1)
+                }
+                "master_lost_data" => info.master_lost_data = value == "1",
+                WatchState::FIELD => info.watch_state = WatchState::parse(value),
                 "master_host" => host = Some(value),
                 "master_port" => port = value.parse().ok(),
                 "master_link_status" => info.master_link_up = value == "up",
                 // The value is -1 if the replica was never connected.
-                "master_link_down_since_seconds" => {
-                    info.master_link_down_ms = value.parse::<i64>().unwrap_or(0).saturating_mul(1000);
-                }
+                "master_link_down_since_seconds" => info.master_link_down_ms = ms_of(value),
                 "slave_priority" => info.replica_priority = value.parse().ok(),
                 "slave_repl_offset" => info.replica_offset = value.parse().ok(),
                 "replica_announced" => info.replica_announced = Some(value != "0"),
-                _ if is_replica_line(field) => info.replicas.extend(replica_address(value)),
+                _ if is_numbered(field, "slave") => info.replicas.extend(replica_address(value)),
+                _ if is_numbered(field, "db") => info.has_keys |= Fields(value).text("keys") != Some("0"),
                 _ => {}
             }
         }
@@ -74,15 +98,18 @@ impl Info {
     }
 }
 
-/// Returns whether this is `slave0`, `slave1` and so on.
-fn is_replica_line(field: &str) -> bool {
-    field.strip_prefix("slave").is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
+fn ms_of(seconds: &str) -> i64 {
+    seconds.parse::<i64>().unwrap_or(0).saturating_mul(1000)
+}
+
+/// Returns whether a field is `name` with a number, such as `slave0` or `db9`.
+fn is_numbered(field: &str, name: &str) -> bool {
+    field.strip_prefix(name).is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
 }
 
 /// Reads `ip=127.0.0.1,port=6380,…`, or `127.0.0.1,6380,…` of old versions.
 fn replica_address(value: &str) -> Option<Address> {
-    let named = |name: &str| value.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
-    let (host, port) = match (named("ip"), named("port")) {
+    let (host, port) = match (Fields(value).text("ip"), Fields(value).text("port")) {
         (Some(host), Some(port)) => (host, port),
         _ => {
             let mut parts = value.split(',');

@@ -3,6 +3,7 @@
 //! * [`Machine`] is the state machine of one Sentinel: it gets events and returns actions.
 //! * [`Conf`] is what survives a restart.
 //! * [`Info`] and [`Hello`] are the two texts from which a Sentinel learns about instances.
+//! * [`Watch`] is the state machine of a monitored server, which gets [`Notice`]s and replies with its [`WatchState`].
 //! * [`ScriptQueue`] decides when the scripts of the user run.
 //! * [`sim`] simulates Sentinels and servers in one thread, repeatable by seed.
 //!
@@ -13,8 +14,10 @@
 mod address;
 mod hosts;
 mod timing;
-mod info;
 mod settings;
+mod notice;
+mod watch;
+mod info;
 mod hello;
 mod conf;
 mod machine;
@@ -27,6 +30,8 @@ pub use hello::Hello;
 pub use hosts::Hosts;
 pub use info::{Info, Role};
 pub use machine::*;
+pub use notice::{Notice, RoleState, Verdict, WatchState};
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
 pub use settings::{Conf, Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelId};
 pub use timing::Timing;
+pub use watch::{Orders, Watch};

@@ -9,6 +9,11 @@ pub type Epoch = u64;
 /// The ID of a Sentinel: 40 hexadecimal digits.
 pub type SentinelId = String;
 
+/// Returns whether a text from the network can be the ID of a Sentinel: one short word.
+pub(crate) fn is_sentinel_id(text: &str) -> bool {
+    (1..=255).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic())
+}
+
 /// Everything that survives a restart.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Conf {
@@ -92,7 +97,7 @@ pub struct MasterOptions {
     pub auth_pass: Option<String>,
     /// A master that has restarted is down if it does not serve commands after this time. 0 disables this check.
     pub reboot_down_after_ms: i64,
-    /// `crash-detection`, which Redis does not have: a master whose host refuses connections is down before
+    /// `crash-detection`, which Redis does not have: a master whose process has ended can be replaced before
     /// `down_after_ms`.
     pub crash_detection: bool,
     /// The new names of commands that the master and its replicas have renamed. The keys are in upper case.

@@ -27,6 +27,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             server.replication.promote_exclusive();
             log::notice(&format!("MASTER MODE enabled (user request from '{}')", client_line(cx)));
         }
+        server.replication.watched().inspect(|watched| watched.role_was_set());
         cx.keys.effects.logged = server.data.log.is_active();
         cx.reply.ok();
         return Ok(());
@@ -97,6 +98,7 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.session.request = Some(Box::new(Request::Feed(cursor)));
         return Ok(());
     }
+    check_role_is_known(cx)?;
     if replid != b"?" {
         server.stats.sync_partial_err.fetch_add(1, Ordering::Relaxed);
         let history = server.data.history.ids();
@@ -115,6 +117,14 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     log::notice(&format!("Full resync requested by replica {label}"));
     full_sync(cx, true);
+    Ok(())
+}
+
+/// A full sync replaces the data of a replica, which the Sentinels may be about to promote instead of this master.
+fn check_role_is_known(cx: &Cx<'_>) -> HandlerResult {
+    if cx.server.replication.watched().is_some_and(|watched| watched.is_holding()) {
+        return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC before the Sentinels have confirmed my role"));
+    }
     Ok(())
 }
 

@@ -2,23 +2,22 @@
 
 use crate::common::help::{container, help};
 use crate::common::prelude::*;
+use node::config::bytes::{bytes_of, text_of};
 use node::os::log;
 use node::sentinel::{NotSaved, Sentinel};
 use protocol::number::parse_i64;
 use protocol::{Reply, glob};
-use sentinel::{Address, CommandError, Fields, GlobalOptions, MasterConf, PendingScript, SimulatedFailures};
-use std::net::ToSocketAddrs;
+use sentinel::{
+    Address, CommandError, Fields, GlobalOptions, MasterConf, PendingScript, SimulatedFailures,
+    UnresolvedMaster,
+};
 
 fn sentinel<'a>(cx: &Cx<'a>) -> &'a Sentinel {
     cx.server.sentinel.as_deref().expect("the command table has SENTINEL only if the process is a Sentinel")
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
 fn texts(args: &mut Args<'_>) -> Vec<String> {
-    args.rest().map(text).collect()
+    args.rest().map(text_of).collect()
 }
 
 fn refused(error: CommandError) -> ReplyError {
@@ -36,7 +35,7 @@ fn reply_fields(reply: &mut Reply<'_>, fields: &Fields) {
     reply.map(fields.len());
     for (name, value) in fields {
         reply.text(name);
-        reply.text(value);
+        reply.bulk(&bytes_of(value));
     }
 }
 
@@ -52,20 +51,20 @@ fn masters(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn master(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let master = sentinel(cx).call(|machine, cx| machine.master_view(cx, &name)).map_err(refused)?;
     reply_fields(&mut cx.reply, &master);
     Ok(())
 }
 
 fn replicas(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let replicas = sentinel(cx).call(|machine, cx| machine.replicas_view(cx, &name)).map_err(refused)?;
     reply_instances(cx, &replicas)
 }
 
 fn sentinels(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let sentinels = sentinel(cx).call(|machine, cx| machine.sentinels_view(cx, &name)).map_err(refused)?;
     reply_instances(cx, &sentinels)
 }
@@ -77,7 +76,7 @@ fn myid(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn master_address(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let address = sentinel(cx).call(|machine, cx| {
         let address = machine.master_address(&name)?;
         Some((cx.hosts.shown(&address.host).to_owned(), address.port))
@@ -93,8 +92,10 @@ fn master_address(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn is_master_down(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (host, port, epoch, candidate) = (text(args.bytes()?), args.i64()?, args.i64()?, text(args.bytes()?));
+    let (host, port, epoch, candidate) =
+        (text_of(args.bytes()?), args.i64()?, args.i64()?, text_of(args.bytes()?));
     let address = Address::new(host, u16::try_from(port).unwrap_or_default());
+    sentinel(cx).await_lookup(&address);
     let candidate = Some(candidate.as_str()).filter(|candidate| *candidate != "*");
     let opinion = sentinel(cx)
         .call(|machine, cx| machine.is_master_down_by_addr(cx, &address, epoch as u64, candidate));
@@ -107,7 +108,7 @@ fn is_master_down(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn check_quorum(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let check = sentinel(cx).call(|machine, _| machine.check_quorum(&name)).map_err(refused)?;
     if !check.is_ok() {
         return Err(ReplyError::new(check.to_string()));
@@ -117,7 +118,7 @@ fn check_quorum(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let is_coordinated = args.flag("COORDINATED");
     args.finish().map_err(|_| ReplyError::fixed("ERR Unknown failover option specified"))?;
     sentinel(cx).call(|machine, cx| machine.failover(cx, &name, is_coordinated)).map_err(refused)?;
@@ -126,7 +127,7 @@ fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let pattern = text(args.bytes()?);
+    let pattern = text_of(args.bytes()?);
     let count = sentinel(cx).call(|machine, cx| machine.reset(cx, &pattern));
     cx.reply.integer(count as i64);
     Ok(())
@@ -134,15 +135,19 @@ fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn monitor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let number = |bytes: &[u8], error| parse_i64(bytes).ok_or(ReplyError::fixed(error));
-    let (name, host, port, quorum) = (text(args.bytes()?), text(args.bytes()?), args.bytes()?, args.bytes()?);
+    let (name, host, port, quorum) =
+        (text_of(args.bytes()?), text_of(args.bytes()?), args.bytes()?, args.bytes()?);
     let quorum = number(quorum, "ERR Invalid quorum")?;
     let port = number(port, "ERR Invalid port")?;
     let quorum = usize::try_from(quorum).map_err(|_| refused(CommandError::InvalidQuorum))?;
     let port = u16::try_from(port).map_err(|_| ReplyError::fixed("ERR Invalid port number"))?;
     let sentinel = sentinel(cx);
-    check_host(sentinel, &host)?;
+    let address = Address::new(host, port);
+    if !sentinel.accepts_host(&address) {
+        return Err(ReplyError::fixed("ERR Invalid IP address or hostname specified"));
+    }
     let (result, saved) = sentinel.change(|machine, cx| {
-        let mut master = MasterConf::new(name, Address::new(host, port), quorum);
+        let mut master = MasterConf::new(name, address, quorum);
         master.options.down_after_ms = cx.timing.default_down_after_ms;
         master.options.failover_timeout_ms = cx.timing.default_failover_timeout_ms;
         machine.monitor(cx, master)
@@ -151,25 +156,15 @@ fn monitor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reply_saved(cx, saved)
 }
 
-/// Host names are only allowed with `resolve-hostnames yes`, and must have an IP address.
-fn check_host(sentinel: &Sentinel, host: &str) -> HandlerResult {
-    let resolves = sentinel.call(|machine, _| machine.options().resolve_hostnames);
-    let is_ip = host.parse::<std::net::IpAddr>().is_ok();
-    if is_ip || resolves && (host, 0).to_socket_addrs().is_ok_and(|mut found| found.next().is_some()) {
-        return Ok(());
-    }
-    Err(ReplyError::fixed("ERR Invalid IP address or hostname specified"))
-}
-
 fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let name = text(args.bytes()?);
+    let name = text_of(args.bytes()?);
     let (result, saved) = sentinel(cx).change(|machine, cx| machine.remove(cx, &name));
     result.map_err(refused)?;
     reply_saved(cx, saved)
 }
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (name, words) = (text(args.bytes()?), texts(args));
+    let (name, words) = (text_of(args.bytes()?), texts(args));
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (result, saved) =
         sentinel(cx).change(|machine, cx| machine.set(cx, &name, &words, node::os::files::is_executable));
@@ -220,7 +215,7 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             "announce-port" => options.announce_port.unwrap_or_default().to_string(),
             name => options.get(name).unwrap_or_default(),
         };
-        cx.reply.text(&value);
+        cx.reply.bulk(&bytes_of(&value));
     }
     Ok(())
 }
@@ -258,9 +253,19 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         seen.push(name);
     }
-    log::set_level(values.text("loglevel"));
-    cx.server.config.replace(values);
-    let ((), saved) = sentinel(cx).change(|machine, cx| machine.set_options(cx, options));
+    let config = &cx.server.config;
+    let (result, saved) = sentinel(cx).change(|machine, cx| {
+        // Before the save, which follows this call.
+        machine.set_options(cx, options).map(|()| {
+            log::set_level(values.text("loglevel"));
+            config.replace(values);
+        })
+    });
+    result.map_err(|UnresolvedMaster| {
+        ReplyError::fixed(
+            "ERR resolve-hostnames cannot be switched off while the name of a master has no IP address",
+        )
+    })?;
     reply_saved(cx, saved)
 }
 
@@ -274,7 +279,7 @@ fn info_cache(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let masters = sentinel(cx).call(|machine, cx| machine.cached_info(cx, &names));
     cx.reply.array(2 * masters.len());
     for (name, instances) in masters {
-        cx.reply.text(&name);
+        cx.reply.bulk(&bytes_of(&name));
         cx.reply.array(instances.len());
         for instance in instances {
             cx.reply.array(2);
@@ -345,14 +350,14 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     // As in Redis, an error does not revert the values before it.
     while let Some(name) = args.next_opt() {
-        let (name, value) = (text(name), args.next_opt());
+        let (name, value) = (text_of(name), args.next_opt());
         let result = sentinel(cx).timing(|timing| {
             let (Some(ms), Some(value)) = (timing.find(&name), value) else {
                 return Err(format!("ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'"));
             };
             let new = parse_i64(value).filter(|new| *new > 0);
             *ms = new.ok_or_else(|| {
-                format!("ERR Invalid argument '{}' for SENTINEL DEBUG '{name}'", text(value))
+                format!("ERR Invalid argument '{}' for SENTINEL DEBUG '{name}'", text_of(value))
             })?;
             Ok(())
         });
@@ -368,7 +373,7 @@ pub fn role(cx: &mut Cx<'_>, sentinel: &Sentinel) -> HandlerResult {
     cx.reply.array(2);
     cx.reply.text("sentinel");
     cx.reply.array(names.len());
-    names.iter().for_each(|name| cx.reply.text(name));
+    names.iter().for_each(|name| cx.reply.bulk(&bytes_of(name)));
     Ok(())
 }
 

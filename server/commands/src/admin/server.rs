@@ -57,7 +57,8 @@ fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if abort && has_options || save && no_save {
         return Err(ReplyError::SYNTAX);
     }
-    if how.failover && cx.server.cluster.is_none() {
+    let is_watched = cx.server.replication.watched().is_some_and(|watched| watched.is_watched());
+    if how.failover && cx.server.cluster.is_none() && !is_watched {
         return Err(ReplyError::fixed("ERR SHUTDOWN FAILOVER is only supported in cluster mode."));
     }
     if abort {

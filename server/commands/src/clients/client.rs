@@ -34,6 +34,7 @@ pub fn check_name(name: &[u8]) -> HandlerResult {
 
 pub fn set_name(cx: &mut Cx<'_>, name: &[u8]) {
     cx.session.name = String::from_utf8_lossy(name).into_owned();
+    cx.session.recognize_sentinel();
 }
 
 fn client_setname(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

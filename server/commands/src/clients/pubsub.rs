@@ -4,9 +4,10 @@ use crate::common::help::{container, help};
 use crate::common::prelude::*;
 use node::client::subscriptions::SubscriptionKind;
 use node::command::spec::ChannelSpec;
+use node::config::bytes::text_of;
 use node::data::pubsub::confirm;
 use node::sentinel::Sentinel;
-use sentinel::{Event, Hello};
+use sentinel::{Event, Hello, Notice};
 
 /// Subscribes the client. The confirmations are push messages, for which a transaction has no place in its
 /// reply. As in Redis, only SSUBSCRIBE is refused there, and the older commands are accepted.
@@ -72,8 +73,22 @@ fn sunsubscribe(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn publish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match &cx.server.sentinel {
         Some(sentinel) => publish_hello(cx, sentinel, args),
+        None if cx.session.is(SessionFlags::SENTINEL) => publish_of_sentinel(cx, args),
         None => publish_to(cx, args, false),
     }
+}
+
+/// PUBLISH of a Sentinel on a server. A [`Notice`] is for the server itself.
+fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (channel, message) = (cx.argv.get(1), cx.argv.get(2));
+    let text = std::str::from_utf8(message).ok().filter(|_| channel == Hello::CHANNEL.as_bytes());
+    let (Some(watched), Some(notice)) = (cx.server.replication.watched(), text.and_then(Notice::parse))
+    else {
+        return publish_to(cx, args, false);
+    };
+    watched.notice(notice);
+    cx.reply.text(&watched.state(&cx.server.acl).to_string());
+    Ok(())
 }
 
 /// PUBLISH on a Sentinel. Other Sentinels send it hello messages.
@@ -81,7 +96,7 @@ fn publish_hello(cx: &mut Cx<'_>, sentinel: &Sentinel, args: &mut Args<'_>) -> H
     if args.bytes()? != Hello::CHANNEL.as_bytes() {
         return Err(ReplyError::fixed("ERR Only HELLO messages are accepted by Sentinel instances."));
     }
-    let message = String::from_utf8_lossy(args.bytes()?);
+    let message = text_of(args.bytes()?);
     sentinel.call(|machine, cx| machine.step(cx, Event::Hello { link: None, message: &message }));
     cx.reply.integer(1);
     Ok(())
@@ -99,6 +114,8 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
         cx.server.data.pubsub.address(is_shard, channel, message, &mut cx.keys.effects.deliveries);
     match &cx.server.cluster {
         Some(cluster) => cluster.with(|machine, bus| machine.publish(bus, channel, message, is_shard)),
+        // The messages of Sentinels do not wait for the end of a pause, during which the log must not grow.
+        None if cx.batch.writes_paused && cx.session.is(SessionFlags::SENTINEL) => {}
         None if cx.server.replication.has_replicas() => {
             let db = cx.session.db;
             let name: &[u8] = if is_shard { b"SPUBLISH" } else { b"PUBLISH" };

@@ -813,6 +813,10 @@ fn runs_script(session: &Session, command: &Command) -> bool {
 }
 
 fn may_write(session: &Session, command: &Command, flags: Flags) -> bool {
+    // The messages of Sentinels stay out of the log during a pause.
+    if session.is(SessionFlags::SENTINEL) && flags.contains(Flags::SENTINEL) {
+        return false;
+    }
     let queued = session
         .multi
         .as_ref()

@@ -51,6 +51,12 @@ impl User {
         config_set.is_some_and(|command| self.check(command, argv.as_argv()).is_ok())
     }
 
+    /// Whether the user may run SLAVEOF, as that of a Sentinel must.
+    pub fn may_set_role(&self) -> bool {
+        let argv: ArgVec = ["SLAVEOF", "NO", "ONE"].into_iter().map(str::as_bytes).collect();
+        table().original(b"slaveof").is_some_and(|command| self.check(command, argv.as_argv()).is_ok())
+    }
+
     /// Returns the user as a line of a file: `user name rules…`.
     pub fn line(&self) -> Vec<u8> {
         [b"user ", &*self.name, b" ", &self.rules.load().describe()].concat()

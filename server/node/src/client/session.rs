@@ -49,6 +49,8 @@ bitflags::bitflags! {
         const LIMITED = 1 << 19;
         /// The connection was accepted above `maxclients`, and its user has not been checked yet.
         const RESERVED = 1 << 20;
+        /// The client has named itself as Sentinels do, and its user may change the role of this server.
+        const SENTINEL = 1 << 24;
         /// SCRIPT DEBUG YES: no script of EVAL may run on the dataset.
         const DEBUGS_ON_COPY = 1 << 21;
     }
@@ -288,7 +290,16 @@ impl Session {
         self.flags.insert(SessionFlags::AUTHENTICATED);
         self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
         self.user = Some(user);
+        self.recognize_sentinel();
         true
+    }
+
+    /// Updates [`SessionFlags::SENTINEL`] after a change of the name, the user or its rules.
+    pub fn recognize_sentinel(&mut self) {
+        let has_name = self.name.starts_with("sentinel-")
+            && (self.name.ends_with("-cmd") || self.name.ends_with("-pubsub"));
+        let is_sentinel = has_name && self.user.as_ref().is_some_and(|user| user.may_set_role());
+        self.flags.set(SessionFlags::SENTINEL, is_sentinel);
     }
 
     /// Counts the connection for a user instead of its present one. Returns false if the user must not have more
@@ -316,7 +327,7 @@ impl Session {
     /// Resets the session to that of a client that has not authenticated.
     pub fn log_out(&mut self, acl: &Acl) {
         let rules = acl.default.rules();
-        self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN);
+        self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN | SessionFlags::SENTINEL);
         let is_open = self.join_default(acl);
         self.flags.set(SessionFlags::AUTHENTICATED, is_open);
         self.flags.set(SessionFlags::RESTRICTED, !rules.is_unrestricted());
@@ -327,6 +338,7 @@ impl Session {
     pub fn refresh_rights(&mut self, acl: &Acl) {
         let Some(user) = self.user.clone() else { return };
         self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
+        self.recognize_sentinel();
         // A client that has not authenticated is accepted as long as the default user needs no password.
         if self.is(SessionFlags::ACCEPTED_WITHOUT_LOGIN) || !self.is(SessionFlags::AUTHENTICATED) {
             let is_open = self.join_default(acl);

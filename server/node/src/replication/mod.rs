@@ -24,11 +24,13 @@ mod pings;
 mod state_file;
 mod target;
 mod transfer;
+mod watched;
 mod wire;
 
 pub use link::run as run_link;
 pub use master::{Replica, label, serve_request};
 pub use target::Standing;
+pub use watched::Watched;
 
 use crate::client::feed::Feed;
 use crate::client::{Conn, Mail};
@@ -77,6 +79,7 @@ pub struct Replication {
     pub ever_synced: AtomicBool,
     /// Sentinels watch this server.
     is_watched: AtomicBool,
+    watched: Option<Mutex<watched::State>>,
     origin: Mutex<origin::Origin>,
     state_file: Arc<state_file::StateFile>,
     pub failover: failover::Failover,
@@ -120,6 +123,7 @@ impl LinkState {
 impl Replication {
     pub fn new(disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
         Replication {
+            watched: watched::State::open(&disk.data.config).map(Mutex::new),
             data: disk.data.clone(),
             disk,
             tls,

@@ -8,8 +8,10 @@
 //! ```
 
 use super::Sentinel;
+use super::lookups::{self, Lookups};
 use super::replies::{self, Invalid};
 use super::scripts::Ended;
+use crate::config::bytes::bytes_of;
 use crate::os::socket::Socket;
 use crate::os::{clock, log, random};
 use mio::event::Event as Ready;
@@ -20,7 +22,7 @@ use sentinel::{Action, Address, Cx, Event, LinkId, Machine, Purpose, Reply};
 use socket2::{Domain, Protocol, SockAddr, Type};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Write};
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -37,16 +39,14 @@ const READ_BYTES: usize = 64 << 10;
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
 /// The token of the [`Waker`]. Links have the number of their ID.
 const WAKE: Token = Token(usize::MAX);
-/// The number of host names that are looked up at the same time.
-const LOOKUPS_MAX: usize = 32;
 
 /// A message from another thread.
 pub enum Input {
     /// A task that concerns sockets, from a SENTINEL command.
     Action(Action),
     Resolved {
-        host: String,
-        ip: io::Result<IpAddr>,
+        name: String,
+        ips: Vec<IpAddr>,
     },
     ScriptEnded(Ended),
 }
@@ -80,6 +80,8 @@ enum State {
 struct Link {
     id: LinkId,
     address: Address,
+    /// The IP address of the host, when the connection was begun.
+    ip: Option<IpAddr>,
     purpose: Purpose,
     state: State,
     /// The beginning of a reply whose rest has not arrived.
@@ -94,7 +96,8 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
     let waker = Waker::new(poll.registry(), WAKE)?;
     assert!(sentinel.inbox.waker.set(waker).is_ok(), "the thread starts once");
     let (links, lookups, unsent) = Default::default();
-    let mut links = Links { sentinel, poll, inputs, links, lookups, unsent };
+    let sources = source_addresses(&sentinel.data.settings().bind_source_addr);
+    let mut links = Links { sentinel, poll, inputs, links, lookups, sources, unsent };
     let start = sentinel.start();
     links.perform_all(start);
     links.serve()
@@ -106,8 +109,9 @@ struct Links<'s> {
     inputs: Receiver<Input>,
     /// By the number of their ID.
     links: HashMap<usize, Link>,
-    /// The links that wait for the IP address of a host.
-    lookups: HashMap<String, Vec<usize>>,
+    lookups: Lookups,
+    /// The IP addresses of `bind-source-addr`.
+    sources: Vec<IpAddr>,
     /// Links with new commands.
     unsent: Vec<usize>,
 }
@@ -146,6 +150,7 @@ impl Links<'_> {
     /// Returns the time of the next tick.
     fn tick(&mut self, rng: &mut fastrand::Rng) -> Instant {
         self.call(|machine, cx| machine.step(cx, Event::Tick));
+        self.lookups.refresh_if_due(self.sentinel);
         self.sentinel.retry_save();
         self.sentinel.run_scripts();
         clock::monotonic() + Duration::from_millis(rng.u64(TICK_MS))
@@ -163,7 +168,7 @@ impl Links<'_> {
     fn process(&mut self, input: Input) {
         match input {
             Input::Action(action) => self.perform(action),
-            Input::Resolved { host, ip } => self.resolved(&host, ip),
+            Input::Resolved { name, ips } => self.resolved(&name, ips),
             Input::ScriptEnded(ended) => self.sentinel.script_ended(ended),
         }
     }
@@ -177,10 +182,10 @@ impl Links<'_> {
             Action::Connect { link: id, address, purpose } => {
                 let (key, host) = (id.number() as usize, address.host.clone());
                 let (state, received, unsent) = (State::Resolving, Vec::new(), Vec::new());
-                self.links.insert(key, Link { id, address, purpose, state, received, unsent });
+                self.links.insert(key, Link { id, address, ip: None, purpose, state, received, unsent });
                 match host.parse() {
                     Ok(ip) => self.connect(key, ip),
-                    Err(_) => self.look_up(key, host),
+                    Err(_) => self.look_up(key, &host),
                 }
             }
             Action::Send { link, command } => {
@@ -189,57 +194,52 @@ impl Links<'_> {
                     if link.unsent.is_empty() {
                         self.unsent.push(key);
                     }
-                    write_command(&mut link.unsent, command.iter().map(String::as_bytes));
+                    let words: Vec<_> = command.iter().map(|word| bytes_of(word)).collect();
+                    write_command(&mut link.unsent, words.iter().map(|word| &word[..]));
                 }
             }
             Action::Close { link } => drop(self.links.remove(&(link.number() as usize))),
+            Action::Resolve { name } => _ = self.lookups.start(self.sentinel, &name),
             _ => {}
         }
     }
 
-    /// Looks a host up on another thread, unless that happens already.
-    fn look_up(&mut self, key: usize, host: String) {
-        if let Some(waiting) = self.lookups.get_mut(&host) {
-            return waiting.push(key);
-        }
-        if self.lookups.len() == LOOKUPS_MAX {
-            return self.lost(key, &ErrorKind::ResourceBusy.into());
-        }
-        let (sentinel, name) = (self.sentinel.clone(), host.clone());
-        let look_up = move || {
-            let found = (name.as_str(), 0).to_socket_addrs().and_then(|mut found| {
-                found.next().map(|address| address.ip()).ok_or(ErrorKind::NotFound.into())
-            });
-            sentinel.inbox.send(Input::Resolved { host: name, ip: found });
-        };
-        match std::thread::Builder::new().name("lookup".to_owned()).spawn(look_up) {
-            Ok(_) => drop(self.lookups.insert(host, vec![key])),
-            Err(error) => self.lost(key, &error),
+    /// Connects a new link. A name is looked up, but the link only waits for the result if the name has no address yet.
+    fn look_up(&mut self, key: usize, name: &str) {
+        let is_running = self.lookups.start(self.sentinel, name);
+        let ip = self.sentinel.core.lock().hosts.ip(name);
+        match ip {
+            Some(ip) => self.connect(key, ip),
+            None if is_running => {}
+            None => self.lost(key, &ErrorKind::NotFound.into()),
         }
     }
 
-    fn resolved(&mut self, host: &str, ip: io::Result<IpAddr>) {
-        if let Ok(ip) = &ip {
-            self.sentinel.resolved(host, ip);
-        }
-        for key in self.lookups.remove(host).unwrap_or_default() {
-            match &ip {
-                Ok(ip) => self.connect(key, *ip),
-                Err(error) => self.lost(key, error),
+    /// Connects the links that have waited for a name, and ends those that go to an address that it has given up. If the
+    /// lookup has failed, `ips` is empty, and the name keeps its last address.
+    fn resolved(&mut self, name: &str, ips: Vec<IpAddr>) {
+        self.lookups.ended(name);
+        let ip = self.sentinel.resolved(name, ips);
+        let of_name = self.links.iter().filter(|(_, link)| link.address.host == name);
+        for (key, old) in of_name.map(|(key, link)| (*key, link.ip)).collect::<Vec<_>>() {
+            match (old, ip) {
+                (None, Some(ip)) => self.connect(key, ip),
+                (Some(old), ip) if ip.is_none_or(|ip| ip == old) => {}
+                _ => self.lost(key, &ErrorKind::NotFound.into()),
             }
         }
     }
 
     fn connect(&mut self, key: usize, ip: IpAddr) {
         let Some(link) = self.links.get_mut(&key) else { return };
-        let settings = self.sentinel.data.settings();
+        link.ip = Some(ip);
+        let source = self.sources.iter().copied().find(|source| source.is_ipv4() == ip.is_ipv4());
         let address = SocketAddr::new(ip, link.address.port);
-        let connected =
-            begin_to_connect(address, settings.bind_source_addr.parse().ok()).and_then(|mut stream| {
-                let interest = Interest::READABLE | Interest::WRITABLE;
-                self.poll.registry().register(&mut stream, Token(key), interest)?;
-                Ok(stream)
-            });
+        let connected = begin_to_connect(address, source).and_then(|mut stream| {
+            let interest = Interest::READABLE | Interest::WRITABLE;
+            self.poll.registry().register(&mut stream, Token(key), interest)?;
+            Ok(stream)
+        });
         match connected {
             Ok(stream) => link.state = State::Connecting(stream),
             Err(error) => self.lost(key, &error),
@@ -434,11 +434,24 @@ fn published(reply: Reply) -> Result<String, Reply> {
     }
 }
 
+/// Returns the IP addresses of `bind-source-addr`, which can be a name.
+fn source_addresses(host: &str) -> Vec<IpAddr> {
+    if host.is_empty() {
+        return Vec::new();
+    }
+    lookups::resolve(host).unwrap_or_else(|error| {
+        log::warning(&format!(
+            "bind-source-addr has no effect, because '{host}' cannot be resolved: {error}"
+        ));
+        Vec::new()
+    })
+}
+
 /// Begins a connection. The socket is writable when it is established or has failed.
 fn begin_to_connect(address: SocketAddr, bind: Option<IpAddr>) -> io::Result<TcpStream> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
-    if let Some(ip) = bind.filter(|ip| ip.is_ipv4() == address.is_ipv4()) {
+    if let Some(ip) = bind {
         socket.bind(&SockAddr::from(SocketAddr::new(ip, 0)))?;
     }
     match socket.connect(&SockAddr::from(address)) {

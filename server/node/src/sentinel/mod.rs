@@ -12,6 +12,7 @@
 //! twice. If the disk fails, the Sentinel continues, as in Redis, and tries again each second.
 
 mod links;
+mod lookups;
 mod replies;
 mod scripts;
 
@@ -23,9 +24,9 @@ use crate::config::{Config, Settings, replace_file, rewritten, strerror};
 use crate::data::Dataset;
 use crate::os::tls::Tls;
 use crate::os::{clock, log, random};
-use ::sentinel::{Action, Conf, Cx, Hosts, LogLevel, Machine, Timing};
+use ::sentinel::{Action, Address, Conf, Cx, Event, Hosts, LogLevel, Machine, Timing};
 use links::{Inbox, Input};
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use scripts::Scripts;
 use std::fs::File;
 use std::io::{self, Write};
@@ -33,9 +34,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 
 /// The pause after a save that has failed.
 const SAVE_AGAIN_MS: i64 = 1000;
+/// How long the question of another Sentinel waits for the lookup of a name. Other clients wait, too.
+const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
 pub struct Sentinel {
     data: Arc<Dataset>,
@@ -43,6 +47,7 @@ pub struct Sentinel {
     tls: Arc<Tls>,
     file: PathBuf,
     core: Mutex<Core>,
+    lookup_ended: Condvar,
     inbox: Inbox,
     /// The other end of the inbox, until the thread starts.
     thread_end: Mutex<Option<Receiver<Input>>>,
@@ -96,7 +101,8 @@ impl Sentinel {
             saved_ms: steady_ms,
         };
         let thread_end = Mutex::new(Some(thread_end));
-        Ok(Sentinel { data, acl, tls, file, core: Mutex::new(core), inbox: Inbox::new(inputs), thread_end })
+        let (core, lookup_ended, inbox) = (Mutex::new(core), Condvar::new(), Inbox::new(inputs));
+        Ok(Sentinel { data, acl, tls, file, core, lookup_ended, inbox, thread_end })
     }
 
     /// Carries out the first actions, and returns those that concern sockets.
@@ -138,9 +144,37 @@ impl Sentinel {
         (result, self.perform(core, out))
     }
 
-    /// Stores the IP address of a host name.
-    fn resolved(&self, host: &str, ip: &IpAddr) {
-        self.core.lock().hosts.resolved(host, ip.to_string());
+    /// Stores the IP addresses of a host name. Returns the one to connect to.
+    fn resolved(&self, name: &str, ips: Vec<IpAddr>) -> Option<IpAddr> {
+        let mut core = self.core.lock();
+        let old = core.hosts.ip(name);
+        core.hosts.resolved(name, ips);
+        let ip = core.hosts.ip(name);
+        drop(core);
+        self.lookup_ended.notify_all();
+        if old.is_none() && ip.is_some() {
+            self.call(|machine, cx| machine.step(cx, Event::NameResolved));
+        }
+        ip
+    }
+
+    /// Looks the host of an address up if it is a name that is not known, and waits a moment for the result.
+    pub fn await_lookup(&self, address: &Address) {
+        let mut core = self.core.lock();
+        let is_allowed = core.machine.options().resolve_hostnames && address.is_well_formed();
+        if is_allowed && core.hosts.ip(&address.host).is_none() {
+            self.inbox.send(Input::Action(Action::Resolve { name: address.host.clone() }));
+            let is_unknown = |core: &mut Core| core.hosts.ip(&address.host).is_none();
+            self.lookup_ended.wait_while_for(&mut core, is_unknown, LOOKUP_WAIT);
+        }
+    }
+
+    /// Returns whether a host can be monitored: it is an IP address, or a name that has one. Waits for the lookup.
+    pub fn accepts_host(&self, address: &Address) -> bool {
+        let is_allowed = self.core.lock().machine.options().resolve_hostnames && address.is_well_formed();
+        let resolves =
+            || lookups::resolve(&address.host).is_ok_and(|ips| self.resolved(&address.host, ips).is_some());
+        !address.has_name() || is_allowed && resolves()
     }
 
     /// SENTINEL DEBUG.
@@ -157,11 +191,12 @@ impl Sentinel {
         for action in actions {
             match action {
                 Action::SaveConfig => {}
-                Action::Connect { .. } | Action::Send { .. } | Action::Close { .. } => {
-                    for_sockets.push(action)
-                }
+                Action::Connect { .. }
+                | Action::Send { .. }
+                | Action::Close { .. }
+                | Action::Resolve { .. } => for_sockets.push(action),
                 Action::Emit { level, channel, text } => self.emit(level, channel, &text),
-                Action::Log { level, text } => log::line(log_level(level), &text),
+                Action::Log { level, text } => log_line(level, &text),
                 Action::RunScript { path, args } => core.scripts.push(path, args),
                 Action::Crash => std::process::exit(99),
             }
@@ -171,9 +206,9 @@ impl Sentinel {
 
     /// Logs an event and publishes it.
     fn emit(&self, level: LogLevel, channel: &str, text: &str) {
-        log::line(log_level(level), &format!("{channel} {text}"));
+        log_line(level, &format!("{channel} {text}"));
         if level != LogLevel::Debug {
-            self.data.publish(false, channel.as_bytes(), text.as_bytes());
+            self.data.publish(false, channel.as_bytes(), &bytes_of(text));
         }
     }
 
@@ -251,11 +286,13 @@ fn port(settings: &Settings) -> u16 {
     }
 }
 
-fn log_level(level: LogLevel) -> log::Level {
-    match level {
+/// Writes one line to the log, also if the name of a master contains line ends.
+fn log_line(level: LogLevel, text: &str) {
+    let level = match level {
         LogLevel::Debug => log::Level::Debug,
         LogLevel::Verbose => log::Level::Verbose,
         LogLevel::Notice => log::Level::Notice,
         LogLevel::Warning => log::Level::Warning,
-    }
+    };
+    log::line(level, &text.replace(['\r', '\n'], " "));
 }

@@ -1,5 +1,6 @@
 //! Reads the replies of instances.
 
+use crate::config::bytes::text_of;
 use protocol::number::parse_i64;
 use sentinel::Reply;
 
@@ -29,15 +30,15 @@ impl Reader<'_> {
         let Some(line) = self.line()? else { return Ok(None) };
         let (kind, rest) = line.split_first().ok_or(Invalid)?;
         Ok(Some(match kind {
-            b'+' => Reply::Status(text(rest)),
-            b'-' => Reply::Error(text(rest)),
+            b'+' => Reply::Status(text_of(rest)),
+            b'-' => Reply::Error(text_of(rest)),
             b':' => Reply::Integer(parse_i64(rest).ok_or(Invalid)?),
             b'$' => match length(rest, TEXT_BYTES_MAX)? {
                 None => Reply::Null,
                 Some(len) => {
                     let Some(body) = self.bytes.get(self.at..self.at + len + 2) else { return Ok(None) };
                     self.at += len + 2;
-                    Reply::Text(text(body.strip_suffix(b"\r\n").ok_or(Invalid)?))
+                    Reply::Text(text_of(body.strip_suffix(b"\r\n").ok_or(Invalid)?))
                 }
             },
             b'*' if depth < DEPTH_MAX => match length(rest, ARRAY_LEN_MAX)? {
@@ -64,10 +65,6 @@ impl Reader<'_> {
         self.at += len + 1;
         rest[..len].strip_suffix(b"\r").map(Some).ok_or(Invalid)
     }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Reads the length of a text or an array. Returns `None` for -1, which means null.

@@ -2,12 +2,14 @@
 
 use super::Sentinel;
 use super::links::Input;
+use crate::config::bytes::path_of;
 use crate::os::{clock, log};
 use ::sentinel::{LogLevel, PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue, Timing};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::HashMap;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 
@@ -56,7 +58,9 @@ impl Sentinel {
 
     /// Starts a script, and a thread that waits for its end.
     fn start_script(self: &Arc<Self>, path: &str, args: &[String], script: ScriptId) -> std::io::Result<Pid> {
-        let mut child = Command::new(path).args(args).spawn()?;
+        // A name without a slash is a file in the working folder, and not a program in PATH.
+        let program = Path::new(".").join(path_of(path));
+        let mut child = Command::new(program).args(args.iter().map(|arg| path_of(arg))).spawn()?;
         let pid = Pid::from_raw(child.id() as i32);
         let sentinel = self.clone();
         let wait = move || {

@@ -31,6 +31,7 @@ pub fn run(server: &Arc<Server>) {
         server.stats.sample(now_ms);
         server.stats.peak_memory_bytes.fetch_max(node::os::memory::used_bytes(), Ordering::Relaxed);
         server.replication.failover.cron(&server.replication);
+        server.replication.watched().inspect(|watched| watched.cron(&settings));
         server.replication.full_syncs.start_if_due(&server.replication);
         node::disk::saves::start_scheduled_save(&server.disk);
         if now_ms / 1000 != second {

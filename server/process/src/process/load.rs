@@ -24,6 +24,7 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     }
     let _exclusive = server.gate.enter_exclusive();
     server.replication.note_start(position.map(|position| (position.replid, position.offset)));
+    server.replication.watched().inspect(|watched| watched.loaded());
     server.data.loading.set(Loading::No);
     server.cluster.iter().for_each(|cluster| cluster.note_loaded());
     Ok(())

@@ -102,9 +102,15 @@ fn wait_for_cron(server: &Server) -> bool {
 /// Pauses writes, and waits up to `shutdown-timeout` until a replica has taken over, if that is wanted, or until all have
 /// acknowledged the whole log. Returns false if the shutdown is aborted.
 fn wait_for_replicas(server: &Server, how: ShutdownOptions) -> bool {
-    set_leaving(server, true);
     let timeout_ms = if how.now { 0 } else { server.settings().shutdown_timeout_seconds as i64 * 1000 };
     let deadline_ms = clock::steady_ms() + timeout_ms;
+    if let Some(watched) =
+        server.replication.watched().filter(|watched| how.failover && watched.can_hand_over(&server.acl))
+        && !watched.hand_over(deadline_ms, || server.shutdown.is_aborted())
+    {
+        log::warning("The Sentinels have not let a replica take over before the shutdown.");
+    }
+    set_leaving(server, true);
     if let Some(cluster) =
         server.cluster.as_ref().filter(|_| how.failover && server.replication.has_replicas())
     {

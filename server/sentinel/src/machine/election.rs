@@ -3,6 +3,7 @@
 //! `quorum` Sentinels must agree that the master is down. The failover also needs the votes of a majority of all known
 //! Sentinels. Each Sentinel has one vote per epoch and master, and saves it before it sends it.
 
+use super::early::VOTE_BINDS_MS;
 use super::event::{Cx, LogLevel};
 use super::failover::{Failover, FailoverKind, Stage};
 use super::instance::{Master, Vote, Watcher};
@@ -14,11 +15,14 @@ use std::collections::BTreeMap;
 
 /// Failovers start with a random delay, so that Sentinels do not ask for votes at the same time.
 pub(super) const MAX_DELAY_MS: i64 = 1000;
+/// The same after an early election without a winner.
+pub(super) const MAX_EARLY_DELAY_MS: i64 = 200;
 
 impl Master {
     /// Updates ODOWN.
     pub(super) fn check_objectively_down(&mut self, cx: &mut Cx<'_>) {
-        let quorum = self.profile.options.quorum;
+        // Only Sentinels that agree take part in an early election.
+        let quorum = if self.is_overdue { self.profile.options.quorum } else { self.votes_needed() };
         let agree = 1 + self.sentinels.values().filter(|watcher| watcher.says_down).count();
         let is_down = self.server.down.is_down && agree >= quorum;
         if is_down && !self.objectively_down.is_down {
@@ -37,6 +41,9 @@ impl Master {
         let is_candidate = self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::WaitStart);
         let candidate = if is_candidate { shared.my_id.as_str() } else { "*" };
         let has_question = self.server.down.is_down || is_candidate && self.is_coordinated();
+        // The others notice the end of a process at almost the same time.
+        let is_early = !self.is_overdue && self.is_alert(cx.steady_ms);
+        let ask_ms = if is_early && (is_candidate || self.failover.is_none()) { 1 } else { cx.timing.ask_ms };
         let epoch = shared.current_epoch.to_string();
         let port = self.profile.address.port.to_string();
         for (id, watcher) in &mut self.sentinels {
@@ -44,7 +51,7 @@ impl Master {
                 watcher.says_down = false;
                 watcher.vote.leader = None;
             }
-            let is_due = now || watcher.asked_ms.is_none_or(|at_ms| cx.steady_ms - at_ms >= cx.timing.ask_ms);
+            let is_due = now || watcher.asked_ms.is_none_or(|at_ms| cx.steady_ms - at_ms >= ask_ms);
             let Some(Peer { link, .. }) = shared.peers.get_mut(id) else { continue };
             if !has_question || !is_due || !link.is_connected() {
                 continue;
@@ -67,9 +74,18 @@ impl Master {
         shared.save = true;
         let details = format!("{candidate} {epoch}");
         self.profile.emit(cx, LogLevel::Warning, "+vote-for-leader", Subject::Unnamed, &details);
-        if candidate != shared.my_id {
-            // This Sentinel does not start a failover while the other one has time for its own.
-            self.failover_started_ms = Some(cx.steady_ms + cx.rng.i64(0..MAX_DELAY_MS));
+        self.voted_ms = Some(cx.steady_ms);
+        if candidate == shared.my_id {
+            return;
+        }
+        // This Sentinel does not start a failover while the other one has time for its own.
+        let later_ms = cx.steady_ms + cx.rng.i64(0..MAX_DELAY_MS);
+        let is_gone =
+            self.early_reason.is_some() || self.server.link.is_refused() || self.is_alert(cx.steady_ms);
+        if (is_gone || self.server.is_leaving()) && !self.is_overdue {
+            self.next_election_ms = Some(later_ms + VOTE_BINDS_MS);
+        } else {
+            self.failover_started_ms = Some(later_ms);
         }
     }
 
@@ -98,9 +114,24 @@ impl Master {
     }
 
     /// A leader needs the votes of a majority of all known Sentinels, and of at least `quorum`.
-    fn votes_needed(&self) -> usize {
+    pub(super) fn votes_needed(&self) -> usize {
         let voters = self.sentinels.len() + 1;
         (voters / 2 + 1).max(self.profile.options.quorum)
+    }
+
+    /// Returns whether this Sentinel has connections to enough others for an election.
+    pub(super) fn can_elect(&self, shared: &Shared) -> bool {
+        let is_connected =
+            |id: &&SentinelId| shared.peers.get(*id).is_some_and(|peer| peer.link.is_connected());
+        1 + self.sentinels.keys().filter(is_connected).count() >= self.votes_needed()
+    }
+
+    /// Returns whether enough of the Sentinels that have elected this one consider the master as down. Others, such as
+    /// those of Redis, vote for any candidate.
+    pub(super) fn voters_agree(&self, shared: &Shared, epoch: Epoch) -> bool {
+        let vote = Vote { epoch, leader: Some(shared.my_id.clone()) };
+        let others = self.sentinels.values().filter(|watcher| watcher.vote == vote && watcher.says_down);
+        usize::from(self.vote == vote) + others.count() >= self.votes_needed()
     }
 
     /// Returns whether no candidate can win this epoch any more. Sentinels without a connection cannot vote.
@@ -130,26 +161,49 @@ impl Master {
         if self.next_election_ms.is_some_and(|at_ms| cx.steady_ms < at_ms) {
             return false;
         }
-        let pause_ms = 2 * self.profile.options.failover_timeout_ms;
+        if self.lacks_replica && self.best_replica(cx, |replica| self.has_synchronized(cx, replica)).is_some()
+        {
+            self.failover_started_ms = None;
+        }
+        let pause_ms = self.profile.options.failover_timeout_ms.saturating_mul(2);
         if let Some(started_ms) = self.failover_started_ms.filter(|at_ms| cx.steady_ms - at_ms < pause_ms) {
             if self.delay_logged_for_ms != Some(started_ms) {
                 self.delay_logged_for_ms = Some(started_ms);
-                let left_ms = started_ms + pause_ms - cx.steady_ms;
+                let left_ms = pause_ms.saturating_sub(cx.steady_ms - started_ms);
                 let text =
                     format!("Next failover delay: I will not start a failover for {} s", left_ms / 1000);
                 cx.out.push(super::Action::Log { level: LogLevel::Notice, text });
             }
             return false;
         }
-        self.start_failover(cx, shared, FailoverKind::Automatic);
+        let kind = if self.is_overdue { FailoverKind::Automatic } else { FailoverKind::Early };
+        self.start_failover(cx, shared, kind);
+        true
+    }
+
+    /// Starts a coordinated failover if the master is about to shut down, and has asked for one.
+    pub(super) fn start_handover_if_asked(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) -> bool {
+        let is_asked = self.server.is_leaving() && self.server.is_current() && self.failover.is_none();
+        let is_due = self.next_election_ms.is_none_or(|at_ms| cx.steady_ms >= at_ms);
+        if !is_asked || !is_due || self.best_replica(cx, |replica| replica.master_link_up).is_none() {
+            return false;
+        }
+        self.next_election_ms = Some(cx.steady_ms + VOTE_BINDS_MS);
+        self.start_failover(cx, shared, FailoverKind::Coordinated);
         true
     }
 
     pub(super) fn start_failover(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, kind: FailoverKind) {
-        let epoch = shared.current_epoch + 1;
+        let epoch = shared.current_epoch.saturating_add(1);
         shared.adopt_epoch(cx, &self.profile, epoch);
         self.failover = Some(Failover::new(cx.steady_ms, epoch, kind));
         self.profile.warn(cx, "+try-failover", Subject::Master);
-        self.failover_started_ms = Some(cx.steady_ms + cx.rng.i64(0..MAX_DELAY_MS));
+        self.lacks_replica = false;
+        // An early attempt that fails must not delay the failover after `down-after-milliseconds`.
+        let is_early =
+            kind == FailoverKind::Early || kind == FailoverKind::Coordinated && self.server.is_leaving();
+        if !is_early {
+            self.failover_started_ms = Some(cx.steady_ms + cx.rng.i64(0..MAX_DELAY_MS));
+        }
     }
 }

@@ -43,6 +43,8 @@ pub enum Event<'a> {
     /// A message on the channel [`Hello::CHANNEL`](crate::Hello::CHANNEL) has arrived on a subscribed link, or another
     /// Sentinel has sent it with PUBLISH. In the second case, there is no link.
     Hello { link: Option<LinkId>, message: &'a str },
+    /// [`Cx::hosts`] has an IP address for a name that had none.
+    NameResolved,
 }
 
 /// The reply to a command.
@@ -93,6 +95,10 @@ pub enum Action {
     /// Close the link, without an event.
     Close {
         link: LinkId,
+    },
+    /// Look a host name up, unless that has happened a moment ago. See [`Event::NameResolved`].
+    Resolve {
+        name: String,
     },
     /// Write `channel text` to the log. Unless the level is [`LogLevel::Debug`], also publish `text` on `channel`.
     Emit {

@@ -13,7 +13,8 @@
 //! The new master is announced from `ReconfigureReplicas` on, and the failover can no longer be aborted.
 
 use super::Shared;
-use super::election::MAX_DELAY_MS;
+use super::early;
+use super::election::{MAX_DELAY_MS, MAX_EARLY_DELAY_MS};
 use super::event::{Action, Cx, LogLevel};
 use super::instance::{Master, Reconfiguration, Replica, Server};
 use super::link::Expected;
@@ -54,6 +55,8 @@ impl Stage {
 pub(crate) enum FailoverKind {
     /// The master is down.
     Automatic,
+    /// The master has ended, or has returned unfit. See [`early`].
+    Early,
     /// SENTINEL FAILOVER: no votes are needed.
     Forced,
     /// SENTINEL FAILOVER … COORDINATED: the master hands over its role, so no write is lost.
@@ -142,11 +145,25 @@ impl Master {
             // Votes of an earlier epoch can no longer be won. Those of the current one can.
             failover.epoch = shared.current_epoch;
         }
-        let epoch = failover.epoch;
+        let (epoch, kind, since_ms) = (failover.epoch, failover.kind, failover.stage_since_ms);
         let leader = self.find_leader(cx, shared, epoch);
+        if kind == FailoverKind::Early {
+            let is_over = self.early_successor(cx).is_none() || cx.steady_ms - since_ms > early::ELECTION_MS;
+            if is_over || self.is_vote_split(shared, epoch) {
+                let delay_ms = cx.rng.i64(0..MAX_EARLY_DELAY_MS);
+                let has_winner = leader.is_some_and(|leader| leader != shared.my_id);
+                let pause_ms = if has_winner { early::VOTE_BINDS_MS } else { 0 };
+                self.next_election_ms = self.next_election_ms.max(Some(cx.steady_ms + pause_ms + delay_ms));
+                return self.abort_failover(cx, "-failover-abort-not-elected");
+            }
+            if !self.voters_agree(shared, epoch) {
+                return;
+            }
+        }
         if leader.as_ref() != Some(&shared.my_id) && !is_forced {
             let timeout_ms = cx.timing.election_ms.min(self.profile.options.failover_timeout_ms);
-            let is_late = self.failover_started_ms.is_some_and(|at_ms| cx.steady_ms - at_ms > timeout_ms);
+            let is_late =
+                cx.steady_ms - self.failover_started_ms.unwrap_or(since_ms).max(since_ms) > timeout_ms;
             let has_no_winner = leader.is_none() && (is_late || self.is_vote_split(shared, epoch));
             if has_no_winner {
                 // No Sentinel performs a failover now, so the next election need not wait for its end.
@@ -170,8 +187,11 @@ impl Master {
         if may_wait && failover.kind == FailoverKind::Automatic && self.awaits_final_offsets() {
             return;
         }
-        let Some(address) = self.best_replica(cx).cloned() else {
-            if !may_wait {
+        let kind = failover.kind;
+        let Some(address) = self.successor(cx, kind).cloned() else {
+            if !may_wait || kind == FailoverKind::Early {
+                self.lacks_replica = true;
+                self.explain_lack_of_replica(cx);
                 self.restore_master(cx);
                 self.abort_failover(cx, "-failover-abort-no-good-slave");
             }
@@ -180,6 +200,33 @@ impl Master {
         self.profile.warn(cx, "+selected-slave", Subject::Replica(&address));
         self.profile.notice(cx, "+failover-state-send-slaveof-noone", Subject::Replica(&address));
         self.enter(cx, Stage::SendReplicaofNoOne(address));
+    }
+
+    /// Returns the replica to promote.
+    fn successor(&self, cx: &Cx<'_>, kind: FailoverKind) -> Option<&Address> {
+        let early = || self.early_successor(cx).map(|(_, address)| address);
+        if kind == FailoverKind::Early {
+            return early();
+        }
+        if kind == FailoverKind::Coordinated {
+            return self.best_replica(cx, |replica| replica.master_link_up);
+        }
+        let synchronized =
+            early().or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
+        // Only an operator can give up the data of a master that does not return.
+        let is_given_up = kind == FailoverKind::Forced && self.server.down.is_down;
+        synchronized.or_else(|| self.best_replica(cx, |_| is_given_up))
+    }
+
+    fn explain_lack_of_replica(&self, cx: &mut Cx<'_>) {
+        if let Some(address) = self.best_replica(cx, |replica| !self.has_synchronized(cx, replica)) {
+            let name = &self.profile.name;
+            let text = format!(
+                "The replica {address} has not synchronized with {name}, so it is not promoted. If the master is lost for \
+                 good, SENTINEL FAILOVER {name} promotes a replica without the master's data"
+            );
+            cx.out.push(Action::Log { level: LogLevel::Warning, text });
+        }
     }
 
     /// Makes the master a master again if it answers, but was restarted as a replica. This is the last resort if no replica
@@ -203,31 +250,6 @@ impl Master {
             let is_reachable = !server.down.is_down && server.link.is_connected();
             is_reachable && server.info_ms.is_none_or(|at_ms| at_ms <= failed_ms)
         })
-    }
-
-    /// Returns the replica that should become the master: the one with the lowest priority value, then the one with the
-    /// most data, then the one with the smallest run ID. Replicas that are down, or whose data is too old, are excluded.
-    pub(super) fn best_replica(&self, cx: &Cx<'_>) -> Option<&Address> {
-        let (now_ms, timing) = (cx.steady_ms, cx.timing);
-        let down = &self.server.down;
-        let down_ms = down.last_ms.filter(|_| down.is_down).map_or(0, |since_ms| now_ms - since_ms);
-        let max_link_down_ms = down_ms + 10 * self.profile.options.down_after_ms;
-        let max_info_age_ms = if down.is_down { 5 * timing.ping_ms } else { 3 * timing.info_ms };
-        let is_suitable = |replica: &Replica| {
-            let server = &replica.server;
-            !server.down.is_down
-                && server.link.is_connected()
-                && now_ms - server.link.available_ms <= 5 * timing.ping_ms
-                && replica.priority != 0
-                && server.info_ms.is_some_and(|at_ms| now_ms - at_ms <= max_info_age_ms)
-                && replica.master_link_down_ms <= max_link_down_ms
-        };
-        let rank = |replica: &Replica| {
-            let run_id = replica.server.run_id.clone();
-            (replica.priority, std::cmp::Reverse(replica.offset), run_id.is_none(), run_id)
-        };
-        let suitable = self.replicas.iter().filter(|(_, replica)| is_suitable(replica));
-        suitable.min_by_key(|(_, replica)| rank(replica)).map(|(address, _)| address)
     }
 
     fn promote(&mut self, cx: &mut Cx<'_>, address: Address) {
@@ -287,6 +309,7 @@ impl Master {
         }
         self.profile.run_reconfig_script(cx, "leader", &self.profile.address, address);
         self.announce_soon();
+        self.contact_instances(cx, shared);
     }
 
     /// Points the replicas to the new master, `parallel-syncs` at a time.

@@ -13,14 +13,21 @@ pub struct SimulatedFailures {
     pub after_promotion: bool,
 }
 
+/// `resolve-hostnames` cannot be switched off, because a master has a name and no IP address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UnresolvedMaster;
+
 impl Machine {
     pub fn options(&self) -> &GlobalOptions {
         &self.shared.options
     }
 
     /// SENTINEL CONFIG SET. Connections to other Sentinels are opened again if the user or the password has changed.
-    pub fn set_options(&mut self, cx: &mut Cx<'_>, options: GlobalOptions) {
+    pub fn set_options(&mut self, cx: &mut Cx<'_>, options: GlobalOptions) -> Result<(), UnresolvedMaster> {
         let start = cx.out.len();
+        if !options.resolve_hostnames && !self.replace_names(cx) {
+            return Err(UnresolvedMaster);
+        }
         let credentials =
             |options: &GlobalOptions| (options.sentinel_user.clone(), options.sentinel_pass.clone());
         let has_new_credentials = credentials(&options) != credentials(&self.shared.options);
@@ -30,6 +37,7 @@ impl Machine {
             self.shared.peers.values_mut().for_each(|peer| peer.link.close(cx));
         }
         self.finish_call(cx, start);
+        Ok(())
     }
 
     /// SENTINEL FLUSHCONFIG.

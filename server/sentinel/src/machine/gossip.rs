@@ -17,11 +17,21 @@ impl Machine {
         if hello.id == self.shared.my_id || !self.masters.contains_key(&hello.master_name) {
             return;
         }
+        let [knows_sentinel, knows_master] =
+            [&hello.sentinel, &hello.master].map(|at| self.shared.knows_host(cx, at));
+        let is_news = self.masters[&hello.master_name].config_epoch < hello.config_epoch;
+        let is_peer = self.shared.peers.get(&hello.id).is_some_and(|peer| peer.address == hello.sentinel);
+        if !knows_sentinel && !is_peer || is_news && !knows_master {
+            return self.postpone(hello);
+        }
         if !self.meet(cx, hello) {
             return;
         }
+        self.shared
+            .unresolved_hellos
+            .retain(|other| other.id != hello.id || other.master_name != hello.master_name);
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return };
-        self.shared.adopt_epoch(cx, &master.profile, hello.current_epoch);
+        self.shared.adopt_epoch(cx, &master.profile, hello.current_epoch.max(hello.config_epoch));
         if let Some(watcher) = master.sentinels.get_mut(&hello.id) {
             watcher.hello_ms = cx.steady_ms;
         }
@@ -33,6 +43,8 @@ impl Machine {
                 master.profile.warn(cx, "+config-update-from", sender);
                 // The replica may be known by another name.
                 let known = master.replicas.keys().find(|known| cx.hosts.are_same(known, &hello.master));
+                let known = known
+                    .or(Some(&master.profile.address).filter(|old| cx.hosts.are_same(old, &hello.master)));
                 let new = known.unwrap_or(&hello.master).clone();
                 let old = master.switch_to(cx, &mut self.shared, new.clone());
                 master.profile.run_reconfig_script(cx, "observer", &old, &new);
@@ -40,6 +52,16 @@ impl Machine {
                 master.abort_outdated_failover(cx);
             }
         }
+    }
+
+    /// Keeps a hello message until its names are resolved.
+    fn postpone(&mut self, hello: &Hello) {
+        let waiting = &mut self.shared.unresolved_hellos;
+        waiting.retain(|other| other.id != hello.id || other.master_name != hello.master_name);
+        if waiting.len() == MAX_SENTINELS {
+            waiting.remove(0);
+        }
+        waiting.push(hello.clone());
     }
 
     /// Adds the sender of a hello message, or updates its address. Returns false if there are too many Sentinels.
@@ -130,16 +152,23 @@ impl Master {
         let (from, to) = (cx.hosts.shown(&old.host), cx.hosts.shown(&new.host));
         let details = format!("{} {from} {} {to} {}", self.profile.name, old.port, new.port);
         self.profile.emit(cx, LogLevel::Warning, "+switch-master", Subject::Unnamed, &details);
-        let mut replicas: Vec<Address> =
-            self.replicas.keys().filter(|address| **address != new).cloned().collect();
+        let now_ms = cx.steady_ms;
+        let mut replicas = Vec::new();
+        for (address, old) in self.replicas.iter().filter(|(address, _)| **address != new) {
+            let mut replica = Replica { synced_ms: old.synced_ms, ..Replica::new(now_ms) };
+            replica.is_former_master = old.is_former_master;
+            replica.server.run_id.clone_from(&old.server.run_id);
+            replicas.push((address.clone(), replica));
+        }
         if monitored != new {
-            replicas.push(monitored);
+            replicas.push((monitored, Replica { is_former_master: true, ..Replica::new(now_ms) }));
         }
         self.reset(cx);
         self.profile.address = new;
-        for address in replicas {
+        self.voted_ms = self.voted_ms.filter(|_| self.vote.epoch > self.config_epoch);
+        for (address, replica) in replicas {
             self.profile.notice(cx, "+slave", Subject::Replica(&address));
-            self.replicas.insert(address, Replica::new(cx.steady_ms));
+            self.replicas.insert(address, replica);
         }
         shared.save = true;
         old
@@ -155,6 +184,11 @@ impl Master {
         self.server = Server::new(cx.steady_ms, Role::Master);
         self.objectively_down = Default::default();
         self.restarted_ms = None;
+        self.run = None;
+        self.histories = Default::default();
+        self.early_reason = None;
+        self.is_overdue = false;
+        self.lacks_replica = false;
         self.vote.leader = None;
         self.failover = None;
         self.failover_started_ms = None;

@@ -1,11 +1,14 @@
 //! What a Sentinel knows about masters, replicas and other Sentinels.
 
+use super::early::{Reason, Run};
 use super::event::{Cx, LogLevel};
 use super::failover::Failover;
 use super::link::Link;
 use super::profile::{Profile, Subject};
+use super::selection::Histories;
 use crate::address::Address;
 use crate::info::{Info, Role};
+use crate::notice::{Notice, RoleState};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
 
@@ -35,12 +38,19 @@ pub(super) struct Server {
     /// The role that the server reported, and since when. Until the first INFO, it is the expected one.
     pub role: Option<Role>,
     pub role_since_ms: i64,
+    /// When the server was first seen with its run ID, and with its data loaded.
+    pub new_run_ms: Option<i64>,
     pub info_ms: Option<i64>,
-    /// The last reply to INFO.
+    /// The last reply to INFO. Its watch state is also that of later replies to notices.
+    pub info: Info,
     pub info_text: Option<String>,
     pub info_requested_ms: Option<i64>,
     /// When the last hello message was published there. `None` means as soon as possible.
     pub published_ms: Option<i64>,
+    /// The last notice on the present connection, and when it was sent.
+    pub notice: Option<(Notice, i64)>,
+    /// INFO has arrived on the present connection.
+    pub has_info_of_link: bool,
     /// SDOWN: this Sentinel considers it as down.
     pub down: Down,
     /// SCRIPT KILL was sent since the server is down.
@@ -54,16 +64,40 @@ impl Server {
             run_id: None,
             role: Some(role),
             role_since_ms: now_ms,
+            new_run_ms: None,
             info_ms: None,
+            info: Info::default(),
             info_text: None,
             info_requested_ms: None,
             published_ms: Some(now_ms),
+            notice: None,
+            has_info_of_link: false,
             down: Down::default(),
             script_killed: false,
         }
     }
 
-    /// Stores the run ID and the role. Returns whether the server has restarted.
+    /// Returns whether `info` is that of the process that runs now.
+    pub fn is_current(&self) -> bool {
+        self.has_info_of_link && self.link.is_connected()
+    }
+
+    /// Returns whether the server has started as a master a moment ago, and does not know yet whether it is one.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.info.watch_state.is_some_and(|state| state.role != RoleState::Settled)
+    }
+
+    /// Returns whether the server is a master that asks for a successor.
+    pub fn is_leaving(&self) -> bool {
+        self.role == Some(Role::Master) && self.info.watch_state.is_some_and(|state| state.is_leaving)
+    }
+
+    /// Returns whether this is the other server, under another address.
+    pub fn is_same_process(&self, other: &Server) -> bool {
+        self.run_id.is_some() && self.run_id == other.run_id
+    }
+
+    /// Stores a reply to INFO. Returns whether the server has restarted.
     pub fn update(
         &mut self,
         cx: &mut Cx<'_>,
@@ -73,6 +107,11 @@ impl Server {
         info: &Info,
     ) -> bool {
         self.info_ms = Some(cx.steady_ms);
+        self.has_info_of_link = true;
+        if self.run_id != info.run_id || self.info.is_loading {
+            self.new_run_ms = Some(cx.steady_ms);
+        }
+        self.info = info.clone();
         let restarted = self.run_id.is_some() && info.run_id.is_some() && self.run_id != info.run_id;
         if restarted {
             profile.notice(cx, "+reboot", subject);
@@ -116,6 +155,10 @@ pub(super) struct Replica {
     pub reported_master_since_ms: i64,
     pub master_link_up: bool,
     pub master_link_down_ms: i64,
+    /// When the replica was last seen in sync. `None` if it never was, or has lost its data since.
+    pub synced_ms: Option<i64>,
+    /// It was the master before the present one.
+    pub is_former_master: bool,
     pub reconfiguration: Reconfiguration,
 }
 
@@ -130,8 +173,16 @@ impl Replica {
             reported_master_since_ms: now_ms,
             master_link_up: false,
             master_link_down_ms: 0,
+            synced_ms: None,
+            is_former_master: false,
             reconfiguration: Reconfiguration::NotStarted,
         }
+    }
+
+    /// Returns whether the server reports that it is a replica of this master.
+    pub fn follows(&self, cx: &Cx<'_>, master: &Address) -> bool {
+        let is_master = |reported: &Address| cx.hosts.are_same(reported, master);
+        self.server.role == Some(Role::Replica) && self.reported_master.as_ref().is_some_and(is_master)
     }
 }
 
@@ -183,11 +234,17 @@ pub(super) struct Master {
     pub config_epoch: Epoch,
     /// The last vote of this Sentinel.
     pub vote: Vote,
+    pub voted_ms: Option<i64>,
     pub server: Server,
     /// ODOWN: enough Sentinels agree that the master is down.
     pub objectively_down: Down,
     /// When the master was restarted, until it serves commands again.
     pub restarted_ms: Option<i64>,
+    pub run: Option<Run>,
+    pub histories: Histories,
+    pub early_reason: Option<Reason>,
+    /// The master is down by the rules of Redis. Until then, only an early failover is allowed.
+    pub is_overdue: bool,
     pub replicas: BTreeMap<Address, Replica>,
     pub sentinels: BTreeMap<SentinelId, Watcher>,
     /// The log says that there are too many Sentinels.
@@ -197,6 +254,8 @@ pub(super) struct Master {
     pub failover_started_ms: Option<i64>,
     /// When the next election may begin, after one without a winner.
     pub next_election_ms: Option<i64>,
+    /// The last failover has ended because no replica was suitable. The next one begins as soon as one is.
+    pub lacks_replica: bool,
     /// The value of `failover_started_ms` for which the log names the time of the next failover.
     pub delay_logged_for_ms: Option<i64>,
 }

@@ -6,13 +6,14 @@ use std::collections::VecDeque;
 
 /// Redis connects again at most once in this time.
 pub(super) const RECONNECT_MS: i64 = 1000;
-/// After a refusal, this is the time until the next attempt, for the first [`QUICK_ATTEMPTS_MS`].
-const RECONNECT_AFTER_REFUSAL_MS: i64 = 100;
-const QUICK_ATTEMPTS_MS: i64 = 2000;
+/// After a refusal, this is the time until the next attempt, for the first [`QUICK_ATTEMPTS_MS`]. A master that returns waits
+/// for its Sentinels, or accepts writes that are lost.
+const RECONNECT_AFTER_REFUSAL_MS: i64 = 50;
+const QUICK_ATTEMPTS_MS: i64 = 30_000;
 /// A process has crashed if its host refuses this many successive connections over this time. A single refusal can have
 /// other causes, such as a full accept queue.
 const CRASH_REFUSALS: u32 = 3;
-const CRASH_REFUSED_MS: i64 = 500;
+const CRASH_REFUSED_MS: i64 = 200;
 /// No periodic commands are sent while this number of replies is missing.
 const MAX_PENDING: usize = 100;
 
@@ -24,6 +25,8 @@ pub(super) enum Expected {
     Subscribed,
     Ping,
     Info,
+    /// The reply to a [`Notice`](crate::Notice).
+    WatchState,
     /// The reply to the transaction with FAILOVER.
     Handover,
     /// The reply to SENTINEL IS-MASTER-DOWN-BY-ADDR about the master with this name.
@@ -44,6 +47,7 @@ pub(super) struct Connection {
 struct Refusals {
     count: u32,
     since_ms: i64,
+    last_ms: i64,
 }
 
 #[derive(Debug)]
@@ -61,8 +65,8 @@ pub(super) struct Link {
     pinged_ms: Option<i64>,
     /// The last reply to PING, valid or not.
     ponged_ms: i64,
-    /// The instance has answered a PING since the link was created.
-    was_available: bool,
+    /// When the last established connection for commands ended.
+    pub lost_ms: Option<i64>,
     /// The refusals since the last connection was established.
     refusals: Option<Refusals>,
 }
@@ -79,7 +83,7 @@ impl Link {
             unanswered_since_ms: Some(now_ms),
             pinged_ms: None,
             ponged_ms: now_ms,
-            was_available: false,
+            lost_ms: None,
             refusals: None,
         }
     }
@@ -103,7 +107,7 @@ impl Link {
     pub fn reconnect(&mut self, cx: &mut Cx<'_>, address: &Address, mut new_id: impl FnMut() -> LinkId) {
         let complete = self.commands.is_some() && (self.subscription.is_some() || !self.subscribes);
         let refused_lately = |refusals: &Refusals| cx.steady_ms - refusals.since_ms < QUICK_ATTEMPTS_MS;
-        let is_quick = self.was_available && self.refusals.as_ref().is_some_and(refused_lately);
+        let is_quick = self.subscribes && self.refusals.as_ref().is_some_and(refused_lately);
         let pause_ms = if is_quick { RECONNECT_AFTER_REFUSAL_MS } else { RECONNECT_MS };
         let too_early = self.attempted_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < pause_ms);
         if complete || too_early || address.port == 0 {
@@ -157,14 +161,18 @@ impl Link {
     }
 
     /// Forgets a connection that has ended.
-    pub fn lost(&mut self, id: LinkId) {
-        self.commands.take_if(|connection| connection.id == id);
+    pub fn lost(&mut self, id: LinkId, now_ms: i64) {
+        if self.commands.take_if(|connection| connection.id == id).is_some_and(|lost| lost.is_up) {
+            self.lost_ms = Some(now_ms);
+        }
         self.subscription.take_if(|connection| connection.id == id);
     }
 
     /// Notes that the host has refused a connection.
     pub fn refused(&mut self, now_ms: i64) {
-        self.refusals.get_or_insert(Refusals { count: 0, since_ms: now_ms }).count += 1;
+        let refusals = self.refusals.get_or_insert(Refusals { count: 0, since_ms: now_ms, last_ms: now_ms });
+        refusals.count = refusals.count.saturating_add(1);
+        refusals.last_ms = now_ms;
     }
 
     /// Notes that a connection was established.
@@ -172,10 +180,15 @@ impl Link {
         self.refusals = None;
     }
 
-    /// Returns whether the process has crashed. A process that has never answered may not have been started yet.
-    pub fn has_crashed(&self, now_ms: i64) -> bool {
-        let is_proof = |r: &Refusals| r.count >= CRASH_REFUSALS && now_ms - r.since_ms >= CRASH_REFUSED_MS;
-        self.was_available && self.refusals.as_ref().is_some_and(is_proof)
+    /// Returns whether the host refuses connections.
+    pub fn is_refused(&self) -> bool {
+        self.refusals.is_some()
+    }
+
+    /// Returns whether the process has ended.
+    pub fn has_crashed(&self) -> bool {
+        let is_proof = |r: &Refusals| r.count >= CRASH_REFUSALS && r.last_ms - r.since_ms >= CRASH_REFUSED_MS;
+        self.refusals.as_ref().is_some_and(is_proof)
     }
 
     /// Sends a command. Returns false if there is no connection.
@@ -233,7 +246,6 @@ impl Link {
         self.ponged_ms = now_ms;
         if valid {
             self.available_ms = now_ms;
-            self.was_available = true;
             self.unanswered_since_ms = None;
         }
     }

@@ -16,10 +16,11 @@
 //!       ▲ ◀──────────────── valid reply ────────────────┘ ▲ ◀── fewer agree ────────────┘
 //! ```
 //!
-//! [`failover`](self::failover) shows the states of a failover.
+//! [`failover`](self::failover) shows the states of a failover, and [`early`](self::early) says when a master is down sooner.
 //!
 //! **Invariant:** the same events in the same order cause the same actions.
 
+mod early;
 mod election;
 mod event;
 mod failover;
@@ -28,22 +29,25 @@ mod gossip;
 mod instance;
 mod link;
 mod monitor;
+mod names;
 mod operator;
 mod profile;
 mod report;
+mod selection;
 mod set;
 #[cfg(test)]
 mod tests;
 mod views;
 
 pub use event::{Action, Cx, Event, LinkId, LogLevel, Purpose, Reply};
-pub use global::SimulatedFailures;
+pub use global::{SimulatedFailures, UnresolvedMaster};
 pub use operator::{CommandError, Opinion};
 pub use set::SetError;
 pub use views::{CachedInfo, Fields, QuorumCheck};
 
 use crate::address::Address;
 use crate::hello::Hello;
+use crate::notice::WatchState;
 use crate::settings::{Conf, Epoch, GlobalOptions, MasterConf, SentinelId};
 use instance::{Master, Replica, Server, Vote, Watcher};
 use link::Link;
@@ -68,6 +72,8 @@ struct Shared {
     /// The other Sentinels. All masters that one monitors share its connection.
     peers: BTreeMap<SentinelId, Peer>,
     links: LinkTable,
+    /// Hello messages that wait for the lookup of a name.
+    unresolved_hellos: Vec<Hello>,
     tilt: Tilt,
     simulated: SimulatedFailures,
     /// The current call must return [`Action::SaveConfig`].
@@ -126,6 +132,7 @@ impl Machine {
             options: conf.options,
             peers: BTreeMap::new(),
             links: LinkTable::default(),
+            unresolved_hellos: Vec::new(),
             tilt: Tilt::default(),
             simulated: SimulatedFailures::default(),
             save,
@@ -151,12 +158,19 @@ impl Machine {
             server: Server::new(now_ms, crate::Role::Master),
             objectively_down: Default::default(),
             restarted_ms: None,
+            run: None,
+            histories: Default::default(),
+            early_reason: None,
+            is_overdue: false,
+            // The vote may have been given a moment before the restart.
+            voted_ms: (conf.leader_epoch > conf.config_epoch).then_some(now_ms),
             replicas: conf.replicas.into_iter().map(|address| (address, Replica::new(now_ms))).collect(),
             sentinels: conf.sentinels.into_keys().map(|id| (id, Watcher::new(now_ms))).collect(),
             is_full: false,
             failover: None,
             failover_started_ms: None,
             next_election_ms: None,
+            lacks_replica: false,
             delay_logged_for_ms: None,
         };
         let quorum = format!("quorum {}", master.profile.options.quorum);
@@ -173,7 +187,7 @@ impl Machine {
             Event::LinkDown { link } | Event::ConnectRefused { link } => {
                 let refused = matches!(event, Event::ConnectRefused { .. });
                 if let Some(instance) = self.link_mut(link) {
-                    instance.lost(link);
+                    instance.lost(link, cx.steady_ms);
                     if refused {
                         instance.refused(cx.steady_ms);
                     }
@@ -187,8 +201,11 @@ impl Machine {
                 }
                 if let Some(hello) = Hello::parse(message) {
                     self.process_hello(cx, &hello);
+                } else if let (Some(link), Some(_)) = (link, WatchState::parse(message)) {
+                    self.refresh_master(cx, link);
                 }
             }
+            Event::NameResolved => self.name_resolved(cx),
         }
         self.finish_call(cx, start);
     }

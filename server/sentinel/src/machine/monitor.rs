@@ -1,7 +1,7 @@
 //! The periodic work: connections, PING, INFO, hello messages, and whether instances are down.
 
 use super::event::{Action, Cx, LinkId, LogLevel, Purpose};
-use super::failover::Failover;
+use super::failover::{Failover, Stage};
 use super::instance::{Master, Server};
 use super::link::{Expected, Link};
 use super::profile::{Profile, Subject};
@@ -9,18 +9,21 @@ use super::{Machine, Owner, Peer, Shared};
 use crate::address::Address;
 use crate::hello::Hello;
 use crate::info::Role;
+use crate::notice::{Notice, Verdict};
 use crate::settings::{Epoch, GlobalOptions, MasterOptions};
 
 /// How often INFO is requested while the reply matters for a failover.
 const URGENT_INFO_MS: i64 = 1000;
-/// The same for the replica that is becoming the master. No Sentinel announces the new master earlier.
-const PROMOTION_INFO_MS: i64 = 100;
+/// The same while writes wait for the reply: for the replica that is becoming the master, for a server that waits for the
+/// confirmation of its role, and for the replicas of a master that has just ended or started.
+const QUICK_INFO_MS: i64 = 50;
 
 impl Machine {
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.shared.check_clock(cx);
         for master in self.masters.values_mut() {
             master.contact_instances(cx, &mut self.shared);
+            master.send_notices(cx, &self.shared);
             if !self.shared.is_tilted() {
                 master.check_instances(cx, &self.shared);
                 master.act(cx, &mut self.shared);
@@ -37,8 +40,8 @@ impl Machine {
             }
             Owner::Sentinel(_) => None,
         };
-        let words = ["AUTH", "CLIENT", "SUBSCRIBE", "PING"];
-        let [auth, client, subscribe, ping] =
+        let words = ["AUTH", "CLIENT", "SUBSCRIBE", "PING", "INFO"];
+        let [auth, client, subscribe, ping, info] =
             words.map(|word| command(word).unwrap_or_else(|| word.to_owned()));
         let my_id = self.shared.my_id.get(..8).unwrap_or_default().to_owned();
         let Some(link) = self.link_mut(id) else { return };
@@ -59,11 +62,32 @@ impl Machine {
                     link.send(cx, Expected::Ignored, &words);
                 }
                 link.ping(cx, &ping);
+                if let Some(server) = self.server_mut(&owner) {
+                    server.connected(cx, &info);
+                }
             }
             Purpose::Subscription => {
                 first.push(vec![subscribe, Hello::CHANNEL.to_owned()]);
                 link.subscribe(cx, first);
             }
+        }
+    }
+
+    /// Asks the master to which a link belongs for INFO. Any client can publish a message, so only INFO is believed.
+    pub(super) fn refresh_master(&mut self, cx: &mut Cx<'_>, link: LinkId) {
+        let Some(Owner::Master(name)) = self.shared.links.owners.get(&link) else { return };
+        if let Some(master) = self.masters.get_mut(name).filter(|master| !master.server.link.is_congested()) {
+            master.server.request_info(cx, master.profile.options.command("INFO"));
+        }
+    }
+
+    pub(super) fn server_mut(&mut self, owner: &Owner) -> Option<&mut Server> {
+        match owner {
+            Owner::Master(name) => Some(&mut self.masters.get_mut(name)?.server),
+            Owner::Replica(name, address) => {
+                Some(&mut self.masters.get_mut(name)?.replicas.get_mut(address)?.server)
+            }
+            Owner::Sentinel(_) => None,
         }
     }
 
@@ -105,7 +129,10 @@ impl Shared {
 
 impl Master {
     /// Connects to the master, its replicas and the other Sentinels, and sends them what is due.
-    fn contact_instances(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    pub(super) fn contact_instances(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+        let is_selecting =
+            self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::SelectReplica);
+        let is_alert = is_selecting || self.is_alert(cx.steady_ms);
         let Master { profile, server, replicas, sentinels, failover, config_epoch, .. } = self;
         let Shared { links, peers, options, port, my_id, current_epoch, .. } = shared;
         let promoted = failover.as_ref().and_then(Failover::new_master);
@@ -129,10 +156,12 @@ impl Master {
         for (address, replica) in replicas {
             let owner = || Owner::Replica(profile.name.clone(), address.clone());
             replica.server.link.reconnect(cx, address, || links.open(owner()));
-            let info_ms = match () {
-                () if selected == Some(address) => PROMOTION_INFO_MS,
-                () if urgent || replica.master_link_down_ms != 0 => URGENT_INFO_MS,
-                () => info_ms,
+            let info_ms = if selected == Some(address) || is_alert {
+                QUICK_INFO_MS
+            } else if urgent || replica.master_link_down_ms != 0 || !replica.master_link_up {
+                URGENT_INFO_MS
+            } else {
+                info_ms
             };
             replica.server.send_periodic(cx, profile, &hello, info_ms);
         }
@@ -146,20 +175,47 @@ impl Master {
         }
     }
 
+    /// Tells the Balas servers their roles.
+    fn send_notices(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
+        let notice = Notice {
+            sentinel: shared.my_id.clone(),
+            verdict: Verdict::Replica,
+            sentinels: self.sentinels.len() + 1,
+            votes_needed: self.votes_needed(),
+            wants_hold: self.profile.options.crash_detection,
+            wants_guard: self.replicas.values().any(|replica| replica.priority != 0),
+        };
+        let (publish, timing) = (self.profile.options.command("PUBLISH"), cx.timing);
+        if let Some(verdict) = self.verdict(cx, shared) {
+            // The reply contains the offset that a replica must have reached for an early failover. At first, it also
+            // tells when the master has saved its orders.
+            let is_saving = self.is_alert(cx.steady_ms) && !self.allows_early_failover();
+            let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
+            self.server.send_notice(cx, publish, &Notice { verdict, ..notice.clone() }, period_ms);
+        }
+        let promoted = self.failover.as_ref().and_then(Failover::promoted);
+        for (address, replica) in &mut self.replicas {
+            if promoted != Some(address) && !replica.server.is_same_process(&self.server) {
+                replica.server.send_notice(cx, publish, &notice, timing.hello_ms);
+            }
+        }
+    }
+
     /// Decides for each instance whether it is down.
     fn check_instances(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
         let now_ms = cx.steady_ms;
+        self.check_early_reason(cx, shared);
         let Master { profile, server, replicas, sentinels, .. } = self;
         let down_after_ms = profile.options.down_after_ms;
 
         // A master that says that it is a replica is down if it does not change its mind.
         let wrong_role = server.role == Some(Role::Replica)
-            && now_ms - server.role_since_ms > down_after_ms + 2 * cx.timing.info_ms;
+            && now_ms - server.role_since_ms > down_after_ms.saturating_add(2 * cx.timing.info_ms);
         let restart_failed = self.restarted_ms.is_some_and(|at_ms| {
             now_ms - at_ms > profile.options.reboot_down_after_ms && profile.options.reboot_down_after_ms > 0
         });
-        let crashed = profile.options.crash_detection && server.link.has_crashed(now_ms);
-        server.check(cx, profile, Subject::Master, wrong_role || restart_failed || crashed);
+        self.is_overdue = wrong_role || restart_failed || server.link.silence_ms(now_ms) > down_after_ms;
+        server.check(cx, profile, Subject::Master, self.is_overdue || self.early_reason.is_some());
         for (address, replica) in replicas {
             replica.server.check(cx, profile, Subject::Replica(address), false);
         }
@@ -181,7 +237,7 @@ impl Master {
     fn act(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
         self.close_silent_links(cx, shared);
         self.check_objectively_down(cx);
-        let started = self.start_failover_if_needed(cx, shared);
+        let started = self.start_failover_if_needed(cx, shared) || self.start_handover_if_asked(cx, shared);
         if started {
             self.ask_sentinels(cx, shared, true);
         }
@@ -207,6 +263,8 @@ impl Server {
             return;
         }
         let options = &profile.options;
+        let is_waiting = self.is_unconfirmed() && self.info.role == Some(Role::Master);
+        let info_ms = if is_waiting { QUICK_INFO_MS } else { info_ms };
         let is_due =
             |last_ms: Option<i64>, period_ms| last_ms.is_none_or(|at_ms| cx.steady_ms - at_ms > period_ms);
         if is_due(self.info_ms, info_ms) && is_due(self.info_requested_ms, URGENT_INFO_MS.min(info_ms)) {
@@ -214,6 +272,24 @@ impl Server {
         }
         let is_published = hello.publish_if_due(cx, &mut self.link, Some(options), &mut self.published_ms);
         self.link.ping_if_due(cx, options.command("PING"), options.down_after_ms, is_published);
+    }
+
+    /// Asks for INFO on a new connection, because another process may have accepted it.
+    fn connected(&mut self, cx: &mut Cx<'_>, info: &str) {
+        self.has_info_of_link = false;
+        self.notice = None;
+        self.request_info(cx, info);
+    }
+
+    /// Sends a notice to a Balas server, if it differs from the last one or that is older than `period_ms`.
+    fn send_notice(&mut self, cx: &mut Cx<'_>, publish: &str, notice: &Notice, period_ms: i64) {
+        let is_ready = self.is_current() && self.info.watch_state.is_some() && !self.info.is_loading;
+        let period_ms = if self.is_unconfirmed() { period_ms.min(URGENT_INFO_MS) } else { period_ms };
+        let is_known = |(last, at_ms): &(Notice, i64)| last == notice && cx.steady_ms - at_ms < period_ms;
+        if is_ready && !self.link.is_congested() && !self.notice.as_ref().is_some_and(is_known) {
+            self.link.send(cx, Expected::WatchState, &[publish, Hello::CHANNEL, &notice.to_string()]);
+            self.notice = Some((notice.clone(), cx.steady_ms));
+        }
     }
 
     pub fn request_info(&mut self, cx: &mut Cx<'_>, info: &str) {

@@ -5,7 +5,7 @@ use super::event::{Action, Cx, LogLevel};
 use super::failover::FailoverKind;
 use super::profile::Subject;
 use crate::address::Address;
-use crate::settings::{Epoch, MasterConf, SentinelId};
+use crate::settings::{Epoch, MasterConf, SentinelId, is_sentinel_id};
 use std::fmt;
 
 /// The error of a SENTINEL subcommand. `Display` returns the text of Redis, with `ERR ` where Redis adds it.
@@ -57,7 +57,7 @@ impl Machine {
         };
         let is_down = master.is_current_master_down() && !self.shared.is_tilted();
         let mut vote = None;
-        if let Some(candidate) = candidate {
+        if let Some(candidate) = candidate.filter(|candidate| is_sentinel_id(candidate)) {
             master.vote_for(cx, &mut self.shared, epoch, candidate);
             vote = master.vote.leader.clone().map(|leader| (leader, master.vote.epoch));
         }
@@ -78,7 +78,7 @@ impl Machine {
         if master.failover.is_some() {
             return Err(CommandError::FailoverInProgress);
         }
-        if master.best_replica(cx).is_none() {
+        if master.best_replica(cx, |_| true).is_none() {
             return Err(CommandError::NoGoodReplica);
         }
         let text = format!("Executing user requested FAILOVER of '{name}'");

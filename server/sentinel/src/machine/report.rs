@@ -8,6 +8,8 @@ use super::profile::Subject;
 use super::{Action, Machine, Owner, Shared};
 use crate::address::Address;
 use crate::info::{Info, Role};
+use crate::notice::{RoleState, WatchState};
+use crate::settings::is_sentinel_id;
 
 impl Machine {
     pub(super) fn reply(&mut self, cx: &mut Cx<'_>, id: LinkId, reply: Reply) {
@@ -38,6 +40,15 @@ impl Machine {
                     Owner::Sentinel(_) => {}
                 }
             }
+            Expected::WatchState => {
+                let Reply::Text(text) = reply else { return };
+                let Some(server) = self.server_mut(&owner) else { return };
+                // For a replica, the time in the watch state refers to that of INFO.
+                if let (Owner::Master(name), Some(watch_state)) = (&owner, WatchState::parse(&text)) {
+                    server.info.watch_state = Some(watch_state);
+                    self.masters.get_mut(name).into_iter().for_each(|master| master.note_run(cx));
+                }
+            }
             Expected::Handover => {
                 let Owner::Master(name) = &owner else { return };
                 let Some(master) = self.masters.get_mut(name) else { return };
@@ -54,6 +65,9 @@ impl Machine {
                 let Owner::Sentinel(id) = &owner else { return };
                 let Some(master) = self.masters.get_mut(&name) else { return };
                 master.opinion_arrived(cx, id, &reply);
+                if !self.shared.is_tilted() {
+                    master.advance_failover(cx, &mut self.shared);
+                }
             }
         }
     }
@@ -100,9 +114,16 @@ impl Master {
         if restarted && self.profile.options.reboot_down_after_ms > 0 {
             self.restarted_ms = Some(cx.steady_ms);
         }
-        for address in &info.replicas {
-            let is_known = |known: &Address| cx.hosts.are_same(known, address);
-            if !self.replicas.keys().any(is_known) {
+        self.note_run(cx);
+        self.add_replicas(cx, shared);
+    }
+
+    /// Adds the replicas that the master has reported.
+    pub(super) fn add_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+        for address in &self.server.info.replicas {
+            let hosts = cx.hosts;
+            let is_known = |known: &Address| hosts.are_same(known, address);
+            if !self.replicas.keys().any(is_known) && shared.knows_host(cx, address) {
                 self.replicas.insert(address.clone(), Replica::new(cx.steady_ms));
                 self.profile.notice(cx, "+slave", Subject::Replica(address));
                 shared.save = true;
@@ -112,11 +133,16 @@ impl Master {
 
     fn replica_reported(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, address: &Address, text: String) {
         let (now_ms, info) = (cx.steady_ms, &Info::parse(&text));
+        let master = self.current_address().clone();
         let Some(replica) = self.replicas.get_mut(address) else { return };
         replica.server.info_text = Some(text);
         let subject = Subject::Replica(address);
         let old_role = replica.server.role;
         replica.server.update(cx, &self.profile, subject, Role::Replica, info);
+        let is_new_run = replica.server.new_run_ms == Some(now_ms);
+        if is_new_run && !info.has_keys && !info.is_loading {
+            replica.synced_ms = None;
+        }
         replica.master_link_down_ms = info.master_link_down_ms;
         if info.role == Some(Role::Replica) {
             if replica.reported_master != info.master || old_role != info.role {
@@ -127,8 +153,11 @@ impl Master {
             replica.priority = info.replica_priority.unwrap_or(replica.priority);
             replica.offset = info.replica_offset.unwrap_or(replica.offset);
             replica.announced = info.replica_announced.unwrap_or(replica.announced);
+            if info.master_link_up && replica.follows(cx, &master) {
+                replica.synced_ms = Some(now_ms);
+            }
         }
-        if shared.is_tilted() {
+        if shared.is_tilted() || replica.server.is_same_process(&self.server) {
             return;
         }
         match info.role {
@@ -156,8 +185,11 @@ impl Master {
         let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let server = &mut replica.server;
-        let long_enough = now_ms - server.role_since_ms > wrong_role_ms;
-        if !is_promoted && sane && long_enough && server.down.was_up_for(now_ms, wrong_role_ms) {
+        let long_enough =
+            now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
+        // Nobody has promoted it since its start, and a majority of the Sentinels names another master.
+        let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
+        if !is_promoted && sane && (long_enough || is_replaced) {
             let to = self.profile.address.clone();
             if server.send_replicaof(cx, &self.profile, Some(&to)) {
                 self.profile.notice(cx, "+convert-to-slave", Subject::Replica(address));
@@ -171,8 +203,7 @@ impl Master {
         let sane = self.looks_sane(cx);
         let wait_ms = self.profile.options.failover_timeout_ms;
         let Some(replica) = self.replicas.get_mut(address) else { return };
-        let is_right = |reported: &Address| cx.hosts.are_same(reported, &self.profile.address);
-        let wrong = !replica.reported_master.as_ref().is_some_and(is_right);
+        let wrong = !replica.follows(cx, &self.profile.address);
         let long_enough = now_ms - replica.reported_master_since_ms > wait_ms;
         if wrong && sane && long_enough && replica.server.down.was_up_for(now_ms, wait_ms) {
             let to = self.profile.address.clone();
@@ -188,8 +219,7 @@ impl Master {
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let subject = Subject::Replica(address);
         let is_sent = matches!(replica.reconfiguration, Reconfiguration::Sent { .. });
-        let follows = |reported: &Address| cx.hosts.are_same(reported, new_master);
-        if is_sent && replica.reported_master.as_ref().is_some_and(follows) {
+        if is_sent && replica.follows(cx, new_master) {
             replica.reconfiguration = Reconfiguration::InProgress;
             self.profile.notice(cx, "+slave-reconf-inprog", subject);
         }
@@ -206,7 +236,7 @@ impl Master {
         let Some(watcher) = self.sentinels.get_mut(id) else { return };
         watcher.answered_ms = cx.steady_ms;
         watcher.says_down = *down == 1;
-        if leader == "*" {
+        if leader == "*" || !is_sentinel_id(leader) {
             return;
         }
         let vote = Vote { epoch: *epoch as u64, leader: Some(leader.clone()) };

@@ -1,12 +1,17 @@
 //! Tests of one Sentinel. The test answers for all other instances.
 
+mod conf_file;
+mod early;
+mod names;
+
 use super::*;
 use crate::hosts::Hosts;
+use crate::notice::{Notice, Verdict};
 use crate::settings::MasterOptions;
 use crate::timing::Timing;
 use std::collections::{BTreeSet, VecDeque};
 
-const SELF: &str = "5e1f";
+const SELF: &str = "5e1f5e1f5e1f5e1f5e1f5e1f5e1f5e1f5e1f5e1f";
 const MASTER: &str = "10.0.0.1";
 const OLD_REPLICA: &str = "10.0.0.2";
 const NEW_REPLICA: &str = "10.0.0.3";
@@ -15,6 +20,8 @@ const NEW_REPLICA: &str = "10.0.0.3";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Votes {
     ForUs,
+    /// They say that the master is down until they are asked for their votes.
+    ForUsWithoutAgreement,
     ForThemselves,
     None,
 }
@@ -23,6 +30,7 @@ enum Votes {
 struct Bench {
     machine: Machine,
     rng: fastrand::Rng,
+    hosts: Hosts,
     steady_ms: i64,
     unix_ms: i64,
     links: BTreeMap<LinkId, Address>,
@@ -38,6 +46,8 @@ struct Bench {
     events: Vec<String>,
     /// All commands as `host command`, without PING, INFO and PUBLISH.
     commands: Vec<String>,
+    /// The verdicts that were sent to the master.
+    verdicts: Vec<Verdict>,
     saves: usize,
     /// Actions that follow, in this order.
     todo: VecDeque<Action>,
@@ -78,6 +88,7 @@ impl Bench {
         Bench {
             machine,
             rng,
+            hosts,
             steady_ms: 0,
             unix_ms: 1_000_000,
             links: BTreeMap::new(),
@@ -87,6 +98,7 @@ impl Bench {
             votes: Votes::ForUs,
             events: Vec::new(),
             commands: Vec::new(),
+            verdicts: Vec::new(),
             saves: 0,
             todo: VecDeque::new(),
             performing: false,
@@ -94,11 +106,10 @@ impl Bench {
     }
 
     fn call<R>(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> R {
-        let (timing, hosts) = (Timing::default(), Hosts::default());
-        let mut out = Vec::new();
-        let Bench { steady_ms, unix_ms, rng, .. } = self;
+        let (timing, mut out) = (Timing::default(), Vec::new());
+        let Bench { steady_ms, unix_ms, rng, hosts, .. } = self;
         let (steady_ms, unix_ms) = (*steady_ms, *unix_ms);
-        let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng, out: &mut out };
+        let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts, rng, out: &mut out };
         let result = f(&mut self.machine, &mut cx);
         self.todo.extend(out);
         if !self.performing {
@@ -125,7 +136,7 @@ impl Bench {
             Action::Send { link, command } => self.answer(link, &command),
             Action::Emit { channel, text, .. } => self.events.push(format!("{channel} {text}")),
             Action::SaveConfig => self.saves += 1,
-            Action::Close { .. } | Action::Log { .. } | Action::RunScript { .. } | Action::Crash => {}
+            _ => {}
         }
     }
 
@@ -136,17 +147,27 @@ impl Bench {
         }
         let reply = match command[0].as_str() {
             "PING" => Reply::Status("PONG".to_owned()),
-            "INFO" => Reply::Text(self.infos[&host].clone()),
-            "PUBLISH" => Reply::Integer(1),
+            "INFO" => Reply::Text(self.infos.get(&host).cloned().unwrap_or_default()),
+            "PUBLISH" => {
+                let notice = Notice::parse(&command[2]).filter(|_| host == MASTER);
+                self.verdicts.extend(notice.map(|notice| notice.verdict));
+                let info = self.infos.get(&host).and_then(|info| crate::Info::parse(info).watch_state);
+                info.map_or(Reply::Integer(1), |watch_state| Reply::Text(watch_state.to_string()))
+            }
             "SENTINEL" => {
                 let leader = match self.votes {
                     _ if command[5] == "*" => "*",
                     Votes::None => "*",
-                    Votes::ForUs => SELF,
+                    Votes::ForUs | Votes::ForUsWithoutAgreement => SELF,
                     Votes::ForThemselves => &host,
                 };
-                let epoch = command[4].parse().expect("an epoch");
-                Reply::Array(vec![Reply::Integer(1), Reply::Text(leader.to_owned()), Reply::Integer(epoch)])
+                let epoch = command[4].parse::<u64>().expect("an epoch") as i64;
+                let is_down = self.votes != Votes::ForUsWithoutAgreement || leader == "*";
+                Reply::Array(vec![
+                    Reply::Integer(is_down.into()),
+                    Reply::Text(leader.to_owned()),
+                    Reply::Integer(epoch),
+                ])
             }
             _ => {
                 self.commands.push(format!("{host} {}", command.join(" ")));
@@ -355,50 +376,6 @@ fn a_master_that_was_restarted_as_a_replica_returns_if_no_replica_is_suitable() 
     assert!(bench.commands.contains(&format!("{MASTER} SLAVEOF NO ONE")), "{:#?}", bench.events);
 }
 
-/// Ends the process of a host: its connections are closed, and new ones are refused.
-fn crash(bench: &mut Bench, host: &str) {
-    bench.refuses = true;
-    bench.dead.insert(host.to_owned());
-    let ended: Vec<LinkId> =
-        bench.links.iter().filter(|(_, address)| address.host == host).map(|(link, _)| *link).collect();
-    for link in ended {
-        bench.call(|machine, cx| machine.step(cx, Event::LinkDown { link }));
-    }
-}
-
-#[test]
-fn a_crashed_master_is_replaced_before_down_after_milliseconds() {
-    let mut bench = Bench::new();
-    bench.pass(12_000);
-    crash(&mut bench, MASTER);
-    bench.pass(400);
-    assert_eq!(bench.machine.master_address("m"), Some(&address(MASTER)), "a quick restart changes nothing");
-    bench.pass(600);
-    assert_eq!(bench.machine.master_address("m"), Some(&address(NEW_REPLICA)), "{:#?}", bench.events);
-}
-
-#[test]
-fn crash_detection_can_be_switched_off() {
-    let mut bench = Bench::new();
-    let mut conf = bench.machine.conf();
-    conf.masters[0].options.crash_detection = false;
-    bench.machine = bench.call(|_, cx| Machine::new(cx, conf, 26379, None));
-    bench.pass(12_000);
-    crash(&mut bench, MASTER);
-    bench.pass(3000);
-    assert_eq!(bench.machine.master_address("m"), Some(&address(MASTER)));
-    bench.pass(4000);
-    assert_eq!(bench.machine.master_address("m"), Some(&address(NEW_REPLICA)));
-}
-
-#[test]
-fn a_master_that_was_never_reached_has_not_crashed() {
-    let mut bench = Bench::new();
-    crash(&mut bench, MASTER);
-    bench.pass(4000);
-    assert!(!bench.events.iter().any(|event| event.starts_with("+sdown")), "{:#?}", bench.events);
-}
-
 #[test]
 fn check_quorum_counts_sentinels_that_are_up() {
     let mut bench = Bench::new();
@@ -477,21 +454,6 @@ fn a_coordinated_failover_needs_votes() {
     bench.pass(15_000);
     assert!(!bench.commands.iter().any(|command| command.contains("FAILOVER")), "{:#?}", bench.commands);
     assert!(bench.events.iter().any(|event| event.starts_with("-failover-abort-not-elected")));
-}
-
-#[test]
-fn after_a_split_vote_there_is_another_election_soon() {
-    let mut bench = Bench::new();
-    bench.pass(12_000);
-    bench.votes = Votes::ForThemselves;
-    crash(&mut bench, MASTER);
-    bench.pass(3000);
-    let elections =
-        |bench: &Bench| bench.events.iter().filter(|event| event.starts_with("+try-failover")).count();
-    assert!(elections(&bench) > 1, "{:#?}", bench.events);
-    bench.votes = Votes::ForUs;
-    bench.pass(3000);
-    assert_eq!(bench.machine.master_address("m"), Some(&address(NEW_REPLICA)), "{:#?}", bench.events);
 }
 
 #[test]

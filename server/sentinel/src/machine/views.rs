@@ -138,7 +138,8 @@ impl Machine {
             } else {
                 "ok"
             };
-            let (name, address) = (&master.profile.name, &master.profile.address);
+            // A name must not add lines to INFO.
+            let (name, address) = (master.profile.name.replace(['\r', '\n'], " "), &master.profile.address);
             let (replicas, sentinels) = (master.replicas.len(), master.sentinels.len() + 1);
             let value = format!(
                 "name={name},status={status},address={}:{},slaves={replicas},sentinels={sentinels}",

@@ -1,17 +1,20 @@
-//! The simulator: a master, its replicas, Sentinels and a client in one thread, with simulated time.
+//! The simulator: a master, its replicas, Sentinels and clients in one thread, with simulated time.
 //!
 //! All delays, faults and random numbers depend on the seed, so the same seed causes the same run. A run returns
 //! [`Outcome`], or a [`Violation`] with the name of the checker.
 //!
 //! * [`World`] contains the hosts, their connections and the event queue.
 //! * [`Checker`] checks every step of every Sentinel.
-//! * [`Plan`] describes a scenario, and [`run`] executes it: inject faults, repair them, wait until all agree, and let the
-//!   master crash.
+//! * [`Plan`] describes a scenario, and [`run`] executes it: perform drills, inject faults, repair them, wait until all
+//!   agree, and let the master crash.
 //!
 //! Connections behave like TCP: messages keep their order, and are only lost if the connection ends. If one direction
 //! is blocked, messages are delayed until it is repaired or a side closes the connection.
 
 mod check;
+mod data;
+mod drill;
+mod replication;
 mod server;
 mod world;
 mod scenario;

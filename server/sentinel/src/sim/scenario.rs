@@ -1,7 +1,8 @@
-//! A scenario: faults, repairs, and finally the crash of a master.
+//! A scenario: drills, faults, repairs, and finally the crash of a master.
 
 use super::check::Violation;
-use super::world::{Host, HostState, MASTER_NAME, World};
+use super::drill;
+use super::world::{DOWN_AFTER_MS, Host, HostState, MASTER_NAME, World};
 
 /// The settings of a run.
 #[derive(Clone, Debug)]
@@ -10,6 +11,7 @@ pub struct Plan {
     pub sentinels: usize,
     /// How many Sentinels must agree that the master is down. Elections need a majority in any case.
     pub quorum: usize,
+    pub drills: usize,
     pub faults: usize,
     /// Print the events of the Sentinels.
     pub verbose: bool,
@@ -17,17 +19,17 @@ pub struct Plan {
 
 impl Default for Plan {
     fn default() -> Plan {
-        Plan { servers: 3, sentinels: 3, quorum: 2, faults: 8, verbose: false }
+        Plan { servers: 3, sentinels: 3, quorum: 2, drills: 4, faults: 8, verbose: false }
     }
 }
 
 impl Plan {
     /// Returns the command that repeats a run.
     pub fn command(&self, seed: u64) -> String {
-        let Plan { servers, sentinels, quorum, faults, .. } = self;
+        let Plan { servers, sentinels, quorum, drills, faults, .. } = self;
         format!(
             "cargo run -p balas-sentinel --example simulate -- --seed {seed} --servers {servers} \
-             --sentinels {sentinels} --quorum {quorum} --faults {faults} --verbose true"
+             --sentinels {sentinels} --quorum {quorum} --drills {drills} --faults {faults} --verbose true"
         )
     }
 }
@@ -59,6 +61,10 @@ pub fn run(seed: u64, plan: &Plan) -> Result<Outcome, Violation> {
     // The Sentinels must know each other before a majority means anything.
     world.pass(15_000)?;
     settle(&mut world)?;
+
+    for _ in 0..plan.drills {
+        drill::run(&mut world)?;
+    }
 
     let mut repairs: Vec<(i64, Repair)> = Vec::new();
     for _ in 0..plan.faults {
@@ -102,7 +108,7 @@ fn pass_until(world: &mut World, at_ms: i64) -> Result<(), Violation> {
 }
 
 /// Waits until all Sentinels name the same master, and all servers follow it.
-fn settle(world: &mut World) -> Result<(), Violation> {
+pub(super) fn settle(world: &mut World) -> Result<(), Violation> {
     let begun_ms = world.now_ms;
     while let Some(detail) = world.unsettled() {
         if world.now_ms - begun_ms > SETTLE_MS {
@@ -126,7 +132,8 @@ fn apply(world: &mut World, repair: Repair) {
 fn inject(world: &mut World, repairs: &mut Vec<(i64, Repair)>) -> Result<(), Violation> {
     let hosts = world.sentinels().end;
     let host = world.rng.usize(0..hosts);
-    let end_ms = world.now_ms + world.rng.i64(100..25_000);
+    let longest_ms = [500, DOWN_AFTER_MS, 25_000, 25_000][world.rng.usize(..4)];
+    let end_ms = world.now_ms + world.rng.i64(0..longest_ms);
     let is_server = world.servers().contains(&host);
     match world.rng.u8(0..10) {
         0..=2 => {

@@ -1,10 +1,12 @@
 //! The simulated hosts, their connections, and the event queue.
 
 use super::check::{Checker, Violation};
-use super::server::Server;
+use super::data::{Data, Writes};
+use super::replication::Clients;
+use super::server::{Folder, Link, Server};
 use crate::{
-    Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, Machine, MasterConf, MasterOptions, Purpose,
-    Reply, Timing,
+    Action, Address, Conf, Cx, Event, Hello, Hosts, LinkId, Machine, MasterConf, MasterOptions, Notice,
+    Purpose, Reply, Timing,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,8 +21,7 @@ const SERVER_PORT: u16 = 6379;
 const CONNECT_TIMEOUT_MS: i64 = 3000;
 /// How often a message that cannot arrive tries again, and servers replicate.
 const RETRY_MS: i64 = 100;
-/// A replica needs this time to synchronize.
-const SYNC_MS: i64 = 300;
+pub(super) const DOWN_AFTER_MS: i64 = 5000;
 /// The simulated time begins here, so that no time is 0.
 const START_MS: i64 = 1_000_000;
 
@@ -34,7 +35,7 @@ pub(super) enum HostState {
 }
 
 enum Process {
-    Server(Server),
+    Server(Box<Server>),
     Sentinel(Box<Sentinel>),
 }
 
@@ -92,7 +93,7 @@ enum SimEvent {
     ClientWrites,
 }
 
-/// Hosts with one master, its replicas and its Sentinels, and a client.
+/// Hosts with one master, its replicas and its Sentinels, and clients.
 pub struct World {
     pub now_ms: i64,
     pub rng: fastrand::Rng,
@@ -103,20 +104,31 @@ pub struct World {
     pub verbose: bool,
     /// Messages from the first host to the second one do not arrive.
     pub(super) blocked: BTreeSet<(Host, Host)>,
+    pub(super) writes: Writes,
+    pub(super) clients: Clients,
+    /// The data of each server when it last closed the connections of its replicas.
+    pub(super) last_sent: Vec<Data>,
     nodes: Vec<Node>,
+    addresses: Vec<Address>,
+    /// The sentinel.conf with which all Sentinels have begun.
+    first_conf: Conf,
     servers: usize,
     connections: BTreeMap<u64, Connection>,
     links: BTreeMap<(Host, LinkId), u64>,
     queue: BTreeMap<(i64, u64), SimEvent>,
     serial: u64,
-    /// Where the client writes.
-    client_master: Option<Address>,
     violation: Option<Violation>,
 }
 
 impl World {
     /// Starts servers and Sentinels. The first server is the master.
     pub fn new(seed: u64, servers: usize, sentinels: usize, quorum: usize) -> World {
+        let port = |host| if host < servers { SERVER_PORT } else { SENTINEL_PORT };
+        let address = |host: Host| Address::new(format!("10.0.0.{}", host + 1), port(host));
+        let mut conf = MasterConf::new(MASTER_NAME, address(0), quorum);
+        conf.options =
+            MasterOptions { down_after_ms: DOWN_AFTER_MS, failover_timeout_ms: 10_000, ..conf.options };
+        let conf = Conf { masters: vec![conf], ..Conf::default() };
         let mut world = World {
             now_ms: START_MS,
             rng: fastrand::Rng::with_seed(seed),
@@ -124,13 +136,17 @@ impl World {
             steps: 0,
             verbose: false,
             blocked: BTreeSet::new(),
+            writes: Writes::new(),
+            clients: Clients::default(),
+            last_sent: vec![Data::EMPTY; servers],
             nodes: Vec::new(),
+            addresses: (0..servers + sentinels).map(address).collect(),
+            first_conf: conf.clone(),
             servers,
             connections: BTreeMap::new(),
             links: BTreeMap::new(),
             queue: BTreeMap::new(),
             serial: 0,
-            client_master: None,
             violation: None,
         };
         let master = world.address(0);
@@ -140,12 +156,9 @@ impl World {
             world.nodes.push(Node {
                 state: HostState::Running,
                 started: 0,
-                process: Process::Server(server),
+                process: Process::Server(Box::new(server)),
             });
         }
-        let mut conf = MasterConf::new(MASTER_NAME, master, quorum);
-        conf.options = MasterOptions { down_after_ms: 3000, failover_timeout_ms: 10_000, ..conf.options };
-        let conf = Conf { masters: vec![conf], ..Conf::default() };
         for host in servers..servers + sentinels {
             let mut rng = world.rng.fork();
             let (timing, hosts) = (Timing::default(), Hosts::default());
@@ -173,18 +186,42 @@ impl World {
         self.servers..self.nodes.len()
     }
 
-    fn address(&self, host: Host) -> Address {
-        let port = if host < self.servers { SERVER_PORT } else { SENTINEL_PORT };
-        Address::new(format!("10.0.0.{}", host + 1), port)
+    pub(super) fn address(&self, host: Host) -> Address {
+        self.addresses[host].clone()
     }
 
     pub(super) fn host_of(&self, address: &Address) -> Option<Host> {
-        let number: Host = address.host.strip_prefix("10.0.0.")?.parse().ok()?;
-        (1..=self.nodes.len()).contains(&number).then(|| number - 1)
+        self.addresses.iter().position(|other| other == address)
+    }
+
+    /// Gives a host an address that was never used. Nothing answers at the old one.
+    pub(super) fn give_new_address(&mut self, host: Host) {
+        self.serial += 1;
+        self.addresses[host].host = std::net::Ipv4Addr::from((11 << 24) + self.serial as u32).to_string();
+    }
+
+    pub(super) fn exchange_addresses(&mut self, a: Host, b: Host) {
+        self.addresses.swap(a, b);
+    }
+
+    /// Returns the host that the Sentinels name. Requires: the hosts are settled.
+    pub(super) fn master(&self) -> Host {
+        let machine =
+            self.sentinels().find(|&host| self.is_running(host)).and_then(|host| self.machine(host));
+        machine.and_then(|machine| self.host_of(machine.master_address(MASTER_NAME)?)).expect("a master")
     }
 
     pub(super) fn state(&self, host: Host) -> HostState {
         self.nodes[host].state
+    }
+
+    pub(super) fn is_running(&self, host: Host) -> bool {
+        self.state(host) == HostState::Running
+    }
+
+    /// Returns how many processes have ended on a host.
+    pub(super) fn started(&self, host: Host) -> u32 {
+        self.nodes[host].started
     }
 
     pub(super) fn machine(&self, host: Host) -> Option<&Machine> {
@@ -194,18 +231,18 @@ impl World {
         }
     }
 
-    pub(super) fn server(&self, host: Host) -> Option<&Server> {
-        match &self.nodes[host].process {
-            Process::Server(server) => Some(server),
-            Process::Sentinel(_) => None,
-        }
+    pub(super) fn server(&self, host: Host) -> &Server {
+        let Process::Server(server) = &self.nodes[host].process else {
+            panic!("host {host} is not a server")
+        };
+        server
     }
 
-    fn server_mut(&mut self, host: Host) -> Option<&mut Server> {
-        match &mut self.nodes[host].process {
-            Process::Server(server) => Some(server),
-            Process::Sentinel(_) => None,
-        }
+    pub(super) fn server_mut(&mut self, host: Host) -> &mut Server {
+        let Process::Server(server) = &mut self.nodes[host].process else {
+            panic!("host {host} is not a server")
+        };
+        server
     }
 
     fn push(&mut self, delay_ms: i64, event: SimEvent) {
@@ -243,11 +280,11 @@ impl World {
             SimEvent::Connect { connection } => self.connect(connection),
             SimEvent::Arrival { connection, at_server } => self.arrive(connection, at_server),
             SimEvent::Replicate => {
-                self.servers().for_each(|host| self.replicate(host));
+                self.servers().for_each(|host| self.server_tick(host));
                 self.push(RETRY_MS, event);
             }
             SimEvent::ClientWrites => {
-                self.client_writes();
+                self.clients_write();
                 self.push(RETRY_MS, event);
             }
         }
@@ -311,10 +348,8 @@ impl World {
                     self.connections.remove(&id);
                 }
             }
-            Action::Emit { channel, text, .. } if self.verbose => {
-                println!("{:>8} sentinel {host}: {channel} {text}", self.now_ms - START_MS);
-            }
-            Action::Emit { .. } | Action::Log { .. } | Action::RunScript { .. } | Action::Crash => {}
+            Action::Emit { channel, text, .. } => self.trace(host, &format!("{channel} {text}")),
+            _ => {}
         }
     }
 
@@ -330,7 +365,7 @@ impl World {
         self.push(delay_ms, SimEvent::Arrival { connection: id, at_server: to_server });
     }
 
-    fn can_reach(&self, from: Host, to: Host) -> bool {
+    pub(super) fn can_reach(&self, from: Host, to: Host) -> bool {
         !self.blocked.contains(&(from, to))
     }
 
@@ -397,31 +432,19 @@ impl World {
         let reply = match words[..] {
             ["PING"] => Reply::Status("PONG".to_owned()),
             ["INFO"] if is_server => {
-                let address = self.address(host);
+                let link = Link::Up { host, started: self.started(host) };
                 let follows = |other: &Host| {
-                    self.server(*other).is_some_and(|server| {
-                        server.master.as_ref() == Some(&address) && server.link_down_since_ms.is_none()
-                    })
+                    self.state(*other) != HostState::Crashed && self.server(*other).link == link
                 };
                 let replicas: Vec<Address> =
                     self.servers().filter(follows).map(|other| self.address(other)).collect();
-                let server = self.server(host).expect("a server");
-                Reply::Text(server.info(self.now_ms, &replicas))
+                Reply::Text(self.server(host).info(self.now_ms, &self.writes, &replicas))
             }
             ["SLAVEOF", "NO", "ONE"] => self.set_master(host, None),
             ["SLAVEOF", master, port] => {
                 self.set_master(host, Some(Address::new(master, port.parse().expect("a port"))))
             }
-            ["PUBLISH", Hello::CHANNEL, text] if is_server => {
-                let subscribers = self
-                    .connections
-                    .iter()
-                    .filter(|(_, c)| c.server == host && c.purpose == Purpose::Subscription);
-                for id in subscribers.map(|(id, _)| *id).collect::<Vec<u64>>() {
-                    self.send(id, false, Message::Published(text.to_owned()));
-                }
-                Reply::Integer(1)
-            }
+            ["PUBLISH", Hello::CHANNEL, text] if is_server => self.publish(host, text),
             ["PUBLISH", Hello::CHANNEL, text] => {
                 self.call(host, |machine, cx| machine.step(cx, Event::Hello { link: None, message: text }));
                 Reply::Integer(1)
@@ -453,54 +476,26 @@ impl World {
         }
     }
 
+    /// PUBLISH on a server.
+    fn publish(&mut self, host: Host, text: &str) -> Reply {
+        if let Some(notice) = Notice::parse(text) {
+            let now_ms = self.now_ms;
+            self.server_mut(host).watch.notice(now_ms, notice);
+            return Reply::Text(self.server(host).watch_state(now_ms, &self.writes).to_string());
+        }
+        let subscribers =
+            self.connections.iter().filter(|(_, c)| c.server == host && c.purpose == Purpose::Subscription);
+        for id in subscribers.map(|(id, _)| *id).collect::<Vec<u64>>() {
+            self.send(id, false, Message::Published(text.to_owned()));
+        }
+        Reply::Integer(1)
+    }
+
     fn set_master(&mut self, host: Host, master: Option<Address>) -> Reply {
-        let now_ms = self.now_ms;
-        if let Some(server) = self.server_mut(host) {
-            server.replicate(master, now_ms);
-        }
+        let (now_ms, replid) = (self.now_ms, random_id(&mut self.rng));
+        self.last_sent[host] = self.server(host).data;
+        self.server_mut(host).replicate(master, replid, now_ms);
         Reply::Status("OK".to_owned())
-    }
-
-    /// Copies the data of a replica's master, if there is a connection.
-    fn replicate(&mut self, host: Host) {
-        let Some(address) = self.server(host).and_then(|server| server.master.clone()) else { return };
-        let now_ms = self.now_ms;
-        let source = self.host_of(&address).filter(|&master| {
-            let running = [host, master].iter().all(|&h| self.nodes[h].state == HostState::Running);
-            running && master != host && self.can_reach(host, master) && self.can_reach(master, host)
-        });
-        let source =
-            source.and_then(|master| self.server(master)).filter(|master| master.can_serve_replicas());
-        let offset = source.map(|master| master.offset);
-        let Some(replica) = self.server_mut(host) else { return };
-        match offset {
-            None => {
-                replica.link_down_since_ms.get_or_insert(now_ms);
-            }
-            Some(offset) if replica.link_down_since_ms.is_none_or(|since_ms| now_ms - since_ms > SYNC_MS) => {
-                replica.link_down_since_ms = None;
-                replica.offset = offset;
-            }
-            Some(_) => {}
-        }
-    }
-
-    /// Writes to the master that a Sentinel has named. After an error, the client asks a Sentinel again.
-    fn client_writes(&mut self) {
-        let count = self.rng.u64(1..20);
-        let host = self.client_master.as_ref().and_then(|address| self.host_of(address));
-        if let Some(host) = host.filter(|&host| self.nodes[host].state == HostState::Running)
-            && let Some(server) = self.server_mut(host).filter(|server| server.master.is_none())
-        {
-            server.offset += count;
-            return;
-        }
-        let sentinels = self.sentinels();
-        let asked = self.rng.usize(sentinels);
-        if self.nodes[asked].state == HostState::Running {
-            let address = self.machine(asked).and_then(|machine| machine.master_address(MASTER_NAME));
-            self.client_master = address.cloned();
-        }
     }
 
     pub(super) fn pause(&mut self, host: Host) {
@@ -524,7 +519,12 @@ impl World {
         }
         self.nodes[host].state = HostState::Crashed;
         self.nodes[host].started += 1;
+        self.trace(host, "crashes");
         self.checker.ended(host);
+        if self.servers().contains(&host) {
+            self.last_sent[host] = self.server(host).data;
+            self.servers().for_each(|replica| self.receive(replica));
+        }
         self.connections.retain(|_, connection| connection.client != host);
         self.links.retain(|(client, _), _| *client != host);
         let others = self.connections.iter().filter(|(_, c)| c.server == host && c.accepted_by.is_some());
@@ -535,17 +535,16 @@ impl World {
 
     /// Starts a process with its latest configuration file, or with an earlier one.
     fn restart(&mut self, host: Host, old_file: bool) {
-        self.nodes[host].state = HostState::Running;
         let started = self.nodes[host].started;
-        let (now_ms, run_id) = (self.now_ms, random_id(&mut self.rng));
         let chosen = self.rng.usize(..);
         match &mut self.nodes[host].process {
             Process::Server(server) => {
                 let old = server.old_masters.get(chosen % server.old_masters.len().max(1)).cloned();
-                let master = old.filter(|_| old_file).unwrap_or_else(|| server.master.clone());
-                let old_masters = std::mem::take(&mut server.old_masters);
-                let priority = server.priority;
-                *server = Server { old_masters, priority, ..Server::new(run_id, master, now_ms) };
+                server.master = old.filter(|_| old_file).unwrap_or_else(|| server.master.clone());
+                let folders =
+                    [Folder::Intact, Folder::Intact, Folder::Behind(20), Folder::WithoutData, Folder::Lost];
+                let folder = folders[self.rng.usize(..folders.len())];
+                self.start_server(host, folder);
             }
             Process::Sentinel(sentinel) => {
                 let last = sentinel.files.len() - 1;
@@ -553,9 +552,32 @@ impl World {
                 let text = sentinel.files[file].clone();
                 let conf = Conf::parse(&text, |_| true).expect("a file that a Sentinel has written");
                 sentinel.files.push(text);
+                self.nodes[host].state = HostState::Running;
                 self.call(host, |machine, cx| *machine = Machine::new(cx, conf, SENTINEL_PORT, None));
                 self.push(0, SimEvent::Tick { host, started });
             }
+        }
+    }
+
+    /// Starts a server that has crashed.
+    pub(super) fn start_server(&mut self, host: Host, folder: Folder) {
+        self.trace(host, &format!("starts with {folder:?}"));
+        self.nodes[host].state = HostState::Running;
+        if let Process::Server(server) = &mut self.nodes[host].process {
+            server.restart(random_id(&mut self.rng), self.now_ms, folder, &self.writes);
+        }
+    }
+
+    /// Replaces the sentinel.conf of a Sentinel that has crashed by the one that its operator wrote.
+    pub(super) fn lose_sentinel_conf(&mut self, host: Host) {
+        if let Process::Sentinel(sentinel) = &mut self.nodes[host].process {
+            sentinel.files = vec![self.first_conf.rewrite("")];
+        }
+    }
+
+    fn trace(&self, host: Host, text: &str) {
+        if self.verbose {
+            println!("{:>8} {}: {text}", self.now_ms - START_MS, self.address(host));
         }
     }
 
@@ -567,9 +589,7 @@ impl World {
     }
 
     pub(super) fn set_priority(&mut self, host: Host, priority: i64) {
-        if let Some(server) = self.server_mut(host) {
-            server.priority = priority;
-        }
+        self.server_mut(host).priority = priority;
     }
 
     /// Returns why the hosts are not settled: all Sentinels must name the same master, and all servers must follow it.
@@ -585,13 +605,16 @@ impl World {
         let [master] = named.iter().collect::<Vec<_>>()[..] else {
             return Some(format!("Sentinels name {named:?}"));
         };
+        if !self.host_of(master).is_some_and(|host| self.is_running(host)) {
+            return Some(format!("the master {master} is not running"));
+        }
         for host in self.servers().filter(running) {
-            let server = self.server(host)?;
+            let server = self.server(host);
             let is_master = self.address(host) == **master;
             let correct = if is_master {
-                server.master.is_none()
+                server.accepts_writes(self.now_ms)
             } else {
-                server.master.as_ref() == Some(*master) && server.link_down_since_ms.is_none()
+                server.master.as_ref() == Some(*master) && server.is_linked()
             };
             if !correct {
                 return Some(format!(

@@ -2,8 +2,9 @@
 
 use super::Text;
 use crate::exec::Cx;
+use node::client::SessionFlags;
 use node::os::clock;
-use node::replication::LinkState;
+use node::replication::{LinkState, Watched};
 use std::sync::atomic::Ordering::Relaxed;
 
 pub fn replication(text: &mut Text, cx: &Cx<'_>) {
@@ -41,6 +42,10 @@ pub fn replication(text: &mut Text, cx: &Cx<'_>) {
     text.field("repl_backlog_size", cx.settings.repl_backlog_bytes);
     text.field("repl_backlog_first_byte_offset", if log.is_active() { log.first() + 1 } else { 0 });
     text.field("repl_backlog_histlen", log.held_bytes());
+    let is_shown = |watched: &Watched<'_>| cx.session.is(SessionFlags::SENTINEL) || watched.is_watched();
+    if let Some(watched) = replication.watched().filter(is_shown) {
+        text.field(sentinel::WatchState::FIELD, watched.state(&cx.server.acl));
+    }
 }
 
 /// Writes the fields about the link to the master.

@@ -1,0 +1,77 @@
+//! Looks host names up, each on a thread of its own, because the system's resolver can take many seconds.
+
+use super::Sentinel;
+use super::links::Input;
+use crate::os::{clock, log};
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::Arc;
+
+/// The number of host names that are looked up at the same time.
+const RUNNING_MAX: usize = 32;
+/// A name is not looked up again before this time has passed.
+const PAUSE_MS: i64 = 1000;
+/// The names of all instances are looked up this often, also if their connections work.
+const REFRESH_MS: i64 = 5000;
+/// A name that belongs to no instance is forgotten after this time.
+const UNUSED_MS: i64 = 60_000;
+
+#[derive(Default)]
+pub struct Lookups {
+    running: HashSet<String>,
+    /// When the last lookup of each name ended.
+    ended_ms: HashMap<String, i64>,
+    refreshed_ms: i64,
+}
+
+impl Lookups {
+    /// Starts a lookup unless one is running, or has ended a moment ago. Returns whether one is running. Its result arrives
+    /// as [`Input::Resolved`].
+    pub fn start(&mut self, sentinel: &Arc<Sentinel>, name: &str) -> bool {
+        let is_fresh = self.ended_ms.get(name).is_some_and(|at_ms| clock::steady_ms() - at_ms < PAUSE_MS);
+        if is_fresh || self.running.len() == RUNNING_MAX || self.running.contains(name) {
+            return self.running.contains(name);
+        }
+        let (sentinel, owned) = (sentinel.clone(), name.to_owned());
+        let look_up = move || {
+            let ips = resolve(&owned).unwrap_or_else(|error| {
+                log::verbose(&format!("Failed to resolve hostname '{owned}': {error}"));
+                Vec::new()
+            });
+            sentinel.inbox.send(Input::Resolved { name: owned, ips });
+        };
+        let is_started = std::thread::Builder::new().name("lookup".to_owned()).spawn(look_up).is_ok();
+        is_started && self.running.insert(name.to_owned())
+    }
+
+    pub fn ended(&mut self, name: &str) {
+        self.running.remove(name);
+        self.ended_ms.insert(name.to_owned(), clock::steady_ms());
+    }
+
+    /// Looks the names of all instances up if it is time, and forgets other names.
+    pub fn refresh_if_due(&mut self, sentinel: &Arc<Sentinel>) {
+        let now_ms = clock::steady_ms();
+        if now_ms - self.refreshed_ms < REFRESH_MS {
+            return;
+        }
+        self.refreshed_ms = now_ms;
+        self.ended_ms.retain(|_, at_ms| now_ms - *at_ms < UNUSED_MS);
+        let mut core = sentinel.core.lock();
+        let used: HashSet<String> = core.machine.names().map(str::to_owned).collect();
+        core.hosts.retain(|name| used.contains(name) || self.ended_ms.contains_key(name));
+        drop(core);
+        // If there are more names than lookups can run, the oldest results are replaced first.
+        let mut names = Vec::from_iter(used);
+        names.sort_by_key(|name| self.ended_ms.get(name).copied());
+        names.iter().for_each(|name| _ = self.start(sentinel, name));
+    }
+}
+
+/// Returns the IP addresses of a host, those of IPv4 first: a server listens there unless it was told otherwise.
+pub fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
+    let mut ips: Vec<IpAddr> = (host, 0).to_socket_addrs()?.map(|address| address.ip()).collect();
+    ips.sort_by_key(IpAddr::is_ipv6);
+    Ok(ips)
+}

@@ -1,0 +1,189 @@
+//! The early failover: a master that has ended, or has returned unfit, is replaced before `down-after-milliseconds`.
+//!
+//! A process that has ended may be back in a moment, so an early failover needs all of these:
+//!
+//! * the master will hold writes after its start, until Sentinels have confirmed its role ([`Watch`](crate::Watch));
+//! * the replica that would be promoted was in sync until the end;
+//! * each Sentinel that elects the leader has seen this itself, and then confirms no master for [`VOTE_BINDS_MS`].
+
+use super::Shared;
+use super::event::{Action, Cx, LogLevel};
+use super::instance::{Master, Replica};
+use crate::address::Address;
+use crate::info::Role;
+use crate::notice::{RoleState, Verdict};
+use crate::watch::GUARD_MS;
+
+/// The winner of an early election promotes a replica within this time after it has asked for votes, or not at all.
+pub(super) const ELECTION_MS: i64 = 1000;
+/// After a vote, a Sentinel confirms no master for this time. By then, it has heard of the new one.
+pub(super) const VOTE_BINDS_MS: i64 = 2 * ELECTION_MS;
+/// After a master has closed its connection, its replicas are asked for INFO at each tick for this time.
+const ALERT_MS: i64 = 3000;
+/// A replica that has lost its master earlier than this Sentinel, by more than this, was not in sync.
+const SAME_MOMENT_MS: i64 = 500;
+/// The confirmation of a master waits this long for the INFO of replicas.
+const REPLICA_INFO_MS: i64 = 500;
+/// It waits this long for a Balas replica to connect, and to find out whether the master has lost writes.
+const REPLICA_CHECK_MS: i64 = 1500;
+
+/// Why a master is replaced early.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reason {
+    Crashed,
+    LostData,
+    RestartedAsReplica,
+}
+
+/// The last process of the master that could accept writes, as this Sentinel has last heard of it.
+#[derive(Debug)]
+pub(super) struct Run {
+    run_id: Option<String>,
+    replid: String,
+    offset: u64,
+    allows_early_failover: bool,
+    heard_ms: i64,
+}
+
+impl Master {
+    /// Notes what the master has reported, in INFO or in the reply to a notice.
+    pub(super) fn note_run(&mut self, cx: &mut Cx<'_>) {
+        let info = &self.server.info;
+        let is_holding = info.watch_state.is_some_and(|state| state.is_holding);
+        if info.role != Some(Role::Master) || info.is_loading || is_holding {
+            return;
+        }
+        let Some(replid) = info.replid.clone() else { return };
+        self.histories.add(&replid);
+        let allows_early_failover = info.watch_state.is_some_and(|state| state.allows_early_failover);
+        if allows_early_failover != self.allows_early_failover() {
+            let can = if allows_early_failover { "can" } else { "cannot" };
+            let text = format!("If the master {} crashes, it {can} be replaced early", self.profile.name);
+            cx.out.push(Action::Log { level: LogLevel::Notice, text });
+        }
+        self.run = Some(Run {
+            run_id: info.run_id.clone(),
+            replid,
+            offset: info.watch_state.map_or(info.offset, |state| state.offset),
+            allows_early_failover,
+            heard_ms: cx.steady_ms,
+        });
+    }
+
+    pub(super) fn allows_early_failover(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.allows_early_failover)
+    }
+
+    /// Returns whether the master has ended or started a moment ago, so that the INFO of its replicas changes quickly.
+    pub(super) fn is_alert(&self, now_ms: i64) -> bool {
+        let is_recent = |at_ms: Option<i64>| at_ms.is_some_and(|at_ms| now_ms - at_ms < ALERT_MS);
+        is_recent(self.server.link.lost_ms) || is_recent(self.server.new_run_ms)
+    }
+
+    /// Decides whether the master must be replaced early.
+    pub(super) fn check_early_reason(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
+        let reason = self.early_successor(cx).filter(|_| self.can_elect(shared)).map(|(reason, _)| reason);
+        if reason == Some(Reason::LostData) && self.early_reason != reason {
+            let text = format!(
+                "The master {} has restarted without its data, so a replica that has the data takes over",
+                self.profile.name
+            );
+            cx.out.push(Action::Log { level: LogLevel::Warning, text });
+        }
+        self.early_reason = reason;
+    }
+
+    /// Returns why the master must be replaced early, and the replica that takes over.
+    pub(super) fn early_successor(&self, cx: &Cx<'_>) -> Option<(Reason, &Address)> {
+        if let Some(address) = self.best_replica(cx, |replica| self.has_lost_data_of(cx, replica)) {
+            return Some((Reason::LostData, address));
+        }
+        let run = self.run.as_ref().filter(|_| self.profile.options.crash_detection)?;
+        let server = &self.server;
+        let reason = if run.allows_early_failover && server.link.has_crashed() {
+            Reason::Crashed
+        } else if server.role == Some(Role::Replica) && server.run_id != run.run_id {
+            Reason::RestartedAsReplica
+        } else {
+            return None;
+        };
+        let address = self.best_replica(cx, |replica| self.was_in_sync(cx, run, replica))?;
+        // The priorities of the operator count more than speed.
+        let preferred = self.best_replica(cx, |replica| self.has_synchronized(cx, replica))?;
+        (self.replicas[address].priority <= self.replicas[preferred].priority).then_some((reason, address))
+    }
+
+    /// Returns whether a replica had everything that the master wrote until its end, as far as that can be known.
+    fn was_in_sync(&self, cx: &Cx<'_>, run: &Run, replica: &Replica) -> bool {
+        let (Some(lost_ms), Some(info_ms)) = (self.server.link.lost_ms, replica.server.info_ms) else {
+            return false;
+        };
+        let info = &replica.server.info;
+        let ended_ms = info.watch_state.and_then(|state| state.stream_ended_ms).map(|ms| info_ms - ms);
+        lost_ms - run.heard_ms <= 5 * cx.timing.ping_ms
+            && ended_ms.is_some_and(|at_ms| at_ms >= lost_ms - SAME_MOMENT_MS)
+            && replica.follows(cx, &self.profile.address)
+            && info.replid.as_ref() == Some(&run.replid)
+            && replica.offset >= run.offset
+    }
+
+    /// Returns whether the master has restarted without data that this replica has.
+    fn has_lost_data_of(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
+        let (master, info) = (&self.server.info, &replica.server.info);
+        // After a longer time, the master's new data may be worth more than the old.
+        let uptime_ms =
+            master.uptime_ms.saturating_add(cx.steady_ms - self.server.info_ms.unwrap_or_default());
+        let has_started = self.server.is_current() && !master.is_loading && uptime_ms < GUARD_MS;
+        if !has_started || master.role != Some(Role::Master) || !replica.follows(cx, &self.profile.address) {
+            return false;
+        }
+        if info.master_lost_data {
+            return true;
+        }
+        // The replica may not have noticed yet, or may be a Redis server.
+        let Some(watch_state) = master.watch_state.filter(|state| state.role != RoleState::Settled) else {
+            return false;
+        };
+        let was_master = watch_state.is_holding || self.histories.contains(info.replid.as_ref());
+        watch_state.started_empty
+            && was_master
+            && self.may_be_ahead(replica)
+            && self.has_synchronized(cx, replica)
+    }
+
+    /// Returns whether a replica has keys from a history of which the master's files do not have everything.
+    fn may_be_ahead(&self, replica: &Replica) -> bool {
+        let (master, info) = (&self.server.info, &replica.server.info);
+        let is_continued = info.replid == master.previous_replid && replica.offset <= master.previous_offset;
+        info.has_keys && !info.master_link_up && info.replid != master.replid && !is_continued
+    }
+
+    /// Returns what the master is told about its role, or `None` if this Sentinel does not know enough yet.
+    pub(super) fn verdict(&self, cx: &Cx<'_>, shared: &Shared) -> Option<Verdict> {
+        let now_ms = cx.steady_ms;
+        if self.current_address() != &self.profile.address {
+            return Some(Verdict::Replica);
+        }
+        let is_bound = self.voted_ms.is_some_and(|at_ms| now_ms - at_ms < VOTE_BINDS_MS);
+        let is_unfit = !shared.is_tilted() && self.can_elect(shared) && self.early_successor(cx).is_some();
+        if is_bound || is_unfit || self.failover.is_some() {
+            return Some(Verdict::Wait);
+        }
+        // Only the replicas can tell whether a master that has just started has all data.
+        let new_run_ms = self.server.new_run_ms?;
+        let is_holding = self.server.info.watch_state.is_some_and(|state| state.is_holding);
+        let is_awaited = |replica: &Replica| {
+            let server = &replica.server;
+            let is_checking = is_holding && server.info.watch_state.is_some() && self.may_be_ahead(replica);
+            let wait_ms = if is_checking && replica.follows(cx, &self.profile.address) {
+                REPLICA_CHECK_MS
+            } else if server.info_ms < Some(new_run_ms) {
+                REPLICA_INFO_MS
+            } else {
+                0
+            };
+            server.link.commands.is_some() && now_ms - new_run_ms < wait_ms
+        };
+        (!self.replicas.values().any(is_awaited)).then_some(Verdict::Master)
+    }
+}

@@ -1,0 +1,74 @@
+//! Host names. An instance with a name is only added when the name has been resolved, because it may be known already
+//! under another one. Without `resolve-hostnames`, it is never added, and so sentinel.conf contains no name.
+
+use super::event::{Action, Cx};
+use super::instance::Master;
+use super::{Machine, Shared};
+use crate::address::Address;
+use crate::settings::MasterConf;
+
+impl Shared {
+    /// Returns whether the IP address of a host is known. If not, asks for a lookup where that is allowed.
+    pub(super) fn knows_host(&self, cx: &mut Cx<'_>, address: &Address) -> bool {
+        if !address.has_name() {
+            return true;
+        }
+        if !self.options.resolve_hostnames || !address.is_well_formed() {
+            return false;
+        }
+        cx.out.push(Action::Resolve { name: address.host.clone() });
+        cx.hosts.ip(&address.host).is_some()
+    }
+}
+
+impl Machine {
+    /// Continues with what has waited for the IP address of a name.
+    pub(super) fn name_resolved(&mut self, cx: &mut Cx<'_>) {
+        for master in self.masters.values_mut() {
+            master.add_replicas(cx, &mut self.shared);
+        }
+        for hello in std::mem::take(&mut self.shared.unresolved_hellos) {
+            self.process_hello(cx, &hello);
+        }
+    }
+
+    /// Returns the host names of all instances, and of the masters that replicas report. The caller looks them up regularly.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let peers = self.shared.peers.values().map(|peer| &peer.address);
+        let addresses = self.masters.values().flat_map(Master::addresses).chain(peers);
+        let is_name = |address: &&Address| self.shared.options.resolve_hostnames && address.has_name();
+        addresses.filter(is_name).map(|address| address.host.as_str())
+    }
+
+    /// Monitors all instances by their IP addresses from now on, and forgets those that have none. Returns false, and
+    /// changes nothing, if a master has none.
+    pub(super) fn replace_names(&mut self, cx: &mut Cx<'_>) -> bool {
+        let hosts = cx.hosts;
+        let by_ip = |address: &Address| match address.has_name() {
+            true => Some(Address::new(hosts.ip(&address.host)?.to_string(), address.port)),
+            false => Some(address.clone()),
+        };
+        let mut changed = Vec::new();
+        for old in self.conf().masters {
+            let Some(address) = by_ip(&old.address) else { return false };
+            let replicas = old.replicas.iter().filter_map(by_ip).collect();
+            let sentinels =
+                old.sentinels.iter().filter_map(|(id, at)| Some((id.clone(), by_ip(at)?))).collect();
+            let new = MasterConf { address, replicas, sentinels, ..old.clone() };
+            changed.extend((new != old).then_some(new));
+        }
+        for conf in &changed {
+            self.masters.remove(&conf.name).into_iter().for_each(|mut master| master.reset(cx));
+        }
+        self.forget_unused_peers(cx);
+        changed.into_iter().for_each(|conf| self.add_master(cx, conf));
+        true
+    }
+}
+
+impl Master {
+    fn addresses(&self) -> impl Iterator<Item = &Address> {
+        let reported = self.replicas.values().filter_map(|replica| replica.reported_master.as_ref());
+        std::iter::once(&self.profile.address).chain(self.replicas.keys()).chain(reported)
+    }
+}

@@ -1,0 +1,76 @@
+//! Which replica becomes the master.
+
+use super::event::Cx;
+use super::instance::{Master, Replica};
+use crate::address::Address;
+use std::collections::VecDeque;
+
+/// The number of replication IDs that are remembered for a master. It gets a new one at each start.
+const HISTORIES_MAX: usize = 8;
+
+/// The replication IDs under which the present master has accepted writes.
+#[derive(Default, Debug)]
+pub(super) struct Histories(VecDeque<String>);
+
+impl Histories {
+    pub fn add(&mut self, replid: &String) {
+        if !self.0.contains(replid) {
+            self.0.push_front(replid.clone());
+            self.0.truncate(HISTORIES_MAX);
+        }
+    }
+
+    pub fn contains(&self, replid: Option<&String>) -> bool {
+        replid.is_some_and(|replid| self.0.contains(replid))
+    }
+}
+
+impl Master {
+    /// Returns the replica that should become the master, of those that are `eligible`: the one with the lowest priority
+    /// value, then the one with the most data, then the one with the smallest run ID. Replicas that are down, or whose data
+    /// is too old, are excluded.
+    pub(super) fn best_replica(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
+        let (now_ms, timing) = (cx.steady_ms, cx.timing);
+        let down = &self.server.down;
+        let down_ms = down.last_ms.filter(|_| down.is_down).map_or(0, |since_ms| now_ms - since_ms);
+        let max_link_down_ms = self.max_lag_ms().saturating_add(down_ms);
+        let max_info_age_ms = if down.is_down { 5 * timing.ping_ms } else { 3 * timing.info_ms };
+        let is_suitable = |replica: &Replica| {
+            let server = &replica.server;
+            !server.down.is_down
+                && server.link.is_connected()
+                && now_ms - server.link.available_ms <= 5 * timing.ping_ms
+                && replica.priority != 0
+                && server.info_ms.is_some_and(|at_ms| now_ms - at_ms <= max_info_age_ms)
+                && replica.master_link_down_ms <= max_link_down_ms
+                && !server.is_same_process(&self.server)
+        };
+        let rank = |replica: &Replica| {
+            let run_id = replica.server.run_id.clone();
+            (replica.priority, std::cmp::Reverse(replica.offset), run_id.is_none(), run_id)
+        };
+        let suitable = self.replicas.iter().filter(|(_, replica)| eligible(replica) && is_suitable(replica));
+        suitable.min_by_key(|(_, replica)| rank(replica)).map(|(address, _)| address)
+    }
+
+    /// Returns for how long a replica may have been without its master before the master failed.
+    fn max_lag_ms(&self) -> i64 {
+        self.profile.options.down_after_ms.saturating_mul(10)
+    }
+
+    /// Returns whether a replica has a copy of the master's data. Redis promotes any replica that answers, and then the
+    /// others delete their data.
+    pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
+        let info = &replica.server.info;
+        if self.histories.contains(info.replid.as_ref()) {
+            return true;
+        }
+        // Not all servers keep the replication ID when they restart, and a new master has another one than its replicas.
+        if let Some(synced_ms) = replica.synced_ms {
+            let lag_ms = self.server.link.available_ms - synced_ms;
+            return lag_ms <= self.max_lag_ms().saturating_add(cx.timing.info_ms);
+        }
+        // A Sentinel that has started during the failure knows nothing to compare with.
+        self.histories.0.is_empty() && !replica.is_former_master && (info.has_keys || replica.offset > 1)
+    }
+}

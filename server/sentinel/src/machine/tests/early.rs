@@ -1,0 +1,142 @@
+//! Tests of the early failover, and of the choice of a replica.
+
+use super::*;
+
+/// A Balas master with the replication ID `a` and the offset 200, that will hold writes after a restart.
+fn master_info(watch_state: &str) -> String {
+    format!(
+        "run_id:{SELF}\nrole:master\nmaster_replid:a\nsentinel_watch:role=settled,offset=200,{watch_state}\n\
+         slave0:ip={OLD_REPLICA},port=6379\nslave1:ip={NEW_REPLICA},port=6379\n"
+    )
+}
+
+/// A Balas replica whose link is down.
+fn orphan_info(replid: &str, offset: u64, watch_state: &str) -> String {
+    let info = replica_info(MASTER, offset, 100).replace("status:up", "status:down");
+    format!("{info}master_replid:{replid}\nsentinel_watch:role=settled,offset={offset},{watch_state}\n")
+}
+
+impl Bench {
+    fn with_balas_master(watch_state: &str) -> Bench {
+        let mut bench = Bench::new();
+        bench.infos.insert(MASTER.to_owned(), master_info(watch_state));
+        bench.pass(12_000);
+        bench
+    }
+
+    /// Ends the process of the master: its connections are closed, and new ones are refused.
+    fn crash_master(&mut self, replica_info: &str) {
+        for host in [OLD_REPLICA, NEW_REPLICA] {
+            self.infos.insert(host.to_owned(), replica_info.to_owned());
+        }
+        self.refuses = true;
+        self.dead.insert(MASTER.to_owned());
+        let links = self.links.iter().filter(|(_, address)| address.host == MASTER);
+        for link in links.map(|(link, _)| *link).collect::<Vec<LinkId>>() {
+            self.call(|machine, cx| machine.step(cx, Event::LinkDown { link }));
+        }
+    }
+
+    fn is_replaced(&self) -> bool {
+        self.machine.master_address("m") != Some(&address(MASTER))
+    }
+}
+
+const IN_SYNC: &str = "stream_ended_ms=0";
+
+#[test]
+fn a_crashed_master_is_replaced_before_down_after_milliseconds() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    bench.crash_master(&orphan_info("a", 200, IN_SYNC));
+    bench.pass(200);
+    assert!(!bench.is_replaced(), "a quick restart changes nothing");
+    bench.pass(600);
+    assert!(bench.is_replaced(), "{:#?}", bench.events);
+}
+
+#[test]
+fn without_proof_of_safety_the_failover_waits_for_down_after_milliseconds() {
+    let cases = [
+        ("the master would accept writes", "early_failover=0", orphan_info("a", 200, IN_SYNC), "yes"),
+        ("the replicas are behind", "early_failover=1", orphan_info("a", 199, IN_SYNC), "yes"),
+        ("the streams were cut", "early_failover=1", orphan_info("a", 200, ""), "yes"),
+        ("the links ended earlier", "early_failover=1", orphan_info("a", 200, "stream_ended_ms=9000"), "yes"),
+        ("it is switched off", "early_failover=1", orphan_info("a", 200, IN_SYNC), "no"),
+    ];
+    for (case, watch_state, replicas, crash_detection) in cases {
+        let mut bench = Bench::with_balas_master(watch_state);
+        let words = ["crash-detection", crash_detection];
+        assert_eq!(bench.call(|machine, cx| machine.set(cx, "m", &words, |_| false)), Ok(()));
+        bench.crash_master(&replicas);
+        bench.pass(3500);
+        assert!(!bench.events.iter().any(|event| event.starts_with("+sdown")), "{case}");
+        bench.pass(3500);
+        assert!(bench.is_replaced(), "{case}: {:#?}", bench.events);
+    }
+}
+
+#[test]
+fn a_replica_that_has_not_synchronized_is_promoted_only_by_an_operator() {
+    let mut bench = Bench::new();
+    bench.infos.insert(MASTER.to_owned(), master_info(""));
+    let stale = orphan_info("b", 900, "") + "db0:keys=5\n";
+    for host in [OLD_REPLICA, NEW_REPLICA] {
+        bench.infos.insert(host.to_owned(), stale.clone());
+    }
+    bench.pass(12_000);
+    bench.crash_master(&stale);
+    bench.pass(10_000);
+    assert!(
+        !bench.is_replaced()
+            && bench.has_event(&format!("-failover-abort-no-good-slave master m {MASTER} 6379"))
+    );
+    assert_eq!(bench.call(|machine, cx| machine.failover(cx, "m", false)), Ok(()));
+    bench.pass(1000);
+    assert!(bench.is_replaced());
+}
+
+#[test]
+fn a_failover_is_repeated_as_soon_as_there_is_a_suitable_replica() {
+    let mut bench = Bench::with_balas_master("");
+    bench.crash_master(&(orphan_info("a", 200, "") + "slave_priority:0\n"));
+    bench.pass(10_000);
+    assert!(!bench.is_replaced());
+    bench.infos.insert(NEW_REPLICA.to_owned(), orphan_info("a", 200, ""));
+    bench.pass(2000);
+    assert!(bench.is_replaced(), "{:#?}", bench.events);
+}
+
+#[test]
+fn a_sentinel_that_has_voted_does_not_confirm_the_master() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    assert_eq!(bench.verdicts.last(), Some(&Verdict::Master));
+    bench.call(|machine, cx| machine.is_master_down_by_addr(cx, &address(MASTER), 1, Some("aaaa")));
+    bench.verdicts.clear();
+    bench.pass(super::super::early::VOTE_BINDS_MS - 100);
+    assert!(!bench.verdicts.is_empty() && !bench.verdicts.contains(&Verdict::Master), "{:?}", bench.verdicts);
+    bench.pass(200);
+    assert_eq!(bench.verdicts.last(), Some(&Verdict::Master));
+}
+
+#[test]
+fn after_a_split_vote_there_is_another_election_soon() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    bench.votes = Votes::ForThemselves;
+    bench.crash_master(&orphan_info("a", 200, IN_SYNC));
+    bench.pass(1500);
+    let elections = bench.events.iter().filter(|event| event.starts_with("+try-failover")).count();
+    assert!(elections > 1, "{:#?}", bench.events);
+    bench.votes = Votes::ForUs;
+    bench.pass(1000);
+    assert!(bench.is_replaced(), "{:#?}", bench.events);
+}
+
+#[test]
+fn votes_of_sentinels_that_see_no_failure_do_not_count_early() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    bench.votes = Votes::ForUsWithoutAgreement;
+    bench.crash_master(&orphan_info("a", 200, IN_SYNC));
+    bench.pass(3500);
+    assert!(bench.events.iter().any(|event| event.starts_with("+try-failover")));
+    assert!(!bench.is_replaced());
+}

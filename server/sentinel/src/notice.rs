@@ -1,0 +1,178 @@
+//! What a Balas Sentinel and a Balas server tell each other, beyond the protocol of Redis.
+//!
+//! The Sentinel publishes a [`Notice`] on the channel of hello messages, because the ACL user of every Sentinel may do
+//! that. The server does not pass it on, and replies with its [`WatchState`]. Only servers that show a watch state in INFO get
+//! notices.
+//!
+//! Both texts are lists of `name=value`. Unknown names are ignored, so later versions can add some.
+
+use crate::settings::SentinelId;
+use std::fmt;
+use std::str::FromStr;
+
+/// The role that a Sentinel assigns to a server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// The server is the master, and this Sentinel takes no part in an election that could replace it.
+    Master,
+    /// The server is the master, but may be about to be replaced.
+    Wait,
+    /// Another server is the master.
+    Replica,
+}
+
+const VERDICTS: [(Verdict, &str); 3] =
+    [(Verdict::Master, "master"), (Verdict::Wait, "wait"), (Verdict::Replica, "replica")];
+
+/// A Sentinel's message to a server that it monitors.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Notice {
+    pub sentinel: SentinelId,
+    pub verdict: Verdict,
+    /// The number of all Sentinels of this master.
+    pub sentinels: usize,
+    /// How many of them must take part in a failover.
+    pub votes_needed: usize,
+    /// After a restart, the server must hold writes until its role is confirmed.
+    pub wants_hold: bool,
+    /// A replica can be promoted, so replicas must keep their data if the master loses its own.
+    pub wants_guard: bool,
+}
+
+impl Notice {
+    const PREFIX: &str = "balas-notice ";
+
+    /// Returns `None` if the text is no notice.
+    pub fn parse(text: &str) -> Option<Notice> {
+        let fields = Fields(text.strip_prefix(Self::PREFIX)?);
+        Some(Notice {
+            sentinel: fields.text("sentinel").filter(|id| id.len() <= 40)?.to_owned(),
+            verdict: fields.one_of("verdict", &VERDICTS)?,
+            sentinels: usize::from(fields.number::<u16>("sentinels")?),
+            votes_needed: fields.number("votes")?,
+            wants_hold: fields.flag("hold"),
+            wants_guard: fields.flag("guard"),
+        })
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Notice { sentinel, sentinels, votes_needed, .. } = self;
+        write!(f, "{}sentinel={sentinel},verdict={}", Self::PREFIX, name_of(self.verdict, &VERDICTS))?;
+        let (hold, guard) = (u8::from(self.wants_hold), u8::from(self.wants_guard));
+        write!(f, ",sentinels={sentinels},votes={votes_needed},hold={hold},guard={guard}")
+    }
+}
+
+/// What a server that has started as a master knows about its role.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RoleState {
+    /// Too few Sentinels have given their verdict.
+    Unconfirmed,
+    /// A majority of the Sentinels names another master.
+    Replaced,
+    /// Sentinels have confirmed the role, REPLICAOF has set it, or the start was long ago.
+    Settled,
+}
+
+const ROLE_STATES: [(RoleState, &str); 3] = [
+    (RoleState::Unconfirmed, "unconfirmed"),
+    (RoleState::Replaced, "replaced"),
+    (RoleState::Settled, "settled"),
+];
+
+/// What a server tells its Sentinels: the value of the field [`WatchState::FIELD`] of INFO, and the reply to a notice. A master
+/// publishes it on the channel of hello messages if its Sentinels should ask for INFO at once.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WatchState {
+    pub role: RoleState,
+    /// The server has held all writes since its start.
+    pub is_holding: bool,
+    /// The server has started without keys.
+    pub started_empty: bool,
+    /// After a restart, the server will hold writes, and it can become a replica.
+    pub allows_early_failover: bool,
+    /// The server is a master that is about to shut down, and asks for a successor.
+    pub is_leaving: bool,
+    /// The replication offset.
+    pub offset: u64,
+    /// For how long a replica has been without its master, if the master's stream ended after a complete command. The
+    /// stream to a replica that lags ends at any byte.
+    pub stream_ended_ms: Option<i64>,
+}
+
+impl WatchState {
+    pub const FIELD: &str = "sentinel_watch";
+
+    /// Returns `None` if the text does not have this format.
+    pub fn parse(text: &str) -> Option<WatchState> {
+        let fields = Fields(text);
+        Some(WatchState {
+            role: fields.one_of("role", &ROLE_STATES)?,
+            is_holding: fields.flag("holding"),
+            started_empty: fields.flag("started_empty"),
+            allows_early_failover: fields.flag("early_failover"),
+            is_leaving: fields.flag("leaving"),
+            offset: fields.number("offset")?,
+            stream_ended_ms: fields.number::<u32>("stream_ended_ms").map(i64::from),
+        })
+    }
+}
+
+impl fmt::Display for WatchState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [holding, empty, early, leaving] =
+            [self.is_holding, self.started_empty, self.allows_early_failover, self.is_leaving].map(u8::from);
+        write!(f, "role={},holding={holding},started_empty={empty}", name_of(self.role, &ROLE_STATES))?;
+        write!(f, ",early_failover={early},leaving={leaving},offset={}", self.offset)?;
+        self.stream_ended_ms.map_or(Ok(()), |ms| write!(f, ",stream_ended_ms={ms}"))
+    }
+}
+
+fn name_of<T: PartialEq>(value: T, names: &[(T, &'static str)]) -> &'static str {
+    names.iter().find(|(other, _)| *other == value).map_or("", |(_, name)| name)
+}
+
+/// A text of the form `name=value,name=value`.
+#[derive(Clone, Copy)]
+pub(crate) struct Fields<'a>(pub &'a str);
+
+impl<'a> Fields<'a> {
+    pub fn text(self, name: &str) -> Option<&'a str> {
+        self.0.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    pub fn number<T: FromStr>(self, name: &str) -> Option<T> {
+        self.text(name)?.parse().ok()
+    }
+
+    pub fn flag(self, name: &str) -> bool {
+        self.text(name) == Some("1")
+    }
+
+    fn one_of<T: Copy>(self, name: &str, names: &[(T, &str)]) -> Option<T> {
+        let text = self.text(name)?;
+        names.iter().find(|(_, name)| *name == text).map(|(value, _)| *value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_and_back() {
+        let text = "balas-notice sentinel=5e1f,verdict=wait,sentinels=3,votes=2,hold=1,guard=0";
+        let notice = Notice::parse(&format!("{text},later=1")).expect("a notice");
+        assert_eq!((notice.verdict, notice.votes_needed, notice.wants_guard), (Verdict::Wait, 2, false));
+        assert_eq!(notice.to_string(), text);
+        assert_eq!(Notice::parse("10.0.0.9,26379,0123abc,7,mymaster,10.0.0.1,6379,5"), None);
+
+        let text =
+            "role=replaced,holding=1,started_empty=0,early_failover=1,leaving=0,offset=7,stream_ended_ms=20";
+        let watch_state = WatchState::parse(text).expect("a state");
+        assert_eq!((watch_state.role, watch_state.stream_ended_ms), (RoleState::Replaced, Some(20)));
+        assert_eq!(watch_state.to_string(), text);
+    }
+}

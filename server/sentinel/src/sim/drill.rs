@@ -1,0 +1,203 @@
+//! Drills: what happens to a healthy group in containers. Each has a known right result, which two checkers demand:
+//!
+//! * `data-is-kept`: in the end, the master has every write that a running server had all the time. If Redis would lose no
+//!   write, it has all of them.
+//! * `master-accepts-writes`: writes stop for no longer than with Redis, apart from the wait of a restarted master for its
+//!   Sentinels. They do not stop at all if the master was not touched.
+
+use super::check::Violation;
+use super::data::Data;
+use super::scenario::settle;
+use super::server::Folder;
+use super::world::{DOWN_AFTER_MS, Host, World};
+use crate::watch::HOLD_MS;
+
+/// The time in which a client finds a master that accepts writes.
+const CLIENT_MS: i64 = 1000;
+/// The time without writes if a master is replaced as in Redis, with a second election.
+const FAILOVER_MS: i64 = DOWN_AFTER_MS + 5000;
+/// The same if the master reports that it is a replica, which Redis tolerates for two periods of INFO.
+const WRONG_ROLE_MS: i64 = FAILOVER_MS + 30_000;
+
+/// The right result of a drill.
+struct Expected {
+    outage_ms: i64,
+    /// The writes that must survive. `None` means all that were accepted.
+    kept: Option<Data>,
+}
+
+type Drill = fn(&mut World, Host) -> Result<Expected, Violation>;
+
+const DRILLS: [(&str, Drill); 10] = [
+    ("the master restarts", restart_master),
+    ("the master restarts without data", restart_master_without_data),
+    ("the master restarts while replicas lag", restart_master_with_lagging_replicas),
+    ("all servers restart, the master without data", restart_all_servers),
+    ("rolling restart with the first configuration", rolling_restart),
+    ("rolling restart without masterauth", rolling_restart_without_masterauth),
+    ("all but the master are disturbed", disturb_the_others),
+    ("repeated failovers", repeat_failovers),
+    ("the master gets a new address", move_master),
+    ("two servers exchange their addresses", exchange_addresses),
+];
+
+/// Runs a random drill. Requires: the hosts are settled.
+pub(super) fn run(world: &mut World) -> Result<(), Violation> {
+    world.pass(2500)?;
+    let (name, drill) = DRILLS[world.rng.usize(..DRILLS.len())];
+    if world.verbose {
+        println!("drill: {name}");
+    }
+    (world.clients.accepted, world.clients.outage_ms) = (Vec::new(), 0);
+    let expected = drill(world, world.master())?;
+    settle(world)?;
+    world.pass(CLIENT_MS)?;
+    world.clients.fixed = None;
+
+    let violation = |checker, detail| {
+        Err(Violation { checker, at_ms: world.now_ms, detail: format!("{name}: {detail}") })
+    };
+    let data = world.server(world.master()).data;
+    let kept = expected.kept.as_ref().map_or(&world.clients.accepted[..], std::slice::from_ref);
+    if let Some(lost) = kept.iter().find(|write| !world.writes.contains(data, **write)) {
+        return violation("data-is-kept", format!("write {} is lost", world.writes.offset(*lost)));
+    }
+    if world.clients.outage_ms > expected.outage_ms + CLIENT_MS {
+        return violation("master-accepts-writes", format!("no write for {} ms", world.clients.outage_ms));
+    }
+    Ok(())
+}
+
+/// Ends processes, and starts them again before Redis Sentinels would notice. Returns the time between.
+fn restart(world: &mut World, hosts: &[Host], folder: Folder) -> Result<i64, Violation> {
+    let longest_ms = if world.rng.bool() { 600 } else { DOWN_AFTER_MS - 1500 };
+    let away_ms = world.rng.i64(0..longest_ms);
+    hosts.iter().for_each(|&host| world.crash(host));
+    world.pass(away_ms)?;
+    hosts.iter().for_each(|&host| world.start_server(host, folder));
+    Ok(away_ms)
+}
+
+fn replicas(world: &World, master: Host) -> Vec<Host> {
+    world.servers().filter(|&host| host != master).collect()
+}
+
+fn restart_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    world.clients.fixed = Some(world.address(master));
+    // Sometimes, a Sentinel misses it, or all of them are restarted too.
+    let mut absent: Vec<Host> = world.sentinels().collect();
+    absent.truncate([0, 0, 1, usize::MAX][world.rng.usize(..4)]);
+    absent.iter().for_each(|&host| world.crash(host));
+    let away_ms = restart(world, &[master], Folder::Intact)?;
+    world.pass(1000)?;
+    absent.iter().for_each(|&host| world.repair(host, false));
+    Ok(Expected { outage_ms: away_ms + HOLD_MS + 1000, kept: None })
+}
+
+fn restart_master_without_data(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    let kept = Some(world.server(master).data);
+    let folder = [Folder::Behind(20), Folder::WithoutData, Folder::Lost][world.rng.usize(..3)];
+    world.clients.fixed = Some(world.address(master));
+    let away_ms = restart(world, &[master], folder)?;
+    // Without its folder, the master does not know that it must wait.
+    Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: kept.filter(|_| folder == Folder::Lost) })
+}
+
+fn restart_master_with_lagging_replicas(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    let replicas = replicas(world, master);
+    replicas.iter().for_each(|&host| world.pause(host));
+    let lag_ms = world.rng.i64(200..2000);
+    world.pass(lag_ms)?;
+    world.crash(master);
+    replicas.iter().for_each(|&host| world.repair(host, false));
+    let away_ms = restart(world, &[master], Folder::Intact)?;
+    Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: None })
+}
+
+fn restart_all_servers(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    world.crash(master);
+    let away_ms = restart(world, &replicas(world, master), Folder::Intact)?;
+    world.start_server(master, Folder::WithoutData);
+    Ok(Expected {
+        outage_ms: away_ms + FAILOVER_MS,
+        kept: Some(world.server(replicas(world, master)[0]).data),
+    })
+}
+
+/// The configuration files are read-only, so each server starts with its first role.
+fn rolling_restart(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    let first_ms = restart(world, &[master], Folder::Intact)?;
+    settle(world)?;
+    world.pass(2500)?;
+    let replicas = replicas(world, master);
+    for &host in &replicas {
+        world.crash(host);
+        world.server_mut(host).master = Some(world.address(master));
+    }
+    let second_ms = restart(world, &replicas, Folder::Intact)?;
+    Ok(Expected { outage_ms: first_ms.max(second_ms) + HOLD_MS, kept: None })
+}
+
+fn rolling_restart_without_masterauth(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    world.server_mut(master).can_log_in = false;
+    world.pass(2500)?;
+    let away_ms = restart(world, &[master], Folder::Intact)?;
+    world.pass(15_000)?;
+    restart(world, &replicas(world, master), Folder::Intact)?;
+    world.pass(5000)?;
+    world.server_mut(master).can_log_in = true;
+    Ok(Expected { outage_ms: away_ms + HOLD_MS, kept: None })
+}
+
+/// Replicas and Sentinels restart, with new addresses and without their files.
+fn disturb_the_others(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    let sentinels = world.sentinels();
+    let sentinel = world.rng.usize(sentinels);
+    world.crash(sentinel);
+    let replicas = replicas(world, master);
+    replicas.iter().for_each(|&host| world.crash(host));
+    // A Sentinel that changes both its ID and its address counts twice for the majority, as in Redis.
+    if world.rng.bool() && world.sentinels().len() > 1 {
+        world.lose_sentinel_conf(sentinel);
+    } else {
+        world.give_new_address(sentinel);
+        world.give_new_address(replicas[0]);
+    }
+    let folder = if world.rng.bool() { Folder::Lost } else { Folder::Intact };
+    restart(world, &replicas, folder)?;
+    world.repair(sentinel, false);
+    world.pass(15_000)?;
+    Ok(Expected { outage_ms: 0, kept: None })
+}
+
+fn repeat_failovers(world: &mut World, _: Host) -> Result<Expected, Violation> {
+    for _ in 0..3 {
+        let master = world.master();
+        world.crash(master);
+        settle(world)?;
+        world.clients.fixed = Some(world.address(master));
+        world.start_server(master, Folder::Intact);
+        settle(world)?;
+    }
+    Ok(Expected { outage_ms: FAILOVER_MS, kept: None })
+}
+
+/// The old master starts as a replica of the master that the Sentinels name, as Helm charts arrange it.
+fn move_master(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    world.crash(master);
+    world.pass(100)?;
+    world.give_new_address(master);
+    settle(world)?;
+    world.server_mut(master).master = Some(world.address(world.master()));
+    world.start_server(master, Folder::Intact);
+    world.pass(15_000)?;
+    Ok(Expected { outage_ms: FAILOVER_MS, kept: None })
+}
+
+fn exchange_addresses(world: &mut World, master: Host) -> Result<Expected, Violation> {
+    let replica = replicas(world, master)[0];
+    [master, replica].into_iter().for_each(|host| world.crash(host));
+    world.exchange_addresses(master, replica);
+    restart(world, &[master, replica], Folder::Intact)?;
+    Ok(Expected { outage_ms: WRONG_ROLE_MS, kept: None })
+}

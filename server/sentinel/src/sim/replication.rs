@@ -1,0 +1,117 @@
+//! What the simulated servers do without a Sentinel: they accept the writes of clients, and replicate them.
+
+use super::data::Data;
+use super::server::Link;
+use super::world::{Host, HostState, MASTER_NAME, World};
+use crate::Address;
+
+/// The writes of the clients, for the checkers of [`drill`](super::drill).
+#[derive(Default)]
+pub(super) struct Clients {
+    /// Where the client that asks Sentinels writes.
+    master: Option<Address>,
+    /// A second client writes to this address, whatever Sentinels say.
+    pub fixed: Option<Address>,
+    /// The dataset after each accepted write.
+    pub accepted: Vec<Data>,
+    /// When the first client has last written, and its longest time without a write.
+    pub written_ms: i64,
+    pub outage_ms: i64,
+}
+
+impl World {
+    /// Both clients try one write. After an error, the first one asks a Sentinel again.
+    pub(super) fn clients_write(&mut self) {
+        self.clients.outage_ms = self.clients.outage_ms.max(self.now_ms - self.clients.written_ms);
+        self.write(self.clients.fixed.clone());
+        if self.write(self.clients.master.clone()) {
+            self.clients.written_ms = self.now_ms;
+            return;
+        }
+        let sentinels = self.sentinels();
+        let asked = self.rng.usize(sentinels);
+        if self.state(asked) == HostState::Running {
+            self.clients.master =
+                self.machine(asked).and_then(|machine| machine.master_address(MASTER_NAME)).cloned();
+        }
+    }
+
+    /// Returns whether the write was accepted.
+    fn write(&mut self, address: Option<Address>) -> bool {
+        let host = address.and_then(|address| self.host_of(&address));
+        let is_writable =
+            |&host: &Host| self.is_running(host) && self.server(host).accepts_writes(self.now_ms);
+        let Some(host) = host.filter(is_writable) else { return false };
+        let data = self.writes.append(self.server(host).data);
+        self.server_mut(host).data = data;
+        self.clients.accepted.push(data);
+        // A master sends a write to its replicas before it replies.
+        self.servers().for_each(|replica| self.receive(replica));
+        true
+    }
+
+    /// The periodic work of a server.
+    pub(super) fn server_tick(&mut self, host: Host) {
+        if !self.is_running(host) {
+            return;
+        }
+        let (now_ms, server) = (self.now_ms, self.server_mut(host));
+        server.watch.tick(now_ms, server.master_lost_data);
+        server.saved = server.watch.orders();
+        if server.watch.must_accept_master(now_ms) {
+            server.synced_with = None;
+        }
+        if server.is_linked() { self.receive(host) } else { self.connect_to_master(host) }
+    }
+
+    /// Continues the link of a replica. While a host is stopped or cut off, the link stays up, and the replica lags.
+    pub(super) fn receive(&mut self, host: Host) {
+        let Link::Up { host: source, started } = self.server(host).link else { return };
+        if !self.is_running(host) || !self.are_connected(host, source) {
+            return;
+        }
+        let (replica, master) = (self.server(host), self.server(source));
+        if self.started(source) != started || master.replid != replica.replid {
+            let was_in_sync = replica.data == self.last_sent[source];
+            self.server_mut(host).link = Link::Down { since_ms: self.now_ms, was_in_sync };
+        } else if self.is_running(source) {
+            self.server_mut(host).data = master.data;
+        }
+    }
+
+    fn connect_to_master(&mut self, host: Host) {
+        let replica = self.server(host);
+        let source =
+            replica.master.as_ref().filter(|_| replica.can_log_in).and_then(|address| self.host_of(address));
+        let is_reachable =
+            |&source: &Host| source != host && self.is_running(source) && self.are_connected(host, source);
+        let Some(source) = source.filter(is_reachable) else { return };
+        let master = self.server(source);
+        if master.master.is_some() && !master.is_linked() {
+            return;
+        }
+        let ended_with =
+            master.previous.as_ref().filter(|(replid, _)| *replid == replica.replid).map(|(_, data)| *data);
+        let shared = if master.replid == replica.replid { Some(master.data) } else { ended_with };
+        if !shared.is_some_and(|shared| self.writes.contains(shared, replica.data)) {
+            let has_lost_data =
+                master.origin.is_some_and(|origin| origin == Data::EMPTY || ended_with.is_some());
+            let is_guarded = replica.watch.is_guarded() && replica.synced_with == replica.master;
+            let refuses = has_lost_data && is_guarded && replica.data != Data::EMPTY;
+            let is_held = self.now_ms < master.watch.holds_until_ms();
+            if refuses || is_held {
+                self.server_mut(host).master_lost_data = refuses;
+                return;
+            }
+        }
+        let (data, replid, started) = (master.data, master.replid.clone(), self.started(source));
+        let replica = self.server_mut(host);
+        (replica.data, replica.replid, replica.previous) = (data, replid, None);
+        (replica.synced_with, replica.master_lost_data) = (replica.master.clone(), false);
+        replica.link = Link::Up { host: source, started };
+    }
+
+    fn are_connected(&self, a: Host, b: Host) -> bool {
+        self.can_reach(a, b) && self.can_reach(b, a)
+    }
+}

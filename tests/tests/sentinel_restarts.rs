@@ -1,0 +1,189 @@
+//! Servers restart under Balas Sentinels: with their data, without it, and without a way to become a replica.
+
+use balas_tests::sentinel::{Group, MASTER, launch};
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+/// Only an early failover can end a test in time.
+const NEVER_DOWN: &str = "down-after-milliseconds 3600000";
+
+/// Starts a master with a key, a replica and three Sentinels.
+fn group(directives: &[&str]) -> Group {
+    let group = Group::start_with(&[Kind::Balas; 2], directives, &[Kind::Balas; 3], &[NEVER_DOWN]);
+    group.wait_for_early_failover();
+    let mut client = group.servers[0].client();
+    client.ok(&["SET", "key", "value"]);
+    assert_eq!(client.call(&["WAIT", "1", "30000"]).as_i64(), Some(1));
+    group
+}
+
+#[test]
+fn a_replaced_master_that_returns_accepts_no_write() {
+    let mut group = group(&["appendonly yes"]);
+    let old = group.servers[0].port;
+    group.servers[0].kill();
+    group.wait_for_master_after(old);
+    group.servers[0].restart();
+    // The write waits, and then the client is disconnected or finds a replica.
+    if let Ok(reply) = group.servers[0].try_call(&["SET", "key", "lost"]) {
+        assert!(reply.to_string().starts_with("-READONLY"), "{reply}");
+    }
+    assert_eq!(group.wait_for_master_after(old), 1);
+}
+
+#[test]
+fn a_planned_restart_loses_no_write() {
+    std::thread::scope(|scope| {
+        for how in ["shutdown-on-sigterm default", "shutdown-on-sigterm failover"] {
+            scope.spawn(move || {
+                let mut group = group(&[how]);
+                let (old, mut client) = (group.servers[0].port, group.servers[0].client());
+                client.call(&["INCR", "n"]);
+                group.servers[0].signal("TERM");
+                let is_confirmed =
+                    |n: &i64| client.try_call(&["INCR", "n"]).is_ok_and(|reply| reply.as_i64() == Some(*n));
+                let last = (2..).take_while(is_confirmed).last().unwrap_or(1);
+                assert_eq!(group.servers[0].wait_for_exit(), Some(0));
+                assert_eq!(group.wait_for_master_after(old), 1);
+                assert_eq!(group.servers[1].ask(&["GET", "n"]), last.to_string());
+                assert_eq!(group.servers[0].log().contains("FAILOVER requested"), how.ends_with("failover"));
+            });
+        }
+    });
+}
+
+#[test]
+fn a_restarted_master_waits_for_its_sentinels_but_not_for_ever() {
+    let mut group = group(&["appendonly yes"]);
+    group.sentinels.iter_mut().for_each(Server::kill);
+    group.servers[0].restart();
+    assert_eq!(group.servers[0].ask(&["GET", "key"]), "value", "reads do not wait");
+    group.servers[0].ok(&["SET", "key", "later"]);
+    let log = || group.servers[0].log();
+    wait_until("the log says why the write has waited", SOON, || {
+        log().contains("have not confirmed the role")
+    });
+}
+
+#[test]
+fn a_replica_takes_over_from_a_master_that_has_lost_its_data() {
+    std::thread::scope(|scope| {
+        for loses_folder in [false, true] {
+            scope.spawn(move || {
+                let mut group = group(&[]);
+                let old = group.servers[0].port;
+                // The Sentinels miss the restart.
+                group.sentinels.iter_mut().for_each(Server::kill);
+                group.servers[0].kill();
+                if loses_folder {
+                    let orders = group.servers[0].folder.join(format!("watched-by-sentinels-{old}"));
+                    std::fs::remove_file(orders).expect("the master has written it");
+                }
+                group.servers[0].restart();
+                wait_until("the replica keeps its data", SOON, || {
+                    group.servers[1].info("master_lost_data") == "1"
+                });
+                group.sentinels.iter_mut().for_each(launch);
+                group.sentinels.iter_mut().for_each(Server::wait_until_ready);
+                assert_eq!(group.wait_for_master_after(old), 1);
+                group.servers.iter().for_each(|server| assert_eq!(server.ask(&["GET", "key"]), "value"));
+            });
+        }
+    });
+}
+
+#[test]
+fn a_replica_that_cannot_be_promoted_follows_the_empty_master() {
+    let mut group = group(&["replica-priority 0"]);
+    group.servers[0].kill();
+    group.servers[0].restart();
+    group.servers[0].ok(&["SET", "new", "value"]);
+    wait_until("the replica has synchronized", SOON, || group.servers[1].ask(&["GET", "new"]) == "value");
+}
+
+#[test]
+fn a_master_without_masterauth_is_not_replaced_early() {
+    let server = Server::start(Kind::Balas, &["requirepass secret"]);
+    let mut sentinel = server.client();
+    sentinel.ok(&["AUTH", "secret"]);
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
+    let notice = "balas-notice sentinel=5e1f,verdict=master,sentinels=1,votes=1,hold=1,guard=1";
+    let mut allows = |masterauth| {
+        sentinel.ok(&["CONFIG", "SET", "masterauth", masterauth]);
+        sentinel.ask(&["PUBLISH", "__sentinel__:hello", notice]).contains("early_failover=1")
+    };
+    wait_until("the orders are saved", SOON, || allows("secret"));
+    assert!(!allows(""));
+}
+
+#[test]
+fn only_users_that_may_change_the_role_count_as_sentinels() {
+    let server = Server::start(Kind::Balas, &["user app on nopass ~* &* +@all -slaveof"]);
+    let mut client = server.client();
+    client.ok(&["AUTH", "app", "any"]);
+    client.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
+    let notice = "balas-notice sentinel=5e1f,verdict=replica,sentinels=1,votes=1,hold=1,guard=1";
+    assert_eq!(client.ask(&["PUBLISH", "__sentinel__:hello", notice]), "0");
+    assert_eq!(server.info("sentinel_watch"), "");
+}
+
+#[test]
+fn limits_of_a_user_delay_neither_sentinels_nor_probes() {
+    let server = Server::start(Kind::Balas, &["user admin on nopass ~* &* +@all"]);
+    let mut admin = server.client();
+    admin.ok(&["AUTH", "admin", "any"]);
+    admin.ok(&["ACL", "SETUSER", "default", "limit:ops=10"]);
+    // The default user has to wait for a minute.
+    let mut client = server.client();
+    client.call(&["EVAL", "for i = 1, 1000 do redis.call('INCR', 'n') end", "0"]);
+    client.send_all(&[["GET", "n"]]);
+    let mut is_delayed = || admin.ask(&["INFO", "users"]).contains("delayed=1,");
+    wait_until("the client is delayed", SOON, &mut is_delayed);
+
+    assert_eq!(server.ask(&["PING"]), "PONG");
+    let mut sentinel = server.client();
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
+    (0..20).for_each(|_| assert!(sentinel.ask(&["INFO"]).contains("role:master")));
+    assert!(is_delayed());
+}
+
+#[test]
+fn a_sentinel_knows_its_master_by_every_name_and_runs_scripts_of_its_folder() {
+    use std::os::unix::fs::PermissionsExt;
+    let master = Server::start(Kind::Balas, &["bind 127.0.0.1"]);
+    let monitor = format!("sentinel monitor {MASTER} 127.0.0.1 {} 2", master.port);
+    let script = format!("sentinel notification-script {MASTER} notify");
+    let directives = ["sentinel resolve-hostnames yes", &monitor, &script];
+    let mut sentinel = Server::new(Kind::Balas, &directives);
+    let path = sentinel.folder.join("notify");
+    std::fs::write(&path, "#!/bin/sh\necho $1 >> called\n").expect("a script");
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).expect("its owner");
+    launch(&mut sentinel);
+    sentinel.wait_until_ready();
+    wait_until("the script has run", SOON, || sentinel.folder.join("called").exists());
+    // A Sentinel only votes about a master that it knows.
+    let question = format!("SENTINEL IS-MASTER-DOWN-BY-ADDR localhost {} 1 candidate", master.port);
+    wait_until("it votes", SOON, || sentinel.ask_line(&question).contains("candidate"));
+}
+
+#[test]
+fn a_sentinel_starts_again_with_any_bytes_in_its_settings() {
+    let mut sentinel = Server::new(Kind::Balas, &[]);
+    launch(&mut sentinel);
+    sentinel.wait_until_ready();
+    let texts: [&[u8]; 5] =
+        [b"a b", b"\"'\\#", b"x\nsentinel auth-user m y\r", b"caf\xe9\0", "\u{a0}\u{feff}".as_bytes()];
+    for text in texts {
+        sentinel.ok(&[&b"SENTINEL"[..], b"MONITOR", text, b"127.0.0.1", b"0", b"1"]);
+        sentinel.ok(&[&b"SENTINEL"[..], b"CONFIG", b"SET", b"sentinel-pass", text]);
+        let state = |sentinel: &Server| {
+            [sentinel.call(&["ROLE"]), sentinel.call(&["SENTINEL", "CONFIG", "GET", "*"])]
+        };
+        let before = state(&sentinel);
+        sentinel.kill();
+        launch(&mut sentinel);
+        sentinel.wait_until_ready();
+        assert_eq!(state(&sentinel), before);
+        sentinel.ok(&[&b"SENTINEL"[..], b"SET", text, b"quorum", b"2"]);
+    }
+}
