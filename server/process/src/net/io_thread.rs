@@ -302,7 +302,10 @@ impl IoThread {
         let Some(mut conn) = turn.state().take(token) else { return };
         conn.peer_closed |= ready.closed;
         self.work_for(&conn.session);
-        if conn.session.is(SessionFlags::LIMITED) && self.is_delayed(&mut conn) {
+        if conn.session.is(SessionFlags::LIMITED)
+            && !self.may_be_probe(&conn, &ready)
+            && self.is_delayed(&mut conn)
+        {
             let result = if conn.peer_closed { Err(Closed) } else { Ok(()) };
             return self.put_back(turn, token, conn, result);
         }
@@ -473,7 +476,7 @@ impl IoThread {
         const CHECKED: SessionFlags = SessionFlags::CLOSE_AFTER_REPLY.union(SessionFlags::LIMITED);
         while conn.waiting.is_none()
             && !conn.close_asap
-            && (!conn.session.flags.intersects(CHECKED) || self.may_continue(conn, at < data.len()))
+            && (!conn.session.flags.intersects(CHECKED) || self.may_continue(conn, &data[at..]))
         {
             let limits = Limits {
                 bulk_max,

@@ -17,8 +17,12 @@ use node::acl::usage::{Delay, Work};
 use node::client::conn::Waiting;
 use node::client::wait::Wait;
 use node::client::{Conn, Session, SessionFlags, write_some};
+use node::command::spec::{Flags, Group};
+use node::command::table::table;
 use node::os::clock;
-use std::collections::VecDeque;
+use protocol::Argv;
+use protocol::request::{Limits, Progress, Step};
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -26,6 +30,10 @@ use std::sync::Arc;
 const COMMANDS_PER_CHECK: u64 = 64;
 /// Budgets of delayed clients are checked at least this often, because a change of the limits ends the delay.
 const CHECK_MS: i64 = 100;
+/// Each connection may run this many probes per second without a delay, so that a server does not look dead because of the
+/// limits of a user. A probe is a short command about the connection itself, such as PING, AUTH or CLIENT SETNAME.
+const PROBES_PER_SECOND: u8 = 5;
+const PROBE_BYTES_MAX: usize = 512;
 
 /// The user for whom the thread works, and what it had done before.
 #[derive(Default)]
@@ -36,6 +44,9 @@ pub struct Tally {
     before: Work,
     /// When the thread has run this many commands in total, the budgets must be checked.
     check_at: u64,
+    /// The probes that each client has run without a look at the budgets, in the second `probed_second`.
+    probes: HashMap<u64, u8>,
+    probed_second: i64,
 }
 
 /// The delayed clients of the thread, by user.
@@ -112,11 +123,32 @@ impl IoThread {
         }
     }
 
-    /// Whether a client that is about to be closed or has limits may run its next command now.
-    pub(super) fn may_continue(&mut self, conn: &mut Conn, has_input: bool) -> bool {
-        let must_stop =
-            conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) || has_input && self.must_pause(conn);
-        !must_stop
+    /// Whether a client's new input must be read although its user may have used up a rate, because it can be a probe.
+    pub(super) fn may_be_probe(&self, conn: &Conn, ready: &Ready) -> bool {
+        ready.readable && conn.waiting.is_none() && conn.input.is_empty() && conn.is_sent()
+    }
+
+    /// Whether a client that is about to be closed or has limits may run the command at the beginning of `input` now.
+    pub(super) fn may_continue(&mut self, conn: &mut Conn, input: &[u8]) -> bool {
+        if conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) {
+            return false;
+        }
+        let is_due = self.executor.stats.processed.get() >= self.tally.check_at;
+        input.is_empty() || !is_due || self.admit_probe(conn, input) || !self.check_rates(conn)
+    }
+
+    /// Counts the command at the beginning of `input` if it is a probe that needs no budget.
+    fn admit_probe(&mut self, conn: &Conn, input: &[u8]) -> bool {
+        if !begins_with_probe(input) {
+            return false;
+        }
+        let (tally, second) = (&mut self.tally, clock::steady_ms() / 1000);
+        if std::mem::replace(&mut tally.probed_second, second) != second {
+            tally.probes = HashMap::new();
+        }
+        let count = tally.probes.entry(conn.session.id).or_default();
+        *count = count.saturating_add(1);
+        *count <= PROBES_PER_SECOND
     }
 
     /// Whether a client with limits must not run its next command now.
@@ -128,9 +160,11 @@ impl IoThread {
         self.report_usage();
         let Some(membership) = &conn.session.membership else { return false };
         let (usage, now_ms) = (&membership.usage, clock::steady_ms());
-        // Replicas are never delayed.
-        let wait_ms = usage.wait_ms(now_ms).filter(|_| conn.feed.is_none());
-        let Some(wait_ms) = wait_ms else {
+        // Replicas and Sentinels are never delayed.
+        if conn.feed.is_some() || conn.session.is(SessionFlags::SENTINEL) {
+            return false;
+        }
+        let Some(wait_ms) = usage.wait_ms(now_ms) else {
             let commands = usage.commands_left(now_ms).clamp(1, COMMANDS_PER_CHECK);
             self.tally.check_at = self.executor.stats.processed.get() + commands;
             return false;
@@ -249,5 +283,20 @@ impl IoThread {
         self.tally.check_at = 0;
         self.finish_limited(turn, conn);
         conn.session.membership.as_ref().is_some_and(|own| own.usage.is_over_memory())
+    }
+}
+
+fn begins_with_probe(input: &[u8]) -> bool {
+    let input = &input[..input.len().min(PROBE_BYTES_MAX)];
+    let is_probe = |argv: Argv<'_>| {
+        table()
+            .resolve(argv)
+            .is_some_and(|command| command.spec.group == Group::Connection && !command.has(Flags::ADMIN))
+    };
+    let mut progress = Progress::default();
+    match progress.resume(input, &Limits { bulk_max: PROBE_BYTES_MAX as i64, unauthenticated: true }) {
+        Ok(Step::Command { .. }) => is_probe(Argv::new(input, &progress.ranges)),
+        Ok(Step::Inline { args, .. }) => is_probe(args.as_argv()),
+        _ => false,
     }
 }
