@@ -134,6 +134,11 @@ impl Master {
     fn replica_reported(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, address: &Address, text: String) {
         let (now_ms, info) = (cx.steady_ms, &Info::parse(&text));
         let master = self.current_address().clone();
+        if let Some(reported) = info.master.as_ref().filter(|reported| cx.hosts.ip(&reported.host).is_none())
+        {
+            // It may be another name of the master.
+            shared.knows_host(cx, reported);
+        }
         let Some(replica) = self.replicas.get_mut(address) else { return };
         replica.server.info_text = Some(text);
         let subject = Subject::Replica(address);
