@@ -140,7 +140,8 @@ fn limits_of_a_user_delay_neither_sentinels_nor_probes() {
     let mut is_delayed = || admin.ask(&["INFO", "users"]).contains("delayed=1,");
     wait_until("the client is delayed", SOON, &mut is_delayed);
 
-    assert_eq!(server.ask(&["PING"]), "PONG");
+    let mut probe = server.client();
+    (0..2).for_each(|_| assert_eq!(probe.ask(&["PING"]), "PONG"));
     let mut sentinel = server.client();
     sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
     (0..20).for_each(|_| assert!(sentinel.ask(&["INFO"]).contains("role:master")));

@@ -216,7 +216,7 @@ fn scripts_count_as_processor_time() {
         usage(&server, "delays") > 0
     });
     let used = Duration::from_micros(usage(&server, "cpu_usec"));
-    client.call(&["PING"]);
+    client.call(&["DBSIZE"]);
     let taken = begun.elapsed();
     // A second was saved before.
     assert!(taken + Duration::from_millis(1100) > used * 20, "{used:?} in {taken:?}");

@@ -302,10 +302,7 @@ impl IoThread {
         let Some(mut conn) = turn.state().take(token) else { return };
         conn.peer_closed |= ready.closed;
         self.work_for(&conn.session);
-        if conn.session.is(SessionFlags::LIMITED)
-            && !self.may_be_probe(&conn, &ready)
-            && self.is_delayed(&mut conn)
-        {
+        if conn.session.is(SessionFlags::LIMITED) && !self.may_be_probe(&conn) && self.is_delayed(&mut conn) {
             let result = if conn.peer_closed { Err(Closed) } else { Ok(()) };
             return self.put_back(turn, token, conn, result);
         }

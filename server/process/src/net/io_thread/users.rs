@@ -124,8 +124,8 @@ impl IoThread {
     }
 
     /// Whether a client's new input must be read although its user may have used up a rate, because it can be a probe.
-    pub(super) fn may_be_probe(&self, conn: &Conn, ready: &Ready) -> bool {
-        ready.readable && conn.waiting.is_none() && conn.input.is_empty() && conn.is_sent()
+    pub(super) fn may_be_probe(&self, conn: &Conn) -> bool {
+        conn.waiting.is_none() && conn.input.is_empty() && conn.is_sent()
     }
 
     /// Whether a client that is about to be closed or has limits may run the command at the beginning of `input` now.
@@ -188,7 +188,7 @@ impl IoThread {
             conn.output.remove_sent(taken);
             self.executor.stats.net_out_bytes.add(taken as u64);
             written += taken;
-            if taken < len || conn.waiting.is_none() && self.check_rates(conn) {
+            if taken < len || conn.output.is_empty() || conn.waiting.is_none() && self.check_rates(conn) {
                 break;
             }
         }
