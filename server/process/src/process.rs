@@ -61,6 +61,7 @@ pub fn serve(start: Start) -> io::Result<i32> {
         huge_pages::disable();
     }
     announce(configured);
+    loaded.warnings.iter().for_each(|warning| log::warning(warning));
     if hidden.is_err() {
         log::warning(
             "WARNING: The password on the command line can be seen by all users of this machine, because /proc/self/mem \

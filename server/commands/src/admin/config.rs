@@ -5,7 +5,6 @@ use crate::common::prelude::*;
 use node::config::bytes::{bytes_of, text_of};
 use node::config::{Access, PARAMS, Values, row_of};
 use node::data::Loading;
-use node::server::Server;
 use protocol::glob;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -158,7 +157,7 @@ fn config_rewrite(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let Some(file) = &config.file else {
         return Err(ReplyError::fixed("ERR The server is running without a config file"));
     };
-    let text = match node::config::rewrite(file, &config.values(), &user_lines(cx.server)) {
+    let text = match node::config::rewrite(file, &config.values(), &cx.server.acl.conf_lines(config)) {
         Ok(()) => {
             node::os::log::notice("CONFIG REWRITE executed with success.");
             cx.reply.ok();
@@ -168,14 +167,6 @@ fn config_rewrite(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     };
     node::os::log::warning(&format!("CONFIG REWRITE failed: {text}"));
     Err(ReplyError::new(format!("ERR Rewriting config file: {text}")))
-}
-
-/// Returns the users as CONFIG REWRITE writes them; none if there is an ACL file.
-pub fn user_lines(server: &Server) -> Vec<String> {
-    if !server.settings().aclfile.is_empty() {
-        return Vec::new();
-    }
-    server.acl.lines().iter().map(|line| text_of(line)).collect()
 }
 
 fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {

@@ -165,7 +165,7 @@ fn config_rewrite_force_all(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult 
     let config = &cx.server.config;
     let failed = |text: &str| ReplyError::new(format!("ERR CONFIG-REWRITE-FORCE-ALL failed: {text}"));
     let file = config.file.as_deref().ok_or_else(|| failed("No such file or directory"))?;
-    node::config::rewrite(file, &config.values(), &crate::admin::config::user_lines(cx.server))
+    node::config::rewrite(file, &config.values(), &cx.server.acl.conf_lines(config))
         .map_err(|error| failed(&node::config::strerror(&error)))?;
     cx.reply.ok();
     Ok(())

@@ -2,9 +2,11 @@
 
 use super::{Acl, RuleError, Rules, User, has_space_or_nul, merge_selectors};
 use crate::command::secrets::REDACTED;
-use crate::config::Settings;
-use crate::config::bytes::bytes_of;
+use crate::config::bytes::{bytes_of, quoted, text_of};
+use crate::config::text_file::{self, Pitfall, Syntax, is_false_space};
+use crate::config::{Config, Settings};
 use crate::os::log;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -60,7 +62,7 @@ impl Acl {
     /// returned. Returns the users that have been removed.
     pub fn load_file(&self, settings: &Settings) -> Result<Vec<Arc<User>>, String> {
         let name = &settings.aclfile;
-        let text = std::fs::read(name).map_err(|error| {
+        let text = text_file::read(&crate::config::bytes::path_of(name), Syntax::Users).map_err(|error| {
             format!("Error loading ACLs, opening file '{name}': {}", crate::config::strerror(&error))
         })?;
         let mut users: Vec<(Box<[u8]>, Rules)> = Vec::new();
@@ -85,16 +87,80 @@ impl Acl {
 
     /// Writes all users to the file.
     pub fn save_file(&self, path: &Path) -> std::io::Result<()> {
-        let mut text = self.lines().join(&b'\n');
+        let lines = self.users().into_iter().map(|user| saved_words(&user.name, &user.rules()).join(&b' '));
+        let mut text = lines.collect::<Vec<_>>().join(&b'\n');
         text.push(b'\n');
         crate::config::replace_file(path, &text)
     }
+
+    /// Returns the `user` lines for redis.conf or sentinel.conf: none if there is an ACL file. A user of an included file
+    /// gets a line only if it was changed. If it was deleted, the line takes all its rights.
+    pub fn conf_lines(&self, config: &Config) -> Vec<String> {
+        let settings = config.settings();
+        if !settings.aclfile.is_empty() {
+            return Vec::new();
+        }
+        let mut users: BTreeMap<Vec<u8>, Vec<Vec<u8>>> = self
+            .users()
+            .iter()
+            .map(|user| (user.name.to_vec(), saved_words(&user.name, &user.rules())))
+            .collect();
+        for line in &config.values().included.users {
+            let line: Vec<_> = line.iter().map(|word| bytes_of(word)).collect();
+            let words: Vec<&[u8]> = line.iter().map(|word| &**word).collect();
+            let name = words[0];
+            let included =
+                parse_rules(&words[1..], settings.acl_all_channels).map(|rules| saved_words(name, &rules));
+            let present = users.entry(name.to_vec()).or_insert_with(|| saved_words(name, &Rules::new(false)));
+            if included.as_ref() == Ok(&*present) {
+                users.remove(name);
+            }
+        }
+        let shown = |word: &Vec<u8>| text_of(&quoted_if(word.is_empty() || has_quotes(word), word));
+        users.values().map(|words| words.iter().map(shown).collect::<Vec<_>>().join(" ")).collect()
+    }
 }
 
-/// Checks the rules of a `user` line when the configuration is read. As in Redis, unknown commands are
-/// reported later.
-pub fn check_declaration(rules: &[String]) -> Result<(), String> {
+/// Returns the words of a user's line in the ACL file.
+fn saved_words(name: &[u8], rules: &Rules) -> Vec<Vec<u8>> {
+    let mut words = vec![b"user".to_vec(), name.to_vec()];
+    words.extend(rules.flags().into_iter().map(Vec::from));
+    words.extend(rules.passwords().iter().map(|hash| format!("#{}", hash.text()).into_bytes()));
+    words.extend(rules.root().saved_rules());
+    for selector in rules.others() {
+        // In a selector, quotes are interpreted, and a word that ends with a parenthesis is the last one.
+        let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
+        let inner = selector.saved_rules().iter().map(saved).collect::<Vec<_>>().join(&b' ');
+        words.extend([&b"("[..], &inner, b")"].concat().split(|&byte| byte == b' ').map(<[u8]>::to_vec));
+    }
+    words.extend(rules.limits.rules().map(String::into_bytes));
+    words
+}
+
+fn has_quotes(word: &[u8]) -> bool {
+    word.iter().any(|byte| b"\"'".contains(byte))
+}
+
+fn quoted_if(is_needed: bool, word: &[u8]) -> Vec<u8> {
+    if is_needed { bytes_of(&quoted(&text_of(word), true)).into_owned() } else { word.to_vec() }
+}
+
+/// Whether a name seems to be followed by rules, but with a no-break space between them. The user that was meant would
+/// keep its initial rules. Lines that the server has written are known by their flag for payloads.
+fn name_swallows_rules(name: &[u8], rules: &[&[u8]]) -> bool {
+    text_of(name).contains(is_false_space)
+        && !rules.iter().any(|rule| rule.ends_with(b"sanitize-payload"))
+        && text_of(name).split(is_false_space).any(|part| {
+            part == "default" || !part.is_empty() && Rules::new(false).apply(&bytes_of(part), false).is_ok()
+        })
+}
+
+/// Checks a `user` line when the configuration is read. As in Redis, unknown commands are reported later.
+pub fn check_declaration(name: &str, rules: &[String]) -> Result<(), String> {
     let words: Vec<&[u8]> = rules.iter().map(String::as_bytes).collect();
+    if name_swallows_rules(&bytes_of(name), &words) {
+        return Err("Spaces not allowed in ACL usernames".into());
+    }
     if let Err(start) = merge_selectors(&words) {
         let start = shown_text(start);
         return Err(format!(
@@ -118,7 +184,8 @@ pub fn shown_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
 /// Returns a rule for logs and errors; `None` if it is or may be a password. A rule with a syntax error may be a
 /// password without its `>`.
 fn shown_rule(rule: &[u8]) -> Option<&[u8]> {
-    let is_password = rule.first().is_some_and(|first| b"><#!".contains(first));
+    let is_password =
+        rule.first().is_some_and(|first| b"><#!".contains(first)) || text_of(rule).contains(is_false_space);
     let is_unknown = Rules::new(false).apply(rule, false) == Err(RuleError::Syntax);
     (!is_password && !is_unknown).then_some(rule)
 }
@@ -147,19 +214,38 @@ type Line = (Box<[u8]>, Rules);
 
 /// Parses a line of the file. The error is the text after the line number.
 fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
-    if line.is_empty() {
+    if line.is_empty() || line.starts_with(b"#") {
         return Ok(None);
     }
-    let words: Vec<&[u8]> = line.split(|&b| b == b' ').collect();
-    let [b"user", name, rest @ ..] = &words[..] else {
+    // In Redis, only single spaces separate words: a password may contain a tab, and a name may be empty.
+    let as_in_redis = || read_words(&line.split(|&b| b == b' ').collect::<Vec<_>>(), all_channels);
+    let words: Vec<&[u8]> = line.split(|b| b" \t".contains(b)).filter(|word| !word.is_empty()).collect();
+    let read = match line.contains(&b'\t') {
+        true => read_words(&words, all_channels).or_else(|error| as_in_redis().or(Err(error))),
+        false => as_in_redis().or_else(|_| read_words(&words, all_channels)),
+    };
+    read.map(Some).map_err(|error| match Pitfall::of(line) {
+        // The error could show a password that is joined to another word.
+        Some(_) if text_of(line).contains(is_false_space) => format!(": {}", Pitfall::FalseSpace),
+        Some(pitfall) => format!("{error}. {pitfall}"),
+        None => error,
+    })
+}
+
+fn read_words(words: &[&[u8]], all_channels: bool) -> Result<Line, String> {
+    let [b"user", name, rest @ ..] = words else {
         return Err(" should start with user keyword followed by the username".into());
     };
-    if has_space_or_nul(name) {
-        let name = String::from_utf8_lossy(name);
+    if has_space_or_nul(name) || name_swallows_rules(name, rest) {
+        let name = String::from_utf8_lossy(name.split(|&byte| byte <= b' ').next().unwrap_or_default());
         return Err(format!(": username '{name}' contains invalid characters"));
     }
+    Ok(((*name).into(), parse_rules(rest, all_channels)?))
+}
+
+fn parse_rules(words: &[&[u8]], all_channels: bool) -> Result<Rules, String> {
     let merged =
-        merge_selectors(rest).map_err(|_| ": Unmatched parenthesis in selector definition".to_owned())?;
+        merge_selectors(words).map_err(|_| ": Unmatched parenthesis in selector definition".to_owned())?;
     let mut rules = Rules::new(all_channels);
     for rule in &merged {
         let rule = rule.trim_ascii();
@@ -172,5 +258,5 @@ fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
             _ => format!(": {}", error.text()),
         })?;
     }
-    Ok(Some(((*name).into(), rules)))
+    Ok(rules)
 }

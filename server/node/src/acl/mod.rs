@@ -67,7 +67,7 @@ impl Acl {
         self.users.read().values().cloned().collect()
     }
 
-    /// Returns all users as lines of a configuration file.
+    /// Returns all users as ACL LIST shows them.
     pub fn lines(&self) -> Vec<Vec<u8>> {
         self.users.read().values().map(|user| user.line()).collect()
     }

@@ -199,7 +199,7 @@ impl Selector {
         if command.is_subcommand {
             return Err(RuleError::FirstArgOfSubcommand);
         }
-        if second.is_empty() {
+        if second.is_empty() || super::has_space_or_nul(second) {
             return Err(RuleError::Syntax);
         }
         let rule = String::from_utf8_lossy(name).into_owned();
@@ -341,7 +341,17 @@ impl Selector {
         patterns.collect::<Vec<_>>().join(&b' ')
     }
 
-    /// Appends all rules as they are written to a file.
+    /// Returns the rules that create this selector again.
+    pub fn saved_rules(&self) -> Vec<Vec<u8>> {
+        let mut text = Vec::new();
+        self.describe(&mut text);
+        // No pattern may follow `~*`.
+        let saved =
+            |rule: &[u8]| if rule == b"~*" && !self.all_keys { b"%RW~*".to_vec() } else { rule.to_vec() };
+        text.split(|&byte| byte == b' ').map(saved).collect()
+    }
+
+    /// Appends all rules as ACL LIST shows them.
     pub fn describe(&self, out: &mut Vec<u8>) {
         for part in [self.describe_keys(), self.describe_channels_for_file()] {
             if !part.is_empty() {

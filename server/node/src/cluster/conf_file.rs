@@ -7,6 +7,8 @@
 //! the new file is locked before it replaces the old one.
 
 use crate::config::strerror;
+use crate::config::text_file::{self, Pitfall, Syntax};
+use cluster_bus::NodesConf;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use parking_lot::Mutex;
@@ -36,7 +38,7 @@ pub struct Draft {
 }
 
 impl ConfFile {
-    /// Locks the file, and creates it if necessary. Also returns its contents. The error explains the reason.
+    /// Locks the file, and creates it if necessary. Also returns its decoded contents. The error explains the reason.
     pub fn open(dir: &Path, name: &str) -> io::Result<(ConfFile, Vec<u8>)> {
         let path = dir.join(name);
         let mut file = loop {
@@ -48,6 +50,7 @@ impl ConfFile {
         };
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
+        let bytes = decode(&bytes, &path)?;
         let held = Mutex::new(LockedFile { _locked: file, serial: 0 });
         Ok((ConfFile { path, name: name.to_owned(), held }, bytes))
     }
@@ -90,6 +93,25 @@ impl ConfFile {
         sync_folder(parent_folder(&self.path)).map_err(failed("Could not sync cluster config file dir"))?;
         Ok(file)
     }
+}
+
+/// Decodes the file. Fails if an editor has damaged it in a way that cannot be seen in the error of the parser.
+fn decode(file: &[u8], path: &Path) -> io::Result<Vec<u8>> {
+    let corrupted = |reason: String| {
+        let text = format!("Unrecoverable error: corrupted cluster config file {}: {reason}", path.display());
+        io::Error::new(io::ErrorKind::InvalidData, text)
+    };
+    let text = text_file::decode(file, Syntax::Nodes).map_err(|error| corrupted(error.to_string()))?;
+    if let Err(error) = NodesConf::parse(&text, false)
+        && let Some(line) = text.split(|&byte| byte == b'\n').nth(error.line.saturating_sub(1))
+        && let Some(pitfall) = Pitfall::of(line)
+    {
+        return Err(corrupted(match pitfall {
+            Pitfall::Comment => format!("{error}. This file cannot have comments"),
+            other => format!("{error}. {other}"),
+        }));
+    }
+    Ok(text)
 }
 
 fn open_locked(path: &Path, name: &str) -> io::Result<Flock<File>> {

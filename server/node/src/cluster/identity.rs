@@ -15,6 +15,7 @@
 //! A node ID belongs to a public key if it is the key's hash. Nodes that are older than their key have another ID: others
 //! remember the key that such a node has when they first see it. The keys are in the file `<cluster-config-file>.keys`.
 
+use crate::config::text_file::{self, Syntax};
 use cluster_bus::NodeId;
 use parking_lot::Mutex;
 use persistence::storage::{parent_folder, write_atomically};
@@ -83,8 +84,8 @@ impl Identities {
     /// Reads the keys. A node that has none gets a new one, which is saved when it meets another node.
     pub fn open(conf: &Path) -> io::Result<Identities> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
-        let keys = match std::fs::read_to_string(&path) {
-            Ok(text) => parse(&text).ok_or_else(|| {
+        let keys = match text_file::read(&path, Syntax::Nodes) {
+            Ok(text) => parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
                 let text = format!(
                     "Unrecoverable error: corrupted file {} with the keys of the cluster",
                     path.display()

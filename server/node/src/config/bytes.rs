@@ -68,6 +68,7 @@ pub fn quoted(text: &str, always: bool) -> String {
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
+            c if c.is_ascii_control() => out.push_str(&format!("\\x{:02x}", u32::from(c))),
             c => match stands_for_byte(c) {
                 Some(byte) => out.push_str(&format!("\\x{byte:02x}")),
                 None => out.push(c),

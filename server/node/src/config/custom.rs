@@ -53,8 +53,10 @@ pub fn client_output_buffer_limit(words: &[String], old: &str) -> Parsed {
         };
         let fault =
             || "Error in hard, soft or soft_seconds setting in buffer limit configuration.".to_owned();
-        let hard = memory(quad[1]).ok_or_else(fault)?;
-        let soft = memory(quad[2]).ok_or_else(fault)?;
+        // A number that does not fit is negative.
+        let bytes =
+            |word| memory(word).map(|bytes| if bytes < 0 { i64::MAX } else { bytes }).ok_or_else(fault);
+        let (hard, soft) = (bytes(quad[1])?, bytes(quad[2])?);
         let seconds = parse_i64(quad[3].as_bytes()).filter(|&s| s >= 0).ok_or_else(fault)?;
         for (i, n) in [hard, soft, seconds].into_iter().enumerate() {
             limits[class * 4 + 1 + i] = n.to_string();

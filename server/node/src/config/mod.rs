@@ -14,6 +14,7 @@ pub mod bytes;
 mod custom;
 mod events;
 mod params;
+pub mod text_file;
 mod rewrite;
 mod tls;
 mod settings;
@@ -22,7 +23,7 @@ mod value;
 pub use custom::strerror;
 pub use events::Classes;
 pub use params::PARAMS;
-pub use rewrite::{replace_file, rewrite, rewritten};
+pub use rewrite::{GENERATED, replace_file, rewrite, rewritten};
 pub use settings::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, OomScore, Save, Settings,
 };
@@ -39,22 +40,34 @@ use std::sync::{Arc, LazyLock};
 
 /// One value per row of [`PARAMS`], in the table's order.
 #[derive(Clone)]
-pub struct Values(Vec<Value>);
+pub struct Values {
+    rows: Vec<Value>,
+    pub included: Included,
+}
+
+/// What the included files of redis.conf have set. CONFIG REWRITE does not change them, so it must override them.
+#[derive(Clone, Default)]
+pub struct Included {
+    /// The value of each row after the last included line that sets it.
+    pub rows: HashMap<usize, Value>,
+    /// The `user` lines, without the word `user`.
+    pub users: Vec<Vec<String>>,
+}
 
 impl Default for Values {
     fn default() -> Values {
-        Values(PARAMS.iter().map(Param::default_value).collect())
+        Values { rows: PARAMS.iter().map(Param::default_value).collect(), included: Included::default() }
     }
 }
 
 impl Values {
     pub fn get(&self, row: usize) -> &Value {
-        &self.0[row]
+        &self.rows[row]
     }
 
     /// Sets a row from text. The error describes what is allowed.
     pub fn set(&mut self, row: usize, words: &[String]) -> Result<(), String> {
-        self.0[row] = PARAMS[row].parse(words, &self.0[row])?;
+        self.rows[row] = PARAMS[row].parse(words, &self.rows[row])?;
         Ok(())
     }
 
@@ -64,7 +77,7 @@ impl Values {
             [("hz", 1..=500), ("repl-backlog-size", 16384..=i64::MAX)];
         for (name, range) in SUPPORTED {
             let row = row_of(name).expect("in the table");
-            if let Value::Int(n) = &mut self.0[row] {
+            if let Value::Int(n) = &mut self.rows[row] {
                 *n = (*n).clamp(*range.start(), *range.end());
             }
         }
@@ -92,7 +105,7 @@ impl Values {
     }
 
     fn by_name(&self, name: &str) -> &Value {
-        &self.0[row_of(name).unwrap_or_else(|| panic!("no parameter named {name}"))]
+        &self.rows[row_of(name).unwrap_or_else(|| panic!("no parameter named {name}"))]
     }
 }
 

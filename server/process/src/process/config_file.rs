@@ -4,7 +4,8 @@ use super::redact;
 use glob::MatchOptions;
 use node::command::table::Mode;
 use node::config::bytes::{bytes_of, path_of, text_of};
-use node::config::{PARAMS, Values, row_of};
+use node::config::text_file::{self, Pitfall, Syntax, begins_comment};
+use node::config::{GENERATED, PARAMS, Values, row_of};
 use node::os::files::is_executable;
 use protocol::request::split_quoted;
 use std::collections::HashSet;
@@ -25,12 +26,26 @@ pub struct Loaded {
     /// The `user` lines, without the word `user`.
     pub users: Vec<Vec<String>>,
     /// The position of each `user` line.
-    user_places: Vec<Location>,
+    user_places: Vec<(Location, Origin)>,
+    /// Lines for the log, which is not open while the configuration is read.
+    pub warnings: Vec<String>,
     /// The `sentinel` lines, and the position of each.
     sentinel_lines: Vec<(String, Location)>,
     /// The rows that have been set. The first `save` line replaces the default save points, and later ones
     /// add to them.
     seen: HashSet<usize>,
+}
+
+/// The part of the configuration that a directive is in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    File,
+    /// The end of the file, which CONFIG REWRITE has added.
+    Generated,
+    /// The number is the depth.
+    Included(usize),
+    /// Standard input or the command line.
+    Arguments,
 }
 
 /// An invalid configuration, and where the error is.
@@ -65,7 +80,13 @@ impl fmt::Display for ConfigError {
             // Not earlier, because this creates the command table, and the file may contain `rename-command`.
             writeln!(f, ">>> '{}'", redact::line(line))?;
         }
-        write!(f, "{}", self.reason)
+        write!(f, "{}", self.reason)?;
+        match &self.place {
+            Location::Line { line, .. } => {
+                Pitfall::of(line).map_or(Ok(()), |pitfall| write!(f, "\n{pitfall}"))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -108,27 +129,34 @@ impl Loaded {
 
     /// Reads a file, and its included files at the position of their `include`.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        self.read_nested(path, 0)
+        self.read_nested(path, Origin::File)
     }
 
-    fn read_nested(&mut self, path: &Path, depth: usize) -> Result<(), ConfigError> {
+    fn read_nested(&mut self, path: &Path, origin: Origin) -> Result<(), ConfigError> {
         let source = path.display().to_string();
         let fault = |reason| ConfigError { place: Location::Source(source.clone()), reason };
-        if depth > INCLUDE_DEPTH_MAX {
+        if matches!(origin, Origin::Included(depth) if depth > INCLUDE_DEPTH_MAX) {
             return Err(fault("include nests too deep".into()));
         }
         let text = std::fs::read(path).map_err(|error| fault(node::config::strerror(&error)))?;
-        self.read_lines(&text, &source, depth)
+        self.read_lines(&text, &source, origin)
     }
 
     /// Reads the text of a configuration. Errors call it `source`.
     pub fn read_text(&mut self, text: &str, source: &str) -> Result<(), ConfigError> {
-        self.read_lines(&bytes_of(text), source, 0)
+        self.read_lines(&bytes_of(text), source, Origin::Arguments)
     }
 
-    fn read_lines(&mut self, text: &[u8], source: &str, depth: usize) -> Result<(), ConfigError> {
+    fn read_lines(&mut self, text: &[u8], source: &str, mut origin: Origin) -> Result<(), ConfigError> {
+        let text = text_file::decode(text, Syntax::Directives).map_err(|error| ConfigError {
+            place: Location::Source(source.to_owned()),
+            reason: error.to_string(),
+        })?;
         for (i, line) in text.split(|&byte| byte == b'\n').enumerate() {
             let line = line.trim_ascii();
+            if origin == Origin::File && line == GENERATED.as_bytes() {
+                origin = Origin::Generated;
+            }
             if line.is_empty() || line.starts_with(b"#") {
                 continue;
             }
@@ -140,34 +168,74 @@ impl Loaded {
             if words.is_empty() {
                 continue;
             }
-            if words[0].eq_ignore_ascii_case("include") && words.len() == 2 {
-                for path in include_paths(&self.in_dir(&words[1])).map_err(&fault)? {
-                    self.read_nested(&path, depth + 1)?;
-                }
-                continue;
+            self.apply_at(&words, place, origin)?;
+            if let Some(pitfall) = Pitfall::of(line).filter(|pitfall| *pitfall != Pitfall::Comment)
+                && !line.contains(&b'"')
+            {
+                self.warnings.push(format!("WARNING: {source}, line {}: {pitfall}.", i + 1));
             }
-            self.apply_at(&words, place)?;
         }
         Ok(())
     }
 
-    fn apply_at(&mut self, words: &[String], place: Location) -> Result<(), ConfigError> {
-        if let Err(reason) = self.apply(words) {
-            return Err(ConfigError { place, reason });
-        }
-        if let Location::Line { line, .. } = &place
-            && words[0].eq_ignore_ascii_case("sentinel")
-        {
-            self.sentinel_lines.push((text_of(line), place.clone()));
-        }
-        if self.users.len() > self.user_places.len() {
-            self.user_places.push(place);
+    fn apply_at(&mut self, words: &[String], place: Location, origin: Origin) -> Result<(), ConfigError> {
+        let fault = |reason| ConfigError { place: place.clone(), reason };
+        match (words[0].to_ascii_lowercase().as_str(), &words[1..]) {
+            ("include", [pattern]) => {
+                let depth = if let Origin::Included(depth) = origin { depth + 1 } else { 1 };
+                for path in include_paths(&self.in_dir(pattern)).map_err(fault)? {
+                    self.read_nested(&path, Origin::Included(depth))?;
+                }
+            }
+            ("user", user @ [_, ..]) => self.add_user(user, &place, origin).map_err(fault)?,
+            (name, _) => {
+                self.apply(words).map_err(fault)?;
+                if let (Location::Line { line, .. }, "sentinel") = (&place, name) {
+                    self.sentinel_lines.push((text_of(line), place.clone()));
+                }
+                if let (Some(row), Origin::Included(_)) = (row_of(name), origin) {
+                    let value = self.values.get(row).clone();
+                    self.values.included.rows.insert(row, value);
+                }
+            }
         }
         Ok(())
     }
 
-    /// Applies one directive.
-    pub fn apply(&mut self, words: &[String]) -> Result<(), String> {
+    /// Adds a `user` line. A user can be defined only once, but a line of CONFIG REWRITE replaces that of an included file,
+    /// and is itself replaced by an argument.
+    fn add_user(&mut self, user: &[String], place: &Location, origin: Origin) -> Result<(), String> {
+        let (name, included) = (&user[0], &mut self.values.included.users);
+        let duplicate = || format!("Error in user declaration '{name}': {}", node::acl::DUPLICATE);
+        if let Origin::Included(_) = origin {
+            if included.iter().any(|known| known[0] == *name) {
+                return Err(duplicate());
+            }
+            included.push(user.to_vec());
+        }
+        let Some(at) = self.users.iter().position(|known| known[0] == *name) else {
+            self.users.push(user.to_vec());
+            self.user_places.push((place.clone(), origin));
+            return Ok(());
+        };
+        let origins = (self.user_places[at].1, origin);
+        if let (Origin::Included(_), Origin::Generated) | (Origin::Generated, Origin::Included(_)) = origins {
+            self.warnings.push(format!(
+                "WARNING: The line that CONFIG REWRITE has written for the user '{name}' replaces that of an included file."
+            ));
+        }
+        match origins {
+            (Origin::Generated, Origin::Included(_)) => {}
+            (Origin::Included(_), Origin::Generated) | (Origin::Generated, Origin::Arguments) => {
+                (self.users[at], self.user_places[at]) = (user.to_vec(), (place.clone(), origin));
+            }
+            _ => return Err(duplicate()),
+        }
+        Ok(())
+    }
+
+    /// Applies one directive, except `include` and `user`.
+    fn apply(&mut self, words: &[String]) -> Result<(), String> {
         const BAD: &str = "Bad directive or wrong number of arguments";
         let (name, args) = words.split_first().ok_or(BAD)?;
         match name.to_ascii_lowercase().as_str() {
@@ -178,18 +246,17 @@ impl Loaded {
             // Directives of older versions that have no effect any more.
             "list-max-ziplist-entries" | "list-max-ziplist-value" | "lua-replicate-commands"
                 if args.len() == 1 => {}
-            "user" if !args.is_empty() => {
-                if self.users.iter().any(|known| known[0] == args[0]) {
-                    return Err(format!("Error in user declaration '{}': {}", args[0], node::acl::DUPLICATE));
-                }
-                self.users.push(args.to_vec());
-            }
+            // No host has such a name.
+            "bind" if args.iter().any(|word| begins_comment(word)) => return Err("Invalid bind address".into()),
             "sentinel" if self.mode == Mode::Server => {
                 return Err("sentinel directive while not in sentinel mode".into());
             }
             "sentinel" => {}
-            // There are no modules.
-            "loadmodule" => {}
+            "loadmodule" => self.warnings.push(format!(
+                "WARNING: The module '{}' is not loaded, because Balas has no modules. Its commands and data types are \
+                 not available.",
+                args.first().map_or("", String::as_str)
+            )),
             _ => {
                 let row = row_of(name).ok_or(BAD)?;
                 let param = &PARAMS[row];
@@ -205,7 +272,7 @@ impl Loaded {
                 if param.name == "save" && !first && args.iter().any(|word| !word.is_empty()) {
                     let known = self.values.text("save").to_owned();
                     // After CONFIG REWRITE, the main file also contains the save points of included files.
-                    if has_save_point(&known, &args) {
+                    if has_save_points(&known, &args) {
                         return Ok(());
                     }
                     args.insert(0, known);
@@ -230,7 +297,7 @@ impl Loaded {
     pub fn read_args(&mut self, args: &[String]) -> Result<(), ConfigError> {
         for (i, Directive { words, .. }) in directives(args).into_iter().enumerate() {
             let (source, line) = ("(command line)".into(), bytes_of(&quote_line(&words)).into_owned());
-            self.apply_at(&words, Location::Line { source, number: i + 1, line })?;
+            self.apply_at(&words, Location::Line { source, number: i + 1, line }, Origin::Arguments)?;
         }
         Ok(())
     }
@@ -242,8 +309,8 @@ impl Loaded {
             return fault(reason);
         }
         // Commands must be renamed first: ACL rules name commands, and finding one creates the command table.
-        for (user, place) in self.users.iter().zip(&self.user_places) {
-            node::acl::check_declaration(&user[1..])
+        for (user, (place, _)) in self.users.iter().zip(&self.user_places) {
+            node::acl::check_declaration(&user[0], &user[1..])
                 .map_err(|reason| ConfigError { place: place.clone(), reason })?;
         }
         let values = &self.values;
@@ -355,11 +422,11 @@ fn quote_line(words: &[String]) -> String {
     line
 }
 
-/// Whether `args` are one save point that is among the save points `known`.
-fn has_save_point(known: &str, args: &[String]) -> bool {
+/// Whether `args` are save points that are all among the save points `known`.
+fn has_save_points(known: &str, args: &[String]) -> bool {
     let words: Vec<&str> = args.iter().flat_map(|arg| arg.split_ascii_whitespace()).collect();
     let known: Vec<&str> = known.split_ascii_whitespace().collect();
-    words.len() == 2 && known.chunks(2).any(|pair| pair == words)
+    !words.is_empty() && words.chunks(2).all(|point| known.chunks(2).any(|pair| pair == point))
 }
 
 /// Returns the files that an `include` names, by the rules of glob(3): sorted by name, and with hidden files
@@ -380,73 +447,4 @@ fn include_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn loaded(text: &str) -> Result<Loaded, String> {
-        let mut loaded = Loaded::default();
-        loaded.read_text(text, "test.conf").map_err(|error| error.to_string())?;
-        Ok(loaded)
-    }
-
-    #[test]
-    fn old_names_quotes_comments_and_several_saves() {
-        let loaded =
-            loaded("# comment\n\n slave-read-only no\nsave 900 1\nsave 300 10\nrequirepass \"a b\"\n")
-                .unwrap();
-        assert!(!loaded.values.bool("replica-read-only"));
-        assert_eq!(loaded.values.text("save"), "900 1 300 10");
-        assert_eq!(loaded.values.text("requirepass"), "a b");
-    }
-
-    #[test]
-    fn errors_contain_the_invalid_line() {
-        let error = loaded("port 1\nnonsense 3\n").err().unwrap();
-        assert!(error.contains("at line 2") && error.contains("'nonsense 3'"), "{error}");
-        assert!(error.ends_with("Bad directive or wrong number of arguments"), "{error}");
-    }
-
-    #[test]
-    fn the_command_line_is_split_into_directives() {
-        let words = |line: &[&str]| -> Vec<Vec<String>> {
-            let args: Vec<String> = line.iter().map(|s| (*s).to_owned()).collect();
-            directives(&args).into_iter().map(|directive| directive.words).collect()
-        };
-        assert_eq!(words(&["--port", "1", "--bind", "a", "b"]), [vec!["port", "1"], vec!["bind", "a", "b"]]);
-        assert_eq!(
-            words(&["--port 1", "--save", "--appendonly", "yes"]),
-            [vec!["port", "1"], vec!["save", ""], vec!["appendonly", "yes"]]
-        );
-        assert_eq!(words(&["--requirepass", "--x"]), [vec!["requirepass", "--x"]]);
-        assert_eq!(words(&["--port", "--loglevel", "verbose"]), [vec!["port", "--loglevel", "verbose"]]);
-    }
-
-    #[test]
-    fn passwords_on_the_command_line_are_found() {
-        let line = "file --requirepass --x --port 1 --user a on >p --bind b";
-        let mut args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        args.extend(["--masterauth 'a b'", "--masterauth=y"].map(str::to_owned));
-        assert_eq!(secret_args(&args), ["--x", "a", "on", ">p", "--masterauth 'a b'", "--masterauth=y"]);
-    }
-
-    #[test]
-    fn comments_and_order_stay_and_the_result_reads_back() {
-        let old = "# my node\nport 7000\nsave 900 1\nsave 300 10\n\nslave-read-only yes\n";
-        let mut loaded = Loaded::default();
-        loaded.read_text(old, "old").unwrap();
-        for (name, value) in [("port", "7001"), ("requirepass", "a \"b\""), ("save", "1 2 3 4")] {
-            loaded.values.set(node::config::row_of(name).unwrap(), &[value.to_owned()]).unwrap();
-        }
-        let new = node::config::rewritten(old, &loaded.values, &[]);
-        assert!(
-            new.starts_with("# my node\nport 7001\nsave 1 2\nsave 3 4\n\nreplica-read-only yes\n"),
-            "{new}"
-        );
-        let mut back = Loaded::default();
-        back.read_text(&new, "new").unwrap();
-        for (row, param) in node::config::PARAMS.iter().enumerate() {
-            assert_eq!(back.values.get(row), loaded.values.get(row), "{}", param.name);
-        }
-        assert_eq!(node::config::rewritten(&new, &back.values, &[]), new);
-    }
-}
+mod tests;

@@ -1,7 +1,8 @@
 //! Hides passwords in directives: in errors of the configuration, and on the command line of the process.
 
 use node::acl::shown_rules;
-use node::config::bytes::{quoted, text_of};
+use node::config::bytes::{bytes_of, quoted, text_of};
+use node::config::text_file::{begins_comment, is_false_space};
 use node::config::{PARAMS, row_of};
 use protocol::request::split_quoted;
 
@@ -19,6 +20,8 @@ pub fn is_secret(name: &str) -> bool {
 
 /// Returns a line of the configuration as errors show it: without passwords.
 pub fn line(line: &[u8]) -> String {
+    let line = text_of(line).replace(|c| is_false_space(c) || c == '\x0b', " ");
+    let line = &*bytes_of(&line);
     let shown = String::from_utf8_lossy(line).into_owned();
     let Some(name) = shown.split_ascii_whitespace().next() else { return shown };
     let is_user = name.eq_ignore_ascii_case("user");
@@ -26,10 +29,16 @@ pub fn line(line: &[u8]) -> String {
     let is_sentinel = name.eq_ignore_ascii_case("sentinel");
     if is_secret(name) || is_sentinel && shown.split_ascii_whitespace().any(is_secret) {
         // `requirepass=x` is an error, too.
-        return format!("{} {REDACTED}", name.split('=').next().unwrap_or_default());
+        return format!("{} {REDACTED}", name.split(['=', ':', ',', ';']).next().unwrap_or_default());
     }
     if !is_user {
-        return shown;
+        // A comment can contain a password, and so can a directive that has lost its own line.
+        let words: Vec<&str> = shown.split_ascii_whitespace().collect();
+        let hides_rest = |word: &&str| begins_comment(word) || row_of(word).is_some() && is_secret(word);
+        return match words.iter().position(hides_rest) {
+            Some(at) => format!("{} {REDACTED}", words[..at].join(" ")),
+            None => shown,
+        };
     }
     let Some(words) = split_quoted(line) else { return format!("{name} {REDACTED}") };
     let words: Vec<&[u8]> = words.as_argv().iter().collect();
@@ -51,6 +60,10 @@ mod tests {
             ("requirepass a b", "requirepass (redacted)"),
             ("RequirePas a", "RequirePas (redacted)"),
             ("requirepass=a", "requirepass (redacted)"),
+            ("requirepass\u{a0}a", "requirepass (redacted)"),
+            ("port 1 # the password is a", "port 1 (redacted)"),
+            ("port 1 requirepass a", "port 1 (redacted)"),
+            ("user\u{a0}alice on\u{a0}>pass", "user alice on (redacted)"),
             ("masterauth \"a", "masterauth (redacted)"),
             ("tls-key-file-pass a b", "tls-key-file-pass (redacted)"),
             ("sentinel auth-pass mymaster a \"", "sentinel (redacted)"),
