@@ -14,29 +14,29 @@ fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
 
 /// The checksum of all files of an AOF, in their order, up to some byte of the last one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Checksum {
+pub struct AofChecksum {
     earlier_files: u32,
     last_file: u32,
 }
 
-impl Checksum {
+impl AofChecksum {
     pub fn value(self) -> u32 {
         self.earlier_files ^ self.last_file
     }
 
     /// Returns the checksum after `bytes` are appended to the last file.
-    pub fn after(self, bytes: &[u8]) -> Checksum {
-        Checksum { last_file: crc32c(self.last_file, bytes), ..self }
+    pub fn after(self, bytes: &[u8]) -> AofChecksum {
+        AofChecksum { last_file: crc32c(self.last_file, bytes), ..self }
     }
 
     /// Returns the checksum after an empty file is added.
-    pub fn with_next_file(self) -> Checksum {
-        Checksum { earlier_files: crc32c(self.earlier_files, &self.last_file.to_le_bytes()), last_file: 0 }
+    pub fn with_next_file(self) -> AofChecksum {
+        AofChecksum { earlier_files: crc32c(self.earlier_files, &self.last_file.to_le_bytes()), last_file: 0 }
     }
 
     /// Returns the checksum after all files but the last one are replaced by a base.
-    pub fn with_base(self, base: Checksum) -> Checksum {
-        Checksum { last_file: self.last_file, ..base.with_next_file() }
+    pub fn with_base(self, base: AofChecksum) -> AofChecksum {
+        AofChecksum { last_file: self.last_file, ..base.with_next_file() }
     }
 
     /// Whether the last file ends with `line`, and the checksum before it had the value `before`.
@@ -48,7 +48,7 @@ impl Checksum {
 /// A writer that computes the checksum of what it has written.
 pub struct Checksummed<W> {
     pub inner: W,
-    pub checksum: Checksum,
+    pub checksum: AofChecksum,
 }
 
 impl<W: Write> Write for Checksummed<W> {
@@ -74,14 +74,15 @@ mod tests {
 
     #[test]
     fn a_change_in_any_file_is_noticed() {
-        let of = |base: &[u8], writes: &[u8]| Checksum::default().after(base).with_next_file().after(writes);
+        let of =
+            |base: &[u8], writes: &[u8]| AofChecksum::default().after(base).with_next_file().after(writes);
         let before = of(b"base", b"writes").value();
         assert!(of(b"base", b"writes#line").ends_with(b"#line", before));
         assert!(!of(b"bass", b"writes#line").ends_with(b"#line", before));
         assert!(!of(b"base", b"writer#line").ends_with(b"#line", before));
         assert!(!of(b"base", b"writes#line+").ends_with(b"#line", before));
         assert_eq!(
-            of(b"old", b"writes").with_base(Checksum::default().after(b"base")),
+            of(b"old", b"writes").with_base(AofChecksum::default().after(b"base")),
             of(b"base", b"writes")
         );
     }

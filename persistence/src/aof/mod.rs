@@ -17,7 +17,7 @@ mod plan;
 mod reader;
 mod writer;
 
-pub use checksum::{Checksum, Checksummed};
+pub use checksum::{AofChecksum, Checksummed};
 pub use manifest::{AofNames, FileInfo, FileKind, Manifest, ManifestError};
 pub use plan::{Plan, PlanError, PlannedFile, plan};
 pub use reader::{AofError, AofReader, Command, Record};

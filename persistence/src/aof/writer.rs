@@ -12,7 +12,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use super::checksum::{Checksum, Checksummed};
+use super::checksum::{AofChecksum, Checksummed};
 use super::manifest::{AofNames, Manifest};
 use crate::storage::{Storage, StorageFile};
 
@@ -37,9 +37,9 @@ pub struct AofWriter<S: Storage> {
     /// The size of the current increment.
     size_bytes: u64,
     synced_bytes: u64,
-    checksum: Checksum,
+    checksum: AofChecksum,
     /// The checksum of the base that the running rewrite has written.
-    new_base: Checksum,
+    new_base: AofChecksum,
     /// There is no base yet, so the current increment is not in the manifest.
     is_waiting: bool,
     is_poisoned: bool,
@@ -105,7 +105,7 @@ impl<S: Storage> AofWriter<S> {
             size_bytes,
             synced_bytes: size_bytes,
             checksum,
-            new_base: Checksum::default(),
+            new_base: AofChecksum::default(),
             is_waiting: false,
             is_poisoned: false,
         };
@@ -127,8 +127,8 @@ impl<S: Storage> AofWriter<S> {
             file,
             size_bytes: 0,
             synced_bytes: 0,
-            checksum: Checksum::default(),
-            new_base: Checksum::default(),
+            checksum: AofChecksum::default(),
+            new_base: AofChecksum::default(),
             is_waiting: true,
             is_poisoned: false,
         })
@@ -143,7 +143,7 @@ impl<S: Storage> AofWriter<S> {
         self.size_bytes
     }
 
-    pub fn checksum(&self) -> Checksum {
+    pub fn checksum(&self) -> AofChecksum {
         self.checksum
     }
 
@@ -181,7 +181,7 @@ impl<S: Storage> AofWriter<S> {
         written
     }
 
-    fn append(&mut self, bytes: &[u8], checksum_after: Checksum) -> io::Result<()> {
+    fn append(&mut self, bytes: &[u8], checksum_after: AofChecksum) -> io::Result<()> {
         self.refuse_if_poisoned()?;
         if let Err(error) = self.file.write_all(bytes) {
             self.is_poisoned = self.file.truncate(self.size_bytes).is_err();
@@ -251,7 +251,7 @@ impl<S: Storage> AofWriter<S> {
     /// Empties the temporary increment, because the snapshot contains its writes.
     fn restart_waiting(&mut self) -> io::Result<()> {
         self.file.truncate(0)?;
-        self.checksum = Checksum::default();
+        self.checksum = AofChecksum::default();
         (self.size_bytes, self.synced_bytes) = (0, 0);
         Ok(())
     }
@@ -268,7 +268,7 @@ impl<S: Storage> AofWriter<S> {
     }
 
     /// Sets the checksum of the next base. Without it, [`AofWriter::checksum`] is wrong after the rewrite.
-    pub fn set_base_checksum(&mut self, checksum: Checksum) {
+    pub fn set_base_checksum(&mut self, checksum: AofChecksum) {
         self.new_base = checksum;
     }
 
@@ -331,8 +331,8 @@ impl<S: Storage> AofWriter<S> {
 }
 
 /// Reads the files of a manifest, and returns their checksum.
-fn checksum_of(storage: &impl Storage, names: &AofNames, manifest: &Manifest) -> io::Result<Checksum> {
-    let mut sink = Checksummed { inner: io::sink(), checksum: Checksum::default() };
+fn checksum_of(storage: &impl Storage, names: &AofNames, manifest: &Manifest) -> io::Result<AofChecksum> {
+    let mut sink = Checksummed { inner: io::sink(), checksum: AofChecksum::default() };
     for (index, info) in manifest.base.iter().chain(&manifest.incrs).enumerate() {
         if index > 0 {
             sink.checksum = sink.checksum.with_next_file();

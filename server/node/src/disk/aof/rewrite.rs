@@ -12,7 +12,7 @@ use crate::disk::snapshot;
 use crate::disk::snapshot::{Job, Purpose, SnapshotFormat};
 use crate::os::clock;
 use crate::os::log;
-use persistence::aof::{AofWriter, Checksum, Checksummed, plan};
+use persistence::aof::{AofChecksum, AofWriter, Checksummed, plan};
 use persistence::rdb::RdbVersion;
 use persistence::storage::{self, Storage, StorageFile};
 use std::io;
@@ -156,7 +156,7 @@ fn aof_base(settings: &Settings) -> SnapshotFormat {
 /// The temporary base of a rewrite.
 struct Base {
     is_rdb: bool,
-    checksum: Checksum,
+    checksum: AofChecksum,
 }
 
 /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
@@ -221,7 +221,7 @@ fn write_base(disk: &Arc<Disk>, number: u64) -> io::Result<Base> {
     let create = |&(): &()| {
         let mut core = disk.aof.core.lock();
         let inner = rewritten(disk, &mut core, number)?.writer.create_base()?;
-        Ok(Checksummed { inner, checksum: Checksum::default() })
+        Ok(Checksummed { inner, checksum: AofChecksum::default() })
     };
     let (mut base, ()) = snapshot::take(disk, &format, || disk.aof.rewrite.is_wanted(number), create, begin)?;
     base.inner.sync()?;
