@@ -241,7 +241,7 @@ fn the_announced_ip_can_be_a_host_name() {
     wait_until("all nodes use the name", SOON, || {
         cluster.nodes[3].ask(&["CLUSTER", "NODES"]).matches(" localhost:").count() == 4
     });
-    cluster.nodes[3].ok(&["DEBUG", "CLUSTERLINK", "KILL", &cluster.nodes[0].id(), "ALL"]);
+    cluster.nodes[3].ok(&["DEBUG", "CLUSTERLINK", "KILL", "ALL", &cluster.nodes[0].id()]);
     cluster.wait_ok();
 }
 
