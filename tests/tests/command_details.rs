@@ -218,10 +218,14 @@ fn text_of_clients_adds_no_lines_or_fields() {
     assert!(server.log().contains("# a\\r\\nforged\\u{1b}\n"), "{}", server.log());
 
     let mut replica = server.client();
-    replica.ok(&["REPLCONF", "ip-address", "a\r\nforged:1"]);
+    replica.ok(&["REPLCONF", "ip-address", "a,port=1\r\nforged:1"]);
     replica.send(&["PSYNC", "?", "-1"]);
     wait_until("the replica is listed", SOON, || server.info("connected_slaves") == "1");
-    assert_eq!(server.info("forged"), "");
+    assert!(
+        server.info("slave0").starts_with("ip=a_port_1\\r\\nforged:1,port=0,"),
+        "{}",
+        server.info("slave0")
+    );
 }
 
 #[test]
@@ -231,6 +235,25 @@ fn info_counts_the_connections_of_the_bus() {
     for node in &nodes {
         let is_counted = || node.ask(&["INFO", "clients"]).contains("cluster_connections:2\r\n");
         wait_until("there is a link in each direction", SOON, is_counted);
+    }
+}
+
+#[test]
+fn info_shows_the_progress_of_a_full_sync() {
+    let master = Server::start_for_replication(Kind::Balas, &["repl-diskless-sync no"]);
+    master.ok(&["DEBUG", "POPULATE", "10000"]);
+    for replica in
+        Server::start_all(&BOTH, &["key-load-delay 10000", "loading-process-events-interval-bytes 1024"])
+    {
+        replica.replicate(master.port);
+        wait_until("the replica loads", SOON, || replica.info_number("loading_rdb_used_mem") > 0);
+        let total = replica.info_number("master_sync_total_bytes");
+        assert!(total > 100_000, "{:?}: {total}", replica.kind);
+        assert_eq!(replica.info_number("master_sync_read_bytes"), total);
+        assert_eq!(
+            [replica.info("master_sync_left_bytes"), replica.info("master_sync_perc")],
+            ["0", "100.00"]
+        );
     }
 }
 

@@ -241,8 +241,15 @@ fn kill(cx: &mut Cx<'_>, filter: &KillFilter<'_>) -> i64 {
     killed
 }
 
+/// Fails if a subcommand has more than two arguments.
+fn at_most_two(args: &Args<'_>) -> HandlerResult {
+    let argv = args.argv();
+    if args.left() > 2 { Err(ReplyError::subcommand_syntax(argv.get(0), argv.get(1))) } else { Ok(()) }
+}
+
 /// CLIENT UNBLOCK: ends a blocking command as after its timeout, or with an error.
 fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    at_most_two(args)?;
     let id = args.i64()?;
     let with_error = if args.is_empty() || args.flag("TIMEOUT") {
         false
@@ -251,7 +258,6 @@ fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         return Err(ReplyError::fixed("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
     };
-    args.finish()?;
     let error = with_error.then(|| ReplyError::fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
     let mut unblocked = false;
     let (server, stats) = (cx.server.clone(), cx.stats);
@@ -286,6 +292,7 @@ fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: 
 }
 
 fn client_pause(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    at_most_two(args)?;
     let timeout = args.bytes()?;
     let all = if args.is_empty() || args.flag("ALL") {
         true
@@ -294,7 +301,6 @@ fn client_pause(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         return Err(ReplyError::fixed("ERR CLIENT PAUSE mode must be WRITE or ALL"));
     };
-    args.finish()?;
     let timeout_ms = parse_i64(timeout).ok_or(ReplyError::TIMEOUT_NOT_INTEGER)?;
     if timeout_ms < 0 {
         return Err(ReplyError::TIMEOUT_NEGATIVE);

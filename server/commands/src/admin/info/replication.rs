@@ -29,7 +29,9 @@ pub fn replication(text: &mut Text, cx: &Cx<'_>) {
             &format!("slave{i}"),
             format_args!(
                 "ip={},port={},state={state},offset={},lag={lag_seconds}",
-                replica.ip, replica.port, replica.acked_offset
+                replica.ip.replace([',', '='], "_"),
+                replica.port,
+                replica.acked_offset
             ),
         );
     }
@@ -48,6 +50,20 @@ pub fn replication(text: &mut Text, cx: &Cx<'_>) {
     }
 }
 
+/// Writes how much of the master's snapshot has arrived. As in Redis, the rest is negative if the size is unknown.
+fn transfer(text: &mut Text, cx: &Cx<'_>) {
+    let transfer = &cx.server.stats.transfer;
+    let (total, read) = (transfer.total_bytes.load(Relaxed), transfer.read_bytes.load(Relaxed));
+    // The stream follows the snapshot.
+    let read = if total > 0 { read.min(total) } else { read };
+    text.field("master_sync_total_bytes", total);
+    text.field("master_sync_read_bytes", read);
+    text.field("master_sync_left_bytes", i128::from(total) - i128::from(read));
+    text.decimals("master_sync_perc", if total > 0 { read as f64 * 100.0 / total as f64 } else { 0.0 }, 2);
+    let silent_ms = clock::steady_ms() - transfer.last_read_ms.load(Relaxed);
+    text.field("master_sync_last_io_seconds_ago", silent_ms / 1000);
+}
+
 /// Writes the fields about the link to the master.
 fn master(text: &mut Text, cx: &Cx<'_>, (host, port): (String, u16)) {
     let seconds_since = |ms: i64| (clock::steady_ms() - ms) / 1000;
@@ -61,6 +77,9 @@ fn master(text: &mut Text, cx: &Cx<'_>, (host, port): (String, u16)) {
     let unapplied = cx.server.replication.unapplied_bytes.load(Relaxed);
     text.field("slave_read_repl_offset", cx.server.data.log.end() + unapplied);
     text.field("slave_repl_offset", cx.server.data.log.end());
+    if cx.server.replication.link_state() == LinkState::Sync {
+        transfer(text, cx);
+    }
     if !is_up {
         let down_since_ms = cx.server.replication.link_down_since_ms.load(Relaxed);
         let seconds = if down_since_ms > 0 { seconds_since(down_since_ms) } else { -1 };
