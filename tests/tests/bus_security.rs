@@ -57,6 +57,7 @@ fn attack(target: &Server, members: &[NodeId]) {
                 port: 1,
                 second_port: 0,
                 grants_leases: true,
+                balas: None,
                 bus_port: 2,
                 flags: NodeFlags::MASTER,
                 state_ok: true,
