@@ -46,10 +46,8 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     })
 }
 
-/// Returns the new content of a file, in UTF-8 and with `\n` whatever form `old` has.
+/// Returns the new content of a file. `old` is its [decoded](text_file::decode) content.
 pub fn rewritten(old: &str, values: &Values, extra: &[String]) -> String {
-    let decoded = text_file::decode(&bytes_of(old), Syntax::Directives).map(|text| text_of(&text));
-    let old = decoded.as_deref().unwrap_or(old);
     let old: Vec<(&str, String)> = old.lines().map(|line| (line, directive_of(line))).collect();
     let last_include = old.iter().rposition(|(_, name)| name == "include");
     let mut out = Vec::new();

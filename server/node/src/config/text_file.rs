@@ -89,7 +89,8 @@ fn from_wide(file: &[u8]) -> Option<Result<String, DecodeError>> {
 fn split_further<'a>(text: &'a [u8], syntax: Syntax, has_line_feeds: bool, lines: &mut Vec<&'a [u8]>) {
     const LINE_ENDS: [&str; 4] = ["\r", "\u{85}", "\u{2028}", "\u{2029}"];
     let line_ends = &LINE_ENDS[..if has_line_feeds { 1 } else { LINE_ENDS.len() }];
-    let (mut rest, mut at) = (without_marks(text).trim_ascii_end(), 0);
+    let returns = text.iter().rev().take_while(|&&byte| byte == b'\r').count();
+    let (mut rest, mut at) = (without_marks(&text[..text.len() - returns]), 0);
     while at < rest.len() {
         let (line, after) = rest.split_at(at);
         let next = line_ends.iter().find_map(|end| after.strip_prefix(end.as_bytes())).map(without_marks);
@@ -121,8 +122,10 @@ impl Syntax {
 
     fn begins_line(self, text: &[u8]) -> bool {
         const OUTSIDE_OF_TABLE: [&str; 5] = ["user", "include", "sentinel", "rename-command", "loadmodule"];
-        let word = text.trim_ascii().split(u8::is_ascii_whitespace).next().unwrap_or_default();
-        let word = String::from_utf8_lossy(word).to_ascii_lowercase();
+        /// More than the longest name of a directive.
+        const LOOKAHEAD_BYTES: usize = 256;
+        let text = String::from_utf8_lossy(&text[..text.len().min(LOOKAHEAD_BYTES)]);
+        let word = text.split_whitespace().next().unwrap_or_default().to_ascii_lowercase();
         let is_directive = || OUTSIDE_OF_TABLE.contains(&&*word) || row_of(&word).is_some();
         word.is_empty()
             || word.starts_with('#')
@@ -208,7 +211,7 @@ mod tests {
     #[test]
     fn a_carriage_return_in_a_value_or_in_a_comment_stays() {
         for file in
-            ["requirepass \"a\rport 1\"", "# one\rtwo\nport\r1", "requirepass a\u{2028}\nport 1\0\0\0"]
+            ["requirepass \"a\rport 1\"", "# one\rtwo \nport\r1", "requirepass a\u{2028}\nport 1\0\0\0"]
         {
             assert_eq!(lines(file.as_bytes(), Syntax::Directives).unwrap(), file);
         }

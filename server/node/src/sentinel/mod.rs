@@ -20,6 +20,7 @@ pub use links::run;
 
 use crate::acl::Acl;
 use crate::config::bytes::{bytes_of, text_of};
+use crate::config::text_file::{self, Syntax};
 use crate::config::{Config, Settings, replace_file, rewritten, strerror};
 use crate::data::Dataset;
 use crate::os::tls::Tls;
@@ -236,14 +237,12 @@ impl Sentinel {
 
     /// Writes the state and the settings of the server to sentinel.conf.
     fn write_file(&self, machine: &Machine) -> io::Result<()> {
-        let old = match std::fs::read(&self.file) {
+        let old = match text_file::read(&self.file, Syntax::Directives) {
             Ok(old) => text_of(&old),
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(error),
         };
-        let has_acl_file = !self.data.settings().aclfile.is_empty();
-        let users = if has_acl_file { Vec::new() } else { self.acl.lines() };
-        let users: Vec<String> = users.iter().map(|line| text_of(line)).collect();
+        let users = self.acl.conf_lines(&self.data.config);
         let with_settings = rewritten(&old, &self.data.config.values(), &users);
         let text = machine.conf().rewrite(&with_settings);
         match replace_file(&self.file, &bytes_of(&text)) {
