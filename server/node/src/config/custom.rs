@@ -192,7 +192,8 @@ pub fn shutdown_flags(words: &[String], _old: &str) -> Parsed {
     const CHOICES: [&str; 6] = ["default", "save", "nosave", "now", "force", "failover"];
     let words: Vec<String> = split(words).into_iter().map(str::to_ascii_lowercase).collect();
     if words.is_empty() || words.iter().any(|word| !CHOICES.contains(&word.as_str())) {
-        return Err(format!("argument(s) must be one of the following: {}", CHOICES.join(", ")));
+        // The text is that of Redis, which has no `failover`.
+        return Err(format!("argument(s) must be one of the following: {}", CHOICES[..5].join(", ")));
     }
     let has = |word: &str| words.iter().any(|w| w == word);
     if has("save") && has("nosave") {
