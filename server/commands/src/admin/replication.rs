@@ -365,10 +365,9 @@ fn wait_deadline_ms(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Option<i64>, Rep
 }
 
 fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, disks: Option<Disks>) {
-    // GETACK makes replicas acknowledge their offset now instead of once a second. It is not sent while
-    // writes are paused, because a failover may be waiting for a replica to reach the end of the log.
+    // Not while writes are paused, because a failover may be waiting for a replica to reach the end of the log.
     if !cx.batch.writes_paused {
-        cx.server.data.log.append_transient(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
+        cx.server.replication.request_acks();
     }
     let offset = cx.session.last_write_offset;
     cx.wait = Some(Wait::Replicas { replicas: replicas.max(0) as usize, offset, deadline_ms, disks });
