@@ -37,10 +37,6 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
         if !wait_for_cron(server) {
             continue;
         }
-        if server.data.loading.get() != Loading::No || server.sentinel.is_some() {
-            // A part of a dataset must not replace the files on disk. A Sentinel has no dataset.
-            how.saving = SaveMode::No;
-        }
         log::notice("User requested shutdown...");
         supervised::notify("STOPPING=1\n");
         if !wait_for_replicas(server, how) {
@@ -53,10 +49,14 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
             wait_for_first_aof_base(server);
         }
         // If nothing is saved, the results of slow scripts do not matter.
-        server.data.busy.set_ending(how.saving == SaveMode::No);
+        server.data.busy.set_ending(how.saving == SaveMode::No || !has_whole_dataset(server));
         // From here on, no command is acknowledged. If saving fails, the threads continue when this is
         // dropped.
         let exclusive = server.gate.enter_exclusive();
+        // A part of a dataset must not replace the files on disk. A full sync may have begun since the request.
+        if !has_whole_dataset(server) {
+            how.saving = SaveMode::No;
+        }
         log_lagging(server);
         match write_to_disk(server, how) {
             Ok(()) => {
@@ -75,6 +75,11 @@ pub fn run(server: &Arc<Server>) -> io::Result<i32> {
             }
         }
     }
+}
+
+/// A Sentinel has no dataset.
+fn has_whole_dataset(server: &Server) -> bool {
+    server.data.loading.get() == Loading::No && server.sentinel.is_none()
 }
 
 /// Gives the first rewrite of the AOF a moment to end, because it prevents the shutdown. Each full sync starts one.
