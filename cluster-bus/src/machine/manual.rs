@@ -14,6 +14,7 @@
 //! only after the server has answered that all writes have ended.
 
 use super::node::NodeIdx;
+use super::send::Audience;
 use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
 use crate::wire::{Header, Heartbeat};
 
@@ -100,12 +101,19 @@ impl Machine {
         self.manual.ends_ms = Some(cx.now_ms + TIMEOUT_MS);
         // An earlier election must not delay this one.
         self.election.forget();
+        // A node that has just met this one may not know yet whose replica it is, and would ignore its request.
+        self.broadcast_pong(cx, Audience::Everybody);
     }
 
     /// On the replica: asks the master to pause writes.
     pub(super) fn begin_graceful_failover(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         self.begin_manual_failover(cx);
         self.send_mf_start(cx, master);
+    }
+
+    /// Whether a manual failover is in progress, as master or as replica.
+    pub fn is_in_manual_failover(&self) -> bool {
+        self.manual.is_active()
     }
 
     /// Whether the caller should report each change of the replication offset at once.
