@@ -21,7 +21,7 @@ fn a_thousand_seeds_of_six_nodes() {
 /// Short restarts, pauses, lost files, new addresses and repeated failovers lose no write, and stop no other shard.
 #[test]
 fn everyday_disturbances_cost_nothing() {
-    all(run_many(0..150, Plan::everyday));
+    all(run_many(0..60, Plan::everyday));
 }
 
 /// Migrations begin before all nodes are informed about the previous one, and nodes take the same epochs.

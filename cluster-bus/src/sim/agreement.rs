@@ -15,6 +15,9 @@ impl World {
             if !machine.is_state_ok() {
                 return Err(format!("the cluster state is not ok for node {host}"));
             }
+            if machine.is_in_manual_failover() {
+                return Err(format!("node {host} is in a manual failover"));
+            }
             if !machine.is_master() && !self.nodes[host].server.is_linked() {
                 return Err(format!("node {host} is not connected to its master"));
             }
