@@ -101,7 +101,6 @@ const EQUAL: &[(&str, &str)] = &[
     ("redis_pubsub_channels", "pubsub_channels"),
     ("redis_rdb_changes_since_last_save", "rdb_changes_since_last_save"),
     ("redis_number_of_cached_scripts", "number_of_cached_scripts"),
-    ("redis_latest_fork_seconds", "latest_fork_usec"),
 ];
 
 /// Metrics that must be greater than 0.
@@ -142,6 +141,8 @@ fn assert_metrics_agree_with_info(node: &Server, metrics: &Metrics) {
     for (name, field) in EQUAL {
         assert_eq!(metric(name), number(&fields, field), "{name} of {}", node.port);
     }
+    let fork_usec = (metric("redis_latest_fork_seconds") * 1e6).round();
+    assert_eq!(fork_usec, number(&fields, "latest_fork_usec"), "latest_fork_usec of {}", node.port);
     for name in POSITIVE {
         assert!(metric(name) > 0.0, "{name} of {} is {}", node.port, metric(name));
     }

@@ -39,9 +39,9 @@ fn swapdb_aborts_the_same_transactions_as_in_stock() {
     }
 }
 
-/// This includes the writes before REPLICAOF.
+/// Redis drops these writes from the replication stream, so its replica has other data at the same offset.
 #[test]
-fn writes_of_a_transaction_with_replicaof_are_not_replicated() {
+fn writes_of_a_transaction_with_replicaof_reach_a_stock_replica() {
     let (master, replica) = (start(Kind::Balas), start(Kind::Stock));
     replica.replicate(master.port);
     replica.wait_until_linked();
@@ -53,8 +53,9 @@ fn writes_of_a_transaction_with_replicaof_are_not_replicated() {
         client.call(argv);
     }
     assert_eq!(client.call(&["EXEC"]).items().len(), 3);
-    wait_until("the replica has the earlier write", SOON, || replica.ask(&["GET", "before"]) == "1");
-    assert_eq!(replica.call(&["EXISTS", "within", "later"]).as_i64(), Some(0));
+    wait_until("the replica has all writes", SOON, || {
+        replica.call(&["EXISTS", "before", "within", "later"]).as_i64() == Some(3)
+    });
     assert!(client.call(&["SET", "a", "b"]).is_error());
     // Writes after REPLICAOF NO ONE are replicated.
     master.ok(&["CONFIG", "SET", "replica-read-only", "no"]);
