@@ -16,7 +16,7 @@ use thiserror::Error;
 /// The maximum number of certificates in a chain, and of those that are read of a peer.
 pub const LENGTH_MAX: usize = 16;
 
-/// What is wrong with one certificate of a chain.
+/// The reason for refusing one certificate of a chain.
 #[derive(Debug, Error)]
 enum Flaw {
     #[error("has expired")]

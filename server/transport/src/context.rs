@@ -185,7 +185,7 @@ fn algorithms() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// What is the same for all connections.
+/// The TLS settings that all connections share.
 struct Base {
     suites: Vec<SupportedCipherSuite>,
     versions: Vec<&'static SupportedProtocolVersion>,

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 const REPEATED: u64 = 8;
 
 /// Seeds that have found a bug. They keep their plans, but the order of events changes with the server.
-const OLD_BUGS: [(u64, &str); 21] = [
+const OLD_BUGS: [(u64, &str); 22] = [
     (10, "CLIENT UNBLOCK leaves the old deadline"),
     (13, "waiting clients are not accepted after file descriptors ran out"),
     (26, "a subscriber gets its own message before earlier ones"),
@@ -29,6 +29,7 @@ const OLD_BUGS: [(u64, &str); 21] = [
     (200_525, "a restarted replica deletes expired keys, and resumes at a wrong offset"),
     (1_798_157_529_826, "a failed sync counts as repaired if there is nothing to write"),
     (1_798_236_547_045, "a master ignores CLUSTER FAILOVER of a replica that it has just met"),
+    (1_798_237_259_533, "a replica copies a master whose AOF a power failure has cut inside a command"),
 ];
 
 fn simulate() -> Command {

@@ -1,4 +1,4 @@
-//! Who votes for whom, and when.
+//! Elections: when a replica asks for votes, and when a master grants one.
 
 use super::*;
 

@@ -1,8 +1,9 @@
 //! MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 
 use crate::common::prelude::*;
-use crate::exec::dispatch::{Timer, call};
+use crate::exec::dispatch::call;
 use crate::exec::rights;
+use crate::exec::timer::Timer;
 use node::acl::{Context, check};
 use node::client::Session;
 use node::client::large_arguments::LargeArguments;

@@ -10,6 +10,7 @@ mod monitor;
 pub mod replay;
 pub mod rights;
 mod serve;
+pub mod timer;
 pub mod wait;
 
 pub use cx::Cx;

@@ -25,7 +25,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and begins a new AOF with
-/// its contents. Returns the replication position that the files have reached at least.
+/// its contents. Returns the replication position that the files have reached at least. Files that a power failure has
+/// cut end within one batch after it.
 ///
 /// Requires: the server is loading.
 pub fn open(server: &Arc<Server>) -> Result<Option<Position>, LoadError> {
@@ -47,7 +48,7 @@ pub fn open(server: &Arc<Server>) -> Result<Option<Position>, LoadError> {
     }
     if found.files.is_empty() {
         let position = load_dump_instead(server, &settings)?;
-        return begin(server, storage, names, found, None).map(|()| position).map_err(LoadError::AofStart);
+        return begin(server, storage, names, found, None).map(|_| position).map_err(LoadError::AofStart);
     }
     let started = clock::monotonic();
     let (mut seal, mut is_in_last_file) = (None, false);
@@ -58,8 +59,8 @@ pub fn open(server: &Arc<Server>) -> Result<Option<Position>, LoadError> {
     }
     log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
     let last_seal = seal.as_ref().filter(|_| is_in_last_file);
-    begin(server, storage, names, found, last_seal).map_err(LoadError::AofStart)?;
-    Ok(seal.map(|seal| seal.position))
+    let is_edited = begin(server, storage, names, found, last_seal).map_err(LoadError::AofStart)?;
+    Ok(seal.filter(|_| !is_edited).map(|seal| seal.position))
 }
 
 /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
@@ -98,14 +99,14 @@ pub fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAccess) -> 
 }
 
 /// Opens the AOF for writing after its files were loaded. Continues the replication history if the last seal of
-/// the last file is valid.
+/// the last file is valid. Returns whether this seal shows an edit.
 fn begin(
     server: &Arc<Server>,
     storage: Disk,
     names: AofNames,
     found: Plan,
     seal: Option<&Seal>,
-) -> io::Result<()> {
+) -> io::Result<bool> {
     let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
     let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
     let write_base = |file: &mut <Disk as Storage>::File| snapshot::write_aof_base(&server.disk, file);
@@ -113,6 +114,7 @@ fn begin(
     if let Some(seal) = seal.filter(|seal| seal.is_valid(&writer)) {
         server.data.resume_history(&seal.position);
     }
+    let is_edited = seal.is_some_and(|seal| seal.shows_edit(&writer));
     let manifest = writer.manifest();
     if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
         log::notice(&format!("Creating AOF base file {} on server start", base.name));
@@ -123,7 +125,7 @@ fn begin(
     }
     server.disk.aof.base_bytes.store(size, Ordering::Relaxed);
     server.disk.aof.current_bytes.store(size, Ordering::Relaxed);
-    writing::start(&server.disk, writer)
+    writing::start(&server.disk, writer).map(|()| is_edited)
 }
 
 /// Loads one file. Returns its last seal.

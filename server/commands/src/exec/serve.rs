@@ -1,7 +1,8 @@
 //! Runs the commands of blocked clients whose keys have become ready. See [`node::data::waiters`].
 
 use super::checks::{self, Checked};
-use super::dispatch::{Timer, call, rules};
+use super::dispatch::{call, rules};
+use super::timer::Timer;
 use crate::exec::Batch;
 use crate::exec::Cx;
 use crate::exec::rights;

@@ -2,9 +2,10 @@
 
 use crate::exec::Cx;
 use crate::exec::checks::Checked;
-use crate::exec::dispatch::{Timer, call};
+use crate::exec::dispatch::call;
 use crate::exec::rights;
 use crate::exec::route;
+use crate::exec::timer::Timer;
 use crate::scripting::sandbox::Sandbox;
 use node::acl::Context;
 use node::client::SessionFlags;
@@ -563,7 +564,7 @@ impl Host for Run<'_, '_> {
             return Verdict::Abort;
         }
         if let (Some(debugger), Some(_)) = (&mut self.debugger, self.task.sandbox) {
-            // Nobody waits for this script, and SCRIPT KILL does not reach it.
+            // No other client waits for this script, and SCRIPT KILL does not reach it.
             debugger.stop_if_slow(self.cx.settings.busy_reply_threshold_ms);
             if debugger.is_disconnected() {
                 self.stop_reason = Some(StopReason::Killed);

@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering;
 /// The maximum length of a reply to a question about the master.
 const REPLY_MAX: u64 = 64 * 1024;
 
-/// What is known about the master's dataset before PSYNC.
+/// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// It may replace the dataset of this node.

@@ -77,11 +77,9 @@ impl Replication {
             // An operator has put a backup in the place of the old file.
             Some(Record::Unsaved { dump, .. }) if dump != self.disk.saves.own_dump() => {}
             Some(Record::Master { ids } | Record::Unsaved { ids, .. }) => {
-                // Unless an AOF ends with a valid seal, it may have more than any replica.
-                let is_sealed = position.as_ref().is_some_and(|(replid, _)| *replid == history.ids().replid2);
+                // An AOF without a known offset may have more than any replica.
                 let offset = offset_in(&ids);
-                crash =
-                    (is_sealed && offset.is_some() || !settings.appendonly).then_some((ids.replid, offset));
+                crash = (offset.is_some() || !settings.appendonly).then_some((ids.replid, offset));
             }
             Some(Record::Replica { master, ids }) if self.is_replica() && offset_in(&ids).is_some() => {
                 if history.is_unknown.load(Ordering::Relaxed) {

@@ -192,7 +192,7 @@ impl Master {
         let server = &mut replica.server;
         let long_enough =
             now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
-        // Nobody has promoted it since its start, and a majority of the Sentinels names another master.
+        // It has not been promoted since its start, and a majority of the Sentinels names another master.
         let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
         if !is_promoted && sane && (long_enough || is_replaced) {
             let to = self.profile.address.clone();

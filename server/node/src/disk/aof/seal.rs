@@ -142,4 +142,9 @@ impl Seal {
         self.end == writer.size_bytes()
             && self.checksum.is_none_or(|checksum| writer.checksum().ends_with(&self.line, checksum))
     }
+
+    /// Whether the AOF ends with this seal, but has other bytes before it. Requires the same as [`Seal::is_valid`].
+    pub fn shows_edit(&self, writer: &AofWriter<Disk>) -> bool {
+        self.end == writer.size_bytes() && !self.is_valid(writer)
+    }
 }

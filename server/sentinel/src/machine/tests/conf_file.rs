@@ -1,4 +1,4 @@
-//! Whatever operators and other instances say, sentinel.conf gives the same state when it is read again.
+//! sentinel.conf gives the same state when it is read again, with any text from operators or other instances.
 
 use super::*;
 
