@@ -3,7 +3,7 @@
 use super::net::Host;
 use crate::wire::MessageType;
 use crate::{Action, Epoch, Machine, NodeId};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 /// A condition that was violated.
@@ -35,7 +35,8 @@ struct Epochs {
 ///   runs. `lastVoteEpoch` does not decrease after a crash either.
 /// * `one-vote-per-epoch`: a node votes for at most one candidate per epoch, even after restarts.
 /// * `vote-is-durable`: a vote is sent after it has been saved and synced in the same step.
-/// * `one-winner-per-epoch`: two nodes never win an election in the same epoch.
+/// * `one-winner-per-epoch`: two nodes never win an election in the same epoch. As in Redis, those of different shards
+///   can if a master and its successor both vote in it.
 /// * `action-order`: saves come first, and messages last.
 #[derive(Default)]
 pub struct Checker {
@@ -124,7 +125,10 @@ impl Checker {
         self.elections_won += 1;
         let (epoch, id) = (machine.config_epoch(), machine.my_id());
         let first = *self.winners.entry(epoch).or_insert(id);
-        if first != id {
+        let masters: HashSet<NodeId> = machine.slot_ranges().iter().map(|range| range.master.id).collect();
+        let has_extra_voter = self.votes.keys().filter(|(_, voted)| *voted == epoch).count() > masters.len();
+        let shard_of = |id| machine.node(id).map(|node| node.shard);
+        if first != id && (!has_extra_voter || shard_of(&first) == shard_of(&id)) {
             return Err(("one-winner-per-epoch", format!("{first} and {id} both won {epoch:?}")));
         }
         Ok(())
