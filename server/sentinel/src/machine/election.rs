@@ -199,6 +199,12 @@ impl Master {
         self.failover = Some(Failover::new(cx.steady_ms, epoch, kind));
         self.profile.warn(cx, "+try-failover", Subject::Master);
         self.lacks_replica = false;
+        if kind == FailoverKind::Coordinated {
+            // The master would wait for a replica that has just stopped answering.
+            for replica in self.replicas.values_mut() {
+                replica.server.request_info(cx, self.profile.options.command("INFO"));
+            }
+        }
         // An early attempt that fails must not delay the failover after `down-after-milliseconds`.
         let is_early =
             kind == FailoverKind::Early || kind == FailoverKind::Coordinated && self.server.is_leaving();

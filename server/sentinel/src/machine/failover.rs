@@ -25,6 +25,8 @@ use crate::settings::Epoch;
 
 /// How long the selection of a replica waits for INFO of all replicas, and for a suitable one.
 const SELECTION_MS: i64 = 1000;
+/// How long a handover waits for INFO of the best replica, before it prefers one that answers.
+const ANSWER_MS: i64 = 200;
 /// How long a master may wait for the replica to which it hands over its role. Meanwhile, writes are paused.
 const HANDOVER_MS: i64 = 10_000;
 
@@ -67,6 +69,7 @@ pub(crate) enum FailoverKind {
 pub(super) struct Failover {
     pub stage: Stage,
     pub stage_since_ms: i64,
+    started_ms: i64,
     /// The epoch of the election, and then of the new configuration.
     pub epoch: Epoch,
     pub kind: FailoverKind,
@@ -74,7 +77,7 @@ pub(super) struct Failover {
 
 impl Failover {
     pub fn new(now_ms: i64, epoch: Epoch, kind: FailoverKind) -> Failover {
-        Failover { stage: Stage::WaitStart, stage_since_ms: now_ms, epoch, kind }
+        Failover { stage: Stage::WaitStart, stage_since_ms: now_ms, started_ms: now_ms, epoch, kind }
     }
 
     /// Returns the replica that was selected to become the master.
@@ -187,6 +190,13 @@ impl Master {
         if may_wait && failover.kind == FailoverKind::Automatic && self.awaits_final_offsets() {
             return;
         }
+        let is_silent = |address| !self.has_answered(&self.replicas[address]);
+        if self.is_coordinated()
+            && cx.steady_ms - failover.stage_since_ms < ANSWER_MS
+            && self.best_replica(cx, |replica| replica.master_link_up).is_some_and(is_silent)
+        {
+            return;
+        }
         let kind = failover.kind;
         let Some(address) = self.successor(cx, kind).cloned() else {
             if !may_wait || kind == FailoverKind::Early {
@@ -209,13 +219,29 @@ impl Master {
             return early();
         }
         if kind == FailoverKind::Coordinated {
-            return self.best_replica(cx, |replica| replica.master_link_up);
+            let answers = |replica: &Replica| replica.master_link_up && self.has_answered(replica);
+            return (self.handed_over_to(cx).or_else(|| self.best_replica(cx, answers)))
+                .or_else(|| self.best_replica(cx, |replica| replica.master_link_up));
         }
         let synchronized =
             early().or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
         // Only an operator can give up the data of a master that does not return.
         let is_given_up = kind == FailoverKind::Forced && self.server.down.is_down;
         synchronized.or_else(|| self.best_replica(cx, |_| is_given_up))
+    }
+
+    /// Returns whether a replica has sent INFO since the failover started.
+    fn has_answered(&self, replica: &Replica) -> bool {
+        replica.server.info_ms >= self.failover.as_ref().map(|failover| failover.started_ms)
+    }
+
+    /// Returns the replica that has taken the role in a handover whose leader has not announced it.
+    fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
+        let followed =
+            self.server.info.master.as_ref().filter(|_| self.server.role == Some(Role::Replica))?;
+        let (address, replica) =
+            self.replicas.iter().find(|(address, _)| cx.hosts.are_same(address, followed))?;
+        (replica.server.role == Some(Role::Master) && !replica.server.down.is_down).then_some(address)
     }
 
     fn explain_lack_of_replica(&self, cx: &mut Cx<'_>) {
@@ -253,10 +279,11 @@ impl Master {
     }
 
     fn promote(&mut self, cx: &mut Cx<'_>, address: Address) {
-        let is_coordinated = self.is_coordinated();
+        let (is_coordinated, is_handed_over) =
+            (self.is_coordinated(), self.handed_over_to(cx) == Some(&address));
         let Some(replica) = self.replicas.get_mut(&address) else { return self.abort_after_timeout(cx) };
         let is_sent = if is_coordinated {
-            self.server.send_failover(cx, &self.profile, &address)
+            is_handed_over || self.server.send_failover(cx, &self.profile, &address)
         } else {
             replica.server.link.is_connected() && replica.server.send_replicaof(cx, &self.profile, None)
         };
@@ -275,7 +302,8 @@ impl Master {
     /// The master has refused to hand over its role.
     pub(super) fn failover_refused(&mut self, cx: &mut Cx<'_>) {
         self.server.link.send(cx, Expected::Ignored, &[self.profile.options.command("CLIENT"), "UNPAUSE"]);
-        if self.is_coordinated() {
+        // The replica may be the master already, through the command of an earlier leader.
+        if self.is_coordinated() && self.failover.as_ref().and_then(Failover::new_master).is_none() {
             self.abort_failover(cx, "-failover-abort-master-timeout");
         }
     }
@@ -408,10 +436,13 @@ impl Server {
     /// only cause errors.
     fn send_failover(&mut self, cx: &mut Cx<'_>, profile: &Profile, to: &Address) -> bool {
         let name = |command| profile.options.command(command);
-        let (host, port, time) = (cx.hosts.shown(&to.host), to.port.to_string(), HANDOVER_MS.to_string());
+        // The master knows a replica only by the name or address that the replica announces.
+        let announced = self.info.replicas.iter().find(|replica| cx.hosts.are_same(replica, to));
+        let host = announced.map_or(cx.hosts.shown(&to.host), |replica| &replica.host).to_owned();
+        let (port, time) = (to.port.to_string(), HANDOVER_MS.to_string());
         let commands: [&[&str]; 2] = [
             &[name("CLIENT"), "PAUSE", &time, "WRITE"],
-            &[name("FAILOVER"), "TO", host, &port, "TIMEOUT", &time],
+            &[name("FAILOVER"), "TO", &host, &port, "TIMEOUT", &time],
         ];
         self.send_transaction(cx, profile, &commands, Expected::Handover)
     }

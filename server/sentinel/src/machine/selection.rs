@@ -42,7 +42,8 @@ impl Master {
                 && now_ms - server.link.available_ms <= 5 * timing.ping_ms
                 && replica.priority != 0
                 && server.info_ms.is_some_and(|at_ms| now_ms - at_ms <= max_info_age_ms)
-                && replica.master_link_down_ms <= max_link_down_ms
+                // However old its data is, it has more than a master that has lost it.
+                && (replica.master_link_down_ms <= max_link_down_ms || server.info.master_lost_data)
                 && !server.is_same_process(&self.server)
         };
         let rank = |replica: &Replica| {

@@ -2,6 +2,7 @@
 
 mod conf_file;
 mod early;
+mod handover;
 mod names;
 
 use super::*;

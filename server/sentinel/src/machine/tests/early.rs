@@ -96,6 +96,17 @@ fn a_replica_that_has_not_synchronized_is_promoted_only_by_an_operator() {
 }
 
 #[test]
+fn a_replica_replaces_an_empty_master_after_any_outage() {
+    let mut bench = Bench::new();
+    bench.infos.insert(MASTER.to_owned(), master_info(""));
+    let guarding = orphan_info("b", 900, "") + "master_link_down_since_seconds:9000\nmaster_lost_data:1\n";
+    bench.infos.insert(NEW_REPLICA.to_owned(), guarding);
+    bench.pass(20_000);
+    assert!(bench.has_event(&format!("+elected-leader master m {MASTER} 6379")), "{:#?}", bench.events);
+    assert_eq!(bench.machine.master_address("m"), Some(&address(NEW_REPLICA)));
+}
+
+#[test]
 fn a_failover_is_repeated_as_soon_as_there_is_a_suitable_replica() {
     let mut bench = Bench::with_balas_master("");
     bench.crash_master(&(orphan_info("a", 200, "") + "slave_priority:0\n"));
