@@ -36,7 +36,7 @@ impl StreamValue {
         if next.is_some_and(|next| next.id == id) {
             group.advance(id, 1, marks);
         } else {
-            group.set_id(id, marks.position_of(id));
+            group.set_id(id, marks.position_of(id).filter(|_| id <= marks.last_id));
         }
         true
     }

@@ -201,6 +201,16 @@ fn setting_the_last_id() {
     assert_eq!(stream.append(NewId::Auto, &[("f", "v")], 5, &Limits::default()), Ok(id(9, 1)));
 }
 
+#[test]
+fn entries_before_a_future_last_id_are_no_lag() {
+    let mut stream = StreamValue::new();
+    assert!(stream.create_group(b"g", StreamId::MIN, None) && stream.advance_group(b"g", id(1, 0)));
+    for ms in 1..=3 {
+        stream.append(NewId::Exact(id(ms, 0)), &[("f", "v")], 0, &Limits::default()).unwrap();
+    }
+    assert_eq!(stream.lag(stream.group(b"g").unwrap()), Some(2));
+}
+
 /// Returns a stream with five entries, 1-0 to 5-0, a group, and two consumers.
 fn with_group() -> StreamValue {
     let mut stream = StreamValue::new();
