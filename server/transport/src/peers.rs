@@ -24,12 +24,12 @@ pub enum CertificateName {
 }
 
 impl CertificateName {
-    /// Returns the names in a certificate. There may be several URIs.
+    /// Returns the names in a certificate. There may be several URIs, but only the first common name counts, as in Valkey.
     pub fn of(self, certificate: &CertificateDer<'_>) -> Vec<String> {
         let Some(certificate) = parse(certificate) else { return Vec::new() };
         match self {
             CertificateName::CommonName => {
-                let names = certificate.subject().iter_common_name();
+                let names = certificate.subject().iter_common_name().take(1);
                 names.filter_map(|name| text_of(name.attr_value())).collect()
             }
             CertificateName::Uri => {
@@ -60,7 +60,10 @@ pub struct CertificateSummary {
 impl CertificateSummary {
     pub fn of(certificate: &CertificateDer<'_>) -> Option<CertificateSummary> {
         let certificate = parse(certificate)?;
-        let serial = certificate.raw_serial().iter().map(|byte| format!("{byte:02X}")).collect();
+        // DER puts a zero before a number whose top bit is set.
+        let raw = certificate.raw_serial();
+        let digits = raw.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(raw);
+        let serial = digits.iter().map(|byte| format!("{byte:02X}")).collect();
         Some(CertificateSummary { serial, expires: certificate.validity().not_after.timestamp() })
     }
 }

@@ -29,7 +29,7 @@ impl Tickets {
         self.ticketer.encrypt(&[&expires.to_be_bytes(), session].concat())
     }
 
-    /// Refuses an old ticket. It would let a client in whose certificate has expired meanwhile.
+    /// Refuses a ticket that is older than its lifetime.
     fn open(&self, ticket: &[u8], now_seconds: u64) -> Option<Vec<u8>> {
         let content = self.ticketer.decrypt(ticket)?;
         let (expires, session) = content.split_first_chunk()?;

@@ -352,3 +352,11 @@ fn errors_name_the_directive() {
     assert!(reason(TlsOptions { ciphers: "AES128-SHA".into(), ..base.clone() }).contains("tls-ciphers"));
     assert!(reason(TlsOptions { protocols: "TLSv1".into(), ..base }).contains("tls-protocols"));
 }
+
+#[test]
+fn a_serial_number_is_shown_without_the_sign_byte_of_der() {
+    let mut params = CertificateParams::default();
+    params.serial_number = Some(vec![0x82, 0x6f].into());
+    let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+    assert_eq!(crate::CertificateSummary::of(certificate.der()).expect("it is valid").serial, "826F");
+}

@@ -10,12 +10,14 @@ use node::client::{Session, SessionFlags};
 use node::config::strerror;
 use node::os::clock;
 use node::os::listen::{Accepted, AcceptedStream};
+use node::os::tls::seconds_left;
 use node::server::Server;
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use transport::CertificateSummary;
 
 /// The delay before another attempt if `accept` fails, for example because there are no free file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(10);
@@ -120,9 +122,22 @@ impl Acceptor<'_> {
     }
 }
 
+/// The handshake of a resumed TLS session checks no certificate, and each one renews the session.
+fn has_expired_certificate(socket: &Socket) -> bool {
+    let Socket::Tls(_, tls) = socket else { return false };
+    let summary = tls.lock().peer_certificate().and_then(CertificateSummary::of);
+    summary.is_some_and(|summary| seconds_left(summary.expires) < 0)
+}
+
 /// Creates the connection for a new socket. Returns `None` if the client was refused.
 fn open_connection(server: &Arc<Server>, mut socket: Socket, ends: Ends) -> Option<Box<Conn>> {
     let Ends { peer, local, ip } = ends;
+    if has_expired_certificate(&socket) {
+        node::os::log::warning(&format!(
+            "Error accepting a client connection: its certificate has expired (addr={peer})"
+        ));
+        return None;
+    }
     let settings = server.config.settings_shared();
     let admission = match lacks_descriptors(&settings, socket.as_raw_fd()) {
         true => Err(TOO_MANY_CLIENTS),
