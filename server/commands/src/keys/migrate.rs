@@ -77,7 +77,9 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if ttl_ms < 0 {
         return Err(ReplyError::fixed("ERR Invalid TTL value, must be >= 0"));
     }
-    cx.server.stats.checked_payloads.fetch_add(1, Ordering::Relaxed);
+    if cx.settings.counts_checked_payloads {
+        cx.server.stats.checked_payloads.fetch_add(1, Ordering::Relaxed);
+    }
     let unverified = cx.server.config.switches.skip_checksums.load(Ordering::Relaxed);
     let restore = if unverified { restore_unverified } else { restore };
     let value = restore(payload, &cx.settings.limits).map_err(|error| match error {

@@ -106,6 +106,8 @@ pub struct Settings {
     pub lfu_log_factor: u32,
     pub lfu_decay_minutes: u32,
     pub proto_max_bulk_len: i64,
+    /// `sanitize-dump-payload` is not `no`. Payloads are always checked, but only then does INFO count them.
+    pub counts_checked_payloads: bool,
     pub query_buffer_limit_bytes: usize,
     pub buffer_limit_normal: BufferLimit,
     pub buffer_limit_replica: BufferLimit,
@@ -288,6 +290,7 @@ impl Settings {
             lfu_log_factor: v.int("lfu-log-factor") as u32,
             lfu_decay_minutes: v.int("lfu-decay-time") as u32,
             proto_max_bulk_len: v.int("proto-max-bulk-len"),
+            counts_checked_payloads: v.text("sanitize-dump-payload") != "no",
             query_buffer_limit_bytes: size("client-query-buffer-limit"),
             buffer_limit_normal: limits[0],
             buffer_limit_replica: limits[1],
