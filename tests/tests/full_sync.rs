@@ -26,7 +26,7 @@ fn replicas_that_need_a_full_sync_at_the_same_time_share_one_snapshot() {
         // still being written when the second one connects.
         set(&master, "repl-diskless-sync-delay", "600");
         set(&master, "repl-diskless-sync-max-replicas", "3");
-        set(&master, "rdb-key-save-delay", "100");
+        set(&master, "rdb-key-save-delay", "100000");
         let load = Load::start(vec![master.port], "load", Acknowledged::ByReply);
         load.wait_for_more(20);
         let replicas = [Kind::Balas, Kind::Stock, Kind::Balas].map(|kind| start(kind, &[]));
@@ -39,6 +39,8 @@ fn replicas_that_need_a_full_sync_at_the_same_time_share_one_snapshot() {
                     || replica.is_linked()
             });
         }
+        wait_until("all replicas have asked", SOON, || master.syncs().0 == 3);
+        set(&master, "rdb-key-save-delay", "0");
         wait_until("all replicas are linked", SOON, || replicas.iter().all(Server::is_linked));
         load.wait_for_more(20);
         load.stop().assert_no_failure();

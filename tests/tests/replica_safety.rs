@@ -336,6 +336,10 @@ fn a_killed_node_with_an_aof_continues_with_a_partial_resync() {
     assert_replicates(&master, &replica);
     assert_eq!(master.syncs(), (0, 1));
 
+    // Writes before the replica's return get their seal later. This one has it before its reply.
+    write_to_db_3(&master, "more");
+    assert_replicates(&master, &replica);
+
     // The old master starts as a master, and then follows its successor.
     master.kill();
     replica.ok(&["REPLICAOF", "NO", "ONE"]);
