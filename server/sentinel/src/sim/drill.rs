@@ -2,7 +2,7 @@
 //!
 //! * `data-is-kept`: in the end, the master has every write that a running server had all the time. If Redis would lose no
 //!   write, it has all of them.
-//! * `master-accepts-writes`: writes stop for no longer than with Redis, apart from the wait of a restarted master for its
+//! * `master-accepts-writes`: writes stop at most as long as with Redis, apart from the wait of a restarted master for its
 //!   Sentinels. They do not stop at all if the master was not touched.
 
 use super::check::Violation;
