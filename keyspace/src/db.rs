@@ -130,6 +130,15 @@ impl Keyspace {
         }
     }
 
+    /// Returns the memory of the blocks that commands have copied from such a string. `None` if the slot is locked.
+    pub fn copied_string_bytes(&self, db: usize, slot: Slot, key: &[u8]) -> Option<usize> {
+        let guard = self.db(db)?.try_lock(slot)?;
+        Some(match guard.get(key).and_then(Entry::object_arc).map(Deref::deref) {
+            Some(Object::Patched(string)) => string.copied_bytes(),
+            _ => 0,
+        })
+    }
+
     /// Swaps the keys of two databases, for SWAPDB. Side tables are not swapped. Returns false if a database
     /// does not exist.
     ///
@@ -139,7 +148,9 @@ impl Keyspace {
         let (Some(first), Some(second)) = (self.db(low), self.db(high)) else { return false };
         if low != high {
             for slot in self.used_slots(&[low, high]) {
-                first.lock_write(slot).swap_entries(&mut second.lock_write(slot));
+                let (mut one, mut two) = (first.lock_write(slot), second.lock_write(slot));
+                one.swap_within_keyspace(&mut two);
+                self.snapshots.note_swap();
             }
         }
         true
@@ -315,7 +326,7 @@ impl Db {
         Some(self.guard(slot, self.cell(slot).try_lock_for(patience)?))
     }
 
-    /// Removes and returns all keys, for FLUSHDB. Side tables stay.
+    /// Removes all keys, for FLUSHDB, and returns those that no snapshot has taken over. Side tables stay.
     ///
     /// Requires: exclusive access. Otherwise, clients could see an intermediate state.
     pub fn take_all(&self) -> Vec<Table<Entry>> {
@@ -323,7 +334,7 @@ impl Db {
         let Some(keys) = self.keys_census() else { return taken };
         let mut from = 0;
         while let Some(slot) = keys.next(from) {
-            taken.push(self.lock_write(slot).take());
+            taken.extend(self.lock_write(slot).flush());
             from = slot.index() + 1;
         }
         taken

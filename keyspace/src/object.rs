@@ -7,6 +7,7 @@ pub use patched::PatchedString;
 
 use crate::mover::Mover;
 use crate::types::bytes::{PackBytes, Packing};
+use crate::types::counted;
 use crate::types::hash::HashValue;
 use crate::types::list::ListValue;
 use crate::types::set::SetValue;
@@ -177,6 +178,19 @@ impl Object {
             Object::ZSet(zset) => zset.memory_bytes(),
             Object::Hash(hash) => hash.memory_bytes(),
             Object::Stream(stream) => stream.memory_bytes(),
+        }
+    }
+
+    /// Returns the memory that the value shares with no clone, so that dropping it would free this much. Visits all parts.
+    pub fn unshared_bytes(&self) -> usize {
+        match self {
+            Object::Str(bytes) => counted(bytes.capacity()),
+            Object::Patched(string) => string.unshared_bytes(),
+            Object::List(list) => list.unshared_bytes(),
+            Object::Set(set) => set.unshared_bytes(),
+            Object::ZSet(zset) => zset.unshared_bytes(),
+            Object::Hash(hash) => hash.unshared_bytes(),
+            Object::Stream(stream) => stream.unshared_bytes(),
         }
     }
 
@@ -376,7 +390,7 @@ mod tests {
         let shared = shared_after(zset, members, |zset| {
             zset.insert(&names[7], 1e9, &limits);
         });
-        assert!(shared > 0.6, "{shared} of a sorted set");
+        assert!(shared > 0.99, "{shared} of a sorted set");
         let shared = shared_after(
             list,
             |list| list.iter().map(bytes).collect(),

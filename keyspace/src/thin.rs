@@ -86,6 +86,11 @@ impl ThinBytes {
         layout(self.len()).size()
     }
 
+    /// Returns the used memory of the block, or 0 if it has other owners.
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        if self.is_unique() { crate::types::counted(self.memory_bytes()) } else { 0 }
+    }
+
     /// Moves the block, unless it has other owners.
     pub(crate) fn defragment(&mut self, mover: &mut Mover) {
         if self.is_unique() && mover.must_move(self.owners(), self.len()) {

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::ops::{Bound, Range};
 
-use crate::db::snapshot::SlowSave;
+use crate::db::snapshot::{Change, EVERYTHING, Portion, SlowSave};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
 use crate::mover::{Mover, is_name_sparse};
@@ -75,10 +75,18 @@ impl SlotData {
         self.table.find(hash(key), key)
     }
 
+    /// Like [`SlotData::get`], but first replaces the access bits of the key. A snapshot need not save the key for this.
+    #[inline]
+    pub fn get_and_touch(&mut self, key: &[u8], touch: impl FnOnce(u32) -> u32) -> Option<&Entry> {
+        let entry = self.table.find_mut(hash(key), key)?;
+        entry.set_access(touch(entry.access()));
+        Some(entry)
+    }
+
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<EntryMut<'_>> {
         let hash = hash(key);
-        self.before_change(hash, key);
+        self.before_change(hash, key, Change::InPlace);
         let entry = self.table.find_mut(hash, key)?;
         Some(EntryMut { entry, expires: &mut self.expires })
     }
@@ -105,7 +113,7 @@ impl SlotData {
         expire_at_ms: Option<i64>,
     ) -> (EntryMut<'_>, bool) {
         let hash = hash(key);
-        self.before_change(hash, key);
+        self.before_change(hash, key, Change::Replacement);
         self.forget_timed(key);
         let mut value = Some(value);
         let mut value = move || value.take().expect("made once");
@@ -129,7 +137,7 @@ impl SlotData {
         value: impl FnOnce() -> NewValue<'v>,
     ) -> (EntryMut<'_>, bool) {
         let hash = hash(key);
-        self.before_change(hash, key);
+        self.before_change(hash, key, Change::InPlace);
         let make = || Entry::new(key, value(), None);
         let (entry, is_new) = self.table.find_or_insert_with(hash, key, make);
         (EntryMut { entry, expires: &mut self.expires }, is_new)
@@ -138,7 +146,7 @@ impl SlotData {
     /// Inserts an entry, for example for RENAME or RESTORE. Returns the one that it replaces.
     pub fn insert_entry(&mut self, entry: Entry) -> Option<Entry> {
         let hash = hash(entry.key());
-        self.before_change(hash, entry.key());
+        self.before_change(hash, entry.key(), Change::Replacement);
         match has_timed_fields(&entry) {
             true => self.note_expiring_hash(entry.key()),
             false => self.forget_timed(entry.key()),
@@ -154,7 +162,7 @@ impl SlotData {
 
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let hash = hash(key);
-        self.before_change(hash, key);
+        self.before_change(hash, key, Change::Removal);
         self.forget_timed(key);
         let removed = self.table.remove(hash, key)?;
         self.expires -= removed.expire_at_ms().is_some() as u32;
@@ -229,6 +237,23 @@ impl SlotData {
             self.trim();
         }
         mem::take(&mut self.table)
+    }
+
+    /// Like [`SlotData::take`], but returns `None` if a snapshot still needs some of the keys, and has taken them over.
+    pub(crate) fn flush(&mut self) -> Option<Table<Entry>> {
+        match self.take_slow_save() {
+            Some(save) => save.hand_over(self.take()),
+            None => Some(self.take()),
+        }
+    }
+
+    /// Like [`SlotData::swap_entries`], for slots of one keyspace. A snapshot continues to save the keys in their new place.
+    pub(crate) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
+        let (own_save, other_save) = (self.take_slow_save(), other.take_slow_save());
+        self.swap_entries(other);
+        for (data, save) in [(self, other_save), (other, own_save)] {
+            save.into_iter().for_each(|save| data.start_slow_save(save));
+        }
     }
 
     /// Swaps the keys of two slots. Side tables are not swapped.
@@ -349,44 +374,51 @@ fn extended_stream(entry: &Entry) -> Option<&StreamValue> {
     }
 }
 
-/// Snapshots of large slots, which are saved in several steps ([`SlowSave`]).
+/// Snapshots of slots that are saved in several steps ([`SlowSave`]).
 impl SlotData {
+    pub(crate) const EXTRAS_BYTES: usize = crate::types::allocated(size_of::<Extras>());
+
     pub(crate) fn start_slow_save(&mut self, save: SlowSave) {
         self.extras.get_or_insert_default().slow_save = Some(save);
     }
 
-    /// Saves at least `count` more keys, if there are as many. Returns true if all are saved.
-    pub(crate) fn step_slow_save(&mut self, count: usize) -> bool {
-        let Some(extras) = &mut self.extras else { return true };
-        let Some(save) = &mut extras.slow_save else { return true };
-        let is_done = save.step(&self.table, count);
+    pub(crate) fn take_slow_save(&mut self) -> Option<SlowSave> {
+        let save = self.extras.as_mut()?.slow_save.take()?;
+        self.trim();
+        Some(save)
+    }
+
+    /// Saves more keys. Returns true if all are saved.
+    pub(crate) fn step_slow_save(&mut self, portion: Portion) -> bool {
+        let Some(save) = self.extras.as_mut().and_then(|extras| extras.slow_save.as_mut()) else {
+            return true;
+        };
+        let is_done = save.step(&self.table, portion);
         if is_done {
-            extras.slow_save = None;
-            self.trim();
+            self.take_slow_save();
         }
         is_done
     }
 
     fn finish_slow_save(&mut self) {
-        self.step_slow_save(usize::MAX);
+        self.step_slow_save(EVERYTHING);
     }
 
     /// Must be called before each change, insertion or deletion of a key.
     #[inline]
-    fn before_change(&mut self, hash: u64, key: &[u8]) {
+    fn before_change(&mut self, hash: u64, key: &[u8], change: Change) {
         if self.extras.as_ref().is_some_and(|extras| extras.slow_save.is_some()) {
-            self.save_before_change(hash, key);
+            self.save_before_change(hash, key, change);
         }
     }
 
     #[cold]
-    fn save_before_change(&mut self, hash: u64, key: &[u8]) {
+    fn save_before_change(&mut self, hash: u64, key: &[u8], change: Change) {
         if let Some(extras) = &mut self.extras
             && let Some(save) = &mut extras.slow_save
-            && save.before_change(&self.table, hash, key)
+            && save.before_change(&self.table, hash, key, change)
         {
-            extras.slow_save = None;
-            self.trim();
+            self.take_slow_save();
         }
     }
 }

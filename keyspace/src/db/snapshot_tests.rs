@@ -1,5 +1,5 @@
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicIsize;
 
 use parking_lot::Mutex;
 
@@ -11,16 +11,34 @@ type Held = HashMap<(usize, Vec<u8>), (Vec<u8>, Option<i64>)>;
 #[derive(Default)]
 struct Collector {
     held: Mutex<Held>,
+    flushed: Mutex<Vec<FlushedSlot>>,
+    bookkeeping_bytes: AtomicIsize,
+}
+
+impl Collector {
+    fn save_flushed_slots(&self) {
+        for mut slot in self.flushed.lock().drain(..) {
+            while !slot.step() {}
+        }
+    }
 }
 
 impl SlotSaver for Collector {
-    fn save(&self, db: usize, slot: Slot, entries: &mut dyn Iterator<Item = &Entry>) {
+    fn save(&self, db: usize, slot: Slot, _: Fate, entries: &mut dyn Iterator<Item = &Entry>) {
         let mut held = self.held.lock();
         for entry in entries {
             assert_eq!(Slot::of(entry.key()), slot);
             let known = held.insert((db, entry.key().to_vec()), value_of(entry));
             assert!(known.is_none(), "saved twice: {entry:?}");
         }
+    }
+
+    fn adopt(&self, slot: FlushedSlot) {
+        self.flushed.lock().push(slot);
+    }
+
+    fn note_bookkeeping(&self, change_bytes: isize) {
+        self.bookkeeping_bytes.fetch_add(change_bytes, Relaxed);
     }
 }
 
@@ -83,7 +101,7 @@ fn filled(seed: u64) -> Keyspace {
     for _ in 0..40_000 {
         write_once(&keyspace, &mut rng);
     }
-    assert!(keyspace.db(0).unwrap().key_count(Slot::of(b"{large}")) > LARGE);
+    assert!(keyspace.db(0).unwrap().key_count(Slot::of(b"{large}")) > SMALL_SLOT.keys);
     keyspace
 }
 
@@ -150,7 +168,10 @@ fn flush_and_swap_while_a_snapshot_runs() {
     keyspace.swap(0, 1);
     keyspace.db(1).unwrap().take_all();
     assert!(keyspace.walk_snapshot(id, || ControlFlow::Continue(())));
+    assert!(collector.held.lock().len() < expected.len(), "FLUSHDB leaves large slots to the snapshot");
+    collector.save_flushed_slots();
     assert!(*collector.held.lock() == expected);
+    assert_eq!(collector.bookkeeping_bytes.load(Relaxed), 0);
     assert_eq!(keyspace.db(1).unwrap().len(), 0);
 }
 
@@ -171,6 +192,42 @@ fn a_writer_into_a_large_slot_saves_its_entry_and_a_few_more() {
     assert_eq!(Arc::strong_count(&collector), 1, "an ended snapshot releases its saver");
     drop(collector);
     db.lock_write(slot).upsert(b"{large}another", NewValue::Int(1), None);
+}
+
+#[test]
+fn keys_that_are_swapped_behind_the_walk_are_saved() {
+    let keyspace = filled(5);
+    let (expected, collector) = (all_of(&keyspace), Arc::new(Collector::default()));
+    let id = keyspace.begin_snapshot(collector.clone()).unwrap();
+    let mut swap_at = Some(keyspace.db(0).unwrap().len() + 1);
+    assert!(keyspace.walk_snapshot(id, || {
+        if swap_at.take_if(|&mut keys| collector.held.lock().len() >= keys).is_some() {
+            keyspace.swap(0, 1);
+            assert!(collector.held.lock().len() < expected.len(), "SWAPDB leaves large slots to the walk");
+        }
+        ControlFlow::Continue(())
+    }));
+    assert!(swap_at.is_none() && *collector.held.lock() == expected);
+}
+
+#[test]
+fn a_writer_saves_no_other_long_values_and_deleted_keys_leave_no_record() {
+    let (keyspace, collector) = (Keyspace::new(1), Arc::new(Collector::default()));
+    let (db, slot, value) = (keyspace.db(0).unwrap(), Slot::of(b"{tag}"), [b'v'; 2000]);
+    let key = |number: u32| format!("{{tag}}{number}").into_bytes();
+    let set = |number| _ = db.lock_write(slot).upsert(&key(number), NewValue::Str(&value), None);
+    (0..10).for_each(set);
+    keyspace.begin_snapshot(collector.clone()).unwrap();
+    set(3);
+    assert_eq!(collector.held.lock().len(), 1);
+    let before_bytes = collector.bookkeeping_bytes.load(Relaxed);
+    for number in 10..1000 {
+        set(number);
+        db.lock_write(slot).remove(&key(number));
+        db.lock(slot).get_and_touch(&key(number % 10), |access| access + 1);
+    }
+    assert_eq!(collector.held.lock().len(), 1);
+    assert!(collector.bookkeeping_bytes.load(Relaxed) <= before_bytes);
 }
 
 #[test]

@@ -59,6 +59,19 @@ impl PatchedString {
         size_of::<Self>() + self.base_bytes().len() + self.changed.len() * BLOCK
     }
 
+    /// Returns the memory of the changed blocks, without those that have made the string longer.
+    pub(crate) fn copied_bytes(&self) -> usize {
+        /// With the reference count, and the place in the map.
+        const BLOCK_MEMORY_BYTES: usize = BLOCK + 32;
+        let added = self.len.div_ceil(BLOCK) - self.base_bytes().len().div_ceil(BLOCK);
+        self.changed.len().saturating_sub(added) * BLOCK_MEMORY_BYTES
+    }
+
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        let blocks = self.changed.values().filter(|block| block.is_unique()).count();
+        blocks * BLOCK + if self.base.is_unique() { self.base.unshared_bytes() } else { 0 }
+    }
+
     /// Returns the number of changed blocks.
     pub fn changed_blocks(&self) -> usize {
         self.changed.len()

@@ -268,6 +268,11 @@ impl<const PARTS: usize> Packed<PARTS> {
         self.allocated_bytes + self.buckets.memory_bytes()
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        self.buckets.unshared_bytes(|bucket| bucket.as_ref().map_or(0, ThinBytes::unshared_bytes))
+    }
+
     /// Returns the number of allocations.
     pub fn block_count(&self) -> usize {
         1 + self.buckets.len()

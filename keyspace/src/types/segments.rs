@@ -85,6 +85,14 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
             + self.rest.capacity() * size_of::<usize>()
             + self.rest.len() * HEAD
     }
+
+    /// Returns the memory of the segments that no clone shares, with `item_bytes` for each of their items.
+    pub fn unshared_bytes(&self, item_bytes: impl Fn(&T) -> usize) -> usize {
+        let later = self.rest.iter().filter(|segment| segment.is_unique()).map(|segment| &segment.0);
+        let bytes =
+            |items: &Vec<T>| items.capacity() * size_of::<T>() + items.iter().map(&item_bytes).sum::<usize>();
+        self.rest.capacity() * size_of::<usize>() + bytes(&self.first) + later.map(bytes).sum::<usize>()
+    }
 }
 
 impl<T: Clone, const SIZE: usize> Segments<T, SIZE> {

@@ -28,7 +28,8 @@ pub struct Group {
 
 /// The names in a version of cgroups.
 struct Version {
-    limit_file: &'static str,
+    /// Beyond one of these limits, the kernel kills or slows down the processes.
+    limit_files: &'static [&'static str],
     usage_file: &'static str,
     /// The line of `memory.stat` with the smallest limit of all ancestors, also of those that the mount hides.
     inherited_limit: Option<&'static str>,
@@ -39,7 +40,7 @@ struct Version {
 }
 
 const V1: Version = Version {
-    limit_file: "memory.limit_in_bytes",
+    limit_files: &["memory.limit_in_bytes"],
     usage_file: "memory.usage_in_bytes",
     inherited_limit: Some("hierarchical_memory_limit"),
     reclaimable: &["total_active_file", "total_inactive_file"],
@@ -47,7 +48,7 @@ const V1: Version = Version {
 };
 
 const V2: Version = Version {
-    limit_file: "memory.max",
+    limit_files: &["memory.max", "memory.high"],
     usage_file: "memory.current",
     inherited_limit: None,
     reclaimable: &["active_file", "inactive_file", "slab_reclaimable"],
@@ -94,7 +95,9 @@ impl Container {
     pub fn limited_groups(&self) -> Option<Vec<Group>> {
         let mut limited = Vec::new();
         for (depth, folder) in self.groups.iter().enumerate() {
-            let own_limit = read_file(folder, self.version.limit_file)?.trim().parse().unwrap_or(u64::MAX);
+            let own_limit = self.version.limit_files.iter().try_fold(u64::MAX, |smallest, name| {
+                Some(smallest.min(read_file(folder, name)?.trim().parse().unwrap_or(u64::MAX)))
+            })?;
             let inherited = self.version.inherited_limit.filter(|_| depth == 0);
             if own_limit > self.machine_bytes && inherited.is_none() {
                 continue;
@@ -113,6 +116,12 @@ impl Container {
         let smallest = limited.iter().map(|group| group.limit_bytes).min();
         self.last_limit_bytes.store(smallest.unwrap_or(0), Relaxed);
         Some(limited)
+    }
+
+    /// Whether the process can see how much memory one of its groups uses.
+    pub fn has_memory_controller(&self) -> bool {
+        let is_readable = |folder: &PathBuf| read_to_string(folder.join(self.version.usage_file)).is_ok();
+        self.groups.iter().any(is_readable)
     }
 
     /// Reads the smallest limit.
@@ -217,6 +226,14 @@ mod tests {
         ];
         let found = groups("0::/pod/app/x:y\n", "/", "cgroup2 cgroup2 rw", &files);
         assert_eq!(found, [(5000, 3150), (4000, 3500)]);
+    }
+
+    #[test]
+    fn the_smaller_of_memory_high_and_memory_max_is_the_limit() {
+        for (high, max, limit) in [("4000", "5000", 4000), ("4000", "max", 4000), ("max", "5000", 5000)] {
+            let files = [("memory.high", high), ("memory.max", max)];
+            assert_eq!(groups("0::/\n", "/", "cgroup2 cgroup2 rw", &files), [(limit, 0)]);
+        }
     }
 
     #[test]

@@ -22,6 +22,7 @@ macro_rules! complain {
 pub mod threads;
 pub mod container;
 pub mod config;
+pub mod memory_policy;
 pub mod os;
 #[macro_use]
 pub mod command;

@@ -9,7 +9,6 @@ mod daemon;
 pub mod huge_pages;
 mod redact;
 pub mod memory_test;
-mod container_monitor;
 mod memory_monitor;
 mod pidfile;
 pub mod shutdown;
@@ -21,7 +20,7 @@ use cli::Start;
 use node::config::bytes::{path_of, text_of};
 use node::config::{Config, PARAMS, Settings, Values, row_of, strerror};
 use node::os::listen::Listeners;
-use node::os::{ceiling, clock, crash, identity, limits, log, memory, oom, random, supervised, title};
+use node::os::{clock, crash, identity, limits, log, memory, memory_limit, oom, random, supervised, title};
 use node::sentinel::Sentinel;
 use node::server::Server;
 use persistence::check::RdbMode;
@@ -82,7 +81,7 @@ pub fn serve(start: Start) -> io::Result<i32> {
     banner::show(&settings, config.mode_name());
     limits::check_backlog(settings.tcp_backlog.into());
     if config.sentinel.is_none() {
-        ceiling::check_maxmemory(&settings);
+        memory_limit::check_maxmemory(&config);
     }
     if settings.set_proc_title {
         title::set(&settings, config.mode_name(), config.file.as_deref());

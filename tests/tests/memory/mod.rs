@@ -5,3 +5,4 @@ mod defragmentation;
 mod eviction;
 mod loading;
 mod usage;
+mod snapshots;

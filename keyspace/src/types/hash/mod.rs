@@ -143,6 +143,11 @@ impl HashValue {
         self.fields().memory_bytes() + self.times().map_or(0, Times::memory_bytes)
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        self.fields().unshared_bytes()
+    }
+
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
         self.fields().free_effort() + self.times().map_or(0, Times::free_effort)

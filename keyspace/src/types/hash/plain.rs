@@ -70,6 +70,14 @@ impl PlainHash {
         }
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        match &self.repr {
+            Repr::Flat(flat) => flat.capacity(),
+            Repr::Table(table) => table.unshared_bytes(),
+        }
+    }
+
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
         match &self.repr {

@@ -98,6 +98,14 @@ impl ListValue {
         }
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        match &self.repr {
+            Repr::Listpack(pack) => pack.capacity(),
+            Repr::Quicklist(quick) => quick.nodes().iter().map(Node::unshared_bytes).sum(),
+        }
+    }
+
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
         match &self.repr {

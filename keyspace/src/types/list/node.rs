@@ -93,6 +93,15 @@ impl Node {
             Repr::Plain(element) => HEAD + element.len(),
         }
     }
+
+    /// Returns the memory of the node itself, and of its contents if no clone shares them.
+    pub(super) fn unshared_bytes(&self) -> usize {
+        let is_unique = match &self.0 {
+            Repr::Packed(packed) => packed.chunk.is_unique(),
+            Repr::Plain(element) => element.is_unique(),
+        };
+        size_of::<Node>() + if is_unique { self.memory_bytes() } else { 0 }
+    }
 }
 
 impl From<PackedNode> for Node {

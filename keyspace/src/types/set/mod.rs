@@ -91,6 +91,14 @@ impl SetValue {
         }
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        match &self.repr {
+            Repr::Table(table) => table.unshared_bytes(),
+            _ => self.memory_bytes(),
+        }
+    }
+
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
         match &self.repr {

@@ -211,6 +211,15 @@ impl StreamValue {
                 .sum::<usize>()
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        let nodes = &self.inner.nodes;
+        let unshared = nodes.values().filter(|node| node.is_unique());
+        nodes.len() * size_of::<(StreamId, Arc<Node>)>() * 3 / 2
+            + unshared.map(|node| size_of::<Node>() + node.memory_bytes()).sum::<usize>()
+            + self.inner.groups.values().map(Group::memory_bytes).sum::<usize>()
+    }
+
     /// Returns the approximate number of allocations.
     pub fn free_effort(&self) -> usize {
         let pending = self.inner.groups.values().map(|group| 1 + group.pending_len() / 4);

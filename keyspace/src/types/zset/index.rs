@@ -21,8 +21,8 @@ const PLACES: usize = 7;
 const MAX_LOAD: usize = 5;
 /// The mean number of entries per bucket below which two are merged.
 const MIN_LOAD: usize = 3;
-/// The number of buckets that a change copies if a snapshot shares them.
-const SEGMENT: usize = 256;
+/// The number of buckets that a change copies if a snapshot shares them. They fill a page.
+const SEGMENT: usize = 64;
 /// The number of bits of a position in a scan.
 const POSITION_BITS: u32 = 32;
 
@@ -116,6 +116,10 @@ impl Bucket {
 impl Index {
     pub fn memory_bytes(&self) -> usize {
         self.buckets.memory_bytes() + self.overflows * size_of::<Bucket>()
+    }
+
+    pub fn unshared_bytes(&self) -> usize {
+        self.buckets.unshared_bytes(|bucket| (bucket.chain().count() - 1) * size_of::<Bucket>())
     }
 
     fn bucket_count(&self) -> usize {

@@ -157,9 +157,10 @@ impl Leaf {
         self.bytes.shrink_to_fit();
     }
 
-    /// Returns the memory in use.
+    /// Returns the memory in use, including the block with the leaf and its reference count.
     pub fn memory_bytes(&self) -> usize {
-        allocated(8 * self.scores.capacity())
+        allocated(size_of::<usize>() + size_of::<Leaf>())
+            + allocated(8 * self.scores.capacity())
             + allocated(4 * self.hashes.capacity())
             + allocated(4 * self.ends.capacity())
             + allocated(self.bytes.capacity())

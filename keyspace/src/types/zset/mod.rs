@@ -147,6 +147,14 @@ impl ZSetValue {
         }
     }
 
+    /// See [`crate::Object::unshared_bytes`].
+    pub(crate) fn unshared_bytes(&self) -> usize {
+        match &self.repr {
+            Repr::Listpack(pack) => pack.capacity(),
+            Repr::Tree(tree) => tree.unshared_bytes(),
+        }
+    }
+
     /// Returns the approximate number of allocations.
     pub fn free_effort(&self) -> usize {
         match &self.repr {

@@ -15,10 +15,11 @@ use super::leaf::Leaf;
 use crate::mover::Mover;
 use crate::types::segments::Segments;
 use std::ops::Range;
+use triomphe::Arc;
 
 const MAX_LEAVES: usize = 256;
-/// The number of leaves that a change copies if a snapshot shares them.
-const SEGMENT: usize = 64;
+/// The number of pointers to leaves that a change copies if a snapshot shares them.
+const SEGMENT: usize = 256;
 
 /// A position in the order. [`is_before`](Bound::is_before) returns true for the elements before it.
 pub trait Bound {
@@ -140,6 +141,12 @@ impl Tree {
             + self.branches.capacity() * size_of::<Branch>()
             + branches
             + bytes * leaf_count / samples.max(1)
+    }
+
+    pub fn unshared_bytes(&self) -> usize {
+        let branches: usize = self.branches.iter().map(|branch| branch.leaves.capacity() * 16).sum();
+        let of_leaf = |leaf: &Arc<Leaf>| if leaf.is_unique() { leaf.memory_bytes() } else { 0 };
+        branches + self.index.unshared_bytes() + self.leaves.leaves.unshared_bytes(of_leaf)
     }
 
     fn leaf_at(&self, place: Place) -> &Leaf {
@@ -509,7 +516,8 @@ impl Tree {
 
 #[derive(Clone, Default, Debug)]
 struct Leaves {
-    leaves: Segments<Leaf, SEGMENT>,
+    /// A clone shares each leaf until it changes.
+    leaves: Segments<Arc<Leaf>, SEGMENT>,
     /// The numbers of removed leaves, which are used again.
     free: Vec<LeafId>,
 }
@@ -520,7 +528,7 @@ impl Leaves {
     }
 
     fn get_mut(&mut self, id: LeafId) -> &mut Leaf {
-        self.leaves.get_mut(id as usize - 1)
+        Arc::make_mut(self.leaves.get_mut(id as usize - 1))
     }
 
     fn add(&mut self, leaf: Leaf) -> LeafId {
@@ -528,7 +536,7 @@ impl Leaves {
             *self.get_mut(id) = leaf;
             return id;
         }
-        self.leaves.push(leaf);
+        self.leaves.push(Arc::new(leaf));
         self.leaves.len() as LeafId
     }
 
@@ -591,7 +599,11 @@ impl Tree {
             mover.vec(&mut branch.firsts);
             mover.vec(&mut branch.counts);
         });
-        self.leaves.leaves.defragment(mover, Leaf::defragment);
+        self.leaves.leaves.defragment(mover, |leaf, mover| {
+            if let Some(leaf) = mover.shared(leaf) {
+                leaf.defragment(mover);
+            }
+        });
         self.index.defragment(mover);
     }
 }

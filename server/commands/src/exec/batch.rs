@@ -67,7 +67,7 @@ impl Batch {
         conditions.set(Conditions::CLUSTER, server.cluster.is_some());
         conditions.set(
             Conditions::MEMORY_LIMIT,
-            settings.maxmemory_bytes > 0 || server.data.ceiling().bytes().is_some(),
+            settings.maxmemory_bytes > 0 || server.data.limits().ceiling_bytes().is_some(),
         );
         conditions.set(Conditions::DISK_FAILED, server.disk.saves.refuses_writes(&settings));
         conditions.set(Conditions::NEEDS_REPLICAS, settings.min_replicas_to_write > 0 && !is_replica);

@@ -5,6 +5,7 @@ use super::values::{Decimal, HumanBytes, Percent};
 use node::container::{self, Container};
 use node::data::lazyfree;
 use node::os::memory;
+use node::os::work_memory::{QUEUED, SNAPSHOT};
 use node::script::Scripts;
 use node::server::Server;
 use std::sync::atomic::Ordering::Relaxed;
@@ -48,7 +49,8 @@ figures! {
         container_memory_limit: u64 = Container::own().last_limit_bytes().unwrap_or(0)
             => gauge("balas_container_memory_limit_bytes");
         /// The allocated memory above which keys are evicted for the container's limit; 0 while maxmemory is enough.
-        container_maxmemory: u64 = server.data.ceiling().bytes().unwrap_or(0) => gauge("balas_container_maxmemory_bytes");
+        container_maxmemory: u64 = server.data.limits().ceiling_bytes().unwrap_or(0)
+            => gauge("balas_container_maxmemory_bytes");
         /// The memory of the Lua states.
         used_memory_lua: u64 = scripts.vm_bytes.load(Relaxed) => gauge("redis_memory_used_lua_bytes");
         /// The memory of the Lua states, which scripts and functions share.
@@ -94,7 +96,13 @@ figures! {
         /// The resident memory minus the allocated memory.
         mem_fragmentation_bytes: i64 = usage.fragmentation_bytes() => gauge("redis_mem_fragmentation_bytes");
         /// Allocated memory that does not count for maxmemory.
-        mem_not_counted_for_evict: u64 = usage.log_for_readers => gauge("redis_mem_not_counted_for_eviction_bytes");
+        mem_not_counted_for_evict: u64 = usage.log_for_readers + usage.snapshot + QUEUED.bytes()
+            => gauge("redis_mem_not_counted_for_eviction_bytes");
+        /// The memory that only the running snapshot needs, mostly for keys that have changed since it began.
+        mem_snapshot_buffer: u64 = usage.snapshot => gauge("balas_mem_snapshot_buffer_bytes");
+        /// The memory of a snapshot above which writes wait for it; 0 for none.
+        snapshot_buffer_limit: u64 = server.data.limits().snapshot_bytes().unwrap_or(0)
+            => gauge("balas_snapshot_buffer_limit_bytes");
         /// The memory of the replication backlog.
         mem_replication_backlog: u64 = usage.log - usage.log_for_readers => gauge("redis_mem_replication_backlog_bytes");
         /// The memory of the write log, including the backlog.
@@ -125,13 +133,15 @@ pub struct Usage {
     /// The resident memory without the program and its libraries.
     pub allocator_resident: u64,
     pub startup: u64,
-    /// Memory outside of the dataset: what was in use after the start, the write log, connections and the
-    /// cluster bus.
+    /// Memory outside of the dataset: what was in use after the start, the write log, connections, the
+    /// cluster bus and a snapshot.
     pub overhead: u64,
     /// The whole write log.
     pub log: u64,
     /// The part of the write log that lagging readers need.
     pub log_for_readers: u64,
+    /// What only the running snapshot needs.
+    pub snapshot: u64,
     pub clients: u64,
     /// The links of the cluster bus.
     pub links: u64,
@@ -146,7 +156,8 @@ impl Usage {
         let (log, log_for_readers) = server.data.log().memory_bytes();
         let clients = server.client_memory.total();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.links_bytes());
-        let overhead = (startup + log + clients + links).min(used);
+        let snapshot = SNAPSHOT.bytes();
+        let overhead = (startup + log + clients + links + snapshot).min(used);
         let memory::Resident { total_bytes: resident, anonymous_bytes: allocator_resident } =
             memory::resident();
         Usage {
@@ -158,6 +169,7 @@ impl Usage {
             overhead,
             log,
             log_for_readers,
+            snapshot,
             clients,
             links,
         }

@@ -18,9 +18,8 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     for db in dbs {
         let emptied = cx.server.data.keyspace().db(db).expect("a database in range");
         cx.server.data.tracking().forget_all(cx.proof(), emptied);
+        cx.keys.effects.dirty += emptied.len() as u64;
         let tables = cx.keys.take_all(cx.proof(), db);
-        let keys: usize = tables.iter().map(|table| table.len()).sum();
-        cx.keys.effects.dirty += keys as u64;
         if in_background {
             node::data::lazyfree::drop_tables_in_background(tables);
         } else if !sync {

@@ -256,6 +256,14 @@ impl Config {
         }
     }
 
+    /// Returns the percentage, if `maxmemory` is one.
+    pub fn maxmemory_percent(&self) -> Option<u8> {
+        match *self.values.lock().get(row_of("maxmemory").expect("in the table")) {
+            Value::Share { percent, .. } => Some(percent),
+            _ => None,
+        }
+    }
+
     /// Applies percentages such as `maxmemory 75%` to a new amount of memory that the process may use.
     pub fn note_usable_memory(&self, proof: ExclusiveProof<'_>, whole_bytes: u64) {
         let mut values = self.values();

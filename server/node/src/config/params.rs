@@ -344,6 +344,7 @@ table! {
         .on_change(&[ResizeBacklog]) =>
         repl_backlog_bytes: u64;
     Param::bytes_or_share("maxmemory", 0).on_change(&[CheckMemory]) => maxmemory_bytes: u64;
+    Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX) => snapshot_buffer_limit_bytes: u64;
     Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX) => cluster_link_sendbuf_limit_bytes: usize;
     Param::int("hash-max-listpack-entries", 512, 0..=i64::MAX).alias("hash-max-ziplist-entries") =>
         .limits.hash_max_listpack_entries;

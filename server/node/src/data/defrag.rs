@@ -4,6 +4,7 @@
 //! So during an urgent pass, each evicted key adds to a debt of visits, and commands help if the debt gets large.
 
 use crate::config::Settings;
+use crate::memory_policy::{Help, Pace, URGENT_PERCENT};
 use crate::os::{clock, memory};
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
@@ -12,8 +13,6 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// The share of CPU time of an urgent pass.
-pub const URGENT_PERCENT: u32 = 100;
 /// Commands help above this debt.
 const MAX_DEBT: usize = 8192;
 /// A larger `active-defrag-max-scan-fields` would lock a slot for milliseconds.
@@ -25,6 +24,7 @@ pub struct Defrag {
     pass: Mutex<Option<Pass>>,
     /// 0 while no pass runs. Each command reads it.
     cpu_percent: CachePadded<AtomicU32>,
+    help: Mutex<Help>,
     debt: AtomicUsize,
     /// The number of evicted keys when the debt was last raised.
     evicted_keys: AtomicU64,
@@ -51,8 +51,9 @@ pub struct DefragFigures {
 }
 
 impl Defrag {
-    /// Begins a pass, or changes the share of the running one. `evicted_keys` is that of INFO.
-    pub fn run(&self, cpu_percent: u32, evicted_keys: u64) {
+    /// Begins a pass, or changes the pace of the running one. `evicted_keys` is that of INFO.
+    pub fn run(&self, Pace { cpu_percent, help }: Pace, evicted_keys: u64) {
+        *self.help.lock() = help;
         if self.cpu_percent() == 0 {
             *self.pass.lock() = Some(Pass::default());
             self.history.lock().running_since = Some(clock::monotonic());
@@ -98,8 +99,12 @@ impl Defrag {
         evicted_keys.saturating_sub(self.evicted_keys.fetch_max(evicted_keys, Relaxed)) as usize
     }
 
-    /// Adds to the debt, and makes steps while it is large, for about `at_most`.
-    pub(super) fn help(&self, visits: usize, at_most: Duration, keyspace: &Keyspace, settings: &Settings) {
+    /// Adds to the debt for removed keys, and makes steps for a while if it is large.
+    #[inline(never)]
+    pub(super) fn help(&self, removed_keys: usize, keyspace: &Keyspace, settings: &Settings) {
+        let help = *self.help.lock();
+        let (visits, at_most) =
+            (removed_keys * help.visits_per_eviction, Duration::from_millis(help.at_most_ms));
         if visits == 0 || self.debt.fetch_add(visits, Relaxed) + visits <= MAX_DEBT {
             return;
         }

@@ -175,7 +175,7 @@ fn may_evict(data: &Dataset, settings: &Settings) -> bool {
 /// Whether memory is over the limit, and the policy allows no eviction.
 pub fn is_full(data: &Dataset, settings: &Settings) -> bool {
     (settings.maxmemory_policy == Policy::NoEviction || settings.import_mode)
-        && (1..crate::os::memory::used_bytes()).contains(&settings.maxmemory_bytes)
+        && (1..data.certainly_counted_bytes()).contains(&settings.maxmemory_bytes)
         && may_evict(data, settings)
 }
 
@@ -202,19 +202,15 @@ pub fn make_room(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut
     let room = free(data, settings, now_ms, changes);
     data.eviction.note(!matches!(room, EvictResult::Enough));
     data.eviction.set_unfinished(matches!(room, EvictResult::InProgress));
+    if matches!(room, EvictResult::Enough) {
+        data.limits.set_exceeds_maxmemory(false);
+    }
     !matches!(room, EvictResult::Failed)
-}
-
-/// Returns the memory that counts for `maxmemory`. The part of the write log that only slow readers need does
-/// not count: evicting keys would make it longer.
-fn counted_bytes(data: &Dataset) -> u64 {
-    let uncounted = if data.log.is_active() { data.log.excess_bytes() } else { 0 };
-    crate::os::memory::used_bytes().saturating_sub(uncounted)
 }
 
 #[cold]
 fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalidations) -> EvictResult {
-    if counted_bytes(data) <= settings.maxmemory_bytes {
+    if data.certainly_counted_bytes() <= settings.maxmemory_bytes {
         return EvictResult::Enough;
     }
     if settings.import_mode && !data.history.is_replica() {
@@ -223,7 +219,7 @@ fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalida
     let started = crate::os::clock::monotonic();
     let slice = time_slice(settings.maxmemory_eviction_tenacity);
     if await_flush(data, started, slice) {
-        return if counted_bytes(data) <= settings.maxmemory_bytes {
+        return if data.certainly_counted_bytes() <= settings.maxmemory_bytes {
             EvictResult::Enough
         } else {
             EvictResult::InProgress
@@ -232,7 +228,8 @@ fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalida
     if settings.maxmemory_policy == Policy::NoEviction {
         return EvictResult::Failed;
     }
-    let room = evict(data, settings, settings.maxmemory_bytes, now_ms, started, changes);
+    let excess_bytes = || data.certainly_counted_bytes().saturating_sub(settings.maxmemory_bytes);
+    let room = evict(data, settings, excess_bytes, now_ms, started, changes);
     let micros = started.elapsed().as_micros() as u64;
     data.stats.latency.note(settings.latency_monitor_threshold_ms, Event::EvictionCycle, micros);
     room
@@ -251,7 +248,8 @@ pub fn evict_down_to(
 ) {
     let is_importing = settings.import_mode && !data.history.is_replica();
     if may_evict(data, settings) && !is_importing && !crate::data::lazyfree::is_flushing() {
-        evict(data, settings, limit_bytes, now_ms, crate::os::clock::monotonic(), changes);
+        let excess_bytes = || data.counted_bytes().saturating_sub(limit_bytes);
+        evict(data, settings, excess_bytes, now_ms, crate::os::clock::monotonic(), changes);
     }
 }
 
@@ -275,7 +273,7 @@ fn await_flush(data: &Dataset, started: Instant, slice: Option<Duration>) -> boo
 fn evict(
     data: &Dataset,
     settings: &Settings,
-    limit_bytes: u64,
+    excess_bytes: impl Fn() -> u64,
     now_ms: i64,
     started: Instant,
     changes: &mut Invalidations,
@@ -289,7 +287,7 @@ fn evict(
     let mut evict_with = |(evictor, rng): &mut (Evictor, fastrand::Rng)| loop {
         for _ in 0..16 {
             // The pending invalidations use memory, too. Evicting more keys would only add to them.
-            if counted_bytes(data).saturating_sub(changes.memory_bytes() as u64) <= limit_bytes {
+            if excess_bytes() <= changes.memory_bytes() as u64 {
                 return EvictResult::Enough;
             }
             let Some(victim) = evictor.pick(&data.keyspace, knobs, now_ms, rng) else {

@@ -106,13 +106,11 @@ impl<'a> Keys<'a> {
         }
         let rules = &self.rules;
         let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
-        match slot.get_mut(key) {
-            Some(mut entry) if is_visible => {
+        let touches = rules.touches && is_visible;
+        match slot.get_and_touch(key, |bits| if touches { rules.access.read(bits, self.rng) } else { bits }) {
+            Some(entry) if is_visible => {
                 self.effects.hits += 1;
-                if rules.touches {
-                    entry.set_access(rules.access.read(entry.access(), self.rng));
-                }
-                Some(entry.into_ref())
+                Some(entry)
             }
             _ => {
                 self.effects.misses += 1;

@@ -2,7 +2,7 @@
 
 use crate::client::{Mail, Mailboxes};
 use crate::os::memory;
-use crate::os::surplus::Surplus;
+use crate::os::work_memory::{Charge, QUEUED};
 use keyspace::table::Table;
 use keyspace::{Entry, Keyspace, SharedObject};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ const MAX_DATABASE_EFFORT: usize = 10_000;
 
 /// A value or database to be freed.
 enum Garbage {
-    Object(SharedObject),
+    Object(SharedObject, Charge),
     Tables(Vec<Table<Entry>>),
     /// The keys of a dataset that another one has replaced. They do not count as objects in INFO.
     OldTables(Vec<Table<Entry>>),
@@ -32,7 +32,7 @@ enum Garbage {
 impl Garbage {
     fn drop(self) {
         match self {
-            Garbage::Object(object) => drop(object),
+            Garbage::Object(object, charge) => drop((object, charge)),
             Garbage::Tables(tables) => {
                 tables.into_iter().for_each(Table::free);
                 DATABASES.fetch_sub(1, Ordering::Relaxed);
@@ -49,7 +49,7 @@ impl Garbage {
 
     fn objects(&self) -> usize {
         match self {
-            Garbage::Object(_) => 1,
+            Garbage::Object(..) => 1,
             Garbage::OldTables(_) | Garbage::OldKeyspace(_) | Garbage::Memory | Garbage::Notice(_) => 0,
             Garbage::Tables(tables) => tables.iter().map(Table::len).sum(),
         }
@@ -102,7 +102,9 @@ pub fn drop_entry(entry: Entry) {
 /// Frees an object; a large one is freed in the background.
 pub fn drop_object(object: SharedObject) {
     if object.free_effort() > MAX_FOREGROUND_EFFORT {
-        send(Garbage::Object(object));
+        // A snapshot that has the object accounts for it.
+        let charge = QUEUED.charge(if object.is_unique() { object.memory_bytes() } else { 0 });
+        send(Garbage::Object(object, charge));
     }
 }
 
@@ -137,13 +139,9 @@ pub fn drop_keyspace(keyspace: Keyspace) {
     send(Garbage::OldKeyspace(keyspace));
 }
 
-/// Returns free memory to the operating system in the background, if there has been much of it for a while. Must be called
-/// regularly.
-pub fn return_memory(surplus: &mut Surplus, mailboxes: &Mailboxes) {
-    let is_purging = IS_PURGING.load(Ordering::Relaxed);
-    if surplus.is_due(memory::used_bytes(), memory::resident_bytes(), is_purging) {
-        purge(mailboxes);
-    }
+/// Whether the last [`purge`] has not ended.
+pub fn is_purging() -> bool {
+    IS_PURGING.load(Ordering::Relaxed)
 }
 
 /// Returns free memory to the operating system in the background.

@@ -11,6 +11,7 @@ pub mod history;
 pub mod imports;
 pub mod keys;
 pub mod lazyfree;
+mod limits;
 mod loading;
 pub mod notify;
 pub mod own_expiry;
@@ -47,7 +48,7 @@ pub struct Dataset {
     waiters: waiters::Waiters,
     pubsub: pubsub::PubSub,
     eviction: evict::Eviction,
-    ceiling: room::Ceiling,
+    limits: limits::MemoryLimits,
     defrag: defrag::Defrag,
     own_expiries: own_expiry::OwnExpiries,
     imports: imports::SlotImports,
@@ -81,7 +82,7 @@ impl Dataset {
             waiters: Default::default(),
             pubsub: Default::default(),
             eviction: evict::Eviction::new(crate::os::random::seed()),
-            ceiling: Default::default(),
+            limits: Default::default(),
             defrag: Default::default(),
             own_expiries: Default::default(),
             imports: Default::default(),
@@ -138,8 +139,8 @@ impl Dataset {
     }
 
     #[inline]
-    pub fn ceiling(&self) -> &room::Ceiling {
-        &self.ceiling
+    pub fn limits(&self) -> &limits::MemoryLimits {
+        &self.limits
     }
 
     #[inline]
@@ -226,9 +227,11 @@ impl Dataset {
         self.log.end().saturating_sub(self.aof_offset.load(Ordering::Relaxed))
     }
 
-    /// Whether writes must wait: during a failover or CLIENT PAUSE, if this master has no lease, or if the
-    /// AOF is far behind.
+    /// Whether writes must wait: during a failover or CLIENT PAUSE, if this master has no lease, if the
+    /// AOF is far behind, or if a snapshot keeps too much memory.
     pub fn are_writes_paused(&self) -> bool {
-        self.pause.holds_writes() || self.aof_behind_bytes() > AOF_BEHIND_MAX_BYTES
+        self.pause.holds_writes()
+            || self.aof_behind_bytes() > AOF_BEHIND_MAX_BYTES
+            || self.limits.is_snapshot_full()
     }
 }

@@ -12,12 +12,14 @@
 //!  IO thread, is about to change one ──┘
 //! ```
 
+mod collector;
 mod load;
 mod progress;
 mod writer;
 
 use crate::data::SoleAccess;
 use crate::threads::gate::ExclusiveProof;
+use collector::Collector;
 pub use load::{DatasetLoader, Loaded, Staged};
 pub use progress::Progress;
 use writer::{KeyEncoder, SnapshotWriter};
@@ -30,34 +32,20 @@ use crate::disk::saves::Saves;
 use crate::os::clock;
 use crate::os::files;
 use crate::os::log;
+use crate::os::work_memory::SNAPSHOT;
 use crate::script::Scripts;
 use crate::script::libraries::LibrarySet;
-use keyspace::table::Item;
-use keyspace::{Entry, Keyspace, Object, Ref, SharedObject, SlotSaver, SnapshotId, Type, ValueRef};
+use keyspace::{Fate, SlotSaver, SnapshotId};
 use parking_lot::Mutex;
-use persistence::pieces::Pieces;
 use persistence::rdb::{Dialect, Features, Fork, ReplicationInfo, SavedBy};
 use persistence::storage::{TemporaryFile, parent_folder};
-use protocol::Slot;
-use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
-use std::thread::ThreadId;
 use std::time::{Duration, Instant};
-
-/// Collections with more elements are large: they are encoded later, when their slot is not locked any more.
-const LARGE_ELEMENTS: usize = 256;
-/// Strings with more bytes are large, too.
-const LARGE_BYTES: usize = 16 * 1024;
-
-/// The estimated size of an encoded key with a small value.
-const SMALL_BYTES: usize = 96;
-/// The keys of several slots can share an entry of the queue up to this size.
-const CHUNK_BYTES: usize = 16 * 1024;
 
 /// A job of the `snapshot` thread: a BGSAVE, an AOF rewrite or a full sync.
 type Job = Box<dyn FnOnce(&Disk) + Send>;
@@ -75,6 +63,8 @@ pub struct Snapshots {
     /// True when the process is ending. After that, no RDB file may be created or renamed. A thread holds the lock
     /// while it creates or renames one.
     ended: Mutex<bool>,
+    /// The snapshot that runs beside commands.
+    running: Mutex<Option<(SnapshotId, Arc<Collector>)>>,
     /// A job is running.
     busy: AtomicBool,
     is_writing_alone: AtomicBool,
@@ -93,6 +83,7 @@ impl Snapshots {
             save_cancelled: Default::default(),
             save_withdrawn: Default::default(),
             ended: Default::default(),
+            running: Default::default(),
             busy: Default::default(),
             is_writing_alone: Default::default(),
             taken: Default::default(),
@@ -103,6 +94,36 @@ impl Snapshots {
     /// Whether a new job has to wait for another one.
     pub fn is_busy(&self) -> bool {
         self.busy.load(Ordering::Relaxed)
+    }
+
+    /// Whether a snapshot runs beside commands.
+    pub fn is_running(&self) -> bool {
+        self.running.lock().is_some()
+    }
+
+    /// Whether the running snapshot fails, because of [`Snapshots::give_up`].
+    pub fn is_given_up(&self) -> bool {
+        self.running.lock().as_ref().is_some_and(|(_, collector)| collector.is_closed())
+    }
+
+    /// Updates the memory that the running snapshot keeps of large values.
+    pub fn measure(&self) {
+        let running = self.running.lock().clone();
+        running.inspect(|(_, collector)| collector.measure(self.data.keyspace()));
+    }
+
+    /// Makes the running snapshot fail, and frees its queue, even if the `snapshot` thread waits for a disk or a replica.
+    pub fn give_up(&self, limit_bytes: u64) {
+        let running = self.running.lock().clone();
+        let Some((id, collector)) = running.filter(|(_, collector)| !collector.is_closed()) else { return };
+        log::warning(&format!(
+            "Giving up the snapshot: it keeps {} bytes of changed and deleted keys, and there is room for {limit_bytes} \
+             (snapshot_buffer_limit in INFO).",
+            SNAPSHOT.bytes()
+        ));
+        // In this order, so that the snapshot cannot be completed without the keys that the walk has not saved.
+        collector.close();
+        self.data.keyspace().end_snapshot(id);
     }
 
     /// Whether commands wait for a snapshot, as during SAVE.
@@ -169,6 +190,7 @@ impl Disk {
         *self.snapshots.queue.lock() = Some(queue);
         let disk = self.clone();
         std::thread::Builder::new().name("snapshot".into()).spawn(move || {
+            crate::os::memory::use_own_counter();
             for job in jobs {
                 disk.snapshots.busy.store(true, Ordering::Relaxed);
                 job(&disk);
@@ -177,165 +199,6 @@ impl Disk {
         })?;
         Ok(())
     }
-}
-
-/// Encodes the keys of slots, on any thread, and keeps them in a queue until they are written.
-struct Collector {
-    encoder: KeyEncoder,
-    progress: Arc<Progress>,
-    /// The thread that visits all slots. If another thread saves a slot, it is about to change it.
-    snapshot_thread: ThreadId,
-    queue: Mutex<VecDeque<Chunk>>,
-    /// The number of keys that it has got.
-    keys: AtomicUsize,
-}
-
-/// An entry of the queue.
-enum Chunk {
-    /// Encoded keys of one database.
-    Encoded {
-        db: usize,
-        bytes: Vec<u8>,
-    },
-    Large(LargeValue),
-}
-
-/// A key with a large value, which is not encoded yet. The keyspace refers to the same object. A command that is about
-/// to change it copies the part that it changes.
-struct LargeValue {
-    db: usize,
-    slot: Slot,
-    key: Box<[u8]>,
-    expire_at_ms: Option<i64>,
-    /// The LRU or LFU bits of the key.
-    access: u32,
-    object: SharedObject,
-}
-
-impl Collector {
-    fn new(encoder: KeyEncoder, progress: Arc<Progress>) -> Arc<Collector> {
-        Arc::new(Collector {
-            encoder,
-            progress,
-            snapshot_thread: std::thread::current().id(),
-            queue: Mutex::default(),
-            keys: AtomicUsize::new(0),
-        })
-    }
-
-    /// Writes all keys of the queue to `writer`. Calls `pause` before each entry, and regularly while it encodes a
-    /// large value. `current_db` is the database that was last selected in the file.
-    fn drain<W: Write>(
-        &self,
-        keyspace: &Keyspace,
-        writer: &mut SnapshotWriter<W>,
-        current_db: &mut Option<usize>,
-        mut pause: impl FnMut(),
-    ) -> io::Result<()> {
-        loop {
-            pause();
-            let Some(chunk) = self.queue.lock().pop_front() else { return Ok(()) };
-            let db = match &chunk {
-                Chunk::Encoded { db, .. } => *db,
-                Chunk::Large(large) => large.db,
-            };
-            if *current_db != Some(db) {
-                writer.select_db(db as u64)?;
-                *current_db = Some(db);
-            }
-            match chunk {
-                Chunk::Encoded { bytes, .. } => writer.entries(&bytes)?,
-                Chunk::Large(large) => self.write_large(keyspace, writer, large, &mut pause)?,
-            }
-        }
-    }
-
-    fn write_large<W: Write>(
-        &self,
-        keyspace: &Keyspace,
-        writer: &mut SnapshotWriter<W>,
-        large: LargeValue,
-        pause: &mut impl FnMut(),
-    ) -> io::Result<()> {
-        let LargeValue { db, slot, key, expire_at_ms, access, object } = large;
-        let (mut rest, mut result) = (Vec::new(), Ok(()));
-        let mut write_piece = |piece: &mut Vec<u8>| {
-            if result.is_ok() {
-                result = writer.entries(piece);
-            }
-            piece.clear();
-            pause();
-        };
-        let mut pieces = Pieces::new(&mut rest, &mut write_piece);
-        self.encoder.parts(&mut pieces, &key, expire_at_ms, access, ValueRef::Object(Ref::outside(&object)));
-        result?;
-        writer.entries(&rest)?;
-        let is_string = object.type_of() == Type::String;
-        drop(object);
-        if is_string {
-            keyspace.settle_string(db, slot, &key, pause);
-        }
-        Ok(())
-    }
-}
-
-impl SlotSaver for Collector {
-    /// Encodes keys of a locked slot, and adds them to the queue.
-    fn save(&self, db: usize, slot: Slot, entries: &mut dyn Iterator<Item = &Entry>) {
-        let mut bytes = Vec::with_capacity(SMALL_BYTES * entries.size_hint().0);
-        let mut large = Vec::new();
-        let (mut keys, mut string_bytes) = (0, 0);
-        for entry in entries {
-            keys += 1;
-            match entry.object_arc().filter(|object| is_large(object)) {
-                Some(object) => large.push(Chunk::Large(LargeValue {
-                    db,
-                    slot,
-                    key: entry.key().into(),
-                    expire_at_ms: entry.expire_at_ms(),
-                    access: entry.access(),
-                    object: object.clone(),
-                })),
-                None => {
-                    self.encoder.entry(&mut bytes, entry);
-                    string_bytes += string_len(entry);
-                }
-            }
-        }
-        self.keys.fetch_add(keys, Ordering::Relaxed);
-        self.progress.keys_processed.fetch_add(keys as u64, Ordering::Relaxed);
-        if std::thread::current().id() != self.snapshot_thread {
-            // INFO shows this as `current_cow_size`. A string counts with its full size, even if its encoding is
-            // compressed.
-            let copied = bytes.len().max(string_bytes);
-            self.progress.copied_bytes.fetch_add(copied as u64, Ordering::Relaxed);
-        }
-        let mut queue = self.queue.lock();
-        if !bytes.is_empty() {
-            match queue.back_mut() {
-                Some(Chunk::Encoded { db: last_db, bytes: last })
-                    if *last_db == db && last.len() + bytes.len() <= CHUNK_BYTES =>
-                {
-                    last.extend_from_slice(&bytes);
-                }
-                _ => queue.push_back(Chunk::Encoded { db, bytes }),
-            }
-        }
-        queue.extend(large);
-    }
-}
-
-/// Returns the length of a string, and 0 for other types.
-fn string_len(entry: &Entry) -> usize {
-    match entry.value() {
-        ValueRef::Bytes(bytes) => bytes.len(),
-        ValueRef::Object(object) if object.type_of() == Type::String => object.len(),
-        _ => 0,
-    }
-}
-
-fn is_large(object: &Object) -> bool {
-    object.len() > if object.type_of() == Type::String { LARGE_BYTES } else { LARGE_ELEMENTS }
 }
 
 /// Lets other threads run regularly, if the `snapshot` thread shares a core with IO threads. Otherwise, commands would
@@ -505,6 +368,7 @@ impl Snapshots {
         // From now on, commands save a slot before they change it.
         let id = self.data.keyspace().begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
+        *self.running.lock() = Some((id, moment.collector.clone()));
         self.taken.fetch_add(1, Ordering::Relaxed);
         self.data.stats().count_snapshot(paused_at.elapsed());
         drop(exclusive);
@@ -514,6 +378,11 @@ impl Snapshots {
         };
         let result = create(&begun).and_then(|out| self.write(&moment, &walk, out));
         self.data.keyspace().end_snapshot(id);
+        *self.running.lock() = None;
+        moment.collector.close();
+        if result.is_err() || matches!(walk, Walk::None) {
+            self.data.keyspace().tidy_after_snapshot();
+        }
         self.progress.end(format.purpose == Purpose::AofBase);
         result.map(|out| (out, begun))
     }
@@ -550,7 +419,9 @@ impl Snapshots {
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
         let (keyspace, mut current_db, mut delay) = (self.data.keyspace(), None, SaveDelay::default());
         let mut write_queue = |is_wanted: &dyn Fn() -> bool, pause: &mut dyn FnMut()| {
-            if !delay.wait(self.data.config(), &self.progress, is_wanted) {
+            // `drain` has the error for a snapshot that was given up.
+            let is_delayed = || is_wanted() && !collector.is_closed();
+            if !delay.wait(self.data.config(), &self.progress, is_delayed) && !collector.is_closed() {
                 return Err(io::Error::new(io::ErrorKind::Interrupted, "nobody waits for it any more"));
             }
             collector.drain(keyspace, &mut writer, &mut current_db, pause)
@@ -571,13 +442,13 @@ impl Snapshots {
             Walk::Alone => {
                 for db in keyspace.dbs() {
                     for slot in keyspace.used_slots(&[db.index()]) {
-                        collector.save(db.index(), slot, &mut db.lock(slot).iter());
+                        collector.save(db.index(), slot, Fate::Kept, &mut db.lock(slot).iter());
                         write_queue(&|| true, &mut || ())?;
                     }
                 }
             }
         }
-        let saved = collector.keys.load(Ordering::Relaxed);
+        let saved = collector.keys();
         debug_assert!(
             keys.is_none_or(|keys| keys == saved),
             "the snapshot has {saved} keys instead of {keys:?}"

@@ -196,11 +196,12 @@ impl Replication {
         }
     }
 
-    /// Whether the running snapshot is still needed: it was not cancelled, and one of its replicas is connected, or
+    /// Whether the running snapshot is still needed: it was not cancelled or given up, and one of its replicas is connected, or
     /// its file will be the RDB file of this node.
     fn is_full_sync_wanted(&self) -> bool {
+        let is_given_up = self.disk.snapshots.is_given_up();
         let running = self.full_syncs.running.lock();
-        let Some(running) = &*running else { return false };
+        let Some(running) = running.as_ref().filter(|_| !is_given_up) else { return false };
         let is_kept = !running.kind.diskless && self.keeps_file();
         !running.cancelled && (is_kept || running.clients.iter().any(|&client| self.has_replica(client)))
     }

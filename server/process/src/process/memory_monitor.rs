@@ -1,177 +1,247 @@
-//! The `memory` thread: checks the physical memory, returns free pages near a limit, and defragments.
+//! The `memory` thread: takes samples for the [policy](node::memory_policy), and carries out its decisions.
 
-use super::container_monitor::ContainerMonitor;
 use keyspace::defrag::Progress;
 use node::config::Settings;
-use node::data::Loading;
-use node::data::defrag::URGENT_PERCENT;
-use node::os::ceiling::Pressure;
-use node::os::fragmentation::{Schedule, Usage};
-use node::os::{clock, memory};
+use node::container::{self, Container};
+use node::data::tracking::Invalidations;
+use node::data::{Loading, lazyfree, room};
+use node::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
+use node::os::work_memory::{QUEUED, SNAPSHOT};
+use node::os::{clock, log, memory, memory_limit};
 use node::server::Server;
-use std::time::Duration;
+use node::stats::ThreadStats;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
-/// The time between two checks while keys are written and a limit is near. A client can write 10 MB in it.
-const BUSY_INTERVAL: Duration = Duration::from_millis(10);
-const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait for a slot that another thread has locked.
 const BLOCKED_DELAY: Duration = Duration::from_micros(500);
-/// Even an urgent pass rests. Otherwise, an IO thread on the same core would wait until the scheduler interrupts it.
+/// Even urgent work rests. Otherwise, an IO thread on the same core would wait until the scheduler interrupts it.
 const MIN_REST: Duration = Duration::from_micros(20);
-/// Near a limit, free pages are returned each time that the waste has grown by this fraction of the resident memory.
-const PURGE_FRACTION: u64 = 64;
+/// The time between two readings of the control groups while there is a limit and keys are written, and otherwise.
+const BUSY_READING_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_READING_INTERVAL: Duration = Duration::from_secs(1);
+/// The large values of a snapshot are measured again after this many times the duration of a measurement.
+const MEASURING_REST_FACTOR: u32 = 10;
 
 /// Runs until the process ends.
 pub fn run(server: &Server) {
     let mut monitor = MemoryMonitor::new(server);
+    let mut policy = Policy::new(&monitor.sample(&server.settings()));
     let (mut check_at, mut work_at) = (clock::monotonic(), clock::monotonic());
     loop {
         let settings = server.settings();
-        if clock::monotonic() >= check_at {
-            let interval = monitor.check(&settings);
+        if clock::monotonic() >= check_at || monitor.pass == PassState::Complete {
+            let interval = monitor.check(&mut policy, &settings);
             check_at = clock::monotonic() + interval;
         }
-        if monitor.is_running() && clock::monotonic() >= work_at {
-            let rest = monitor.work(&settings);
+        if monitor.pass == PassState::Running && clock::monotonic() >= work_at {
+            let rest = monitor.defragment(&settings);
             work_at = clock::monotonic() + rest;
         }
-        let wake_at = if monitor.is_running() { check_at.min(work_at) } else { check_at };
+        let wake_at = match monitor.pass {
+            PassState::None => check_at,
+            PassState::Running => check_at.min(work_at),
+            PassState::Complete => continue,
+        };
         std::thread::sleep(wake_at.saturating_duration_since(clock::monotonic()));
     }
 }
 
 struct MemoryMonitor<'a> {
     server: &'a Server,
-    container: ContainerMonitor<'a>,
-    schedule: Schedule,
-    /// The physical memory beyond the used memory when the thread began.
-    empty_waste_bytes: u64,
-    /// The least waste since this thread last returned free pages.
-    purged_waste_bytes: u64,
+    stats: Arc<ThreadStats>,
+    pass: PassState,
+    limits: Vec<Limit>,
+    limits_read_at: Option<Instant>,
+    /// The smallest limit to which the settings were adapted.
+    limit_bytes: Option<u64>,
+    /// When the large values of the snapshot may be measured again.
+    measure_at: Instant,
     /// The number of changes to the dataset at the last check.
     changes: u64,
+    is_written: bool,
 }
 
 impl MemoryMonitor<'_> {
     fn new(server: &Server) -> MemoryMonitor<'_> {
         MemoryMonitor {
             server,
-            container: ContainerMonitor::new(server),
-            schedule: Schedule::default(),
-            empty_waste_bytes: memory::resident().anonymous_bytes.saturating_sub(memory::used_bytes()),
-            purged_waste_bytes: 0,
+            stats: server.stats.thread(),
+            pass: PassState::None,
+            limits: Vec::new(),
+            limits_read_at: None,
+            limit_bytes: Container::own().last_limit_bytes(),
+            measure_at: clock::monotonic(),
             changes: 0,
+            is_written: false,
         }
     }
 
-    fn is_running(&self) -> bool {
-        self.server.data.defrag().cpu_percent() > 0
-    }
-
-    fn is_loading(&self) -> bool {
-        self.server.data.loading().get() != Loading::No
-    }
-
-    fn usage(&self) -> Usage {
-        let (resident_bytes, used_bytes) = (memory::resident().anonymous_bytes, memory::used_bytes());
-        Usage { used_bytes, waste_bytes: resident_bytes.saturating_sub(used_bytes + self.empty_waste_bytes) }
-    }
-
-    /// Looks at the memory, and acts on it. Returns the time until the next check.
-    fn check(&mut self, settings: &Settings) -> Duration {
-        let changes = self.server.data.changes();
-        let is_written = std::mem::replace(&mut self.changes, changes) != changes || self.is_loading();
-        self.container.read_if_due(is_written);
-        let mut usage = self.usage();
-        let of_maxmemory = usage.pressure(settings.maxmemory_bytes);
-        self.purged_waste_bytes = self.purged_waste_bytes.min(usage.waste_bytes);
-        if usage.waste_bytes - self.purged_waste_bytes > usage.resident_bytes() / PURGE_FRACTION
-            && of_maxmemory.max(self.container.pressure()) > Pressure::Low
-        {
-            usage = self.purge();
-        }
-        let of_container = self.container.enforce(settings);
-        let pressure = of_container.max(usage.pressure(settings.maxmemory_bytes));
-        self.steer_pass(usage, pressure, settings);
-        let is_near =
-            (1..2 * usage.resident_bytes()).contains(&settings.maxmemory_bytes) || self.container.is_near();
-        match is_written {
-            true if is_near => BUSY_INTERVAL,
-            // Passes over few keys are short, so the share determines how often they begin.
-            true if settings.defrag_always => {
-                (BUSY_INTERVAL * 100 / settings.defrag_cpu_max_percent).min(IDLE_INTERVAL)
+    /// Asks the policy, and acts on its decision. Returns the time until the next check.
+    fn check(&mut self, policy: &mut Policy, settings: &Settings) -> Duration {
+        let (changes, is_loading) =
+            (self.server.data.changes(), self.server.data.loading().get() != Loading::No);
+        self.is_written = std::mem::replace(&mut self.changes, changes) != changes || is_loading;
+        self.read_limits_if_due();
+        let is_measured = self.measure_snapshot_if_due();
+        let mut sample = self.sample(settings);
+        let plan = loop {
+            match policy.decide(&sample, settings) {
+                Decision::Purge => memory::purge(),
+                Decision::Plan(plan) => break plan,
             }
-            _ => IDLE_INTERVAL,
-        }
-    }
-
-    fn purge(&mut self) -> Usage {
-        memory::purge();
-        let usage = self.usage();
-        self.purged_waste_bytes = usage.waste_bytes;
-        usage
-    }
-
-    /// Begins a pass, gives it up, or changes its share of the time.
-    fn steer_pass(&mut self, usage: Usage, pressure: Pressure, settings: &Settings) {
-        let (data, now_ms) = (&self.server.data, clock::steady_ms());
-        if !settings.activedefrag {
-            self.schedule = Schedule::default();
-            return data.defrag().end();
-        }
-        // Later commands of the AOF may fill the gaps, so only a limit is a reason to delay the load.
-        if self.is_loading() && pressure == Pressure::Low && !self.is_running() {
-            return;
-        }
-        if !self.is_running() && !settings.defrag_always {
-            if !self.schedule.is_due(usage, pressure, settings, now_ms) {
-                return;
-            }
-            // Free pages need no pass.
-            let purged = self.purge();
-            if !self.schedule.begin(purged, pressure, settings) {
-                return self.schedule.note_end(purged, now_ms);
-            }
-        }
-        let cpu_percent = if settings.defrag_always {
-            settings.defrag_cpu_max_percent
-        } else if self.schedule.is_urgent(usage, pressure) {
-            URGENT_PERCENT
-        } else {
-            usage.cpu_percent(settings)
+            sample = Sample { is_purged: true, ..self.sample(settings) };
         };
-        data.defrag().run(cpu_percent, data.eviction().evicted_keys());
+        if is_measured {
+            self.server.data.limits().set_exceeds_maxmemory(plan.exceeds_maxmemory);
+        }
+        self.carry_out(&plan, settings)
+    }
+
+    fn sample(&self, settings: &Settings) -> Sample {
+        let Server { data, scripts, client_memory, disk, .. } = self.server;
+        let (log_bytes, lag_bytes) = data.log().memory_bytes();
+        let scripts_bytes = scripts.vm_bytes.load(Relaxed) + scripts.cache.bytes();
+        Sample {
+            now_ms: clock::steady_ms(),
+            resident_bytes: memory::resident().anonymous_bytes,
+            used_bytes: memory::used_bytes(),
+            machine_bytes: container::system_memory_bytes(),
+            limits: self.limits.clone(),
+            buffer_bytes: log_bytes - lag_bytes + client_memory.total() + scripts_bytes,
+            queued_bytes: QUEUED.bytes(),
+            lag_bytes,
+            snapshot_bytes: disk.snapshots.is_running().then(|| SNAPSHOT.bytes()),
+            is_snapshot_given_up: disk.snapshots.is_given_up(),
+            pass: self.pass,
+            is_written: self.is_written,
+            is_loading: data.loading().get() != Loading::No,
+            is_replica: data.is_replica(),
+            never_evicts: data.is_replica() && settings.replica_ignore_maxmemory || data.loading().is_alone(),
+            is_eviction_unfinished: data.eviction().is_unfinished(),
+            is_purged: false,
+            is_purging: lazyfree::is_purging(),
+        }
+    }
+
+    /// Returns the time until the next check.
+    fn carry_out(&mut self, plan: &Plan, settings: &Settings) -> Duration {
+        let server = self.server;
+        server.data.limits().set(plan);
+        if let Some(bytes) = plan.ceiling_bytes.filter(|_| plan.warns_of_ceiling) {
+            log::warning(&format!(
+                "WARNING: The container's memory is nearly full. Keys are evicted to stay below {bytes} bytes of used memory."
+            ));
+        }
+        if let Some(limit_bytes) = plan.snapshot_limit_bytes.filter(|_| plan.gives_up_snapshot) {
+            server.disk.snapshots.give_up(limit_bytes);
+        }
+        if let Some(limit_bytes) = plan.lag_limit_bytes {
+            let mut stricter = settings.clone();
+            stricter.buffer_limits.replica.hard_bytes = limit_bytes;
+            server.replication.feed(server.data.log(), &stricter, clock::now_ms(), &self.stats);
+        }
+        if plan.purges_all_threads {
+            lazyfree::purge(&server.mailboxes);
+        }
+        match plan.pass {
+            Some(pace) => server.data.defrag().run(pace, server.data.eviction().evicted_keys()),
+            None if self.pass != PassState::None => server.data.defrag().end(),
+            None => {}
+        }
+        self.pass = if plan.pass.is_some() { PassState::Running } else { PassState::None };
+        if plan.evicts_while_idle && self.evict_while_idle(settings) { MIN_REST } else { plan.interval }
+    }
+
+    /// Evicts keys in short steps, if no command arrives that would do it. While a script is running, no key is evicted, so that
+    /// the script finds the same keys until its end. Returns whether it has stopped only to take another sample.
+    fn evict_while_idle(&self, settings: &Settings) -> bool {
+        let (Server { data, gate, .. }, started) = (self.server, clock::monotonic());
+        while started.elapsed() < BUSY_INTERVAL {
+            let is_idle = (0..gate.threads()).all(|thread| !gate.is_in_batch(thread));
+            let Some(exclusive) = is_idle.then(|| gate.try_enter_exclusive()).flatten() else { return false };
+            // CONFIG SET may have raised the limit meanwhile.
+            if !std::ptr::eq(&*data.settings(), settings) {
+                return true;
+            }
+            let (mut told, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
+            room::make_room(data, settings, clock::now_ms(), &mut told);
+            data.send_invalidations(&mut told);
+            if !(1..data.counted_bytes()).contains(&settings.maxmemory_bytes) {
+                data.eviction().set_unfinished(false);
+            }
+            drop(exclusive);
+            if data.eviction().evicted_keys() == evicted {
+                return false;
+            }
+            std::thread::sleep(MIN_REST);
+        }
+        true
     }
 
     /// Continues the pass for `active-defrag-cycle-us`. Returns how long it must rest then.
-    fn work(&mut self, settings: &Settings) -> Duration {
+    fn defragment(&mut self, settings: &Settings) -> Duration {
         let (data, began) = (&self.server.data, clock::monotonic());
         let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
         let mut progress = data.defrag().step(data.keyspace(), settings);
         while progress == Progress::Continues && began.elapsed() < cycle {
             progress = data.defrag().step(data.keyspace(), settings);
         }
+        if progress == Progress::Complete {
+            self.pass = PassState::Complete;
+        }
         // Beyond this, the thread has had to wait for a core.
         let took = began.elapsed().min(cycle + Duration::from_millis(1));
-        let rest = (took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent()).max(MIN_REST);
-        match progress {
-            Progress::Continues => rest,
-            Progress::Blocked => rest.max(BLOCKED_DELAY),
-            Progress::Complete => {
-                self.end_pass(settings);
-                rest
-            }
-        }
+        let rest = took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent();
+        rest.max(if progress == Progress::Blocked { BLOCKED_DELAY } else { MIN_REST })
     }
 
-    fn end_pass(&mut self, settings: &Settings) {
-        let usage = self.purge();
-        if !settings.defrag_always {
-            // Some of the emptied pages belong to the IO threads.
-            node::data::lazyfree::purge(&self.server.mailboxes);
+    /// Returns whether the memory of the snapshot is up to date.
+    fn measure_snapshot_if_due(&mut self) -> bool {
+        let began = clock::monotonic();
+        if began < self.measure_at {
+            return false;
         }
-        self.schedule.note_end(usage, clock::steady_ms());
-        self.container.note_pass_ended();
-        self.server.data.defrag().end();
+        self.server.disk.snapshots.measure();
+        self.measure_at = began + (began.elapsed() * MEASURING_REST_FACTOR).min(IDLE_READING_INTERVAL);
+        true
+    }
+
+    /// Reads the control groups again, if they have not been read for a while.
+    fn read_limits_if_due(&mut self) {
+        let is_busy = self.is_written && !self.limits.is_empty();
+        let interval = if is_busy { BUSY_READING_INTERVAL } else { IDLE_READING_INTERVAL };
+        if self.limits_read_at.is_some_and(|at| at.elapsed() < interval) {
+            return;
+        }
+        self.limits_read_at = Some(clock::monotonic());
+        let before_bytes = memory::resident().anonymous_bytes;
+        let Some(groups) = Container::own().limited_groups() else { return };
+        let own_bytes = memory::resident().anonymous_bytes.max(before_bytes);
+        let limit = |group: container::Group| Limit {
+            bytes: group.limit_bytes,
+            foreign_bytes: group.occupied_bytes.saturating_sub(own_bytes),
+        };
+        self.limits = groups.into_iter().map(limit).collect();
+        self.follow_limit();
+    }
+
+    /// Adapts the settings to a changed limit. If a slow script prevents this, the next reading tries again.
+    fn follow_limit(&mut self) {
+        let limit_bytes = Container::own().last_limit_bytes();
+        if limit_bytes != self.limit_bytes
+            && let Some(exclusive) = self.server.gate.try_enter_exclusive()
+        {
+            let usable_bytes = limit_bytes.unwrap_or_else(container::system_memory_bytes);
+            self.server.config.note_usable_memory(exclusive.proof(), usable_bytes);
+            self.server.data.eviction().set_unfinished(true);
+            drop(exclusive);
+            self.limit_bytes = limit_bytes;
+            log::notice(&format!(
+                "The container's memory limit has changed. The process may use {usable_bytes} bytes."
+            ));
+            memory_limit::check_maxmemory(&self.server.config);
+        }
     }
 }

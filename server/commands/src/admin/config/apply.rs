@@ -3,7 +3,7 @@
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
 use node::config::{Reaction, Settings, Values, strerror};
-use node::os::{identity, limits, log, memory, oom, title};
+use node::os::{identity, limits, log, memory_limit, oom, title};
 use node::server::Server;
 use node::threads::gate::ExclusiveProof;
 use std::collections::BTreeSet;
@@ -143,7 +143,8 @@ fn raise_open_files(old: &Settings, new: &Settings) -> Result<(), Failure> {
 }
 
 fn check_memory(server: &Server, maxmemory_bytes: u64) {
-    let used_bytes = memory::used_bytes();
+    memory_limit::explain_percentage(&server.config);
+    let used_bytes = server.data.counted_bytes();
     if (1..used_bytes).contains(&maxmemory_bytes) {
         log::warning(&format!(
             "WARNING: the new maxmemory value set via CONFIG SET ({maxmemory_bytes}) is smaller than the \

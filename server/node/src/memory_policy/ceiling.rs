@@ -8,13 +8,8 @@
 //! Eviction cannot free the memory of other processes or of buffers, and it frees a page only with the last key in it. So
 //! the ceiling has a floor, and the dataset is never emptied.
 
-use super::log;
-use crate::config::Settings;
-use crate::container::Container;
-use keyspace::evict::Policy;
-
 const FULL_PERCENT: u64 = 90;
-const OVERFULL_PERCENT: u64 = 94;
+pub const OVERFULL_PERCENT: u64 = 94;
 const TIGHT_PERCENT: u64 = 85;
 /// The allocator reuses a page when an eighth of it is free. So steady eviction leaves pages this full on average.
 const STEADY_FILL_PERCENT: u64 = 94;
@@ -22,10 +17,8 @@ const STEADY_FILL_PERCENT: u64 = 94;
 const MIN_ROOM_PERCENT: u64 = 25;
 /// Fragmentation lowers the ceiling to this much of the room for keys at most. Then defragmentation can free pages.
 const FLOOR_PERCENT: u64 = 80;
-/// The largest `maxmemory` that leaves room for fragmentation.
-const FITTING_PERCENT: u64 = 80;
 
-fn percent_of(bytes: u64, percent: u64) -> u64 {
+pub fn percent_of(bytes: u64, percent: u64) -> u64 {
     bytes / 100 * percent
 }
 
@@ -39,7 +32,7 @@ pub enum Pressure {
     Overfull,
 }
 
-/// The memory in a control group with a limit.
+/// The memory in a control group with a limit, without work in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Occupation {
     pub limit_bytes: u64,
@@ -85,31 +78,6 @@ impl Occupation {
     }
 }
 
-/// Logs a warning if `maxmemory` is missing in a container with a limit, or does not fit into it.
-pub fn check_maxmemory(settings: &Settings) {
-    let Some(limit_bytes) = Container::own().limit_bytes() else { return };
-    if let Some(warning) = warning(settings.maxmemory_bytes, settings.maxmemory_policy, limit_bytes) {
-        log::warning(&warning);
-    }
-}
-
-fn warning(maxmemory_bytes: u64, policy: Policy, limit_bytes: u64) -> Option<String> {
-    let problem = match maxmemory_bytes {
-        0 => format!("maxmemory is not set, but the container's memory is limited to {limit_bytes} bytes"),
-        _ if u128::from(maxmemory_bytes) * 100 <= u128::from(limit_bytes) * u128::from(FITTING_PERCENT) => {
-            return None;
-        }
-        _ => format!(
-            "maxmemory ({maxmemory_bytes} bytes) leaves too little room in the container's memory limit ({limit_bytes} bytes)"
-        ),
-    };
-    let result = match policy {
-        Policy::NoEviction => "The kernel may kill this process when the dataset grows",
-        _ => "Keys will be evicted when the container is nearly full",
-    };
-    Some(format!("WARNING: {problem}. {result}. Consider 'maxmemory 75%'."))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,13 +121,5 @@ mod tests {
                 std::iter::successors(Some(800), |&used_mb| Some(ceiling_mb(fixed_mb, used_mb, 990)));
             assert_eq!(evicted.take(100).last(), Some(floor_mb));
         }
-    }
-
-    #[test]
-    fn the_warning_is_for_a_missing_or_large_maxmemory() {
-        let warning = |maxmemory_bytes| warning(maxmemory_bytes, Policy::NoEviction, 1000);
-        assert!(warning(0).is_some_and(|text| text.contains("is not set") && text.contains("may kill")));
-        assert_eq!(warning(800), None);
-        assert!(warning(801).is_some() && warning(u64::MAX).is_some());
     }
 }

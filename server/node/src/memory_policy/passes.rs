@@ -6,6 +6,9 @@
 use super::ceiling::Pressure;
 use crate::config::Settings;
 
+/// The share of CPU time of an urgent pass.
+pub const URGENT_PERCENT: u32 = 100;
+
 /// Waste must last this long. Free pages are returned meanwhile, without a pass.
 const PATIENCE_MS: i64 = 1000;
 const FIRST_RETRY_MS: i64 = 1000;
@@ -13,6 +16,28 @@ const LAST_RETRY_MS: i64 = 1024 * FIRST_RETRY_MS;
 /// The new waste that starts a pass under [`Pressure::Tight`]. Steady eviction leaves about this much free.
 const TIGHT_WASTE_PERCENT: f64 = 6.25;
 const OVERFULL_WASTE_PERCENT: f64 = 2.0;
+
+/// How fast a pass runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Pace {
+    /// The share of a core for the `memory` thread.
+    pub cpu_percent: u32,
+    /// Applies only at [`URGENT_PERCENT`].
+    pub help: Help,
+}
+
+/// How much a command helps an urgent pass.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Help {
+    /// What each evicted key adds to the debt of visits.
+    pub visits_per_eviction: usize,
+    pub at_most_ms: u64,
+}
+
+/// The pass is complete before a sixteenth of the keys has been evicted.
+const USUAL_HELP: Help = Help { visits_per_eviction: 16, at_most_ms: 1 };
+/// In an overfull container, clients must wait for the end of the pass.
+const OVERFULL_HELP: Help = Help { visits_per_eviction: 256, at_most_ms: 64 };
 
 /// The memory of the process at one moment.
 #[derive(Clone, Copy, Default, Debug)]
@@ -54,7 +79,7 @@ impl Usage {
     }
 
     /// Returns the share of a core for a pass that is not urgent.
-    pub fn cpu_percent(&self, settings: &Settings) -> u32 {
+    fn cpu_percent(&self, settings: &Settings) -> u32 {
         let (lower, upper) =
             (f64::from(settings.defrag_lower_percent), f64::from(settings.defrag_upper_percent));
         let level = ((self.waste_percent() - lower) / (upper - lower).max(1.0)).clamp(0.0, 1.0);
@@ -101,8 +126,20 @@ impl Schedule {
         usage.exceeds(0.0, pressure, settings)
     }
 
+    /// Returns the pace of the running pass.
+    pub fn pace(&self, usage: Usage, pressure: Pressure, settings: &Settings) -> Pace {
+        let cpu_percent = if settings.defrag_always {
+            settings.defrag_cpu_max_percent
+        } else if self.is_urgent(usage, pressure) {
+            URGENT_PERCENT
+        } else {
+            usage.cpu_percent(settings)
+        };
+        Pace { cpu_percent, help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP } }
+    }
+
     /// Whether the running pass must not rest: a limit is near, and the process has grown by a hundredth since it began.
-    pub fn is_urgent(&self, usage: Usage, pressure: Pressure) -> bool {
+    fn is_urgent(&self, usage: Usage, pressure: Pressure) -> bool {
         let has_grown = usage.resident_bytes() > self.before.resident_bytes() / 100 * 101;
         pressure == Pressure::Overfull || pressure == Pressure::Tight && has_grown
     }

@@ -1,0 +1,71 @@
+//! The limits that the [memory policy](crate::memory_policy) has set for commands, and the memory that counts for them.
+
+use super::Dataset;
+use crate::memory_policy::Plan;
+use crate::os::memory;
+use crate::os::work_memory::{QUEUED, SHARED_WITH_SNAPSHOT, SNAPSHOT};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// 0 means no limit.
+#[derive(Default)]
+pub struct MemoryLimits {
+    ceiling_bytes: AtomicU64,
+    snapshot_bytes: AtomicU64,
+    /// The dataset was beyond `maxmemory` when the snapshot's large values were last measured, and no eviction has ended this.
+    /// Otherwise, an excess may consist of parts that commands have copied from these values since.
+    exceeds_maxmemory: AtomicBool,
+}
+
+impl MemoryLimits {
+    pub fn set(&self, plan: &Plan) {
+        self.ceiling_bytes.store(plan.ceiling_bytes.unwrap_or(0), Relaxed);
+        self.snapshot_bytes.store(plan.snapshot_limit_bytes.unwrap_or(0), Relaxed);
+    }
+
+    pub fn set_exceeds_maxmemory(&self, exceeds: bool) {
+        // A store would remove the value from the caches of other cores.
+        if self.exceeds_maxmemory.load(Relaxed) != exceeds {
+            self.exceeds_maxmemory.store(exceeds, Relaxed);
+        }
+    }
+
+    /// See [`Plan::ceiling_bytes`].
+    #[inline]
+    pub fn ceiling_bytes(&self) -> Option<u64> {
+        Some(self.ceiling_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
+    }
+
+    /// See [`Plan::snapshot_limit_bytes`].
+    #[inline]
+    pub fn snapshot_bytes(&self) -> Option<u64> {
+        Some(self.snapshot_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
+    }
+
+    /// Whether writes must wait until the snapshot has written what it keeps.
+    #[inline]
+    pub fn is_snapshot_full(&self) -> bool {
+        self.snapshot_bytes().is_some_and(|limit_bytes| SNAPSHOT.bytes() > limit_bytes)
+    }
+}
+
+impl Dataset {
+    /// Returns the memory of work in progress: `mem_not_counted_for_evict` of INFO.
+    pub fn work_bytes(&self) -> u64 {
+        let lag_bytes = if self.log.is_active() { self.log.excess_bytes() } else { 0 };
+        lag_bytes + SNAPSHOT.bytes() + QUEUED.bytes()
+    }
+
+    /// Returns the memory that counts for the container's ceiling.
+    pub fn counted_bytes(&self) -> u64 {
+        memory::used_bytes().saturating_sub(self.work_bytes())
+    }
+
+    /// Returns the memory that certainly counts for `maxmemory`.
+    pub(super) fn certainly_counted_bytes(&self) -> u64 {
+        let unknown_bytes = match self.limits.exceeds_maxmemory.load(Relaxed) {
+            true => 0,
+            false => SHARED_WITH_SNAPSHOT.bytes(),
+        };
+        self.counted_bytes().saturating_sub(unknown_bytes)
+    }
+}
