@@ -9,6 +9,11 @@ use std::io::Write;
 #[track_caller]
 pub fn leave_out(tool: &str) {
     assert!(std::env::var_os("CI").is_none_or(|value| value != "true"), "{tool} is missing");
+    leave_out_anywhere(tool);
+}
+
+/// Like [`leave_out`], also with `CI=true`. For what cannot be installed.
+pub fn leave_out_anywhere(tool: &str) {
     let line = format!("{}: {tool} is missing\n", std::thread::current().name().unwrap_or("a test"));
     eprint!("left out: {line}");
     if let Some(list) = std::env::var_os("BALAS_LEFT_OUT") {
