@@ -1,0 +1,233 @@
+"""The clients of a scenario. A new kind is a class, and a line in `CLIENTS`."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from random import Random
+
+from connection import Command, Connection, encode, error_kinds, pipeline, pipelines
+from scenario import Part, Scenario
+from stage import HANG_SECONDS, Action, Stage
+
+# At size 1. Python sends so many without effort.
+MAX_PIPELINES = 300
+MAX_ELEMENTS = 6000
+
+
+def _element_count(stage: Stage, share: float, depth: int) -> int:
+    """Returns how many elements a client uses: this share of the data, if it can send them in time."""
+    return max(1, min(int(share * stage.data.elements), min(MAX_ELEMENTS, MAX_PIPELINES * depth) * stage.size))
+
+
+def _sender(stage: Stage, commands: Iterable[Command], depth: int, connection: Connection | None = None) -> Action:
+    # Clients do not put many large values into one pipeline.
+    return stage.sender(
+        pipelines(commands, max(1, min(depth, 1_000_000 // stage.data.layout.element_bytes))), connection
+    )
+
+
+def publisher(stage: Stage, count: int, message_bytes: int) -> Action:
+    return stage.sender(pipelines([["PUBLISH", "news", b"m" * message_bytes]] * (count * stage.size), 100))
+
+
+@dataclass(frozen=True)
+class Pipelines(Part):
+    share: float
+    depth: int
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(share=rng.choice([0.02, 0.1, 0.2, 0.5]), depth=rng.choice([1, 16, 100, 1000]))
+
+    def amount(self) -> str:
+        return f"up to {self.share:.0%} of the elements, in pipelines of {self.depth}"
+
+    def count(self, stage: Stage) -> int:
+        return _element_count(stage, self.share, self.depth)
+
+
+class Adder(Pipelines):
+    def __str__(self) -> str:
+        return f"adds {self.amount()}"
+
+    def prepare(self, stage: Stage) -> Action:
+        return _sender(stage, stage.data.additions(self.count(stage)), self.depth)
+
+
+class Changer(Pipelines):
+    def __str__(self) -> str:
+        return f"changes {self.amount()}"
+
+    def prepare(self, stage: Stage) -> Action:
+        return _sender(stage, stage.data.at_random(stage.data.type.change, self.count(stage), stage.rng), self.depth)
+
+
+class Reader(Pipelines):
+    def __str__(self) -> str:
+        return f"reads {self.amount()}"
+
+    def prepare(self, stage: Stage) -> Action:
+        return _sender(stage, stage.data.at_random(stage.data.type.read, self.count(stage), stage.rng), self.depth)
+
+
+class CachingReader(Pipelines):
+    def __str__(self) -> str:
+        return f"has CLIENT TRACKING on, and reads {self.amount()}"
+
+    def prepare(self, stage: Stage) -> Action:
+        connection = stage.connect()
+        connection.require(pipeline([["HELLO", 3], ["CLIENT", "TRACKING", "ON"]]))
+        reads = stage.data.at_random(stage.data.type.read, self.count(stage), stage.rng)
+        return _sender(stage, reads, self.depth, connection)
+
+
+class Scripts(Pipelines):
+    SCRIPT = "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))"
+
+    def __str__(self) -> str:
+        return f"runs scripts that change {self.amount()}"
+
+    def prepare(self, stage: Stage) -> Action:
+        changes = stage.data.at_random(stage.data.type.change, self.count(stage), stage.rng)
+        calls = (["EVAL", self.SCRIPT, 1, key, name, *rest] for name, key, *rest in changes)
+        return _sender(stage, calls, self.depth)
+
+
+@dataclass(frozen=True)
+class SlowReader(Part):
+    VALUE_BYTES = 1000
+
+    share: float
+    has_limit: bool
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(share=rng.choice([0.1, 0.4]), has_limit=rng.random() < 0.5)
+
+    def __str__(self) -> str:
+        limit = ", with maxmemory-clients a quarter and 4 MB above that" if self.has_limit else ""
+        return f"asks for replies as large as {self.share:.0%} of the data at once, and reads them slowly{limit}"
+
+    def prepare(self, stage: Stage) -> Action:
+        total_bytes = int(self.share * stage.data.estimated_memory_bytes)
+        connection = stage.connect()
+        connection.limit_receive_buffer()
+        connection.call("SET", "page", b"p" * self.VALUE_BYTES)
+        if self.has_limit:
+            connection.call("CONFIG", "SET", "maxmemory-clients", total_bytes * 5 // 4 + 4_000_000)
+        request = pipeline([["GET", "page"]] * (total_bytes // self.VALUE_BYTES))
+
+        def read() -> None:
+            connection.send(request)
+            stage.sleep(stage.seconds / 3)
+            replies = b"".join(stage.throttled(connection.replies(), total_bytes / (stage.seconds / 2)))
+            stage.count_errors(error_kinds(replies))
+
+        return read
+
+
+@dataclass(frozen=True)
+class Trackers(Part):
+    count: int
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(count=rng.choice([2, 10, 30]))
+
+    def __str__(self) -> str:
+        return f"{self.count} connections track all keys with BCAST"
+
+    def fits(self, scenario: Scenario) -> bool:
+        return scenario.has(*WRITERS)
+
+    def prepare(self, stage: Stage) -> Action:
+        trackers = [stage.connect() for _ in range(self.count)]
+        for tracker in trackers:
+            tracker.require(pipeline([["HELLO", 3], ["CLIENT", "TRACKING", "ON", "BCAST"]]))
+        stage.add_listeners(trackers)
+        return lambda: stage.sleep(stage.seconds)
+
+
+@dataclass(frozen=True)
+class Subscribers(Part):
+    MESSAGES = 500
+
+    count: int
+    message_bytes: int
+    is_slow: bool
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(count=rng.choice([1, 5, 20]), message_bytes=rng.choice([10, 1000]), is_slow=rng.random() < 0.5)
+
+    def __str__(self) -> str:
+        speed = ", and read half as fast as these are published" if self.is_slow else ""
+        return f"{self.count} subscribers get messages of {self.message_bytes} bytes{speed}"
+
+    def prepare(self, stage: Stage) -> Action:
+        subscribers = [stage.connect() for _ in range(self.count)]
+        for subscriber in subscribers:
+            subscriber.limit_receive_buffer()
+            subscriber.call("SUBSCRIBE", "news")
+        message_bytes = len(encode(["message", "news", b"m" * self.message_bytes]))
+        bytes_per_second = self.count * self.MESSAGES * stage.size * message_bytes / stage.seconds
+        stage.add_listeners(subscribers, bytes_per_second / 2 if self.is_slow else float("inf"))
+        return publisher(stage, self.MESSAGES, self.message_bytes)
+
+
+@dataclass(frozen=True)
+class Workers(Part):
+    CONNECTIONS = 30
+    JOBS_EACH = 20
+
+    queues: int
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(queues=rng.choice([1, 10]))
+
+    def __str__(self) -> str:
+        return f"many connections wait in BLPOP on {self.queues} lists, which another one fills"
+
+    def prepare(self, stage: Stage) -> Action:
+        workers = [stage.connect() for _ in range(self.CONNECTIONS * stage.size)]
+        for number, worker in enumerate(workers):
+            worker.send(encode(["BLPOP", f"jobs:{number % self.queues}", 0]) * self.JOBS_EACH)
+        stage.add_listeners(workers)
+        jobs = (["RPUSH", f"jobs:{number % self.queues}", "job"] for number in range(len(workers) * self.JOBS_EACH))
+        return stage.sender(pipelines(jobs, 10))
+
+
+@dataclass(frozen=True)
+class Visitors(Part):
+    CONNECTIONS = 600
+    NAMES = 200
+
+    habit: str
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(habit=rng.choice(["read", "track", "track", "watch", "subscribe to"]))
+
+    def __str__(self) -> str:
+        return f"short connections each {self.habit} the same {self.NAMES} names, and close"
+
+    def commands(self) -> Iterator[Command]:
+        names = [f"{{shared}}{number}" for number in range(self.NAMES)]
+        if self.habit == "track":
+            yield ["CLIENT", "TRACKING", "ON"]
+        yield [{"watch": "WATCH", "subscribe to": "SUBSCRIBE"}.get(self.habit, "EXISTS"), *names]
+
+    def prepare(self, stage: Stage) -> Action:
+        visit = pipeline(self.commands())
+
+        def come_and_go() -> None:
+            for _ in stage.paced(self.CONNECTIONS * stage.size):
+                with closing(Connection(stage.server.port, HANG_SECONDS)) as connection:
+                    stage.count_errors(error_kinds(connection.exchange(visit)))
+
+        return come_and_go
+
+
+WRITERS: list[type[Part]] = [Adder, Changer, Scripts]
+CLIENTS: list[type[Part]] = [*WRITERS, Reader, CachingReader, SlowReader, Trackers, Subscribers, Workers, Visitors]

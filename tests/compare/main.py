@@ -1,0 +1,129 @@
+"""Runs scenarios on Balas and on a stock server, and prints where Balas is clearly worse. The exit code is then 1."""
+
+import argparse
+import itertools
+import os
+import random
+import shlex
+import signal
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import catalog
+from comparison import Comparison, NoReference
+from measures import GROWTH
+from server import Program
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+PEERS = {"valkey9": "valkey9/bin/valkey-server", "redis8": "redis8/bin/redis-server"}
+DEFAULT_MINUTES = 10
+
+
+def default_binary() -> Path:
+    if "BALAS_BIN" in os.environ:
+        return Path(os.environ["BALAS_BIN"])
+    builds = [TARGET / profile / "balas" for profile in ("release", "dist")]
+    return max(builds, key=lambda build: build.stat().st_mtime if build.exists() else 0)
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="tests/compare/run", description=__doc__)
+    add = parser.add_argument
+    add("--binary", type=Path, default=default_binary(), help="by default $BALAS_BIN, or the newest optimised build")
+    peers = Path(os.environ.get("BALAS_PEERS", TARGET / "peers"))
+    add("--peers", type=Path, default=peers, help="the folder of stock servers: $BALAS_PEERS, or target/peers")
+    add("--peer", choices=PEERS, help="compare with this one only. By default, they take turns")
+    add("--seed", type=int, help="run this scenario, or with --minutes begin with it. By default, a random one")
+    add("--minutes", type=float, help=f"start scenarios for so long. Without --seed, the default is {DEFAULT_MINUTES}")
+    add("--quick", action="store_true", help="run a few fixed scenarios, and judge nothing by time")
+    add("--rounds", type=int, default=3, help="how many runs must all show a difference (default: 3)")
+    add("--verbose", action="store_true", help="print each scenario with all its figures")
+    options = parser.parse_args()
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    if options.quick and (options.seed is not None or options.minutes is not None):
+        parser.error("--quick takes neither --seed nor --minutes")
+    names = [options.peer] if options.peer else PEERS
+    options.stock = [Program(name, (options.peers / PEERS[name]).absolute(), is_balas=False) for name in names]
+    # A stock server in the place of Balas shows how much noise the machine makes.
+    is_stock = any(options.binary.resolve() == (options.peers / path).resolve() for path in PEERS.values())
+    options.ours = Program(options.binary.name, options.binary.absolute(), is_balas=not is_stock)
+    for program in [options.ours, *options.stock]:
+        if not (program.path.is_file() and os.access(program.path, os.X_OK)):
+            parser.error(f"{program.path} is missing. `cargo build --release` builds Balas, tests/run installs peers")
+    return options
+
+
+def seeds(options: argparse.Namespace) -> Iterator[int]:
+    first = random.randrange(1_000_000_000) if options.seed is None else options.seed
+    minutes = DEFAULT_MINUTES if options.minutes is None and options.seed is None else options.minutes or 0
+    end = time.monotonic() + 60 * minutes
+    yield first
+    yield from itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(first + 1))
+
+
+def comparisons(options: argparse.Namespace) -> Iterator[tuple[str, list[str], Comparison]]:
+    """Yields each comparison with its title, and the options that repeat it."""
+    if options.quick:
+        for number, scenario in enumerate(catalog.QUICK):
+            peer = options.stock[number % len(options.stock)]
+            yield f"quick {number + 1}", ["--quick"], Comparison(scenario, options.ours, peer, catalog.QUICK_SIZE, True)
+        return
+    for seed in seeds(options):
+        peer = options.stock[seed % len(options.stock)]
+        yield f"seed {seed}", ["--seed", str(seed)], Comparison(catalog.draw(seed), options.ours, peer, GROWTH, False)
+
+
+def report(title: str, repeat: list[str], comparison: Comparison, options: argparse.Namespace) -> list[str]:
+    """Runs a comparison and prints its result. Returns the names of the findings."""
+    start = time.monotonic()
+    differences, figures = comparison.differences(options.rounds)
+    findings = [difference.measure for difference in differences if difference.manual is None]
+    print(f"{title}, {comparison.theirs.name}, {time.monotonic() - start:.0f} s: {'WORSE' if findings else 'ok'}")
+    lines = comparison.scenario.describe(comparison.size) if differences or options.verbose else []
+    lines += figures if options.verbose else []
+    for difference in differences:
+        verdict = f"accepted by {difference.manual}" if difference.manual else "WORSE"
+        lines.append(f"{verdict}: {difference.measure}: {difference.figures}")
+    if findings:
+        programs = ["--binary", str(options.binary), "--peers", str(options.peers), "--peer", comparison.theirs.name]
+        lines.append(f"repeat: {shlex.join(['tests/compare/run', *repeat, *programs])}")
+    for line in lines:
+        print(f"    {line}")
+    sys.stdout.flush()
+    return findings
+
+
+def main() -> int:
+    options = arguments()
+    # These clean up, as Ctrl-C does.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    # A probe that has its reply must not wait long for Python's lock.
+    sys.setswitchinterval(0.001)
+    results: dict[str, list[str]] = {}
+    skipped = code = 0
+    try:
+        for title, repeat, comparison in comparisons(options):
+            try:
+                results[title] = report(title, repeat, comparison, options)
+            except NoReference as reason:
+                print(f"{title}: skipped, because it does not run on {reason}", flush=True)
+                skipped += 1
+    except KeyboardInterrupt:
+        print("Interrupted.")
+        code = 130
+    worse = {title: findings for title, findings in results.items() if findings}
+    print(f"\n{len(results)} scenarios compared, {len(worse)} with findings, {skipped} skipped")
+    for title, findings in worse.items():
+        print(f"    {title}: {', '.join(findings)}")
+    if worse:
+        return 1
+    return code or (2 if not results or (skipped and options.quick) else 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

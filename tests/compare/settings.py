@@ -1,0 +1,68 @@
+"""The configuration of the server in a scenario."""
+
+from dataclasses import dataclass
+from random import Random
+
+from data import Data, Expiry
+
+ALLKEYS_POLICIES = ["allkeys-lru", "allkeys-lfu", "allkeys-random"]
+VOLATILE_POLICIES = ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"]
+
+
+@dataclass(frozen=True)
+class MemoryLimit:
+    """`maxmemory` is what a server needs for the data, plus the same room on each server.
+
+    So all servers begin with the same keys and are equally full, however well they pack the data.
+    """
+
+    policy: str
+    room_share: float = 0
+
+    @staticmethod
+    def draw(rng: Random, data: Data) -> "MemoryLimit":
+        evicting = ALLKEYS_POLICIES + (VOLATILE_POLICIES if data.expiry is Expiry.KEYS else [])
+        if rng.random() < 0.3:
+            return MemoryLimit(rng.choice(["noeviction", "noeviction", rng.choice(VOLATILE_POLICIES)]), 0.3)
+        # Without room, the first write would evict most of the data, on any server.
+        is_full = not data.layout.has_few_keys and rng.random() < 0.8
+        return MemoryLimit(rng.choice(evicting), 0 if is_full else 0.3)
+
+    def __str__(self) -> str:
+        room = f"room for {self.room_share:.0%} more" if self.room_share else "full"
+        return f"maxmemory with {self.policy}, {room}"
+
+    def room_bytes(self, data: Data) -> int:
+        return int(self.room_share * data.estimated_memory_bytes)
+
+
+@dataclass(frozen=True)
+class Settings:
+    limit: MemoryLimit | None = None
+    appendfsync: str | None = None
+    io_threads: str = "1"
+    is_cluster: bool = False
+
+    @staticmethod
+    def draw(rng: Random, data: Data) -> "Settings":
+        return Settings(
+            limit=MemoryLimit.draw(rng, data) if rng.random() < 0.7 else None,
+            appendfsync=rng.choice(["everysec", "everysec", "always", "no"]) if rng.random() < 0.3 else None,
+            io_threads=rng.choice(["1", "1", "1", "2", "4", "auto"]),
+            is_cluster=rng.random() < 0.2,
+        )
+
+    def __str__(self) -> str:
+        aof = f"AOF with appendfsync {self.appendfsync}" if self.appendfsync else "no AOF"
+        mode = "cluster mode" if self.is_cluster else "standalone"
+        return f"{self.limit or 'no maxmemory'}; {aof}; io-threads {self.io_threads}; {mode}"
+
+    def directives(self, is_balas: bool) -> list[str]:
+        lines = [f"io-threads {'2' if self.io_threads == 'auto' and not is_balas else self.io_threads}"]
+        if self.limit:
+            lines.append(f"maxmemory-policy {self.limit.policy}")
+        if self.appendfsync:
+            lines += ["appendonly yes", f"appendfsync {self.appendfsync}"]
+        if self.is_cluster:
+            lines.append("cluster-enabled yes")
+        return lines

@@ -1,0 +1,146 @@
+"""The background events that take a snapshot."""
+
+import re
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from random import Random
+from typing import ClassVar
+
+from connection import Connection, ServerFailure, encode
+from scenario import Part, Scenario
+from stage import Action, Stage
+
+# A slow disk or link needs about this share of the run for the data.
+SLOW_SHARE = 0.8
+# About what the kernel adds to a short sleep.
+SLEEP_OVERHEAD_MICROS = 60
+
+
+class Snapshot(Part):
+    is_background_work = True
+
+    def fits(self, scenario: Scenario) -> bool:
+        return not scenario.has(Snapshot)
+
+
+def _key_save_delay(stage: Stage) -> int:
+    """Returns the `rdb-key-save-delay` with which a snapshot takes the same time on each server.
+
+    Balas adds the delays up. A stock server sleeps after each key, which takes longer than a short delay. With a
+    negative value, it sleeps once in so many keys.
+    """
+    micros = 1e6 * SLOW_SHARE * stage.seconds / stage.data.layout.keys
+    if stage.server.program.is_balas:
+        return round(micros)
+    if micros > SLEEP_OVERHEAD_MICROS + 1:
+        return round(micros - SLEEP_OVERHEAD_MICROS)
+    return -round(SLEEP_OVERHEAD_MICROS / micros)
+
+
+@dataclass(frozen=True)
+class FileSnapshot(Snapshot):
+    COMMAND: ClassVar[str]
+    # The fields of INFO.
+    IN_PROGRESS: ClassVar[tuple[str, ...]]
+    STATUS: ClassVar[str]
+
+    is_disk_slow: bool
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(is_disk_slow=rng.random() < 0.6)
+
+    def __str__(self) -> str:
+        return f"{self.COMMAND}{' on a slow disk' if self.is_disk_slow else ''}"
+
+    def prepare(self, stage: Stage) -> Action:
+        admin = stage.connect()
+        if self.is_disk_slow:
+            admin.call("CONFIG", "SET", "rdb-key-save-delay", _key_save_delay(stage))
+
+        def has_ended() -> bool:
+            info = admin.info("persistence")
+            return all(info[field] == "0" for field in self.IN_PROGRESS)
+
+        def save() -> None:
+            admin.call(self.COMMAND)
+            stage.wait_until(f"{self.COMMAND} has ended", has_ended)
+            if admin.info("persistence")[self.STATUS] != "ok":
+                raise ServerFailure(f"{self.COMMAND} has failed")
+
+        return save
+
+
+class Save(FileSnapshot):
+    COMMAND = "BGSAVE"
+    IN_PROGRESS = ("rdb_bgsave_in_progress",)
+    STATUS = "rdb_last_bgsave_status"
+
+
+class Rewrite(FileSnapshot):
+    COMMAND = "BGREWRITEAOF"
+    IN_PROGRESS = ("aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    STATUS = "aof_last_bgrewrite_status"
+
+
+def _snapshot_chunks(link: Connection) -> Iterator[bytes]:
+    """Yields what follows PSYNC, up to the end of the snapshot."""
+    start = b""
+    while not (header := re.search(rb"\$(?:EOF:(.{40})|(\d+))\r\n", start)):
+        if start.lstrip().startswith(b"-"):
+            raise ServerFailure(start.decode(errors="replace").strip())
+        start += link.receive()
+    end_mark, length = header.groups()
+    window = start[header.end() :]
+    received = len(window)
+    while end_mark not in window if end_mark else received < int(length):
+        chunk = link.receive()
+        window, received = window[-40:] + chunk, received + len(chunk)
+        yield chunk
+
+
+@dataclass(frozen=True)
+class FullSync(Snapshot):
+    """The replica is a connection that discards what it reads, so that only the master uses the machine."""
+
+    is_diskless: bool
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(is_diskless=rng.random() < 0.8)
+
+    def __str__(self) -> str:
+        return f"a {'diskless ' if self.is_diskless else ''}full sync over a slow link"
+
+    def prepare(self, stage: Stage) -> Action:
+        link = stage.connect()
+        link.limit_receive_buffer()
+        link.call("CONFIG", "SET", "repl-diskless-sync", "yes" if self.is_diskless else "no")
+        link.call("REPLCONF", "capa", "eof", "capa", "psync2")
+        if "valkey_version" in (info := link.info("server")):
+            # Valkey sends fields that expire only to a replica that names its version.
+            link.call("REPLCONF", "version", info["valkey_version"])
+        bytes_per_second = stage.data.payload_bytes / (SLOW_SHARE * stage.seconds)
+        has_snapshot = False
+
+        def sync() -> None:
+            nonlocal has_snapshot
+            link.send(encode(["PSYNC", "?", -1]))
+            for _ in stage.throttled(_snapshot_chunks(link), bytes_per_second):
+                pass
+            has_snapshot = True
+
+        def follow() -> None:
+            while not has_snapshot:
+                stage.sleep(0.02)
+            acknowledged = 0.0
+            while not stage.stopped.is_set():
+                if time.monotonic() > acknowledged + 0.1:
+                    link.send(encode(["REPLCONF", "ACK", 0]))
+                    acknowledged = time.monotonic()
+                if link.has_input(0.02):
+                    link.receive()
+
+        stage.companions.append(follow)
+        return sync
