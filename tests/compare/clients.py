@@ -200,7 +200,7 @@ class Workers(Part):
 
 @dataclass(frozen=True)
 class Visitors(Part):
-    CONNECTIONS = 600
+    CONNECTIONS = 800
     NAMES = 200
 
     habit: str

@@ -80,11 +80,12 @@ def comparisons(options: argparse.Namespace) -> Iterator[tuple[str, list[str], C
 def report(title: str, repeat: list[str], comparison: Comparison, options: argparse.Namespace) -> list[str]:
     """Runs a comparison and prints its result. Returns the names of the findings."""
     start = time.monotonic()
-    differences, figures = comparison.differences(options.rounds)
+    differences = comparison.run(options.rounds)
     findings = [difference.measure for difference in differences if difference.manual is None]
     print(f"{title}, {comparison.theirs.name}, {time.monotonic() - start:.0f} s: {'WORSE' if findings else 'ok'}")
     lines = comparison.scenario.describe(comparison.size) if differences or options.verbose else []
-    lines += figures if options.verbose else []
+    if options.verbose:
+        lines += [f"{row.name}: {comparison.figures(row, comparison.large)}" for row in comparison.measures()]
     for difference in differences:
         verdict = f"accepted by {difference.manual}" if difference.manual else "WORSE"
         lines.append(f"{verdict}: {difference.measure}: {difference.figures}")

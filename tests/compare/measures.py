@@ -27,6 +27,10 @@ class Measure:
     def is_worse(self, ours: float, theirs: float) -> bool:
         return ours > self.ratio * theirs and ours > theirs + self.margin
 
+    def may_grow_faster(self, ours: float) -> bool:
+        """Returns whether a run at the small size is worth its time, after this figure at the large size."""
+        return self.grows_faster((0, ours), (0, 0))
+
     def grows_faster(self, ours: tuple[float, float], theirs: tuple[float, float]) -> bool:
         """Takes the figures of each side at the small and the large size."""
         if self.normal_growth is None:

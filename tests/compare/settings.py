@@ -58,11 +58,12 @@ class Settings:
         return f"{self.limit or 'no maxmemory'}; {aof}; io-threads {self.io_threads}; {mode}"
 
     def directives(self, is_balas: bool) -> list[str]:
+        """Returns the configuration for the start. `maxmemory` and `appendfsync` are set when the data is there."""
         lines = [f"io-threads {'2' if self.io_threads == 'auto' and not is_balas else self.io_threads}"]
         if self.limit:
             lines.append(f"maxmemory-policy {self.limit.policy}")
         if self.appendfsync:
-            lines += ["appendonly yes", f"appendfsync {self.appendfsync}"]
+            lines += ["appendonly yes", "appendfsync no"]
         if self.is_cluster:
             lines.append("cluster-enabled yes")
         return lines

@@ -6,11 +6,11 @@ from collections import Counter
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 
-from connection import Connection, ServerFailure
+from connection import Connection, ServerFailure, pipeline
 from data import encoded_creation
 from scenario import Scenario
 from server import Program, started
-from settings import MemoryLimit
+from settings import MemoryLimit, Settings
 from stage import HANG_SECONDS, POLL_SECONDS, Action, Stage, Stopped
 
 # Each reading of the memory walks the page tables.
@@ -72,13 +72,18 @@ class KeyCounter:
             self.fewest = min(self.fewest, max(int(info["keys"]), self.before - self.evicted))
 
 
-def _fill(stage: Stage, is_cluster: bool) -> None:
+def _fill(stage: Stage, settings: Settings) -> None:
     with closing(Connection(stage.server.port, HANG_SECONDS)) as loader:
-        if is_cluster:
+        if settings.is_cluster:
             loader.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
             stage.wait_until("the cluster is up", lambda: "cluster_state:ok" in loader.call("CLUSTER", "INFO"))
         for encoded in encoded_creation(stage.data):
             loader.require(encoded)
+        if settings.appendfsync:
+            # One synced write, so that the disk has all the data before the run begins.
+            loader.call("CONFIG", "SET", "appendfsync", "always")
+            loader.require(pipeline([["SET", "sync", 1], ["DEL", "sync"]]))
+            loader.call("CONFIG", "SET", "appendfsync", settings.appendfsync)
 
 
 def _set_maxmemory(stage: Stage, limit: MemoryLimit) -> None:
@@ -137,7 +142,7 @@ def run(program: Program, scenario: Scenario, size: int, patience_seconds: float
         server = cleanup.enter_context(started(program, scenario.settings.directives(program.is_balas)))
         stage = Stage(server, scenario.data.times(size), size, cleanup)
         try:
-            _fill(stage, scenario.settings.is_cluster)
+            _fill(stage, scenario.settings)
             return _perform(stage, scenario, patience_seconds)
         except OSError as error:
             raise ServerFailure(f"{error}; the log ends with: {server.end_of_log()}") from error
