@@ -1,5 +1,6 @@
 """The configuration of the server in a scenario."""
 
+import os
 from dataclasses import dataclass
 from random import Random
 
@@ -59,7 +60,7 @@ class Settings:
 
     def directives(self, is_balas: bool) -> list[str]:
         """Returns the configuration for the start. `maxmemory` and `appendfsync` are set when the data is there."""
-        lines = [f"io-threads {'2' if self.io_threads == 'auto' and not is_balas else self.io_threads}"]
+        lines = [f"io-threads {self.io_threads if is_balas else self._stock_io_threads()}"]
         if self.limit:
             lines.append(f"maxmemory-policy {self.limit.policy}")
         if self.appendfsync:
@@ -67,3 +68,8 @@ class Settings:
         if self.is_cluster:
             lines.append("cluster-enabled yes")
         return lines
+
+    def _stock_io_threads(self) -> int:
+        """The threads of a stock server spin, so it gets no more than the cores that the clients leave."""
+        most = max(1, len(os.sched_getaffinity(0)) - 1)
+        return min(most, 4 if self.io_threads == "auto" else int(self.io_threads))
