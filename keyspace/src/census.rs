@@ -5,7 +5,7 @@
 //! keys, needs only two short loops.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use protocol::slot::{SLOT_COUNT, Slot};
 
@@ -97,6 +97,39 @@ impl Census {
         });
         // If keys were removed meanwhile, the result is any slot that has keys.
         slot.map_or_else(|| self.next(0), |slot| Slot::new((group * GROUP + slot) as u16))
+    }
+}
+
+/// For each slot, the earliest expiry of a field. A time is exact while the slot is locked.
+pub(crate) struct FirstExpiries {
+    /// Allocated for groups that have had such fields. `i64::MAX` stands for none.
+    groups: [OnceLock<Box<[AtomicI64; GROUP]>>; GROUPS],
+}
+
+impl Default for FirstExpiries {
+    fn default() -> FirstExpiries {
+        FirstExpiries { groups: [const { OnceLock::new() }; GROUPS] }
+    }
+}
+
+impl FirstExpiries {
+    /// Requires: the slot is locked.
+    pub fn set(&self, slot: Slot, first_ms: Option<i64>) {
+        let new_group = || Box::new([const { AtomicI64::new(i64::MAX) }; GROUP]);
+        let known = &self.groups[slot.index() / GROUP].get_or_init(new_group)[slot.index() % GROUP];
+        let first_ms = first_ms.unwrap_or(i64::MAX);
+        // Neighboring slots share the cache line, and most commands change nothing.
+        if known.load(Relaxed) != first_ms {
+            known.store(first_ms, Relaxed);
+        }
+    }
+
+    /// Returns the slots whose time is before `now_ms`, with this time.
+    pub fn before(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
+        let groups = self.groups.iter().enumerate().filter_map(|(index, group)| Some((index, group.get()?)));
+        let slots = groups.flat_map(|(index, group)| group.iter().zip(index * GROUP..));
+        let times = slots.map(|(first_ms, slot)| (first_ms.load(Relaxed), slot));
+        times.filter(move |&(ms, _)| ms < now_ms).filter_map(|(ms, slot)| Some((ms, Slot::new(slot as u16)?)))
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::slot::{SLOT_COUNT, Slot};
 
-use crate::census::{Census, Counts, GROUP, GROUPS, new_counts};
+use crate::census::{Census, Counts, FirstExpiries, GROUP, GROUPS, new_counts};
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
 use crate::entry::Entry;
@@ -26,7 +26,7 @@ use crate::lock_order::{self, Held, Level};
 use crate::object::Object;
 use crate::prefetch::prefetch;
 use crate::reserve::Reserve;
-use crate::table::Table;
+use crate::table::{Item, Table};
 use crate::types::listpack::Element;
 
 /// The low bits of a SCAN cursor are the slot. The higher bits are the position in the slot's table.
@@ -64,6 +64,7 @@ struct Censuses {
     keys: Census,
     expires: Census,
     timed: Census,
+    first_field_expiries: FirstExpiries,
     /// 1 for each slot with extended streams.
     streams: Census,
 }
@@ -82,7 +83,8 @@ impl Keyspace {
     pub fn first_timed_hash(&self) -> Option<Box<[u8]>> {
         self.dbs().iter().filter(|db| db.timed() > 0).find_map(|db| {
             let census = db.timed_census()?;
-            Slot::all().filter(|&slot| census.count(slot) > 0).find_map(|slot| db.lock(slot).next_timed(None))
+            let mut slots = Slot::all().filter(|&slot| census.count(slot) > 0);
+            slots.find_map(|slot| db.lock(slot).first_timed().map(|entry| entry.key().into()))
         })
     }
 
@@ -196,8 +198,7 @@ impl Db {
         self.censuses.get().map(|censuses| &censuses.expires)
     }
 
-    /// Returns the number of hashes with expiring fields. It may include some that do not have such fields
-    /// any more.
+    /// Returns the number of hashes with expiring fields.
     pub fn timed(&self) -> usize {
         self.timed_census().map_or(0, Census::total)
     }
@@ -205,6 +206,12 @@ impl Db {
     /// Returns the counts of these hashes; `None` if the database never had any keys.
     pub fn timed_census(&self) -> Option<&Census> {
         self.censuses.get().map(|censuses| &censuses.timed)
+    }
+
+    /// Returns the slots with expired fields, each with its earliest expiry. Does not lock them.
+    pub(crate) fn slots_with_overdue_fields(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
+        let censuses = self.censuses.get().filter(|censuses| censuses.timed.total() > 0);
+        censuses.into_iter().flat_map(move |censuses| censuses.first_field_expiries.before(now_ms))
     }
 
     /// Whether there may be an [extended stream](crate::types::stream::StreamValue::is_extended).
@@ -238,9 +245,9 @@ impl Db {
 
     #[inline]
     fn guard<'a>(&'a self, slot: Slot, data: MutexGuard<'a, SlotData>) -> SlotGuard<'a> {
-        let (keys, expires, timed) = (data.len() as u32, data.expires() as u32, data.timed() as u32);
-        let has_streams = data.has_extended_streams();
-        SlotGuard { keys, expires, timed, has_streams, data, slot, db: self, _held: Held::new(Level::Slot) }
+        let (keys, expires) = (data.len() as u32, data.expires() as u32);
+        let has_indexed_keys = data.has_indexed_keys();
+        SlotGuard { keys, expires, has_indexed_keys, data, slot, db: self, _held: Held::new(Level::Slot) }
     }
 
     /// Like [`Db::lock`], but returns `None` if the slot is locked.
@@ -375,8 +382,7 @@ pub struct SlotGuard<'a> {
     /// The counts when the slot was locked.
     keys: u32,
     expires: u32,
-    timed: u32,
-    has_streams: bool,
+    has_indexed_keys: bool,
     _held: Held,
 }
 
@@ -408,15 +414,23 @@ impl SlotGuard<'_> {
     /// Updates the counts while the slot is still locked.
     #[inline]
     pub fn update_census(&mut self) {
-        let now = (self.data.len() as u32, self.data.expires() as u32, self.data.timed() as u32);
-        if now != (self.keys, self.expires, self.timed)
-            || self.data.has_extended_streams() != self.has_streams
-        {
+        let now = (self.data.len() as u32, self.data.expires() as u32);
+        if now != (self.keys, self.expires) {
             self.set_counts(now);
+        }
+        if self.has_indexed_keys || self.data.has_indexed_keys() {
+            self.publish_indexes();
         }
     }
 
-    fn set_counts(&mut self, (keys, expires, timed): (u32, u32, u32)) {
+    /// Unlocks the slot. A thread that waits for it gets it before this one can lock it again.
+    pub(crate) fn unlock_fairly(mut self) {
+        self.update_census();
+        MutexGuard::bump(&mut self.data);
+        (self.keys, self.expires) = (self.data.len() as u32, self.data.expires() as u32);
+    }
+
+    fn set_counts(&mut self, (keys, expires): (u32, u32)) {
         let censuses = self.db.censuses.get_or_init(Box::default);
         let reserve = &self.db.reserves.counts;
         if keys != self.keys {
@@ -425,14 +439,25 @@ impl SlotGuard<'_> {
         if expires != self.expires {
             censuses.expires.set(self.slot, expires, reserve);
         }
-        if timed != self.timed {
-            censuses.timed.set(self.slot, timed, reserve);
+        (self.keys, self.expires) = (keys, expires);
+    }
+
+    /// Tells the expire cycles about the slot's hashes with expiring fields, and its extended streams.
+    #[inline(never)]
+    fn publish_indexes(&mut self) {
+        let censuses = self.db.censuses.get_or_init(Box::default);
+        let (timed, streams) = (self.data.timed(), usize::from(self.data.has_extended_streams()));
+        let was_timed = censuses.timed.count(self.slot);
+        if timed > 0 || was_timed > 0 {
+            censuses.first_field_expiries.set(self.slot, self.data.first_field_expiry_ms());
         }
-        if self.data.has_extended_streams() != self.has_streams {
-            self.has_streams = !self.has_streams;
-            censuses.streams.set(self.slot, self.has_streams.into(), reserve);
+        if timed != was_timed {
+            censuses.timed.set(self.slot, timed as u32, &self.db.reserves.counts);
         }
-        (self.keys, self.expires, self.timed) = (keys, expires, timed);
+        if streams != censuses.streams.count(self.slot) {
+            censuses.streams.set(self.slot, streams as u32, &self.db.reserves.counts);
+        }
+        self.has_indexed_keys = timed + streams > 0;
     }
 }
 

@@ -35,6 +35,8 @@ pub enum Progress {
 
 #[derive(Default)]
 struct SlotCursor {
+    /// The position in the indexes of the slot, which are moved before its keys.
+    extras_from: Bookmark,
     /// The number of buckets that are left. `None` before the first step.
     buckets_left: Option<usize>,
     /// The large values of the last buckets.
@@ -96,8 +98,11 @@ impl Pass {
 impl SlotCursor {
     /// Continues until the budget is used up. Returns whether the slot is complete.
     fn advance(&mut self, data: &mut SlotData, mover: &mut Mover) -> bool {
-        if self.buckets_left.is_none() {
-            data.defragment_extras(mover);
+        if self.buckets_left.is_none()
+            && let Some(stopped_at) = data.defragment_extras(self.extras_from, mover)
+        {
+            self.extras_from = stopped_at;
+            return false;
         }
         loop {
             if let Some(Unfinished { key, from }) = self.unfinished.pop() {

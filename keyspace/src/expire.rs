@@ -1,32 +1,39 @@
 //! The active expire cycles: find expired keys and hash fields that no command reads.
 //!
-//! A cycle visits all slots with expiring keys, in short steps that lock one slot each. The caller has the clock
-//! and decides how many steps to run:
+//! A cycle works in short steps that lock one slot each. The caller has the clock and decides how many steps to run.
 //!
-//! ```text
-//!  repeat steps until      the time budget is used up,
-//!                          or all slots were visited,
-//!                          or few of the visited keys had expired
-//! ```
+//! | cycle | finds its work |
+//! |---|---|
+//! | [`ExpireCycle`] | by visiting the keys of each database in turn, and at random places |
+//! | [`FieldCycle`] | by deadline |
+//! | [`StreamCycle`] | by visiting the streams with records in turn |
 
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
+use protocol::slot::Slot;
+
 use crate::EntryMut;
-use crate::db::{Keyspace, SlotGuard};
-use crate::entry::Entry;
+use crate::db::{Db, Keyspace, SlotGuard};
 use crate::object::Object;
 use crate::table::Item;
-use crate::types::hash::HashValue;
 use crate::types::stream::StreamValue;
 
 /// The maximum time to wait for a slot. If it is locked for longer, probably by a slow script, the cycle
 /// skips it.
 const PATIENCE: Duration = Duration::from_millis(1);
 
-/// The position of the cycle that removes keys.
-#[derive(Default)]
+/// The cycle that removes keys. Each database has its own round, so one with many keys that stay does not delay the others.
 pub struct ExpireCycle {
-    db: usize,
+    rounds: BTreeMap<usize, Position>,
+    /// The database of the last step.
+    last_db: usize,
+    rng: fastrand::Rng,
+}
+
+#[derive(Default)]
+struct Position {
     slot: usize,
     /// The position in the slot's table, see [`Table::scan`](crate::table::Table::scan).
     cursor: u64,
@@ -48,18 +55,55 @@ pub struct Step {
 }
 
 impl ExpireCycle {
+    pub fn new(seed: u64) -> ExpireCycle {
+        ExpireCycle { rounds: BTreeMap::new(), last_db: 0, rng: fastrand::Rng::with_seed(seed) }
+    }
+
+    /// Returns the databases with expiring keys, beginning after the one in which the cycle has stopped.
+    pub fn databases<'k>(&self, keyspace: &'k Keyspace) -> impl Iterator<Item = &'k Db> + use<'k> {
+        let (earlier, later) = keyspace.dbs().split_at((self.last_db + 1).min(keyspace.dbs().len()));
+        later.iter().chain(earlier).filter(|db| db.expires() > 0)
+    }
+
     /// Visits about `entries` keys of the next slot with expiring keys. Calls `on_expired` for each expired
     /// key, which must delete and log it. The slot is locked and saved by a running snapshot then. Returns
     /// `None` if no key has an expiry.
     pub fn step(
         &mut self,
-        keyspace: &Keyspace,
+        db: &Db,
+        now_ms: i64,
+        entries: usize,
+        on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
+    ) -> Option<Step> {
+        self.last_db = db.index();
+        let position = self.rounds.entry(db.index()).or_default();
+        let (guard, is_new_lap) = position.next_slot(db)?;
+        Some(Step { is_new_lap, ..position.visit(guard, now_ms, entries, on_expired) })
+    }
+
+    /// Like [`ExpireCycle::step`], at the place of a random key with an expiry.
+    pub fn probe(
+        &mut self,
+        db: &Db,
+        now_ms: i64,
+        entries: usize,
+        on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
+    ) -> Option<Step> {
+        let slot = db.expires_census()?.pick(&mut self.rng)?;
+        let mut position = Position { slot: slot.index(), cursor: self.rng.u64(..) };
+        Some(position.visit(db.try_lock_for(slot, PATIENCE)?, now_ms, entries, on_expired))
+    }
+}
+
+impl Position {
+    fn visit(
+        &mut self,
+        mut guard: SlotGuard<'_>,
         now_ms: i64,
         entries: usize,
         mut on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
-    ) -> Option<Step> {
-        let (mut guard, is_new_lap) = self.next_slot(keyspace)?;
-        let mut step = Step { is_new_lap, db: self.db, ..Step::default() };
+    ) -> Step {
+        let mut step = Step { db: guard.db_index(), ..Step::default() };
         let mut visited = Vec::with_capacity(2 * entries);
         loop {
             self.cursor = guard.scan(self.cursor, |entry| {
@@ -86,93 +130,65 @@ impl ExpireCycle {
         for key in &expired {
             on_expired(&mut guard, key);
         }
-        Some(step)
+        guard.unlock_fairly();
+        step
     }
 
     /// Locks the current slot, or the next one with expiring keys. Also returns whether a new round began.
-    fn next_slot<'k>(&mut self, keyspace: &'k Keyspace) -> Option<(SlotGuard<'k>, bool)> {
-        let count = keyspace.dbs().len();
-        let mut is_new_lap = false;
-        // One round, plus the rest of the first database.
-        for _ in 0..=count {
-            let db = keyspace.db(self.db)?;
-            while let Some(slot) = db.expires_census().and_then(|census| census.next(self.slot)) {
+    fn next_slot<'k>(&mut self, db: &'k Db) -> Option<(SlotGuard<'k>, bool)> {
+        let census = db.expires_census()?;
+        for is_new_lap in [false, true] {
+            while let Some(slot) = census.next(self.slot) {
                 if slot.index() != self.slot {
-                    (self.slot, self.cursor) = (slot.index(), 0);
+                    *self = Position { slot: slot.index(), cursor: 0 };
                 }
                 if let Some(guard) = db.try_lock_for(slot, PATIENCE) {
                     return Some((guard, is_new_lap));
                 }
-                (self.slot, self.cursor) = (self.slot + 1, 0);
+                *self = Position { slot: self.slot + 1, cursor: 0 };
             }
-            (self.db, self.slot, self.cursor) = ((self.db + 1) % count, 0, 0);
-            is_new_lap |= self.db == 0;
+            *self = Position::default();
         }
         None
     }
 }
 
-/// The position of the cycle that removes hash fields.
-#[derive(Default)]
+/// One run of the cycle that removes hash fields.
 pub struct FieldCycle {
-    db: usize,
-    slot: usize,
-    /// The last visited hash in the slot.
-    key: Option<Box<[u8]>>,
+    /// The slots with expired fields, by their earliest expiry and their database.
+    due: BinaryHeap<Reverse<(i64, usize, Slot)>>,
 }
 
 impl FieldCycle {
-    /// Visits up to `hashes` hashes with expiring fields in one slot. Calls `on_overdue` for each hash with
-    /// expired fields, with at most `fields` of them, which must remove and log them. The slot is locked and
-    /// saved by a running snapshot then. Returns `None` if there are no such hashes.
+    /// Finds the slots with expired fields, without locking any.
+    pub fn begin(keyspace: &Keyspace, now_ms: i64) -> FieldCycle {
+        let due = keyspace.dbs().iter().flat_map(|db| {
+            db.slots_with_overdue_fields(now_ms).map(|(first_ms, slot)| Reverse((first_ms, db.index(), slot)))
+        });
+        FieldCycle { due: due.collect() }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    /// Calls `on_overdue` for the hash with the earliest expired field, which must remove and log at least this one. The slot
+    /// is locked then.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
         now_ms: i64,
-        hashes: usize,
-        fields: usize,
-        mut on_overdue: impl FnMut(&mut SlotGuard<'_>, &[u8], &[Box<[u8]>]),
-    ) -> Option<Step> {
-        let (mut guard, is_new_lap) = self.next_slot(keyspace)?;
-        let mut step = Step { is_new_lap, ..Step::default() };
-        for _ in 0..hashes {
-            let Some(key) = guard.next_timed(self.key.as_deref()) else {
-                (self.slot, self.key) = (self.slot + 1, None);
-                break;
-            };
-            step.met += 1;
-            let hash = guard.get(&key).and_then(Entry::collection::<HashValue>);
-            let overdue = hash.map_or(Vec::new(), |hash| hash.overdue(now_ms, fields));
-            if !overdue.is_empty() {
-                step.expired += 1;
-                guard.ensure_saved();
-                on_overdue(&mut guard, &key, &overdue);
-            }
-            // Other expired fields of this hash are removed in the next round, so that a large hash does not
-            // delay the others.
-            self.key = Some(key);
-        }
-        Some(step)
-    }
-
-    fn next_slot<'k>(&mut self, keyspace: &'k Keyspace) -> Option<(SlotGuard<'k>, bool)> {
-        let count = keyspace.dbs().len();
-        let mut is_new_lap = false;
-        for _ in 0..=count {
-            let db = keyspace.db(self.db)?;
-            while let Some(slot) = db.timed_census().and_then(|census| census.next(self.slot)) {
-                if slot.index() != self.slot {
-                    (self.slot, self.key) = (slot.index(), None);
-                }
-                if let Some(guard) = db.try_lock_for(slot, PATIENCE) {
-                    return Some((guard, is_new_lap));
-                }
-                (self.slot, self.key) = (self.slot + 1, None);
-            }
-            (self.db, self.slot, self.key) = ((self.db + 1) % count, 0, None);
-            is_new_lap |= self.db == 0;
-        }
-        None
+        on_overdue: impl FnOnce(&mut SlotGuard<'_>, &[u8]),
+    ) {
+        let Some(Reverse((_, db, slot))) = self.due.pop() else { return };
+        let Some(mut guard) = keyspace.db(db).and_then(|db| db.try_lock_for(slot, PATIENCE)) else { return };
+        let overdue_ms =
+            |guard: &SlotGuard<'_>| guard.first_field_expiry_ms().filter(|&first_ms| first_ms < now_ms);
+        let Some(entry) = overdue_ms(&guard).and_then(|_| guard.first_timed()) else { return };
+        let key: Box<[u8]> = entry.key().into();
+        on_overdue(&mut guard, &key);
+        self.due.extend(overdue_ms(&guard).map(|first_ms| Reverse((first_ms, db, slot))));
+        guard.unlock_fairly();
     }
 }
 
@@ -227,109 +243,5 @@ impl StreamCycle {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::HashSet;
-
-    use protocol::slot::Slot;
-
-    use super::*;
-    use crate::entry::NewValue;
-    use crate::types::Limits;
-    use crate::types::hash::HashValue;
-
-    fn set(keyspace: &Keyspace, db: usize, key: &str, at_ms: Option<i64>) {
-        let mut guard = keyspace.db(db).unwrap().lock_write(Slot::of(key.as_bytes()));
-        guard.upsert(key.as_bytes(), NewValue::Int(1), at_ms);
-    }
-
-    #[test]
-    fn without_expiring_keys_there_are_no_steps() {
-        let keyspace = Keyspace::new(16);
-        let mut cycle = ExpireCycle::default();
-        set(&keyspace, 3, "key", None);
-        assert_eq!(cycle.step(&keyspace, i64::MAX, 10, |_, _| panic!("nothing expires")), None);
-        set(&keyspace, 3, "key", Some(5));
-        let step = cycle.step(&keyspace, 5, 10, |_, _| panic!("not yet")).unwrap();
-        assert_eq!((step.met, step.expired), (1, 0));
-    }
-
-    #[test]
-    fn a_round_visits_all_keys_in_short_steps() {
-        const BOUND: usize = 20;
-        /// The keys of one bucket, including overflow buckets. A step can exceed the bound by this number.
-        const BUCKET: usize = 24;
-        let keyspace = Keyspace::new(4);
-        let mut expected = HashSet::new();
-        for n in 0..6_000 {
-            let key = if n % 2 == 0 { format!("{{tag}}{n}") } else { format!("key:{n}") };
-            let at_ms = [None, Some(1_000), Some(3_000)][n % 3];
-            set(&keyspace, n % 4, &key, at_ms);
-            if at_ms == Some(1_000) {
-                expected.insert((n % 4, key.into_bytes()));
-            }
-        }
-        let mut cycle = ExpireCycle::default();
-        let mut laps = 0;
-        while laps < 1 {
-            let mut in_step = 0;
-            let step = cycle.step(&keyspace, 2_000, BOUND, |guard, key| {
-                in_step += 1;
-                assert!(expected.remove(&(guard.db_index(), key.to_vec())), "{}", key.escape_ascii());
-                assert!(guard.remove(key).is_some());
-            });
-            let step = step.unwrap();
-            assert!(step.met <= BOUND + BUCKET && step.expired == in_step, "{step:?}");
-            laps += step.is_new_lap as u32;
-        }
-        assert!(expected.is_empty(), "{} left", expected.len());
-        assert_eq!(
-            (keyspace.len(), keyspace.dbs().iter().map(|db| db.expires()).sum::<usize>()),
-            (4_000, 2_000)
-        );
-    }
-
-    fn set_timed(keyspace: &Keyspace, db: usize, key: &str, times: &[i64]) {
-        let mut hash = HashValue::new();
-        hash.set(b"stays", b"", &Limits::default());
-        for (n, at_ms) in times.iter().enumerate() {
-            let name = n.to_string();
-            hash.set(name.as_bytes(), b"", &Limits::default());
-            hash.expire_at(name.as_bytes(), *at_ms);
-        }
-        let entry = Entry::new(key.as_bytes(), NewValue::Object(Object::Hash(hash)), None);
-        keyspace.db(db).unwrap().lock_write(Slot::of(key.as_bytes())).insert_entry(entry);
-    }
-
-    #[test]
-    fn a_round_visits_all_hashes_with_expiring_fields() {
-        let keyspace = Keyspace::new(3);
-        let mut cycle = FieldCycle::default();
-        set_timed(&keyspace, 0, "without", &[]);
-        assert_eq!(cycle.step(&keyspace, i64::MAX, 10, 10, |_, _, _| panic!("nothing expires")), None);
-        for n in 0..900 {
-            let key = if n % 2 == 0 { format!("{{tag}}{n}") } else { format!("key:{n}") };
-            set_timed(&keyspace, n % 3, &key, &[1_000, 1_000, 3_000][..n % 4]);
-        }
-        let timed = || keyspace.dbs().iter().map(|db| db.timed()).sum::<usize>();
-        assert_eq!(timed(), 675);
-        let (mut removed, mut laps) = (0, 0);
-        // Each step removes one field per hash: two rounds for the fields, one to forget the hashes, and the
-        // rest of the first.
-        while laps < 4 {
-            let step = cycle.step(&keyspace, 2_000, 7, 1, |guard, key, fields| {
-                assert_eq!(fields.len(), 1);
-                let hash = guard.get_mut(key).unwrap().into_collection_mut::<HashValue>();
-                assert!(hash.unwrap().remove(&fields[0]));
-                removed += 1;
-            });
-            laps += u32::from(step.unwrap().is_new_lap);
-        }
-        assert_eq!(removed, 225 + 2 * 450);
-        assert_eq!(timed(), 225, "those with a field of 3000 are left");
-        // Swapped and deleted databases update these counts.
-        keyspace.swap(0, 1);
-        assert_eq!(timed(), 225);
-        keyspace.dbs().iter().for_each(|db| drop(db.take_all()));
-        assert_eq!(timed(), 0);
-    }
-}
+#[path = "expire_tests.rs"]
+mod tests;

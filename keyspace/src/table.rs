@@ -303,6 +303,11 @@ impl<T: Item> Table<T> {
         (from..count).chain(0..from).map(|index| root.bucket(index).chain_items())
     }
 
+    /// Returns the items of the bucket to which a hash belongs.
+    pub fn bucket_items(&self, hash: u64) -> impl Iterator<Item = &T> {
+        self.buckets_from(position(hash)).take(1).flatten()
+    }
+
     /// Returns a random item. All items have the same probability, if overflow chains are short.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<&T> {
         /// Each bucket is treated as if it had this many places. If a free place is selected, the selection

@@ -10,6 +10,10 @@
 //!
 //! An empty slot needs no other memory. Each operation hashes its key once.
 
+mod timed;
+
+pub use timed::HashMut;
+
 use std::collections::BTreeSet;
 use std::mem;
 use std::ops::{Bound, Range};
@@ -17,11 +21,13 @@ use std::ops::{Bound, Range};
 use crate::db::snapshot::SlowSave;
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
-use crate::mover::{Mover, is_name_sparse};
+use crate::mover::{Bookmark, Mover, is_name_sparse};
 use crate::object::{Object, TypedValue};
 use crate::side::SideTables;
 use crate::table::{Item, Table};
+use crate::types::deadlines::Deadlines;
 use crate::types::stream::StreamValue;
+use timed::first_field_expiry_ms;
 
 /// The data of one slot. It is protected by the slot's lock.
 #[derive(Default)]
@@ -37,17 +43,17 @@ pub struct SlotData {
 /// Data that only few slots have.
 #[derive(Default)]
 struct Extras {
-    side: SideTables,
-    slow_save: Option<SlowSave>,
-    /// The keys of hashes with expiring fields. Can contain some that do not have such fields any more.
-    timed: BTreeSet<Box<[u8]>>,
+    side: Option<Box<SideTables>>,
+    slow_save: Option<Box<SlowSave>>,
+    /// For each hash with expiring fields, the earliest expiry.
+    timed: Deadlines,
     /// The keys of [extended streams](StreamValue::is_extended). Can contain other keys.
     streams: BTreeSet<Box<[u8]>>,
 }
 
 impl Extras {
     fn is_empty(&self) -> bool {
-        self.side.is_empty() && self.slow_save.is_none() && self.timed.is_empty() && self.streams.is_empty()
+        self.side.is_none() && self.slow_save.is_none() && self.timed.is_empty() && self.streams.is_empty()
     }
 }
 
@@ -80,7 +86,7 @@ impl SlotData {
         let hash = hash(key);
         self.before_change(hash, key);
         let entry = self.table.find_mut(hash, key)?;
-        Some(EntryMut { entry, expires: &mut self.expires })
+        Some(EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras })
     }
 
     /// See [`crate::Db::prefetch_bucket`].
@@ -98,6 +104,8 @@ impl SlotData {
     }
 
     /// Sets the value and expiry of a key. Also returns whether the key is new.
+    ///
+    /// Requires: the value is no hash with expiring fields. [`SlotData::insert_entry`] stores those.
     pub fn upsert(
         &mut self,
         key: &[u8],
@@ -106,7 +114,9 @@ impl SlotData {
     ) -> (EntryMut<'_>, bool) {
         let hash = hash(key);
         self.before_change(hash, key);
-        self.forget_timed(key);
+        if self.has_timed() {
+            self.forget_timed(hash, key);
+        }
         let mut value = Some(value);
         let mut value = move || value.take().expect("made once");
         let (entry, is_new) =
@@ -114,7 +124,7 @@ impl SlotData {
         if is_new {
             self.expires += expire_at_ms.is_some() as u32;
         }
-        let mut entry = EntryMut { entry, expires: &mut self.expires };
+        let mut entry = EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras };
         if !is_new {
             entry.replace(value(), expire_at_ms);
         }
@@ -132,16 +142,18 @@ impl SlotData {
         self.before_change(hash, key);
         let make = || Entry::new(key, value(), None);
         let (entry, is_new) = self.table.find_or_insert_with(hash, key, make);
-        (EntryMut { entry, expires: &mut self.expires }, is_new)
+        (EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras }, is_new)
     }
 
     /// Inserts an entry, for example for RENAME or RESTORE. Returns the one that it replaces.
     pub fn insert_entry(&mut self, entry: Entry) -> Option<Entry> {
         let hash = hash(entry.key());
         self.before_change(hash, entry.key());
-        match has_timed_fields(&entry) {
-            true => self.note_expiring_hash(entry.key()),
-            false => self.forget_timed(entry.key()),
+        if self.has_timed() {
+            self.forget_timed(hash, entry.key());
+        }
+        if let Some(first_ms) = first_field_expiry_ms(&entry) {
+            timed::change_deadline(&mut self.extras, entry.key(), None, Some(first_ms));
         }
         if extended_stream(&entry).is_some() {
             self.note_extended_stream(entry.key());
@@ -155,7 +167,9 @@ impl SlotData {
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let hash = hash(key);
         self.before_change(hash, key);
-        self.forget_timed(key);
+        if self.has_timed() {
+            self.forget_timed(hash, key);
+        }
         let removed = self.table.remove(hash, key)?;
         self.expires -= removed.expire_at_ms().is_some() as u32;
         Some(removed)
@@ -224,7 +238,7 @@ impl SlotData {
         self.finish_slow_save();
         self.expires = 0;
         if let Some(extras) = &mut self.extras {
-            extras.timed.clear();
+            extras.timed = Deadlines::default();
             extras.streams.clear();
             self.trim();
         }
@@ -248,66 +262,28 @@ impl SlotData {
 
     #[inline]
     pub fn side(&self) -> Option<&SideTables> {
-        self.extras.as_ref().map(|extras| &extras.side)
+        self.extras.as_ref()?.side.as_deref()
     }
 
     /// Creates the side tables if necessary. Call [`SlotData::trim`] after removing clients.
     pub fn side_mut(&mut self) -> &mut SideTables {
-        &mut self.extras.get_or_insert_default().side
+        self.extras.get_or_insert_default().side.get_or_insert_default()
     }
 
     /// Frees empty side tables.
     pub fn trim(&mut self) {
-        if self.extras.as_ref().is_some_and(|extras| extras.is_empty()) {
+        let Some(extras) = &mut self.extras else { return };
+        extras.side.take_if(|side| side.is_empty());
+        if extras.is_empty() {
             self.extras = None;
         }
     }
-}
 
-/// Hashes with expiring fields. Their keys are in a separate set. A key can stay there after its hash has
-/// changed, until [`SlotData::next_timed`] removes it.
-impl SlotData {
-    /// Returns the number of keys in the set.
+    /// Whether the slot has hashes with expiring fields, or extended streams.
     #[inline]
-    pub fn timed(&self) -> usize {
-        self.extras.as_ref().map_or(0, |extras| extras.timed.len())
+    pub(crate) fn has_indexed_keys(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| !extras.timed.is_empty() || !extras.streams.is_empty())
     }
-
-    #[inline]
-    pub fn has_timed(&self) -> bool {
-        self.timed() > 0
-    }
-
-    /// Must be called when a field of the hash at `key` gets an expiry.
-    pub fn note_expiring_hash(&mut self, key: &[u8]) {
-        self.extras.get_or_insert_default().timed.insert(key.into());
-    }
-
-    #[inline]
-    fn forget_timed(&mut self, key: &[u8]) {
-        if let Some(extras) = &mut self.extras
-            && extras.timed.remove(key)
-        {
-            self.trim();
-        }
-    }
-
-    /// Returns the next key after `after` of a hash with expiring fields. Removes other keys from the set.
-    pub fn next_timed(&mut self, after: Option<&[u8]>) -> Option<Box<[u8]>> {
-        loop {
-            let extras = self.extras.as_ref()?;
-            let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let key = extras.timed.range::<[u8], _>((from, Bound::Unbounded)).next()?.clone();
-            if self.get(&key).is_some_and(has_timed_fields) {
-                return Some(key);
-            }
-            self.forget_timed(&key);
-        }
-    }
-}
-
-fn has_timed_fields(entry: &Entry) -> bool {
-    entry.object_arc().is_some_and(|object| matches!(&**object, Object::Hash(hash) if hash.expires()))
 }
 
 /// [Extended streams](StreamValue::is_extended). Their keys are in a separate set. A key can stay there after its stream
@@ -352,7 +328,7 @@ fn extended_stream(entry: &Entry) -> Option<&StreamValue> {
 /// Snapshots of large slots, which are saved in several steps ([`SlowSave`]).
 impl SlotData {
     pub(crate) fn start_slow_save(&mut self, save: SlowSave) {
-        self.extras.get_or_insert_default().slow_save = Some(save);
+        self.extras.get_or_insert_default().slow_save = Some(Box::new(save));
     }
 
     /// Saves at least `count` more keys, if there are as many. Returns true if all are saved.
@@ -407,14 +383,18 @@ impl SlotData {
         self.table.find_mut(hash(key), key)
     }
 
-    pub(crate) fn defragment_extras(&mut self, mover: &mut Mover) {
-        let Some(extras) = &mut self.extras else { return };
-        let Extras { timed, streams, .. } = mover.boxed(extras);
-        for keys in [timed, streams] {
-            mover.tree(keys, keys.len(), |keys, is_sparse| {
-                keys.iter().any(|key| is_name_sparse(key, is_sparse))
-            });
+    /// Returns where to continue, if the budget was not enough.
+    pub(crate) fn defragment_extras(&mut self, from: Bookmark, mover: &mut Mover) -> Option<Bookmark> {
+        let Extras { side, timed, streams, .. } = mover.boxed(self.extras.as_mut()?);
+        if let Some(side) = side {
+            mover.boxed(side);
         }
+        let stopped_at = mover.value(from, |mover| timed.defragment(mover));
+        if stopped_at.is_none() {
+            let len = streams.len();
+            mover.tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));
+        }
+        stopped_at
     }
 }
 
@@ -422,6 +402,7 @@ impl SlotData {
 pub struct EntryMut<'a> {
     entry: &'a mut Entry,
     expires: &'a mut u32,
+    extras: &'a mut Option<Box<Extras>>,
 }
 
 impl<'a> EntryMut<'a> {
@@ -474,7 +455,7 @@ impl<'a> EntryMut<'a> {
         self.entry.object_mut()
     }
 
-    /// See [`Entry::collection_mut`].
+    /// See [`Entry::collection_mut`]. Hashes are changed with [`EntryMut::into_hash_mut`] instead.
     #[inline]
     pub fn into_collection_mut<T: TypedValue>(self) -> Option<RefMut<'a, T>> {
         self.entry.collection_mut()

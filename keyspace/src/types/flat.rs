@@ -182,7 +182,14 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
 impl<const PARTS: usize> Flat<PARTS> {
     /// Appends a record, or replaces the one with the same key. Returns `true` if it was appended.
     pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
-        let record = parts.map(Element::of);
+        self.insert_elements(parts.map(Element::of))
+    }
+
+    /// Like [`Flat::insert`].
+    ///
+    /// Requires: integers are passed as [`Element::Int`].
+    #[inline]
+    pub(super) fn insert_elements(&mut self, record: [Element<'_>; PARTS]) -> bool {
         let Some(range) = self.range_of(record[0]) else {
             self.push(record);
             return true;

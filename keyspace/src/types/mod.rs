@@ -2,6 +2,7 @@
 
 pub(crate) mod bytes;
 mod chunk;
+pub(crate) mod deadlines;
 pub mod flat;
 pub mod geo;
 pub mod hash;
@@ -11,6 +12,7 @@ mod limits;
 pub mod list;
 pub mod listpack;
 pub mod number;
+mod ordered;
 mod packed;
 mod pairs;
 mod random;

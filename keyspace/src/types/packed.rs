@@ -177,7 +177,7 @@ impl<'a> Block<'a> {
 
 /// Concatenates all slices in one block.
 fn join<const PARTS: usize>(head: &[&[u8]], parts: [&[u8]; PARTS], tail: &[u8]) -> ThinBytes {
-    let mut slices = [&[][..]; 8];
+    let mut slices = [&[][..]; 9];
     let all = head.iter().copied().chain(parts).chain([tail]);
     let count = slices.iter_mut().zip(all).map(|(slot, slice)| *slot = slice).count();
     ThinBytes::from_parts(&slices[..count])
@@ -185,7 +185,7 @@ fn join<const PARTS: usize>(head: &[&[u8]], parts: [&[u8]; PARTS], tail: &[u8]) 
 
 // ---- Records ---------------------------------------------------------------------------------------------
 
-/// Up to two lengths in LEB128.
+/// The lengths of a record's parts in LEB128.
 struct Lens {
     bytes: [u8; 20],
     used: usize,
@@ -327,14 +327,29 @@ impl<const PARTS: usize> Packed<PARTS> {
         found.is_none()
     }
 
-    /// Overwrites a record with one whose parts have the same lengths. `end` is the end of the record in its
+    /// Overwrites the last parts of a record with others of the same lengths. `end` is the end of the record in its
     /// block.
-    fn overwrite(&mut self, index: usize, end: usize, parts: [&[u8]; PARTS]) {
+    fn overwrite<const LAST: usize>(&mut self, index: usize, end: usize, parts: [&[u8]; LAST]) {
         let Some(block) = self.buckets.get_mut(index).as_deref_mut() else { return };
         let mut end = end;
         for part in parts.iter().rev() {
             block[end - part.len()..end].copy_from_slice(part);
             end -= part.len();
+        }
+    }
+
+    /// Overwrites the last bytes of a record, if it exists.
+    ///
+    /// Requires: they belong to its last part, which is not the key.
+    pub fn overwrite_end(&mut self, key: &[u8], bytes: &[u8]) {
+        if self.is_empty() {
+            return;
+        }
+        let hash = hash(key);
+        let index = self.index_of(hash);
+        let block = Block::of(self.bucket(index));
+        if let Some((found, _)) = block.find::<PARTS>(tag_of(hash), key) {
+            self.overwrite(index, block.before_records() + found.end, [bytes]);
         }
     }
 
@@ -372,21 +387,46 @@ impl<const PARTS: usize> Packed<PARTS> {
     /// Visits the records of the bucket at `cursor`, and returns the next cursor. A scan begins with cursor
     /// 0, and ends when 0 is returned. A record that exists from the first to the last call is visited
     /// exactly once, even if others are inserted and removed meanwhile.
-    pub fn scan(&self, cursor: u64, mut visit: impl FnMut([&[u8]; PARTS])) -> u64 {
+    pub fn scan(&self, cursor: u64, visit: impl FnMut([&[u8]; PARTS])) -> u64 {
+        let span = self.span(cursor);
+        self.scan_span(span, visit);
+        span.next_cursor()
+    }
+
+    /// Returns the positions from `cursor` to the end of its bucket.
+    pub fn span(&self, cursor: u64) -> Span {
+        let start = cursor & ((1 << POSITION_BITS) - 1);
+        let width = if self.is_empty() { 1 << POSITION_BITS } else { self.bucket_at(start).1 };
+        Span { start, end: (start & !(width - 1)) + width }
+    }
+
+    /// Visits the records in a span.
+    ///
+    /// Requires: it does not reach beyond [`Packed::span`].
+    pub fn scan_span(&self, Span { start, end }: Span, mut visit: impl FnMut([&[u8]; PARTS])) {
         if self.is_empty() {
-            return 0;
+            return;
         }
-        let cursor = cursor & ((1 << POSITION_BITS) - 1);
-        let index = self.index_of((cursor << (64 - POSITION_BITS)).reverse_bits());
-        let width = 1 << (POSITION_BITS - self.depth_of(index));
-        let begin = cursor & !(width - 1);
+        let (index, width) = self.bucket_at(start);
+        let position = |key| hash(key).reverse_bits() >> (64 - POSITION_BITS);
         for (_, _, parts) in Block::of(self.bucket(index)).iter::<PARTS>() {
             // After a merge, the cursor can be in the middle of a bucket.
-            if begin == cursor || hash(parts[0]).reverse_bits() >> (64 - POSITION_BITS) >= cursor {
+            if end - start == width || (start..end).contains(&position(parts[0])) {
                 visit(parts);
             }
         }
-        (begin + width) & ((1 << POSITION_BITS) - 1)
+    }
+
+    /// Returns the index of the bucket that contains a position, and the number of its positions.
+    fn bucket_at(&self, position: u64) -> (usize, u64) {
+        let index = self.index_of((position << (64 - POSITION_BITS)).reverse_bits());
+        (index, 1 << (POSITION_BITS - self.depth_of(index)))
+    }
+
+    /// Returns the records of the bucket to which a hash belongs.
+    pub fn bucket_records(&self, hash: u64) -> impl Iterator<Item = [&[u8]; PARTS]> {
+        let bucket = if self.is_empty() { &None } else { self.bucket(self.index_of(hash)) };
+        Block::of(bucket).iter::<PARTS>().map(|(_, _, parts)| parts)
     }
 
     /// Returns a random record. All records have the same probability.
@@ -410,6 +450,20 @@ impl<const PARTS: usize> Packed<PARTS> {
         }
         // With large records, nearly all buckets can be empty. Then select by index.
         self.iter().nth(rng.usize(..self.len.max(1)))
+    }
+}
+
+/// The positions that one step of a scan visits. Of two spans with the same start, the shorter one is less.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Span {
+    start: u64,
+    end: u64,
+}
+
+impl Span {
+    /// Returns the cursor of the next step, or 0 at the end.
+    pub fn next_cursor(self) -> u64 {
+        self.end & ((1 << POSITION_BITS) - 1)
     }
 }
 

@@ -74,9 +74,9 @@ fn hash(out: &mut Pieces<'_, '_>, key: &[u8], hash: &HashValue) {
     if !hash.expires() {
         return;
     }
-    for (field, _) in hash.iter() {
-        let field = field.to_vec();
-        if let Some(at_ms) = hash.expires_at(&field) {
+    for field in hash.fields() {
+        if let Some(at_ms) = field.expires_at_ms {
+            let field = field.name.to_text();
             command(out, &[b"HPEXPIREAT", key, at_ms.to_string().as_bytes(), b"FIELDS", b"1", &field]);
             out.pass_on();
         }

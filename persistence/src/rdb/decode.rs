@@ -327,13 +327,13 @@ impl<R: Read> Decoder<'_, R> {
         let mut hash = HashValue::for_loading(usize::try_from(count).unwrap_or(usize::MAX), self.limits);
         for _ in 0..count {
             let (field, value) = (self.input.string()?, self.input.string()?);
-            if !hash.set(&field, &value, self.limits) {
-                return self.corrupt("Duplicate hash fields detected");
-            }
-            match self.input.milliseconds()? {
-                -1 => {}
-                at_ms @ 0.. => drop(hash.expire_at(&field, at_ms)),
+            let is_new = match self.input.milliseconds()? {
+                -1 => hash.set(&field, &value, self.limits),
+                at_ms @ 0.. => hash.set_expiring(&field, &value, at_ms, self.limits),
                 _ => return self.corrupt("Hash field with an invalid expiry time"),
+            };
+            if !is_new {
+                return self.corrupt("Duplicate hash fields detected");
             }
         }
         Ok((count > 0).then_some(hash))
@@ -369,13 +369,11 @@ impl<R: Read> Decoder<'_, R> {
         let Some(at_ms) = at_ms.filter(|at_ms| *at_ms < EXPIRY_LIMIT_MS) else {
             return self.corrupt("Hash field with an invalid expiry time");
         };
-        if !hash.set(field, value, self.limits) {
-            return self.corrupt("Duplicate hash fields detected");
-        }
-        if at_ms > 0 {
-            hash.expire_at(field, at_ms as i64);
-        }
-        Ok(())
+        let is_new = match at_ms {
+            0 => hash.set(field, value, self.limits),
+            _ => hash.set_expiring(field, value, at_ms as i64, self.limits),
+        };
+        if is_new { Ok(()) } else { self.corrupt("Duplicate hash fields detected") }
     }
 
     fn hash_of_zipmap(&mut self) -> Result<HashValue, RdbError> {

@@ -3,7 +3,7 @@
 use keyspace::access::{LfuKnobs, lfu_counter, lru_idle_ms};
 use keyspace::listpack::{Element, Listpack};
 use keyspace::table::Item;
-use keyspace::types::hash::{HashEncoding, HashValue};
+use keyspace::types::hash::{Field, HashEncoding, HashValue};
 use keyspace::types::list::{ListEncoding, ListValue, Node};
 use keyspace::types::set::{SetEncoding, SetValue};
 use keyspace::types::zset::{ZSetEncoding, ZSetValue};
@@ -249,8 +249,7 @@ impl Encoder {
     /// Appends a hash in which each value is followed by its expire time, or by -1 if the field does not expire.
     fn timed_hash_of_valkey(&self, out: &mut Pieces<'_, '_>, hash: &HashValue) {
         put_len(out, hash.len() as u64);
-        for (field, value) in hash.iter() {
-            let at_ms = hash.expires_at(&field.to_text());
+        for Field { name: field, value, expires_at_ms: at_ms } in hash.fields() {
             self.element(out, field);
             self.element(out, value);
             out.extend_from_slice(&at_ms.unwrap_or(-1).to_le_bytes());
@@ -266,8 +265,7 @@ impl Encoder {
         let first_ms = fitted(first_ms);
         out.extend_from_slice(&first_ms.to_le_bytes());
         put_len(out, hash.len() as u64);
-        for (field, value) in hash.iter() {
-            let at_ms = hash.expires_at(&field.to_text());
+        for Field { name: field, value, expires_at_ms: at_ms } in hash.fields() {
             put_len(out, at_ms.map_or(0, |at_ms| (fitted(at_ms) - first_ms) as u64 + 1));
             self.element(out, field);
             self.element(out, value);

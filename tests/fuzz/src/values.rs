@@ -170,7 +170,7 @@ fn hash(mut hash: HashValue, rng: &mut fastrand::Rng, limits: &Limits) {
     let fields: Vec<Vec<u8>> = hash.iter().map(|(name, _)| name.to_vec()).collect();
     assert_eq!(fields.len(), hash.len());
     assert!(fields.iter().all(|name| hash.get(name).is_some()), "every field is found");
-    assert!(hash.random(rng).is_some());
+    assert!(hash.stored().random(rng).is_some());
     hash.set(b"a new field", b"value", limits);
     hash.set(&fields[0], &[b'v'; 100], limits);
     round_trip(&Value::Object(Object::Hash(hash.clone())), limits);

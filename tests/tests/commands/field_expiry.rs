@@ -1,6 +1,8 @@
 //! Expiration of hash fields. Redis 7.2 does not have it, so the tests follow the documentation of Redis
 //! 7.4.
 
+mod backlog;
+
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};

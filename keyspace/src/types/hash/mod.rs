@@ -4,24 +4,28 @@
 //! |---|---|---|
 //! | `listpack` | field, value, field, value … ([`Flat`]) | within the hash-max-listpack limits, unless they were exceeded before |
 //! | `hashtable` | a table of fields and values | otherwise |
-//! | `listpackex` | a `listpack`, and a separate table of expiries | if fields of a `listpack` have an expiry |
+//! | `listpackex` | field, value, expiry, field, value, expiry … | if fields of a `listpack` have an expiry |
 //!
-//! Fields can have an expiry ([`times`]). A hash without such fields is only a [`plain::PlainHash`]. This
-//! module does not read the clock: an expired field exists until it is removed. [`HashValue::overdue`]
-//! returns the expired fields.
+//! A hash is a [`PlainHash`], or a [`TimedHash`] as long as a field has an expiry. This module does not read the clock: an
+//! expired field is stored until it is removed, and the methods of [`HashValue`] treat it like any other. Commands read
+//! through [`HashValue::live`], which hides it.
 
+mod live;
 mod plain;
-mod times;
+mod timed;
+mod timed_flat;
+mod timed_table;
 
-pub use plain::Fields;
+pub use live::LiveFields;
 
 use super::{Corrupt, Limits};
 use crate::mover::Mover;
 use crate::types::bytes::PackBytes;
-use crate::types::flat::Flat;
+use crate::types::flat::{self, Flat};
 use crate::types::listpack::{Element, Listpack};
+use crate::types::packed;
 use plain::PlainHash;
-use times::Times;
+use timed::TimedHash;
 
 #[derive(Clone, Debug)]
 pub struct HashValue {
@@ -31,18 +35,12 @@ pub struct HashValue {
 #[derive(Clone, Debug)]
 enum Repr {
     Plain(PlainHash),
-    Timed(Box<Timed>),
+    /// **Invariant:** at least one field has an expiry.
+    Timed(Box<TimedHash>),
 }
 
-/// **Invariant:** every field in `times` exists, and there is at least one.
-#[derive(Clone, Default, Debug)]
-struct Timed {
-    fields: PlainHash,
-    times: Times,
-}
-
-/// The encoding, for the RDB format. The fields of a table are returned by [`HashValue::iter`], and their
-/// expiries by [`HashValue::expires_at`].
+/// The encoding, for the RDB format. The fields of a table are returned by [`HashValue::iter`], or with their
+/// expiries by [`HashValue::fields`].
 pub enum HashEncoding<'a> {
     Listpack(&'a Flat<2>),
     Table,
@@ -54,6 +52,48 @@ pub enum HashEncoding<'a> {
 
 /// A field and its value.
 pub type Pair<'a> = (Element<'a>, Element<'a>);
+
+/// A field with its value and its expiry.
+#[derive(Clone, Copy, Debug)]
+pub struct Field<'a> {
+    pub name: Element<'a>,
+    pub value: Element<'a>,
+    /// In milliseconds since the Unix epoch.
+    pub expires_at_ms: Option<i64>,
+}
+
+impl<'a> Field<'a> {
+    /// Like a key, a field still exists in the millisecond of its expiry.
+    #[inline]
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        self.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
+    }
+
+    fn pair(self) -> Pair<'a> {
+        (self.name, self.value)
+    }
+}
+
+/// An iterator over the fields and values of a hash.
+pub struct Pairs<'a>(PairsRepr<'a>);
+
+enum PairsRepr<'a> {
+    Flat(flat::Iter<'a, 2>),
+    Table(packed::Iter<'a, 2>),
+    Timed(Box<dyn Iterator<Item = Field<'a>> + 'a>),
+}
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = Pair<'a>;
+
+    fn next(&mut self) -> Option<Pair<'a>> {
+        match &mut self.0 {
+            PairsRepr::Flat(iter) => iter.next().map(Pair::from),
+            PairsRepr::Table(iter) => iter.next().map(|record| record.map(Element::Bytes).into()),
+            PairsRepr::Timed(iter) => iter.next().map(Field::pair),
+        }
+    }
+}
 
 impl Default for HashValue {
     fn default() -> Self {
@@ -94,211 +134,209 @@ impl HashValue {
         PlainHash::from_listpack(pack, limits).map(HashValue::plain)
     }
 
-    fn fields(&self) -> &PlainHash {
-        match &self.repr {
-            Repr::Plain(fields) => fields,
-            Repr::Timed(timed) => &timed.fields,
-        }
-    }
-
-    fn fields_mut(&mut self) -> &mut PlainHash {
-        match &mut self.repr {
-            Repr::Plain(fields) => fields,
-            Repr::Timed(timed) => &mut timed.fields,
-        }
-    }
-
-    fn times(&self) -> Option<&Times> {
-        match &self.repr {
-            Repr::Plain(_) => None,
-            Repr::Timed(timed) => Some(&timed.times),
-        }
-    }
-
     pub fn encoding(&self) -> HashEncoding<'_> {
-        match self.first_expiry_ms() {
-            Some(first_ms) => HashEncoding::Timed { first_ms },
-            None => self.fields().encoding(),
+        match &self.repr {
+            Repr::Plain(plain) => plain.encoding(),
+            Repr::Timed(timed) => {
+                HashEncoding::Timed { first_ms: timed.first_ms().expect("a field expires") }
+            }
         }
     }
 
     pub fn encoding_name(&self) -> &'static str {
-        match (&self.repr, self.fields().encoding_name()) {
-            (Repr::Timed(_), "listpack") => "listpackex",
-            (_, name) => name,
+        match &self.repr {
+            Repr::Plain(plain) => plain.encoding_name(),
+            Repr::Timed(timed) => timed.encoding_name(),
         }
     }
 
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
-        self.fields().len()
+        match &self.repr {
+            Repr::Plain(plain) => plain.len(),
+            Repr::Timed(timed) => timed.len(),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.fields().is_empty()
+        self.len() == 0
     }
 
     /// Returns the memory in use.
     pub fn memory_bytes(&self) -> usize {
-        self.fields().memory_bytes() + self.times().map_or(0, Times::memory_bytes)
+        match &self.repr {
+            Repr::Plain(plain) => plain.memory_bytes(),
+            Repr::Timed(timed) => timed.memory_bytes(),
+        }
     }
 
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
-        self.fields().free_effort() + self.times().map_or(0, Times::free_effort)
+        match &self.repr {
+            Repr::Plain(plain) => plain.free_effort(),
+            Repr::Timed(timed) => timed.free_effort(),
+        }
+    }
+
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        match &mut self.repr {
+            Repr::Plain(plain) => plain.defragment(mover),
+            Repr::Timed(timed) => mover.boxed(timed).defragment(mover),
+        }
     }
 }
 
-// ---- Fields ----------------------------------------------------------------------------------------------
+// ---- Reading ---------------------------------------------------------------------------------------------
 
 impl HashValue {
-    /// Sets several fields and removes their expiries. Returns how many were new.
-    pub fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(&mut self, fields: &[(F, V)], limits: &Limits) -> usize {
-        if self.expires() {
-            for (name, _) in fields {
-                self.persist(name.as_ref());
-            }
-        }
-        self.fields_mut().set_all(fields, limits)
+    /// Returns the fields that have not expired at a time.
+    #[inline]
+    pub fn live(&self, now_ms: i64) -> LiveFields<'_> {
+        LiveFields { hash: self, now_ms }
     }
 
-    /// Sets a field and removes its expiry. Returns `true` if it is new.
-    pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
-        self.persist(name);
-        self.fields_mut().set(name, value, limits)
+    /// Returns all fields, including those that have expired.
+    #[inline]
+    pub fn stored(&self) -> LiveFields<'_> {
+        self.live(i64::MIN)
     }
 
     /// Prefetches what the lookups of these fields will read.
     pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
-        self.fields().prefetch(names);
+        match &self.repr {
+            Repr::Plain(plain) => plain.prefetch(names),
+            Repr::Timed(timed) => timed.prefetch(names),
+        }
     }
 
-    /// Like [`HashValue::set`], but keeps the expiry.
-    pub fn update(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
-        self.fields_mut().set(name, value, limits)
-    }
-
+    #[inline]
     pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
-        self.fields().get(name)
+        self.stored().get(name)
     }
 
     pub fn contains(&self, name: &[u8]) -> bool {
-        self.fields().contains(name)
-    }
-
-    /// Removes a field. Returns `false` if it does not exist.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
-        self.persist(name);
-        self.fields_mut().remove(name)
-    }
-
-    pub fn iter(&self) -> Fields<'_> {
-        self.fields().iter()
-    }
-
-    /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
-    pub fn scan(&self, cursor: u64, visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
-        self.fields().scan(cursor, visit)
-    }
-
-    pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
-        self.fields().random(rng)
-    }
-
-    /// Returns `count` random fields, which can include duplicates.
-    pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
-        self.fields().random_with_repeats(count, rng)
-    }
-
-    /// Returns up to `count` different random fields.
-    pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
-        self.fields().random_distinct(count, rng)
-    }
-}
-
-// ---- Expiry ----------------------------------------------------------------------------------------------
-
-impl HashValue {
-    /// Whether any field has an expiry.
-    #[inline]
-    pub fn expires(&self) -> bool {
-        matches!(self.repr, Repr::Timed(_))
-    }
-
-    /// Returns the earliest expiry of a field, in milliseconds since the Unix epoch.
-    pub fn first_expiry_ms(&self) -> Option<i64> {
-        self.times().and_then(Times::first_ms)
+        self.get(name).is_some()
     }
 
     /// Returns the expiry of a field, in milliseconds since the Unix epoch.
     pub fn expires_at(&self, name: &[u8]) -> Option<i64> {
-        self.times()?.of(name)
+        self.timed()?.find(name)?.expires_at_ms
     }
 
-    /// Sets the expiry of a field, in milliseconds since the Unix epoch. Returns `false` if the field does
-    /// not exist.
-    pub fn expire_at(&mut self, name: &[u8], at_ms: i64) -> bool {
-        let exists = self.contains(name);
-        if exists {
-            self.set_time(name, at_ms);
+    pub fn iter(&self) -> Pairs<'_> {
+        self.stored().iter()
+    }
+
+    /// Like [`HashValue::iter`], with the expiries.
+    pub fn fields(&self) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+        match self.timed() {
+            Some(timed) => timed.live(i64::MIN),
+            None => Box::new(self.iter().map(|(name, value)| Field { name, value, expires_at_ms: None })),
         }
-        exists
     }
 
-    /// Sets a field and its expiry. Returns `true` if it is new.
+    #[inline]
+    fn timed(&self) -> Option<&TimedHash> {
+        match &self.repr {
+            Repr::Plain(_) => None,
+            Repr::Timed(timed) => Some(timed),
+        }
+    }
+
+    /// Whether any field has an expiry.
+    #[inline]
+    pub fn expires(&self) -> bool {
+        self.timed().is_some()
+    }
+
+    /// Returns the earliest expiry of a field, in milliseconds since the Unix epoch.
+    #[inline]
+    pub fn first_expiry_ms(&self) -> Option<i64> {
+        self.timed()?.first_ms()
+    }
+
+    /// Returns the number of expired fields.
+    #[inline]
+    pub fn overdue_len(&self, now_ms: i64) -> usize {
+        self.timed().map_or(0, |timed| timed.overdue_len(now_ms))
+    }
+
+    /// Returns the names of up to `most` expired fields, beginning with the earliest expiry.
+    pub fn overdue(&self, now_ms: i64, most: usize) -> Vec<Box<[u8]>> {
+        self.timed().map_or(Vec::new(), |timed| timed.overdue(now_ms, most))
+    }
+}
+
+// ---- Changes ---------------------------------------------------------------------------------------------
+
+impl HashValue {
+    /// Sets several fields and removes their expiries. Returns how many were new.
+    pub fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(&mut self, fields: &[(F, V)], limits: &Limits) -> usize {
+        if let Repr::Plain(plain) = &mut self.repr {
+            return plain.set_all(fields, limits);
+        }
+        self.change_timed(|timed| {
+            timed.expect(fields.len(), limits);
+            fields
+                .iter()
+                .filter(|(name, value)| timed.set(name.as_ref(), value.as_ref(), None, limits))
+                .count()
+        })
+    }
+
+    /// Sets a field and removes its expiry. Returns `true` if it is new.
+    pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
+        match &mut self.repr {
+            Repr::Plain(plain) => plain.set(name, value, limits),
+            Repr::Timed(_) => self.change_timed(|timed| timed.set(name, value, None, limits)),
+        }
+    }
+
+    /// Like [`HashValue::set`], but keeps the expiry.
+    pub fn update(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
+        match self.expires_at(name) {
+            Some(at_ms) => self.set_expiring(name, value, at_ms, limits),
+            None => self.set(name, value, limits),
+        }
+    }
+
+    /// Sets a field and its expiry, in milliseconds since the Unix epoch. Returns `true` if it is new.
     pub fn set_expiring(&mut self, name: &[u8], value: &[u8], at_ms: i64, limits: &Limits) -> bool {
-        let is_new = self.update(name, value, limits);
-        self.set_time(name, at_ms);
-        is_new
+        self.change_timed(|timed| timed.set(name, value, Some(at_ms), limits))
     }
 
-    /// Requires: the field exists.
-    fn set_time(&mut self, name: &[u8], at_ms: i64) {
-        if let Repr::Plain(fields) = &mut self.repr {
-            let fields = std::mem::take(fields);
-            self.repr = Repr::Timed(Box::new(Timed { fields, times: Times::default() }));
-        }
-        if let Repr::Timed(timed) = &mut self.repr {
-            timed.times.set(name, at_ms);
-        }
+    /// Sets the expiry of a field. Returns `false` if the field does not exist.
+    pub fn expire_at(&mut self, name: &[u8], at_ms: i64) -> bool {
+        (self.expires() || self.contains(name))
+            && self.change_timed(|timed| timed.set_expiry(name, Some(at_ms))).is_some()
     }
 
     /// Removes the expiry of a field. Returns `false` if it had none.
     pub fn persist(&mut self, name: &[u8]) -> bool {
-        let Repr::Timed(timed) = &mut self.repr else { return false };
-        let did_expire = timed.times.remove(name);
-        if timed.times.is_empty() {
-            self.repr = Repr::Plain(std::mem::take(&mut timed.fields));
-        }
-        did_expire
+        self.expires() && self.change_timed(|timed| timed.set_expiry(name, None)).flatten().is_some()
     }
 
-    /// Returns up to `most` expired fields, beginning with the earliest expiry. Like a key, a field still
-    /// exists in the millisecond of its expiry.
-    pub fn overdue(&self, now_ms: i64, most: usize) -> Vec<Box<[u8]>> {
-        self.times().map_or(Vec::new(), |times| times.before(now_ms, most))
-    }
-
-    /// Returns a copy of the hash without expired fields.
-    pub fn without_overdue(&self, now_ms: i64) -> HashValue {
-        let mut rest = self.clone();
-        for name in self.overdue(now_ms, usize::MAX) {
-            rest.remove(&name);
-        }
-        rest
-    }
-}
-
-impl HashValue {
-    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+    /// Removes a field. Returns `false` if it does not exist.
+    pub fn remove(&mut self, name: &[u8]) -> bool {
         match &mut self.repr {
-            Repr::Plain(fields) => fields.defragment(mover),
-            Repr::Timed(timed) => {
-                let Timed { fields, times } = mover.boxed(timed);
-                fields.defragment(mover);
-                times.defragment(mover);
-            }
+            Repr::Plain(plain) => plain.remove(name),
+            Repr::Timed(_) => self.change_timed(|timed| timed.remove(name)),
         }
+    }
+
+    /// Makes a change that can add the first expiry, or remove the last one.
+    #[inline(never)]
+    fn change_timed<R>(&mut self, change: impl FnOnce(&mut TimedHash) -> R) -> R {
+        let mut timed = match std::mem::take(self).repr {
+            Repr::Plain(plain) => Box::new(TimedHash::of(plain)),
+            Repr::Timed(timed) => timed,
+        };
+        let result = change(&mut timed);
+        self.repr = match timed.first_ms() {
+            Some(_) => Repr::Timed(timed),
+            None => Repr::Plain(timed.take_plain()),
+        };
+        result
     }
 }
 

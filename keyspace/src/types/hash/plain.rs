@@ -1,30 +1,25 @@
 //! Hashes without expiring fields.
 
-use super::{HashEncoding, Pair};
+use super::{HashEncoding, Pair, Pairs, PairsRepr};
 use crate::mover::Mover;
 use crate::types::bytes::PackBytes;
-use crate::types::flat::{self, Flat};
+use crate::types::flat::Flat;
 use crate::types::listpack::{Element, Listpack};
-use crate::types::packed::{self, Builder, Packed};
+use crate::types::packed::{Builder, Packed};
 use crate::types::pairs::check_unique;
 use crate::types::random::{Selection, distinct_indices};
 use crate::types::{Corrupt, Limits};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
-pub struct PlainHash {
-    repr: Repr,
-}
-
-#[derive(Clone, Debug)]
-enum Repr {
+pub enum PlainHash {
     Flat(Flat<2>),
     Table(Box<Packed<2>>),
 }
 
 impl Default for PlainHash {
     fn default() -> Self {
-        PlainHash { repr: Repr::Flat(Flat::default()) }
+        PlainHash::Flat(Flat::default())
     }
 }
 
@@ -34,47 +29,40 @@ impl PlainHash {
     }
 
     pub fn encoding(&self) -> HashEncoding<'_> {
-        match &self.repr {
-            Repr::Flat(flat) => HashEncoding::Listpack(flat),
-            Repr::Table(_) => HashEncoding::Table,
+        match self {
+            PlainHash::Flat(flat) => HashEncoding::Listpack(flat),
+            PlainHash::Table(_) => HashEncoding::Table,
         }
     }
 
     pub fn encoding_name(&self) -> &'static str {
-        match self.repr {
-            Repr::Flat(_) => "listpack",
-            Repr::Table(_) => "hashtable",
+        match self {
+            PlainHash::Flat(_) => "listpack",
+            PlainHash::Table(_) => "hashtable",
         }
     }
 
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
-        match &self.repr {
-            Repr::Flat(flat) => flat.len(),
-            Repr::Table(table) => table.len(),
-        }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        match &self.repr {
-            Repr::Flat(flat) => flat.is_empty(),
-            Repr::Table(table) => table.is_empty(),
+        match self {
+            PlainHash::Flat(flat) => flat.len(),
+            PlainHash::Table(table) => table.len(),
         }
     }
 
     /// Returns the memory in use.
     pub fn memory_bytes(&self) -> usize {
-        match &self.repr {
-            Repr::Flat(flat) => flat.capacity(),
-            Repr::Table(table) => table.memory_bytes(),
+        match self {
+            PlainHash::Flat(flat) => flat.capacity(),
+            PlainHash::Table(table) => table.memory_bytes(),
         }
     }
 
     /// Returns the number of allocations.
     pub fn free_effort(&self) -> usize {
-        match &self.repr {
-            Repr::Flat(_) => 1,
-            Repr::Table(table) => table.block_count(),
+        match self {
+            PlainHash::Flat(_) => 1,
+            PlainHash::Table(table) => table.block_count(),
         }
     }
 }
@@ -83,14 +71,14 @@ impl PlainHash {
 
 impl PlainHash {
     pub fn pack(&self) -> Option<&PackBytes> {
-        match &self.repr {
-            Repr::Flat(flat) => Some(flat.pack_bytes()),
-            Repr::Table(_) => None,
+        match self {
+            PlainHash::Flat(flat) => Some(flat.pack_bytes()),
+            PlainHash::Table(_) => None,
         }
     }
 
     pub fn from_pack(bytes: PackBytes) -> Self {
-        PlainHash { repr: Repr::Flat(Flat::from_valid(bytes)) }
+        PlainHash::Flat(Flat::from_valid(bytes))
     }
 
     /// Creates an empty hash for `len` fields from an RDB file.
@@ -104,7 +92,7 @@ impl PlainHash {
     /// listpack is an error.
     pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 2)?;
-        let mut hash = PlainHash { repr: Repr::Flat(Flat::from_listpack(&pack)) };
+        let mut hash = PlainHash::Flat(Flat::from_listpack(&pack));
         hash.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
         Ok(hash)
     }
@@ -114,14 +102,14 @@ impl PlainHash {
 
 impl PlainHash {
     fn convert_if(&mut self, is_too_large: impl FnOnce(&Flat<2>) -> bool) {
-        let Repr::Flat(flat) = &self.repr else { return };
+        let PlainHash::Flat(flat) = self else { return };
         if is_too_large(flat) {
             let mut table = Builder::default();
             for [name, value] in flat.iter() {
                 let (mut name_text, mut value_text) = (itoa::Buffer::new(), itoa::Buffer::new());
                 table.push([name.text(&mut name_text), value.text(&mut value_text)]);
             }
-            self.repr = Repr::Table(Box::new(table.build()));
+            *self = PlainHash::Table(Box::new(table.build()));
         }
     }
 
@@ -154,54 +142,50 @@ impl PlainHash {
         self.convert_if(|flat| {
             longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
         });
-        let is_new = match &mut self.repr {
-            Repr::Flat(flat) => flat.insert([name, value]),
-            Repr::Table(table) => return table.insert([name, value]),
+        let is_new = match self {
+            PlainHash::Flat(flat) => flat.insert([name, value]),
+            PlainHash::Table(table) => return table.insert([name, value]),
         };
         self.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
         is_new
     }
 
     pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
-        match &self.repr {
-            Repr::Flat(flat) => flat.find(name).map(|[_, value]| value),
-            Repr::Table(table) => table.find(name).map(|[_, value]| Element::Bytes(value)),
+        match self {
+            PlainHash::Flat(flat) => flat.find(name).map(|[_, value]| value),
+            PlainHash::Table(table) => table.find(name).map(|[_, value]| Element::Bytes(value)),
         }
     }
 
-    pub fn contains(&self, name: &[u8]) -> bool {
-        self.get(name).is_some()
-    }
-
     pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
-        if let Repr::Table(table) = &self.repr {
+        if let PlainHash::Table(table) = self {
             table.prefetch(names.map(crate::hash::hash));
         }
     }
 
     /// Removes a field. Returns `false` if it does not exist.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        match &mut self.repr {
-            Repr::Flat(flat) => flat.remove(name),
-            Repr::Table(table) => table.remove(name),
+        match self {
+            PlainHash::Flat(flat) => flat.remove(name),
+            PlainHash::Table(table) => table.remove(name),
         }
     }
 
-    pub fn iter(&self) -> Fields<'_> {
-        Fields(match &self.repr {
-            Repr::Flat(flat) => FieldsRepr::Flat(flat.iter()),
-            Repr::Table(table) => FieldsRepr::Table(table.iter()),
+    pub fn iter(&self) -> Pairs<'_> {
+        Pairs(match self {
+            PlainHash::Flat(flat) => PairsRepr::Flat(flat.iter()),
+            PlainHash::Table(table) => PairsRepr::Table(table.iter()),
         })
     }
 
     /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
     pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
-        match &self.repr {
-            Repr::Flat(flat) => {
+        match self {
+            PlainHash::Flat(flat) => {
                 flat.iter().for_each(|[name, value]| visit(name, value));
                 0
             }
-            Repr::Table(table) => {
+            PlainHash::Table(table) => {
                 table.scan(cursor, |[name, value]| visit(Element::Bytes(name), Element::Bytes(value)))
             }
         }
@@ -212,27 +196,27 @@ impl PlainHash {
 
 impl PlainHash {
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
-        match &self.repr {
-            Repr::Flat(flat) => flat.random(rng).map(Pair::from),
-            Repr::Table(table) => table.random(rng).map(pair),
+        match self {
+            PlainHash::Flat(flat) => flat.random(rng).map(Pair::from),
+            PlainHash::Table(table) => table.random(rng).map(pair),
         }
     }
 
     /// Returns `count` random fields, which can include duplicates.
     pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
-        match &self.repr {
-            Repr::Flat(flat) => {
+        match self {
+            PlainHash::Flat(flat) => {
                 let pairs: Vec<_> = flat.iter().map(Pair::from).collect();
                 (0..count).filter_map(|_| rng.choice(&pairs).copied()).collect()
             }
-            Repr::Table(_) => (0..count).filter_map(|_| self.random(rng)).collect(),
+            PlainHash::Table(_) => (0..count).filter_map(|_| self.random(rng)).collect(),
         }
     }
 
     /// Returns up to `count` different random fields.
     pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
-        let table = match &self.repr {
-            Repr::Flat(flat) => {
+        let table = match self {
+            PlainHash::Flat(flat) => {
                 let chosen = distinct_indices(flat.len(), count, rng);
                 let mut chosen = chosen.into_iter().peekable();
                 let pairs = flat.iter().map(Pair::from).enumerate();
@@ -241,7 +225,7 @@ impl PlainHash {
                     .map(|(_, pair)| pair)
                     .collect();
             }
-            Repr::Table(table) => table,
+            PlainHash::Table(table) => table,
         };
         if count >= table.len() / 4 {
             let mut selection = Selection::new(table.len(), count);
@@ -256,35 +240,15 @@ impl PlainHash {
     }
 }
 
-/// An iterator over the fields and values of a hash.
-pub struct Fields<'a>(FieldsRepr<'a>);
-
-enum FieldsRepr<'a> {
-    Flat(flat::Iter<'a, 2>),
-    Table(packed::Iter<'a, 2>),
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = Pair<'a>;
-
-    fn next(&mut self) -> Option<Pair<'a>> {
-        match &mut self.0 {
-            FieldsRepr::Flat(iter) => iter.next().map(Pair::from),
-            FieldsRepr::Table(iter) => iter.next().map(pair),
-        }
-    }
-}
-
 fn pair<'a>([name, value]: [&'a [u8]; 2]) -> Pair<'a> {
     (Element::Bytes(name), Element::Bytes(value))
 }
 
 impl PlainHash {
     pub(crate) fn defragment(&mut self, mover: &mut Mover) {
-        match &mut self.repr {
-            // The expiry times can need more steps.
-            Repr::Flat(flat) => mover.once(|mover| flat.defragment(mover)),
-            Repr::Table(table) => mover.boxed(table).defragment(mover),
+        match self {
+            PlainHash::Flat(flat) => flat.defragment(mover),
+            PlainHash::Table(table) => mover.boxed(table).defragment(mover),
         }
     }
 }

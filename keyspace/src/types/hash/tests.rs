@@ -59,9 +59,9 @@ proptest! {
                 prop_assert!(hash.get(name).is_some_and(|held| held.is(value)));
             }
             prop_assert!(!hash.contains(b"missing"));
-            prop_assert_eq!(hash.random(&mut rng).is_some(), !model.is_empty());
+            prop_assert_eq!(hash.stored().random(&mut rng).is_some(), !model.is_empty());
             for count in [0, 1, 3, 100] {
-                let drawn = hash.random_distinct(count, &mut rng);
+                let drawn = hash.stored().random_distinct(count, &mut rng);
                 let names: Model<_, _> = drawn.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
                 prop_assert_eq!(names.len(), count.min(model.len()));
                 prop_assert!(names.iter().all(|(name, value)| model.get(name) == Some(value)));
@@ -69,7 +69,7 @@ proptest! {
             let mut scanned = Model::new();
             let mut cursor = 0;
             loop {
-                cursor = hash.scan(cursor, |name, value| {
+                cursor = hash.stored().scan(cursor, |name, value| {
                     scanned.insert(name.to_vec(), value.to_vec());
                 });
                 if cursor == 0 {
@@ -138,9 +138,34 @@ fn memory_bytes_follows_changes() {
     assert!(hash.memory_bytes() < full / 100, "{} of {full}", hash.memory_bytes());
 }
 
+/// Checks that all ways to read agree, and returns the fields.
+fn check_live(live: LiveFields<'_>) -> Model<Vec<u8>, Vec<u8>> {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let owned = |(name, value): Pair<'_>| (name.to_vec(), value.to_vec());
+    let all: Model<_, _> = live.iter().map(owned).collect();
+    assert_eq!((live.len(), live.iter().count()), (all.len(), all.len()));
+    assert!(all.iter().all(|(name, value)| live.get(name).is_some_and(|held| held.is(value))));
+    let (mut scanned, mut cursor) = (Vec::new(), None);
+    while cursor != Some(0) {
+        cursor = Some(live.scan(cursor.unwrap_or(0), |name, value| scanned.push(owned((name, value)))));
+    }
+    scanned.sort();
+    assert!(scanned.into_iter().eq(all.clone()));
+    for count in [1, 20, usize::MAX] {
+        let drawn: Model<_, _> = live.random_distinct(count, &mut rng).into_iter().map(owned).collect();
+        assert_eq!(drawn.len(), count.min(all.len()));
+        assert!(drawn.keys().all(|name| all.contains_key(name)));
+    }
+    let drawn = live.random_with_repeats(50, &mut rng);
+    assert_eq!(drawn.len(), if all.is_empty() { 0 } else { 50 });
+    assert!(drawn.iter().all(|(name, _)| all.contains_key(&name.to_vec())));
+    all
+}
+
 #[derive(Clone, Debug)]
 enum TimedOp {
     Set(Vec<u8>, Vec<u8>),
+    SetExpiring(Vec<u8>, Vec<u8>, i64),
     Update(Vec<u8>, Vec<u8>),
     Remove(Vec<u8>),
     ExpireAt(Vec<u8>, i64),
@@ -153,6 +178,7 @@ fn timed_op() -> impl Strategy<Value = TimedOp> {
     prop_oneof![
         3 => (text(), text()).prop_map(|(name, value)| TimedOp::Set(name, value)),
         2 => (text(), text()).prop_map(|(name, value)| TimedOp::Update(name, value)),
+        3 => (text(), text(), 0..100i64).prop_map(|(name, value, at_ms)| TimedOp::SetExpiring(name, value, at_ms)),
         2 => text().prop_map(TimedOp::Remove),
         6 => (text(), 0..100i64).prop_map(|(name, at_ms)| TimedOp::ExpireAt(name, at_ms)),
         2 => text().prop_map(TimedOp::Persist),
@@ -173,6 +199,10 @@ proptest! {
                     let is_new = model.insert(name.clone(), (value.clone(), None)).is_none();
                     prop_assert_eq!(hash.set(&name, &value, &limits), is_new);
                 }
+                TimedOp::SetExpiring(name, value, at_ms) => {
+                    let is_new = model.insert(name.clone(), (value.clone(), Some(at_ms))).is_none();
+                    prop_assert_eq!(hash.set_expiring(&name, &value, at_ms, &limits), is_new);
+                }
                 TimedOp::Update(name, value) => {
                     let time = model.get(&name).and_then(|(_, time)| *time);
                     let is_new = model.insert(name.clone(), (value.clone(), time)).is_none();
@@ -188,7 +218,7 @@ proptest! {
                     prop_assert_eq!(hash.persist(&name), held.is_some());
                 }
                 TimedOp::Pass(now_ms) => {
-                    let rest = hash.without_overdue(now_ms);
+                    let rest = check_live(hash.live(now_ms));
                     let overdue = hash.overdue(now_ms, usize::MAX);
                     prop_assert!(hash.overdue(now_ms, 1).len() == overdue.len().min(1));
                     let before = model.len();
@@ -197,7 +227,7 @@ proptest! {
                     for name in overdue {
                         prop_assert!(hash.remove(&name));
                     }
-                    prop_assert_eq!(contents(&rest), contents(&hash));
+                    prop_assert_eq!(rest, contents(&hash));
                 }
             }
             let plain: Model<_, _> = model.iter().map(|(name, (value, _))| (name.clone(), value.clone())).collect();
@@ -215,4 +245,63 @@ proptest! {
 #[test]
 fn expiring_fields_do_not_enlarge_other_hashes() {
     assert_eq!(size_of::<HashValue>(), size_of::<plain::PlainHash>());
+}
+
+/// Returns a hash in which the field `n` expires at `n / 2`, and every hundredth does not expire.
+fn large_timed(len: i64, name_len: usize) -> HashValue {
+    let (mut hash, limits) = (HashValue::new(), Limits::default());
+    for n in 0..len {
+        let name = format!("{n:0name_len$}");
+        hash.set(name.as_bytes(), b"twelve bytes", &limits);
+        if n % 100 != 0 {
+            hash.expire_at(name.as_bytes(), n / 2);
+        }
+    }
+    hash
+}
+
+#[test]
+fn a_large_hash_hides_any_number_of_expired_fields() {
+    let hash = large_timed(5_000, 1);
+    for (now_ms, len) in [(0, 5_000), (1_000, 3_020), (2_450, 149), (9_999, 50)] {
+        assert_eq!(check_live(hash.live(now_ms)).len(), len);
+    }
+    assert_eq!(hash.overdue(1_000, 1), [b"1".to_vec().into()]);
+}
+
+#[test]
+fn fields_with_the_same_deadline_are_told_apart() {
+    let mut seen = std::collections::HashMap::new();
+    let twins =
+        (0..).find_map(|n: u32| Some([seen.insert(crate::hash::hash(&n.to_le_bytes()) as u32, n)?, n]));
+    let twins = twins.unwrap().map(u32::to_le_bytes);
+    let mut hash = large_timed(1_000, 1);
+    twins.iter().for_each(|name| assert!(hash.set_expiring(name, b"", 5_000, &Limits::default())));
+    assert_eq!(check_live(hash.live(5_000)).len(), 12);
+    let drawn = hash.live(5_000).random_with_repeats(500, &mut fastrand::Rng::with_seed(2));
+    assert!(twins.iter().all(|twin| drawn.iter().any(|(name, _)| name.is(twin))));
+    assert!(hash.remove(&twins[0]));
+    assert_eq!(hash.overdue(5_001, usize::MAX).last().map(|name| &**name), Some(&twins[1][..]));
+}
+
+#[test]
+fn a_scan_visits_each_field_once_while_expiries_come_and_go() {
+    let (mut hash, mut rng) = (large_timed(2_000, 1), fastrand::Rng::with_seed(9));
+    let (mut seen, mut cursor, mut steps) = (std::collections::BTreeSet::new(), None, 0);
+    while cursor != Some(0) {
+        cursor = Some(hash.stored().scan(cursor.unwrap_or(0), |name, _| assert!(seen.insert(name.to_vec()))));
+        steps += 1;
+        for name in (0..200).map(|_| rng.u32(..2_000).to_string().into_bytes()) {
+            let _ = if steps % 60 < 30 { hash.persist(&name) } else { hash.expire_at(&name, 7) };
+        }
+    }
+    assert_eq!(seen.len(), 2_000);
+}
+
+#[test]
+fn the_memory_of_an_expiry_does_not_depend_on_its_field() {
+    for name_len in [8, 60] {
+        let per_field = large_timed(2_000, name_len).memory_bytes() / 2_000;
+        assert!(per_field <= name_len * 5 / 4 + 12 + 42, "{per_field} bytes with names of {name_len}");
+    }
 }

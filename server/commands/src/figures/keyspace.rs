@@ -2,6 +2,7 @@
 
 use super::{Reader, Source};
 use ::keyspace::Db;
+use node::config::Identity;
 
 /// Metrics name this many databases even if they are empty, as redis_exporter does.
 const EMPTY_DATABASES_MAX: usize = 16;
@@ -31,6 +32,8 @@ figures! {
         /// An estimate of the average time that keys with an expiry have left.
         avg_ttl: i64 = if expires > 0 { source.server.stats.expiry.average_ttl_ms(table.index()) } else { 0 }
             => gauge("redis_db_avg_ttl_seconds").divided_by(1e3);
+        /// Hashes with fields that expire, under the name that Valkey uses.
+        keys_with_volatile_items: Option<usize> = (source.server.settings().identity == Identity::Valkey).then(|| table.timed());
         /// Hashes with fields that expire, if there are any.
         subexpiry: Option<usize> = Some(table.timed()).filter(|&hashes| hashes > 0);
     }

@@ -5,6 +5,7 @@ use super::values::Decimal;
 use crate::keys::migrate;
 use node::acl::log::Reason;
 use node::client::subscriptions::SubscriptionKind;
+use node::config::Identity;
 use node::os::clock;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -18,6 +19,8 @@ figures! {
         let (expiry, tracking) = (stats.expiry.totals(), data.tracking().summary());
         let (exceeded_total_micros, exceeded_micros) = data.eviction().exceeded_micros();
         let defrag = data.defrag().figures();
+        let fields = stats.expiry.expired_fields();
+        let is_valkey = server.settings().identity == Identity::Valkey;
         let is_threaded = server.gate.threads() > 1;
     } {
         /// Connections that were accepted.
@@ -45,8 +48,12 @@ figures! {
         sync_partial_ok: u64 = stats.sync_partial_ok.load(Relaxed) => gauge("redis_replica_partial_resync_accepted");
         /// Partial resyncs that were refused.
         sync_partial_err: u64 = stats.sync_partial_err.load(Relaxed) => gauge("redis_replica_partial_resync_denied");
+        /// Hash fields that have expired, under the name that Redis uses.
+        expired_subkeys: Option<u64> = (!is_valkey).then_some(fields) => counter("redis_expired_subkeys_total");
         /// Keys that have expired.
         expired_keys: u64 = stats.sum(|t| &t.expired) => counter("redis_expired_keys_total");
+        /// Hash fields that have expired, under the name that Valkey uses.
+        expired_fields: Option<u64> = is_valkey.then_some(fields) => counter("redis_expired_fields_total");
         /// An estimate of the percentage of keys that have expired and still use memory.
         expired_stale_perc: Decimal<2> = Decimal(expiry.stale_share * 100.0) => gauge("redis_expired_stale_percentage");
         /// Expire cycles that ended because their time was used up.

@@ -44,9 +44,9 @@ impl Portable {
         let (value, mut field_expiry) = (entry.value(), BTreeMap::<_, Vec<_>>::new());
         let payload = match value.object() {
             Some(Object::Hash(hash)) if hash.expires() => {
-                for field in hash.iter().map(|(field, _)| field.to_vec()) {
-                    if let Some(at_ms) = hash.expires_at(&field) {
-                        field_expiry.entry(at_ms).or_default().push(field);
+                for field in hash.fields() {
+                    if let Some(at_ms) = field.expires_at_ms {
+                        field_expiry.entry(at_ms).or_default().push(field.name.to_vec());
                     }
                 }
                 rdb::dump_fields(hash, compress)

@@ -175,13 +175,16 @@ impl<'a> Pattern<'a> {
         };
         let key = [*before, element, *after].concat();
         let mut buffer = itoa::Buffer::new();
+        let now_ms = cx.keys.hides_before_ms();
         let value: Option<Vec<u8>> = match (cx.keys.get(&key).map(Entry::value), field) {
             (Some(ValueRef::Bytes(bytes)), None) => Some(bytes.to_vec()),
             (Some(ValueRef::Int(n)), None) => Some(buffer.format(n).as_bytes().to_vec()),
             (Some(ValueRef::Object(object)), None) => object.as_string().map(Cow::into_owned),
             (Some(ValueRef::Object(object)), Some(field)) => {
                 let hash = object.typed::<HashValue>();
-                hash.and_then(|hash| hash.get(field).map(|value| value.text(&mut buffer).to_vec()))
+                hash.and_then(|hash| {
+                    hash.live(now_ms).get(field).map(|value| value.text(&mut buffer).to_vec())
+                })
             }
             _ => None,
         };

@@ -5,15 +5,16 @@ use crate::common::{
     Draw, ScanOptions, ScanTarget, element, random_rounds, reply_empty_scan, reply_scan, scan_cursor,
 };
 use keyspace::listpack::Element;
-use keyspace::types::hash::HashValue;
+use keyspace::types::hash::{HashValue, LiveFields};
 use keyspace::types::number::LongDouble;
+use node::data::keys::VisibleHash;
 use protocol::Reply;
 
 fn set_fields(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<usize, ReplyError> {
     let key = args.key()?;
     let pairs = args.pairs().ok_or_else(|| ReplyError::arity(cx.name()))?;
     let limits = &cx.settings.limits;
-    let mut hash = cx.keys.get_or_create::<HashValue>(key)?;
+    let mut hash = cx.keys.get_or_create_hash(key, pairs.clone().map(|(field, _)| field))?;
     let mut only = pairs.clone();
     let added = match (only.len(), only.next()) {
         (1, Some((field, value))) => usize::from(hash.set(field, value, limits)),
@@ -38,7 +39,7 @@ fn hmset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn hsetnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, field, value) = (args.key()?, args.bytes()?, args.bytes()?);
-    let mut hash = cx.keys.get_or_create::<HashValue>(key)?;
+    let mut hash = cx.keys.get_or_create_hash(key, [field])?;
     if hash.contains(field) {
         cx.reply.integer(0);
         return Ok(());
@@ -52,7 +53,7 @@ fn hsetnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Replies with the value of one field, or null. Returns whether the field exists.
 #[inline]
-pub(super) fn reply_field(reply: &mut Reply<'_>, hash: Option<&HashValue>, field: &[u8]) -> bool {
+pub(super) fn reply_field(reply: &mut Reply<'_>, hash: Option<LiveFields<'_>>, field: &[u8]) -> bool {
     let value = hash.and_then(|hash| hash.get(field));
     match value {
         Some(value) => element(reply, value),
@@ -64,26 +65,26 @@ pub(super) fn reply_field(reply: &mut Reply<'_>, hash: Option<&HashValue>, field
 fn hget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, field) = (args.key()?, args.bytes()?);
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    reply_field(reply, keys.typed::<HashValue>(key)?.as_deref(), field);
+    reply_field(reply, keys.hash(key)?.as_ref().map(VisibleHash::fields), field);
     Ok(())
 }
 
 fn hmget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let hash = keys.typed::<HashValue>(key)?;
+    let hash = keys.hash(key)?;
     reply.array(args.left());
     for field in args.rest() {
-        reply_field(reply, hash.as_deref(), field);
+        reply_field(reply, hash.as_ref().map(VisibleHash::fields), field);
     }
     Ok(())
 }
 
 fn hgetall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let hash = keys.typed::<HashValue>(args.key()?)?;
-    reply.map(hash.as_ref().map_or(0, |hash| hash.len()));
-    for (field, value) in hash.iter().flat_map(|hash| hash.iter()) {
+    let hash = keys.hash(args.key()?)?;
+    reply.map(hash.as_ref().map_or(0, |hash| hash.fields().len()));
+    for (field, value) in hash.iter().flat_map(|hash| hash.fields().iter()) {
         element(reply, field);
         element(reply, value);
     }
@@ -96,9 +97,9 @@ fn reply_each(
     part: impl for<'e> Fn((Element<'e>, Element<'e>)) -> Element<'e>,
 ) -> HandlerResult {
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let hash = keys.typed::<HashValue>(args.key()?)?;
-    reply.array(hash.as_ref().map_or(0, |hash| hash.len()));
-    hash.iter().flat_map(|hash| hash.iter()).for_each(|pair| element(reply, part(pair)));
+    let hash = keys.hash(args.key()?)?;
+    reply.array(hash.as_ref().map_or(0, |hash| hash.fields().len()));
+    hash.iter().flat_map(|hash| hash.fields().iter()).for_each(|pair| element(reply, part(pair)));
     Ok(())
 }
 
@@ -111,21 +112,21 @@ fn hvals(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn hlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let len = cx.keys.typed::<HashValue>(args.key()?)?.map_or(0, |hash| hash.len());
+    let len = cx.keys.hash(args.key()?)?.map_or(0, |hash| hash.fields().len());
     cx.reply.integer(len as i64);
     Ok(())
 }
 
 fn hexists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, field) = (args.key()?, args.bytes()?);
-    let found = cx.keys.typed::<HashValue>(key)?.is_some_and(|hash| hash.contains(field));
+    let found = cx.keys.hash(key)?.is_some_and(|hash| hash.fields().get(field).is_some());
     cx.reply.integer(i64::from(found));
     Ok(())
 }
 
 fn hstrlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, field) = (args.key()?, args.bytes()?);
-    let len = cx.keys.typed::<HashValue>(key)?.and_then(|hash| hash.get(field).map(|value| value.text_len()));
+    let len = cx.keys.hash(key)?.and_then(|hash| hash.fields().get(field).map(|value| value.text_len()));
     cx.reply.integer(len.unwrap_or(0) as i64);
     Ok(())
 }
@@ -133,7 +134,7 @@ fn hstrlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn hdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let mut removed = cx.keys.no_changed_fields();
-    if let Some(mut hash) = cx.keys.typed_mut::<HashValue>(key)? {
+    if let Some(mut hash) = cx.keys.hash_mut(key, args.clone().rest())? {
         args.rest().filter(|field| hash.remove(field)).for_each(|field| removed.add(field));
     }
     if removed.count() > 0 {
@@ -146,7 +147,7 @@ fn hdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn hincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, field, delta) = (args.key()?, args.bytes()?, args.i64()?);
-    let present = cx.keys.typed_mut::<HashValue>(key)?.and_then(|hash| hash.get(field).map(|v| v.as_i64()));
+    let present = cx.keys.hash_mut(key, [field])?.and_then(|hash| hash.get(field).map(|v| v.as_i64()));
     let old = match present {
         None => 0,
         Some(None) => return Err(ReplyError::fixed("ERR hash value is not an integer")),
@@ -154,7 +155,7 @@ fn hincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let new = old.checked_add(delta).ok_or(ReplyError::INCR_OVERFLOW)?;
     let text = itoa::Buffer::new().format(new).to_owned();
-    cx.keys.get_or_create::<HashValue>(key)?.update(field, text.as_bytes(), &cx.settings.limits);
+    cx.keys.get_or_create_hash(key, [field])?.update(field, text.as_bytes(), &cx.settings.limits);
     cx.keys.changed_fields(1, key, "hincrby", [field]);
     cx.reply.integer(new);
     Ok(())
@@ -166,7 +167,7 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !delta.is_finite() {
         return Err(ReplyError::fixed("ERR value is NaN or Infinity"));
     }
-    let hash = cx.keys.typed_mut::<HashValue>(key)?;
+    let hash = cx.keys.hash_mut(key, [field])?;
     let old = match hash.as_ref().and_then(|hash| hash.get(field)) {
         None => LongDouble::ZERO,
         Some(value) => {
@@ -176,7 +177,7 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     drop(hash);
     let new = old.checked_add(delta).filter(LongDouble::is_finite).ok_or(ReplyError::INCR_NAN)?;
     let text = new.text();
-    cx.keys.get_or_create::<HashValue>(key)?.update(field, &text, &cx.settings.limits);
+    cx.keys.get_or_create_hash(key, [field])?.update(field, &text, &cx.settings.limits);
     cx.keys.changed_fields(1, key, "hincrbyfloat", [field]);
     cx.keys.effects.rewrite(cx.keys.db, &[b"HSET", key, field, &text]);
     // HINCRBYFLOAT keeps the expiry of the field, but the HSET in the log removes it.
@@ -191,13 +192,13 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, cursor) = (args.key()?, scan_cursor(args)?);
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let Some(hash) = keys.typed::<HashValue>(key)? else {
+    let Some(hash) = keys.hash(key)? else {
         reply_empty_scan(reply);
         return Ok(());
     };
     let options = ScanOptions::parse(args, ScanTarget::Fields, cx.settings.identity)?;
     reply_scan(reply, &options, cursor, |cursor, show| {
-        hash.scan(cursor, |field, value| {
+        hash.fields().scan(cursor, |field, value| {
             let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
             let value = (!options.only_names).then(|| value.text(&mut text));
             show(field.text(&mut name), value);
@@ -211,9 +212,9 @@ fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let draw = Draw::parse(args, "WITHVALUES")?;
     let (mut rng, bytes_max) = (cx.keys.rng.fork(), cx.reply_bytes_max());
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let hash = keys.typed::<HashValue>(key)?;
+    let hash = keys.hash(key)?;
     let Some(draw) = draw else {
-        match hash.as_ref().and_then(|hash| hash.random(&mut rng)) {
+        match hash.as_ref().and_then(|hash| hash.fields().random(&mut rng)) {
             Some((field, _)) => element(reply, field),
             None => reply.null(),
         }
@@ -234,14 +235,14 @@ fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let repeats = draw.count.unsigned_abs() as usize;
         draw.head(reply, repeats);
         for round in random_rounds(repeats) {
-            hash.random_with_repeats(round, &mut rng).into_iter().for_each(|pair| show(reply, pair));
+            hash.fields().random_with_repeats(round, &mut rng).into_iter().for_each(|pair| show(reply, pair));
             if reply.out.len() > bytes_max {
                 break;
             }
         }
         return Ok(());
     };
-    let drawn = hash.random_distinct(distinct, &mut rng);
+    let drawn = hash.fields().random_distinct(distinct, &mut rng);
     draw.head(reply, drawn.len());
     drawn.into_iter().for_each(|pair| show(reply, pair));
     Ok(())

@@ -23,17 +23,17 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let parsed = AccessArgs::parse(cx, key, args, Access::Set)?;
     let (expiry, pairs, limits) = (parsed.expiry, parsed.fields.pairs(), &cx.settings.limits);
     let removes = matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms));
+    let names = pairs.clone().map(|(name, _)| name);
     let hash = if parsed.key_must_exist == Some(true) || parsed.fields_must_exist == Some(true) {
-        cx.keys.typed_mut::<HashValue>(key)?
+        cx.keys.hash_mut(key, names.clone())?
     } else {
-        Some(cx.keys.get_or_create::<HashValue>(key)?)
+        Some(cx.keys.get_or_create_hash(key, names.clone())?)
     };
     let Some(mut hash) = hash.filter(|hash| parsed.allow(hash)) else {
         cx.reply.integer(0);
         return Ok(());
     };
-    let did_expire = hash.expires();
-    for (name, value) in pairs.clone() {
+    for (name, value) in pairs {
         match expiry {
             _ if removes => hash.remove(name),
             Expiry::Remove => hash.set(name, value, limits),
@@ -41,17 +41,13 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             Expiry::At(at_ms) => hash.set_expiring(name, value, at_ms, limits),
         };
     }
-    let expires = hash.expires();
     drop(hash);
-    if expires && !did_expire {
-        cx.keys.note_expiring_hash(key);
-    }
-    let names = pairs.map(|(name, _)| name);
     cx.keys.changed_fields(names.len(), key, "hset", names.clone());
     if removes {
         end_with_past_time(cx, key, parsed.fields);
     } else {
         if let Expiry::At(_) = expiry {
+            cx.keys.note_field_expiry(key);
             cx.keys.field_event("hexpire", key, names);
         }
         log_hsetex(cx, key, parsed.fields, expiry);
@@ -67,6 +63,8 @@ fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
     if cx.settings.identity == Identity::Valkey {
         cx.keys.field_event("hexpire", key, names.as_argv().iter());
     }
+    // HSETEX has counted its changes already.
+    cx.server.stats.expiry.count_fields(pairs.len() / 2);
     publish_expired(cx, key, 0, names.as_argv().iter());
 }
 
@@ -99,19 +97,15 @@ fn reply_and_change<'f>(
     mut change: impl FnMut(&mut HashValue, &[u8]) -> bool,
 ) -> Result<ChangedFields<'f>, ReplyError> {
     let mut changed = cx.keys.no_changed_fields();
-    let mut hash = cx.keys.typed_mut::<HashValue>(key)?;
-    let did_expire = hash.as_ref().is_some_and(|hash| hash.expires());
+    let mut hash = cx.keys.hash_mut(key, names.iter())?;
     cx.reply.array(names.len());
     for name in names.iter() {
-        if reply_field(&mut cx.reply, hash.as_deref(), name)
+        if reply_field(&mut cx.reply, hash.as_deref().map(HashValue::stored), name)
             && let Some(hash) = &mut hash
             && change(hash, name)
         {
             changed.add(name);
         }
-    }
-    if hash.is_some_and(|hash| hash.expires()) && !did_expire {
-        cx.keys.note_expiring_hash(key);
     }
     Ok(changed)
 }
@@ -139,6 +133,7 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.effects.rewrite_with(cx.keys.db, &[b"HDEL", key], fields);
         publish_expired(cx, key, changes, changed.names());
     } else if let Expiry::At(at_ms) = expiry {
+        cx.keys.note_field_expiry(key);
         log_times(cx, key, at_ms, fields.len(), |at| fields.get(at));
         cx.keys.changed_fields(changes, key, "hexpire", changed.names());
     } else {

@@ -3,7 +3,6 @@
 use super::hash_syntax::{ExpireArgs, INVALID_COUNT, only_fields};
 use crate::common::expiry::ExpiryUnit;
 use crate::common::prelude::*;
-use keyspace::types::hash::HashValue;
 use persistence::aof::guarded::Guarded;
 
 /// The reply for a field or a hash that does not exist.
@@ -27,6 +26,7 @@ pub(super) fn publish_expired<'f>(
         Identity::Redis => "hdel",
         Identity::Valkey => "hexpired",
     };
+    cx.server.stats.expiry.count_fields(changes);
     cx.keys.changed_fields(changes, key, event, names);
     cx.keys.remove_if_empty(key);
 }
@@ -64,8 +64,7 @@ fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResu
     let key = args.key()?;
     let ExpireArgs { at_ms, conditions, fields } = ExpireArgs::parse(cx, key, args, unit)?;
     let removes = is_past(cx, at_ms);
-    let mut hash = cx.keys.typed_mut::<HashValue>(key)?;
-    let did_expire = hash.as_ref().is_some_and(|hash| hash.expires());
+    let mut hash = cx.keys.hash_mut(key, fields.iter())?;
     let mut changed = Vec::new();
     cx.reply.array(fields.len());
     for name in fields.iter() {
@@ -94,9 +93,7 @@ fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResu
         publish_expired(cx, key, changed.len(), changed.iter().copied());
         return Ok(());
     }
-    if !did_expire {
-        cx.keys.note_expiring_hash(key);
-    }
+    cx.keys.note_field_expiry(key);
     log_times(cx, key, at_ms, changed.len(), |at| changed[at]);
     cx.keys.changed_fields(changed.len(), key, "hexpire", changed.iter().copied());
     Ok(())
@@ -113,11 +110,11 @@ fn reply_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> Handl
     };
     let base_ms = unit.base_ms(cx.now_ms);
     let show = |at_ms: i64| (at_ms - base_ms).saturating_add(rounding_ms) / unit.ms();
-    let hash = cx.keys.typed::<HashValue>(key)?;
+    let hash = cx.keys.hash(key)?;
     cx.reply.array(fields.len());
     for name in fields.iter() {
-        let hash = hash.as_ref().filter(|hash| hash.contains(name));
-        cx.reply.integer(hash.map_or(NO_FIELD, |hash| hash.expires_at(name).map_or(NO_EXPIRY, show)));
+        let field = hash.as_ref().and_then(|hash| hash.fields().get_with_expiry(name));
+        cx.reply.integer(field.map_or(NO_FIELD, |(_, at_ms)| at_ms.map_or(NO_EXPIRY, show)));
     }
     Ok(())
 }
@@ -158,7 +155,7 @@ fn hpersist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let fields = only_fields(cx, key, args, INVALID_COUNT)?;
     let mut persisted = cx.keys.no_changed_fields();
-    let mut hash = cx.keys.typed_mut::<HashValue>(key)?;
+    let mut hash = cx.keys.hash_mut(key, fields.iter())?;
     cx.reply.array(fields.len());
     for name in fields.iter() {
         let code = match hash.as_mut().filter(|hash| hash.contains(name)).map(|hash| hash.persist(name)) {

@@ -7,13 +7,14 @@
 mod databases;
 mod expiry;
 mod fields;
+mod hashes;
 mod slot_index;
 mod guards;
 mod side;
 
-pub use expiry::remove_fields;
 pub use fields::ChangedFields;
 pub use guards::{Guards, SlotBusy, lock};
+pub use hashes::VisibleHash;
 
 use super::effects::Effects;
 use crate::config::Classes;
@@ -50,8 +51,6 @@ pub struct Keys<'a> {
     /// With exclusive access, slots are locked when they are first used.
     is_exclusive: bool,
     pub rules: Rules,
-    /// The result of the last lookup if expired fields are hidden in it ([`Keys::without_overdue`]).
-    view: Option<Entry>,
     pub effects: &'a mut Effects,
 }
 
@@ -65,7 +64,7 @@ impl<'a> Keys<'a> {
         rules: Rules,
         effects: &'a mut Effects,
     ) -> Keys<'a> {
-        Keys { data, rng, db, guards, is_exclusive, rules, view: None, effects }
+        Keys { data, rng, db, guards, is_exclusive, rules, effects }
     }
 
     #[inline]
@@ -97,13 +96,6 @@ impl<'a> Keys<'a> {
     #[inline]
     pub fn get(&mut self, key: &[u8]) -> Option<&Entry> {
         let is_visible = self.check_expiry(key);
-        let hides_fields = !self.rules.removes_expired && !self.rules.ignores_expiry;
-        if hides_fields && is_visible && self.slot(key).has_timed() {
-            let found = self.without_overdue(key).is_some();
-            self.effects.hits += u64::from(found);
-            self.effects.misses += u64::from(!found);
-            return if self.view.is_some() { self.view.as_ref() } else { self.held(key) };
-        }
         let rules = &self.rules;
         let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
         match slot.get_mut(key) {
@@ -305,7 +297,7 @@ impl<'a> Keys<'a> {
     /// Stores an entry, and replaces any other with the same key.
     pub fn insert_entry(&mut self, db: usize, entry: Entry) {
         let key: Box<[u8]> = entry.key().into();
-        if entry.expire_at_ms().is_some() {
+        if entry.expire_at_ms().is_some() || entry.timed_hash().is_some() {
             self.note_own_expiry(db, &key);
         }
         self.slot_in(db, &key).insert_entry(entry);
@@ -382,11 +374,6 @@ impl<'a> Keys<'a> {
         if !self.waiting_for(self.db, key).is_empty() {
             self.effects.note_ready(self.db, key);
         }
-    }
-
-    /// Records that the hash at `key` has a field with an expiry.
-    pub fn note_expiring_hash(&mut self, key: &[u8]) {
-        self.slot(key).note_expiring_hash(key);
     }
 
     /// Records that the stream at `key` may have become [extended](StreamValue::is_extended).

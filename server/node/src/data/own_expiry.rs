@@ -1,4 +1,4 @@
-//! Keys that expire on a writable replica.
+//! Keys and hash fields that expire on a writable replica.
 //!
 //! A replica does not remove expired keys, because its master does. The master does not know the expiry of
 //! keys that clients of the replica have written. The replica remembers these keys here, and removes them
@@ -6,15 +6,14 @@
 
 use super::Dataset;
 use super::effects::Effects;
-use super::removed::RemovalReason;
+use super::expire::{Budget, STEP, continue_round};
+use keyspace::expire::Step;
 use parking_lot::Mutex;
 use protocol::Slot;
 use std::collections::BTreeSet;
 
-/// Keys checked in one step.
-const STEP: usize = 64;
-
-type NotedKey = (usize, Box<[u8]>);
+/// A key with its database.
+pub type NotedKey = (usize, Box<[u8]>);
 
 #[derive(Default)]
 pub struct OwnExpiries {
@@ -22,7 +21,7 @@ pub struct OwnExpiries {
 }
 
 impl OwnExpiries {
-    /// Remembers a key of database `db` that a client has given an expiry.
+    /// Remembers a key of database `db` that a client has given an expiry, or one of whose fields it has.
     pub fn note(&self, db: usize, key: &[u8]) {
         self.keys.lock().insert((db, key.into()));
     }
@@ -51,35 +50,49 @@ impl OwnExpiries {
 }
 
 impl Dataset {
-    /// Checks the next keys after `last` and moves `last` forward. Returns how many expired keys it removed.
+    /// Checks the keys after `last` while many of them have expired, and moves `last` forward. Returns how many keys it removed.
     /// Nothing is logged, as for all writes of a replica's own clients.
-    pub fn expire_own(&self, last: &mut Option<(usize, Box<[u8]>)>, now_ms: i64) -> u64 {
-        let noted = self.own_expiries.next(last.as_ref());
-        *last = noted.last().filter(|_| noted.len() == STEP).cloned();
-        if noted.is_empty() {
-            return 0;
-        }
-        let _no_exclusive = self.gate.enter_background();
-        let now_ms = self.batch_clocks.earliest(&self.gate, now_ms);
+    pub fn expire_own(&self, last: &mut Option<NotedKey>, now_ms: i64, budget: Budget) -> u64 {
         let mut effects = Effects::default();
         effects.begin(false);
-        noted.iter().for_each(|noted| self.expire_if_due(noted, now_ms, &mut effects));
+        continue_round(budget, || {
+            let noted = self.own_expiries.next(last.as_ref());
+            *last = noted.last().filter(|_| noted.len() == STEP).cloned();
+            noted.first()?;
+            let _no_exclusive = self.gate.enter_background();
+            if !self.is_replica() || self.loading.is_alone() {
+                return None;
+            }
+            let now_ms = self.batch_clocks.earliest(&self.gate, now_ms);
+            let expired =
+                noted.iter().filter(|noted| self.expire_if_due(noted, now_ms, budget, &mut effects)).count();
+            Some(Step { met: noted.len(), expired, is_new_lap: last.is_none(), ..Step::default() })
+        });
         effects.expired
     }
 
-    fn expire_if_due(&self, noted: &NotedKey, now_ms: i64, effects: &mut Effects) {
+    /// Returns whether anything was removed, including the note of a key in which nothing expires.
+    fn expire_if_due(&self, noted: &NotedKey, now_ms: i64, budget: Budget, effects: &mut Effects) -> bool {
         let (db, key) = (noted.0, &*noted.1);
-        let Some(database) = self.keyspace.db(db) else { return };
-        let mut slot = database.lock_write(Slot::of(key));
-        let has_time = slot.get(key).is_some_and(|entry| entry.expire_at_ms().is_some());
-        let is_expired = slot.get(key).is_some_and(|entry| entry.is_expired(now_ms));
-        if !has_time || is_expired {
-            self.own_expiries.remove(noted);
-        }
-        if is_expired {
-            slot.remove(key);
-            self.removed(&mut slot, key, RemovalReason::Expired, effects);
-            self.publish_effects(&slot, effects);
+        let Some(database) = self.keyspace.db(db) else { return false };
+        let mut has_removed = false;
+        loop {
+            let mut slot = database.lock_write(Slot::of(key));
+            let entry = slot.get(key);
+            let key_ms = entry.and_then(|entry| entry.expire_at_ms());
+            let field_ms = entry.and_then(|entry| entry.timed_hash()?.first_expiry_ms());
+            if key_ms.is_none() && field_ms.is_none() {
+                self.own_expiries.remove(noted);
+                return true;
+            }
+            if entry.is_some_and(|entry| entry.is_expired(now_ms)) {
+                self.remove_expired_key(&mut slot, key, effects);
+            } else if field_ms.is_some_and(|at_ms| at_ms < now_ms) && !(has_removed && budget.is_used_up()) {
+                self.expire_some_fields(&mut slot, key, now_ms, effects);
+            } else {
+                return has_removed;
+            }
+            has_removed = true;
         }
     }
 }

@@ -53,26 +53,68 @@ impl Dataset {
         }
     }
 
-    /// Like [`Dataset::removed`], for expired fields of a hash. `is_empty` means that the hash was removed,
-    /// too.
-    pub fn fields_removed(
+    /// Removes expired fields of a hash, and the hash if it has no others. Records this like [`Dataset::removed`].
+    pub(super) fn remove_expired_fields(
         &self,
         slot: &mut SlotGuard<'_>,
         key: &[u8],
-        fields: &[Box<[u8]>],
-        is_empty: bool,
+        mut names: Vec<Box<[u8]>>,
+        effects: &mut Effects,
+    ) {
+        if names.is_empty() {
+            return;
+        }
+        slot.ensure_saved();
+        let Some(mut hash) = slot.get_mut(key).and_then(|entry| entry.into_hash_mut(key)) else { return };
+        hash.prefetch(names.iter().map(|name| &**name));
+        // A command can name a field twice.
+        names.retain(|name| hash.remove(name));
+        let is_empty = hash.is_empty();
+        drop(hash);
+        if is_empty {
+            slot.remove(key);
+        }
+        let mut hdel: Vec<&[u8]> = vec![b"HDEL", key];
+        hdel.extend(names.iter().map(|name| &**name));
+        effects.also(slot.db_index(), &hdel);
+        self.stats.expiry.count_fields(names.len());
+        self.tell_of_expired_fields(slot, key, &hdel[2..], effects);
+    }
+
+    /// Like [`Dataset::remove_expired_fields`], for all fields of a large hash. It is freed in the background, and the log gets
+    /// one UNLINK, so the fields are visited only for events that name them.
+    pub(super) fn remove_expired_hash(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
+        slot.ensure_saved();
+        let Some(entry) = slot.remove(key) else { return };
+        if let Some(hash) = entry.timed_hash() {
+            let named = self.config.settings().notify.names_fields().then(|| hash.iter());
+            let names: Vec<_> = named.into_iter().flatten().map(|(name, _)| name.to_text()).collect();
+            effects.also(slot.db_index(), &[deletion(true), key]);
+            self.stats.expiry.count_fields(hash.len());
+            self.tell_of_expired_fields(
+                slot,
+                key,
+                &names.iter().map(|name| &**name).collect::<Vec<_>>(),
+                effects,
+            );
+        }
+        lazyfree::drop_entry(entry);
+    }
+
+    fn tell_of_expired_fields(
+        &self,
+        slot: &mut SlotGuard<'_>,
+        key: &[u8],
+        names: &[&[u8]],
         effects: &mut Effects,
     ) {
         let (db, notify) = (slot.db_index(), self.config.settings().notify);
-        let mut hdel: Vec<&[u8]> = vec![b"HDEL", key];
-        hdel.extend(fields.iter().map(|field| &**field));
-        effects.also(db, &hdel);
         self.changed_by_server(slot, key, effects);
         self.notify(notify, Classes::HASH, db, "hexpired", key, &mut effects.deliveries);
         if notify.names_fields() {
-            self.notify_fields(notify, db, "hexpired", key, &hdel[2..], &mut effects.deliveries);
+            self.notify_fields(notify, db, "hexpired", key, names, &mut effects.deliveries);
         }
-        if is_empty {
+        if slot.get(key).is_none() {
             self.notify(notify, Classes::GENERIC, db, "del", key, &mut effects.deliveries);
         }
     }

@@ -3,6 +3,7 @@
 use keyspace::expire::Step;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The weight of the last cycle in the share of expired keys, as in Redis.
@@ -20,6 +21,10 @@ pub struct Sample {
 }
 
 impl Sample {
+    pub fn expired(&self) -> usize {
+        self.expired
+    }
+
     pub fn add(&mut self, step: &Step) {
         self.met += step.met;
         self.expired += step.expired;
@@ -45,6 +50,8 @@ pub struct ExpiryStats {
     totals: Mutex<Totals>,
     /// The moving average of the time to live, for the databases with keys that expire.
     ttl_ms: Mutex<BTreeMap<usize, f64>>,
+    /// The number of hash fields that have expired, whether a command or the cycle has removed them.
+    fields: AtomicU64,
 }
 
 impl ExpiryStats {
@@ -70,6 +77,14 @@ impl ExpiryStats {
         ttl_ms.retain(|&db, _| has_expiries(db));
     }
 
+    pub fn count_fields(&self, count: usize) {
+        self.fields.fetch_add(count as u64, Relaxed);
+    }
+
+    pub fn expired_fields(&self) -> u64 {
+        self.fields.load(Relaxed)
+    }
+
     pub fn totals(&self) -> Totals {
         *self.totals.lock()
     }
@@ -81,5 +96,6 @@ impl ExpiryStats {
 
     pub(super) fn reset(&self) {
         *self.totals.lock() = Totals::default();
+        self.fields.store(0, Relaxed);
     }
 }

@@ -1,9 +1,10 @@
 //! The periodic work of the server: expiry, statistics, save points.
 
 use crate::net::IoPool;
-use keyspace::expire::{ExpireCycle, FieldCycle, StreamCycle};
+use keyspace::expire::{ExpireCycle, StreamCycle};
 use node::client::Mail;
 use node::config::Settings;
+use node::data::expire::Budget;
 use node::data::tracking::Invalidations;
 use node::os::clock;
 use node::os::surplus::Surplus;
@@ -17,7 +18,7 @@ const SURPLUS_INTERVAL_MS: i64 = 300;
 
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
-    let (mut expiry, mut field_expiry) = (ExpireCycle::default(), FieldCycle::default());
+    let mut expiry = ExpireCycle::new(node::os::random::seed());
     let (mut idmp_expiry, mut idmp_second) = (StreamCycle::default(), 0);
     let stats = server.stats.thread();
     let (mut own_expiry, mut second) = (None, 0);
@@ -56,23 +57,26 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if let Some(limit_bytes) = server.data.ceiling().bytes().into_iter().chain(unfinished_bytes).min() {
             evict_while_idle(server, &settings, limit_bytes, now_ms, period / 4);
         }
-        if server.data.tracking().is_over(settings.tracking_table_max_keys) {
+        let budget = || Budget::starting_now(period / 4);
+        let trimming = budget();
+        while server.data.tracking().is_over(settings.tracking_table_max_keys) && !trimming.is_used_up() {
             let _no_exclusive = server.gate.enter_background();
             let max_keys = settings.tracking_table_max_keys;
             let mut given_up = server.data.tracking().trim(server.data.keyspace(), max_keys);
             server.data.send_invalidations(&mut given_up);
         }
         if server.active_expire.load(Ordering::Relaxed) {
-            stats.expired.add(server.data.expire(&mut expiry, now_ms, period / 4));
-            server.data.expire_fields(&mut field_expiry, now_ms, period / 4);
+            stats.expired.add(server.data.expire(&mut expiry, now_ms, budget()));
+            server.data.expire_fields(now_ms, budget());
+            stats.expired.add(server.data.expire_own(&mut own_expiry, now_ms, budget()));
         }
-        if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, now_ms, period / 4) {
+        if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, now_ms, budget()) {
             idmp_second = second;
         }
         server.data.retry_waiters(now_ms);
-        if server.data.is_replica() {
-            stats.expired.add(server.data.expire_own(&mut own_expiry, now_ms));
-        } else if own_expiry.take().is_some() || server.data.own_expiries().count() > 0 {
+        if !server.data.is_replica()
+            && (own_expiry.take().is_some() || server.data.own_expiries().count() > 0)
+        {
             server.data.own_expiries().forget();
         }
         // Sends what this thread has written, and disconnects replicas that lag too much.

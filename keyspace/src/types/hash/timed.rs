@@ -1,0 +1,185 @@
+//! Hashes with expiring fields, in either encoding.
+
+use super::Field;
+use super::plain::PlainHash;
+use super::timed_flat::TimedFlat;
+use super::timed_table::TimedTable;
+use crate::mover::Mover;
+use crate::types::Limits;
+
+#[derive(Clone, Debug)]
+pub enum TimedHash {
+    Flat(TimedFlat),
+    Table(Box<TimedTable>),
+}
+
+impl Default for TimedHash {
+    fn default() -> Self {
+        TimedHash::Flat(TimedFlat::default())
+    }
+}
+
+impl TimedHash {
+    pub fn of(plain: PlainHash) -> TimedHash {
+        match plain {
+            PlainHash::Flat(flat) => TimedHash::Flat(TimedFlat::of(&flat)),
+            PlainHash::Table(table) => TimedHash::Table(Box::new(TimedTable::of(*table))),
+        }
+    }
+
+    /// Requires: no field has an expiry.
+    pub fn take_plain(&mut self) -> PlainHash {
+        match self {
+            TimedHash::Flat(flat) => PlainHash::Flat(flat.without_expiries()),
+            TimedHash::Table(table) => PlainHash::Table(Box::new(table.take_lasting())),
+        }
+    }
+
+    pub fn encoding_name(&self) -> &'static str {
+        match self {
+            TimedHash::Flat(_) => "listpackex",
+            TimedHash::Table(_) => "hashtable",
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        match self {
+            TimedHash::Flat(flat) => flat.len(),
+            TimedHash::Table(table) => table.len(),
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                TimedHash::Flat(flat) => flat.memory_bytes(),
+                TimedHash::Table(table) => table.memory_bytes(),
+            }
+    }
+
+    pub fn free_effort(&self) -> usize {
+        match self {
+            TimedHash::Flat(_) => 1,
+            TimedHash::Table(table) => table.free_effort(),
+        }
+    }
+
+    pub fn first_ms(&self) -> Option<i64> {
+        match self {
+            TimedHash::Flat(flat) => flat.first_ms(),
+            TimedHash::Table(table) => table.first_ms(),
+        }
+    }
+
+    pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
+        if let TimedHash::Table(table) = self {
+            names.for_each(|name| table.prefetch(crate::hash::hash(name)));
+        }
+    }
+
+    pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+        match self {
+            TimedHash::Flat(flat) => flat.find(name),
+            TimedHash::Table(table) => table.find(name),
+        }
+    }
+
+    /// Returns the fields that have not expired.
+    pub fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+        match self {
+            TimedHash::Flat(flat) => Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms))),
+            TimedHash::Table(table) => table.live(now_ms),
+        }
+    }
+
+    /// Visits a part of the fields. Returns the next cursor, or 0 at the end.
+    pub fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
+        match self {
+            TimedHash::Flat(flat) => {
+                flat.iter().for_each(visit);
+                0
+            }
+            TimedHash::Table(table) => table.scan(cursor, visit),
+        }
+    }
+
+    pub fn overdue_len(&self, now_ms: i64) -> usize {
+        match self {
+            TimedHash::Flat(flat) if flat.first_ms().is_none_or(|first_ms| first_ms >= now_ms) => 0,
+            TimedHash::Flat(flat) => flat.iter().filter(|field| field.is_overdue(now_ms)).count(),
+            TimedHash::Table(table) => table.overdue_len(now_ms),
+        }
+    }
+
+    /// Returns the names of up to `most` expired fields, beginning with the earliest expiry.
+    pub fn overdue(&self, now_ms: i64, most: usize) -> Vec<Box<[u8]>> {
+        let is_overdue = |field: &Field<'_>| field.is_overdue(now_ms);
+        let name = |field: Field<'_>| field.name.to_vec().into_boxed_slice();
+        match self {
+            TimedHash::Flat(flat) => {
+                let mut fields: Vec<_> = flat.iter().filter(is_overdue).collect();
+                fields.sort_by_key(|field| field.expires_at_ms);
+                fields.into_iter().take(most).map(name).collect()
+            }
+            TimedHash::Table(table) => {
+                table.by_deadline(0).take_while(is_overdue).take(most).map(name).collect()
+            }
+        }
+    }
+}
+
+// ---- Changes ---------------------------------------------------------------------------------------------
+
+impl TimedHash {
+    fn convert_if(&mut self, is_too_large: impl FnOnce(&TimedFlat) -> bool) {
+        let TimedHash::Flat(flat) = self else { return };
+        if is_too_large(flat) {
+            let mut table = Box::<TimedTable>::default();
+            for Field { name, value, expires_at_ms } in flat.iter() {
+                table.set(&name.to_text(), &value.to_text(), expires_at_ms);
+            }
+            *self = TimedHash::Table(table);
+        }
+    }
+
+    /// Chooses the encoding before `count` fields are set.
+    pub fn expect(&mut self, count: usize, limits: &Limits) {
+        self.convert_if(|_| count > limits.hash_max_listpack_entries);
+    }
+
+    /// Sets a field with its expiry. Returns `true` if it is new.
+    pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
+        let longest = name.len().max(value.len());
+        self.convert_if(|flat| {
+            longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
+        });
+        let is_new = match self {
+            TimedHash::Flat(flat) => flat.set(name, value, at_ms),
+            TimedHash::Table(table) => table.set(name, value, at_ms),
+        };
+        self.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
+        is_new
+    }
+
+    /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
+    pub fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
+        match self {
+            TimedHash::Flat(flat) => flat.set_expiry(name, at_ms),
+            TimedHash::Table(table) => table.set_expiry(name, at_ms),
+        }
+    }
+
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        match self {
+            TimedHash::Flat(flat) => flat.remove(name),
+            TimedHash::Table(table) => table.remove(name),
+        }
+    }
+
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        match self {
+            TimedHash::Flat(flat) => flat.defragment(mover),
+            TimedHash::Table(table) => mover.boxed(table).defragment(mover),
+        }
+    }
+}

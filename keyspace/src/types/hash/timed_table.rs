@@ -1,0 +1,168 @@
+//! A large hash with expiring fields.
+//!
+//! ```text
+//!  lasting     packed table: field, value                the table that the hash had before the first expiry
+//!  expiring    packed table: field, value, expiry
+//!  deadlines   expiry and hash of each field in `expiring`, in order
+//! ```
+//!
+//! Each field is in one of the two tables. So an expiry costs the same whatever the length of its field is, and the fields
+//! that have not expired are counted, listed and drawn without visiting the others.
+
+use super::Field;
+use crate::mover::Mover;
+use crate::types::deadlines::{Deadline, Deadlines};
+use crate::types::listpack::Element;
+use crate::types::packed::Packed;
+
+#[derive(Clone, Default, Debug)]
+pub struct TimedTable {
+    lasting: Packed<2>,
+    expiring: Packed<3>,
+    deadlines: Deadlines,
+}
+
+fn lasting_field([name, value]: [&[u8]; 2]) -> Field<'_> {
+    Field { name: Element::Bytes(name), value: Element::Bytes(value), expires_at_ms: None }
+}
+
+fn expiring_field(record: [&[u8]; 3]) -> Field<'_> {
+    Field { expires_at_ms: Some(expiry_of(record)), ..lasting_field([record[0], record[1]]) }
+}
+
+fn expiry_of([_, _, expiry]: [&[u8]; 3]) -> i64 {
+    i64::from_ne_bytes(expiry.try_into().expect("8 bytes"))
+}
+
+impl TimedTable {
+    pub fn of(lasting: Packed<2>) -> TimedTable {
+        TimedTable { lasting, ..TimedTable::default() }
+    }
+
+    /// Removes and returns the fields without an expiry.
+    pub fn take_lasting(&mut self) -> Packed<2> {
+        std::mem::take(&mut self.lasting)
+    }
+
+    pub fn len(&self) -> usize {
+        self.lasting.len() + self.expiring.len()
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        let tables = self.lasting.memory_bytes() + self.expiring.memory_bytes();
+        size_of::<Self>() + tables + self.deadlines.memory_bytes()
+    }
+
+    pub fn free_effort(&self) -> usize {
+        self.lasting.block_count() + self.expiring.block_count() + self.deadlines.free_effort()
+    }
+
+    pub fn first_ms(&self) -> Option<i64> {
+        self.deadlines.first().map(Deadline::at_ms)
+    }
+
+    pub fn prefetch(&self, hash: u64) {
+        self.lasting.prefetch([hash].into_iter());
+        self.expiring.prefetch([hash].into_iter());
+    }
+
+    pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+        self.expiring.find(name).map(expiring_field).or_else(|| self.lasting.find(name).map(lasting_field))
+    }
+
+    /// See [`Packed::scan`]. A field is visited exactly once even if it moves between the tables.
+    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Field<'_>)) -> u64 {
+        let span = self.lasting.span(cursor).min(self.expiring.span(cursor));
+        self.lasting.scan_span(span, |record| visit(lasting_field(record)));
+        self.expiring.scan_span(span, |record| visit(expiring_field(record)));
+        span.next_cursor()
+    }
+}
+
+// ---- Changes ---------------------------------------------------------------------------------------------
+
+impl TimedTable {
+    /// Sets a field with its expiry. Returns `true` if it is new.
+    pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
+        let old_ms = self.expiring.find(name).map(expiry_of);
+        self.deadlines.change(name, old_ms, at_ms);
+        match at_ms {
+            Some(at_ms) => {
+                self.expiring.insert([name, value, &at_ms.to_ne_bytes()]) && !self.lasting.remove(name)
+            }
+            None => self.lasting.insert([name, value]) && !(old_ms.is_some() && self.expiring.remove(name)),
+        }
+    }
+
+    /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
+    pub fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
+        let old = self.expiring.find(name);
+        let old_ms = old.map(expiry_of);
+        match (old, at_ms) {
+            (Some(_), Some(at_ms)) => self.expiring.overwrite_end(name, &at_ms.to_ne_bytes()),
+            (Some([_, value, _]), None) => {
+                self.lasting.insert([name, value]);
+                self.expiring.remove(name);
+            }
+            (None, Some(at_ms)) => {
+                let [_, value] = self.lasting.find(name)?;
+                self.expiring.insert([name, value, &at_ms.to_ne_bytes()]);
+                self.lasting.remove(name);
+            }
+            (None, None) => return self.lasting.find(name).map(|_| None),
+        }
+        self.deadlines.change(name, old_ms, at_ms);
+        Some(old_ms)
+    }
+
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        let Some(old_ms) = self.expiring.find(name).map(expiry_of) else { return self.lasting.remove(name) };
+        self.deadlines.change(name, Some(old_ms), None);
+        self.expiring.remove(name)
+    }
+
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        self.lasting.defragment(mover);
+        self.expiring.defragment(mover);
+        self.deadlines.defragment(mover);
+    }
+}
+
+// ---- By deadline -----------------------------------------------------------------------------------------
+
+impl TimedTable {
+    pub fn overdue_len(&self, now_ms: i64) -> usize {
+        self.deadlines.count_before(now_ms)
+    }
+
+    fn fields_with(&self, deadline: Deadline) -> impl Iterator<Item = Field<'_>> {
+        let bucket = self.expiring.bucket_records(deadline.bucket_hash());
+        bucket.filter(move |&record| deadline.is_of(expiry_of(record), record[0])).map(expiring_field)
+    }
+
+    /// Returns the expiring fields in the order of their expiry, without the first `skipped`.
+    pub fn by_deadline(&self, skipped: usize) -> impl Iterator<Item = Field<'_>> {
+        self.deadlines.distinct_from(skipped).flat_map(|deadline| self.fields_with(deadline))
+    }
+
+    /// Returns the fields that have not expired.
+    pub fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+        /// A lookup by deadline takes about as long as reading this many fields in the order of the table.
+        const LOOKUP_COST: usize = 8;
+        let (lasting, overdue) = (self.lasting.iter().map(lasting_field), self.overdue_len(now_ms));
+        if (self.expiring.len() - overdue) * LOOKUP_COST < self.expiring.len() {
+            return Box::new(lasting.chain(self.by_deadline(overdue)));
+        }
+        let expiring = self.expiring.iter().map(expiring_field);
+        Box::new(lasting.chain(expiring.filter(move |field| !field.is_overdue(now_ms))))
+    }
+
+    /// Returns a random field, but none of the `overdue` ones that expire first.
+    pub fn random(&self, overdue: usize, rng: &mut fastrand::Rng) -> Option<Field<'_>> {
+        let Some(rank) = rng.choice(0..self.len() - overdue)?.checked_sub(self.lasting.len()) else {
+            return self.lasting.random(rng).map(lasting_field);
+        };
+        let (deadline, equal_before) = self.deadlines.at_rank(overdue + rank)?;
+        self.fields_with(deadline).nth(equal_before)
+    }
+}

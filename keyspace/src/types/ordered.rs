@@ -1,0 +1,436 @@
+//! `Ordered`: a sorted map of small items that shares its nodes with its clones until they change.
+//!
+//! ```text
+//!  branch   │ last key · number of items · Arc │ …      up to `WIDTH` children
+//!  leaf     │ key · value │ key · value │ …             up to `WIDTH` items
+//! ```
+//!
+//! It is a B+ tree. Unlike with a `BTreeMap`, a write during a snapshot copies only the nodes on its path, defragmentation can
+//! move one node at a time, and the rank of a key is found without visiting the items before it. The memory of a node follows
+//! the number of its items, so a node that is half full wastes little.
+
+use crate::mover::Mover;
+use std::ops::RangeInclusive;
+use std::{mem, slice};
+use triomphe::Arc;
+
+/// The maximum number of items in a leaf, and of children in a branch.
+const WIDTH: usize = 64;
+/// A node grows by at least this many places.
+const MIN_GROWTH: usize = 2;
+
+/// **Invariant:** all leaves have the same depth, and only the root can be empty.
+#[derive(Clone, Debug)]
+pub struct Ordered<K, V = ()> {
+    root: Node<K, V>,
+    len: usize,
+}
+
+#[derive(Clone, Debug)]
+enum Node<K, V> {
+    Leaf(Vec<(K, V)>),
+    Branch(Vec<Child<K, V>>),
+}
+
+#[derive(Clone, Debug)]
+struct Child<K, V> {
+    /// The greatest key below this child.
+    last: K,
+    /// The number of items below this child.
+    len: usize,
+    node: Arc<Node<K, V>>,
+}
+
+/// What an insertion does if its key exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfPresent {
+    Replace,
+    Repeat,
+}
+
+enum Inserted<K, V> {
+    Replaced(V),
+    Added,
+    /// The node was full. This is its new right neighbor.
+    Split(Node<K, V>),
+}
+
+impl<K, V> Default for Node<K, V> {
+    fn default() -> Self {
+        Node::Leaf(Vec::new())
+    }
+}
+
+impl<K, V> Default for Ordered<K, V> {
+    fn default() -> Self {
+        Ordered { root: Node::default(), len: 0 }
+    }
+}
+
+// ---- Reading ---------------------------------------------------------------------------------------------
+
+impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub fn first_key(&self) -> Option<K> {
+        self.leaf_from(0).first().map(|item| item.0)
+    }
+
+    pub fn last_key(&self) -> Option<K> {
+        self.root.last_key()
+    }
+
+    pub fn get(&self, key: K) -> Option<&V> {
+        let mut node = &self.root;
+        loop {
+            match node {
+                Node::Branch(children) => node = &children.get(child_for(children, key))?.node,
+                Node::Leaf(items) => {
+                    return items.get(place_for(items, key)).filter(|item| item.0 == key).map(|item| &item.1);
+                }
+            }
+        }
+    }
+
+    /// Returns the number of items with a smaller key.
+    pub fn rank(&self, key: K) -> usize {
+        let (mut node, mut before) = (&self.root, 0);
+        loop {
+            match node {
+                Node::Leaf(items) => return before + place_for(items, key),
+                Node::Branch(children) => {
+                    let (smaller, rest) = children.split_at(child_for(children, key));
+                    before += smaller.iter().map(|child| child.len).sum::<usize>();
+                    let Some(child) = rest.first() else { return before };
+                    node = &child.node;
+                }
+            }
+        }
+    }
+
+    pub fn iter(&self) -> Iter<'_, K, V> {
+        self.iter_from_rank(0)
+    }
+
+    /// Returns the items in a range, which can be empty.
+    pub fn range(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = (K, &V)> {
+        self.iter_from_rank(self.rank(*keys.start())).take_while(move |(key, _)| key <= keys.end())
+    }
+
+    /// Returns all items but the first `rank`.
+    pub fn iter_from_rank(&self, rank: usize) -> Iter<'_, K, V> {
+        Iter { map: self, leaf: [].iter(), next_rank: rank }
+    }
+
+    /// Returns the item with a rank, and the rest of its leaf.
+    fn leaf_from(&self, mut rank: usize) -> &[(K, V)] {
+        let mut node = &self.root;
+        loop {
+            match node {
+                Node::Leaf(items) => return items.get(rank..).unwrap_or_default(),
+                Node::Branch(children) => {
+                    let Some(index) = child_with_rank(children, &mut rank) else { return &[] };
+                    node = &children[index].node;
+                }
+            }
+        }
+    }
+
+    /// Returns the approximate memory.
+    pub fn memory_bytes(&self) -> usize {
+        match &self.root {
+            Node::Leaf(items) => items.capacity() * size_of::<(K, V)>(),
+            Node::Branch(_) => {
+                let per_node = size_of::<Child<K, V>>() + size_of::<usize>() + size_of::<Node<K, V>>();
+                self.len * size_of::<(K, V)>() * 5 / 4 + self.node_count() * per_node
+            }
+        }
+    }
+
+    /// Returns the approximate number of nodes.
+    pub fn node_count(&self) -> usize {
+        self.len.div_ceil(WIDTH * 2 / 3)
+    }
+}
+
+/// Returns the index of the first item whose key is at least `key`.
+fn place_for<K: Ord, V>(items: &[(K, V)], key: K) -> usize {
+    items.partition_point(|item| item.0 < key)
+}
+
+/// Returns the index of the first child with a key of at least `key`.
+fn child_for<K: Ord, V>(children: &[Child<K, V>], key: K) -> usize {
+    children.partition_point(|child| child.last < key)
+}
+
+/// Returns the index of the child that contains a rank, which becomes the rank within this child.
+fn child_with_rank<K, V>(children: &[Child<K, V>], rank: &mut usize) -> Option<usize> {
+    for (index, child) in children.iter().enumerate() {
+        if *rank < child.len {
+            return Some(index);
+        }
+        *rank -= child.len;
+    }
+    None
+}
+
+/// An iterator over items, in the order of their keys.
+pub struct Iter<'a, K, V> {
+    map: &'a Ordered<K, V>,
+    leaf: slice::Iter<'a, (K, V)>,
+    /// The rank of the first item after `leaf`.
+    next_rank: usize,
+}
+
+impl<'a, K: Ord + Copy, V: Copy> Iterator for Iter<'a, K, V> {
+    type Item = (K, &'a V);
+
+    fn next(&mut self) -> Option<(K, &'a V)> {
+        if self.leaf.len() == 0 {
+            self.leaf = self.map.leaf_from(self.next_rank).iter();
+            self.next_rank += self.leaf.len();
+        }
+        self.leaf.next().map(|(key, value)| (*key, value))
+    }
+}
+
+// ---- Changes ---------------------------------------------------------------------------------------------
+
+impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
+    /// Sets the value of a key. Returns the value that it replaces.
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.put((key, value), IfPresent::Replace)
+    }
+
+    /// Adds an item, even if others have the same key.
+    pub fn add(&mut self, key: K, value: V) {
+        self.put((key, value), IfPresent::Repeat);
+    }
+
+    fn put(&mut self, item: (K, V), if_present: IfPresent) -> Option<V> {
+        match self.root.insert(item, if_present) {
+            Inserted::Replaced(old) => return Some(old),
+            Inserted::Added => {}
+            Inserted::Split(right) => {
+                let left = mem::take(&mut self.root);
+                self.root = Node::Branch(vec![Child::of(left), Child::of(right)]);
+            }
+        }
+        self.len += 1;
+        None
+    }
+
+    /// Removes one item with this key, and returns its value.
+    pub fn remove(&mut self, key: K) -> Option<V> {
+        let value = self.root.remove(key)?;
+        self.len -= 1;
+        while let Node::Branch(children) = &mut self.root
+            && children.len() <= 1
+        {
+            self.root = children.pop().map(|only| Arc::unwrap_or_clone(only.node)).unwrap_or_default();
+        }
+        Some(value)
+    }
+}
+
+impl<K: Ord + Copy, V: Copy> FromIterator<(K, V)> for Ordered<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(items: I) -> Self {
+        let mut map = Ordered::default();
+        for (key, value) in items {
+            map.insert(key, value);
+        }
+        map
+    }
+}
+
+impl<K: Ord + Copy, V: Copy> Child<K, V> {
+    /// Requires: the node is not empty.
+    fn of(node: Node<K, V>) -> Self {
+        Child {
+            last: node.last_key().expect("only the root is empty"),
+            len: node.len(),
+            node: Arc::new(node),
+        }
+    }
+
+    fn update_last(&mut self) {
+        self.last = self.node.last_key().unwrap_or(self.last);
+    }
+}
+
+impl<K: Ord + Copy, V: Copy> Node<K, V> {
+    fn width(&self) -> usize {
+        match self {
+            Node::Leaf(items) => items.len(),
+            Node::Branch(children) => children.len(),
+        }
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Node::Leaf(items) => items.len(),
+            Node::Branch(children) => children.iter().map(|child| child.len).sum(),
+        }
+    }
+
+    fn last_key(&self) -> Option<K> {
+        match self {
+            Node::Leaf(items) => items.last().map(|item| item.0),
+            Node::Branch(children) => children.last().map(|child| child.last),
+        }
+    }
+
+    fn insert(&mut self, item: (K, V), if_present: IfPresent) -> Inserted<K, V> {
+        let right = match self {
+            Node::Leaf(items) => {
+                let place = place_for(items, item.0);
+                if if_present == IfPresent::Replace
+                    && let Some(present) = items.get_mut(place).filter(|present| present.0 == item.0)
+                {
+                    return Inserted::Replaced(mem::replace(&mut present.1, item.1));
+                }
+                insert_or_split(items, place, item).map(Node::Leaf)
+            }
+            Node::Branch(children) => {
+                let index = child_for(children, item.0).min(children.len() - 1);
+                let child = &mut children[index];
+                let right = match Arc::make_mut(&mut child.node).insert(item, if_present) {
+                    Inserted::Replaced(old) => return Inserted::Replaced(old),
+                    Inserted::Added => None,
+                    Inserted::Split(right) => Some(Child::of(right)),
+                };
+                child.len = child.len + 1 - right.as_ref().map_or(0, |right| right.len);
+                child.update_last();
+                right.and_then(|right| insert_or_split(children, index + 1, right)).map(Node::Branch)
+            }
+        };
+        right.map_or(Inserted::Added, Inserted::Split)
+    }
+
+    fn remove(&mut self, key: K) -> Option<V> {
+        match self {
+            Node::Leaf(items) => {
+                let place = place_for(items, key);
+                items.get(place).filter(|item| item.0 == key)?;
+                Some(remove_and_shrink(items, place).1)
+            }
+            Node::Branch(children) => {
+                let index = child_for(children, key);
+                let child = children.get_mut(index)?;
+                let value = Arc::make_mut(&mut child.node).remove(key)?;
+                child.len -= 1;
+                child.update_last();
+                if child.len == 0 {
+                    remove_and_shrink(children, index);
+                } else if child.node.width() < WIDTH / 4 {
+                    merge_with_neighbor(children, index);
+                }
+                Some(value)
+            }
+        }
+    }
+}
+
+/// Inserts into a node. If it is full, returns the right part of the result.
+fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>> {
+    if node.len() < WIDTH {
+        if node.len() == node.capacity() {
+            node.reserve_exact((node.len() / 4).max(MIN_GROWTH).min(WIDTH - node.len()));
+        }
+        node.insert(place, new);
+        return None;
+    }
+    if place == WIDTH {
+        // IDs and times mostly ascend. Then the left node stays full, and the right one will be full soon.
+        let mut right = Vec::with_capacity(WIDTH);
+        right.push(new);
+        return Some(right);
+    }
+    let mut right = node.split_off(WIDTH / 2);
+    node.shrink_to_fit();
+    match place.checked_sub(WIDTH / 2) {
+        None => insert_or_split(node, place, new),
+        Some(place) => insert_or_split(&mut right, place, new),
+    };
+    Some(right)
+}
+
+fn remove_and_shrink<T>(node: &mut Vec<T>, place: usize) -> T {
+    let removed = node.remove(place);
+    if node.capacity() > 2 * node.len() + 4 * MIN_GROWTH {
+        node.shrink_to(node.len() + MIN_GROWTH);
+    }
+    removed
+}
+
+/// Joins a child and one of its neighbors, if the result has room for more.
+fn merge_with_neighbor<K: Ord + Copy, V: Copy>(children: &mut Vec<Child<K, V>>, index: usize) {
+    let fits = |&left: &usize| {
+        children
+            .get(left + 1)
+            .is_some_and(|right| children[left].node.width() + right.node.width() <= WIDTH * 3 / 4)
+    };
+    let Some(left) = index.checked_sub(1).into_iter().chain([index]).find(fits) else { return };
+    let right = remove_and_shrink(children, left + 1);
+    let left = &mut children[left];
+    (left.last, left.len) = (right.last, left.len + right.len);
+    match (Arc::make_mut(&mut left.node), Arc::unwrap_or_clone(right.node)) {
+        (Node::Leaf(items), Node::Leaf(more)) => append_exactly(items, more),
+        (Node::Branch(children), Node::Branch(more)) => append_exactly(children, more),
+        _ => unreachable!("all leaves have the same depth"),
+    }
+}
+
+fn append_exactly<T>(node: &mut Vec<T>, more: Vec<T>) {
+    node.reserve_exact(more.len());
+    node.extend(more);
+}
+
+// ---- Defragmentation -------------------------------------------------------------------------------------
+
+impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
+    /// Moves the nodes, as one [part](Mover::part) of a value.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        mover.part(|mover, at| self.defragment_leaf(mover, at as usize).map(|next| next as u128));
+    }
+
+    /// Moves the leaf that contains a rank, and the branches that begin with this leaf. Returns the rank to continue with.
+    pub(crate) fn defragment_leaf(&mut self, mover: &mut Mover, rank: usize) -> Option<usize> {
+        Some(rank + self.root.defragment(mover, rank)?).filter(|&next| next < self.len)
+    }
+}
+
+impl<K, V> Node<K, V> {
+    /// Returns the number of items from `rank` on that are done.
+    fn defragment(&mut self, mover: &mut Mover, mut rank: usize) -> Option<usize> {
+        match self {
+            Node::Leaf(items) => {
+                mover.vec(items);
+                items.len().checked_sub(rank).filter(|&rest| rest > 0)
+            }
+            Node::Branch(children) => {
+                if rank == 0 {
+                    mover.vec(children);
+                }
+                let index = child_with_rank(children, &mut rank)?;
+                let Child { len, node, .. } = &mut children[index];
+                match if rank == 0 { mover.shared(node) } else { Arc::get_mut(node) } {
+                    Some(node) => node.defragment(mover, rank),
+                    None => Some(*len - rank),
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "ordered_tests.rs"]
+mod tests;

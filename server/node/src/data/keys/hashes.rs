@@ -1,0 +1,109 @@
+//! Lookups of hashes, whose expired fields can still be stored.
+//!
+//! A command pays only for the fields that it names. Readers do not see expired fields, and a write first removes those that it
+//! names, so that its replicas get the same result. The others are left to the expire cycle, unless they are few.
+
+use super::Keys;
+use keyspace::types::hash::{HashValue, LiveFields};
+use keyspace::{Entry, HashMut, Ref};
+use protocol::ReplyError;
+
+/// A lookup on a master removes the expired fields of a hash if they are at most this many.
+const FEW_FIELDS: usize = 32;
+
+/// A hash for reading.
+pub struct VisibleHash<'a> {
+    hash: Ref<'a, HashValue>,
+    now_ms: i64,
+}
+
+impl VisibleHash<'_> {
+    #[inline]
+    pub fn fields(&self) -> LiveFields<'_> {
+        self.hash.live(self.now_ms)
+    }
+}
+
+impl Keys<'_> {
+    /// Returns the time before which a field must expire to be hidden from the command.
+    #[inline]
+    pub fn hides_before_ms(&self) -> i64 {
+        if self.rules.ignores_expiry { i64::MIN } else { self.rules.now_ms }
+    }
+
+    /// Like [`Keys::typed`], for a hash.
+    #[inline]
+    pub fn hash(&mut self, key: &[u8]) -> Result<Option<VisibleHash<'_>>, ReplyError> {
+        let now_ms = self.hides_before_ms();
+        Ok(self.typed(key)?.map(|hash| VisibleHash { hash, now_ms }))
+    }
+
+    /// Like [`Keys::typed_mut`], for a hash. The caller may only use the fields `names`, because others may have expired.
+    #[inline]
+    pub fn hash_mut<'k, 'n>(
+        &'k mut self,
+        key: &'k [u8],
+        names: impl IntoIterator<Item = &'n [u8]>,
+    ) -> Result<Option<HashMut<'k>>, ReplyError> {
+        if self.slot(key).has_timed() {
+            self.remove_if_expired(key, &mut names.into_iter());
+        }
+        self.get_mut(key).map(|entry| entry.into_hash_mut(key).ok_or(ReplyError::WRONG_TYPE)).transpose()
+    }
+
+    /// Like [`Keys::hash_mut`], but creates the hash if necessary. The caller must add a field.
+    #[inline]
+    pub fn get_or_create_hash<'k, 'n>(
+        &'k mut self,
+        key: &'k [u8],
+        names: impl IntoIterator<Item = &'n [u8]>,
+    ) -> Result<HashMut<'k>, ReplyError> {
+        if self.slot(key).has_timed() {
+            self.remove_if_expired(key, &mut names.into_iter());
+        }
+        self.entry_or_new::<HashValue>(key).into_hash_mut(key).ok_or(ReplyError::WRONG_TYPE)
+    }
+
+    /// Must be called when a command has given a field an expiry.
+    pub fn note_field_expiry(&self, key: &[u8]) {
+        self.note_own_expiry(self.db, key);
+    }
+
+    /// Removes those of the fields that have expired. A writable replica does this too, for the writes of its own clients.
+    fn remove_if_expired(&mut self, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
+        let now_ms = self.hides_before_ms();
+        if !self.slot(key).get(key).is_some_and(|entry| has_overdue_fields(entry, now_ms))
+            || !self.check_expiry(key)
+        {
+            return;
+        }
+        let slot = self.guards.of(self.data, self.is_exclusive.then_some(self.rules.writes), self.db, key);
+        let Some(hash) = slot.get(key).and_then(Entry::timed_hash) else { return };
+        let overdue = names.filter(|name| hash.expires_at(name).is_some_and(|at_ms| at_ms < now_ms));
+        let overdue: Vec<Box<[u8]>> = overdue.map(Box::from).collect();
+        self.data.remove_expired_fields(slot, key, overdue, self.effects);
+    }
+
+    /// Like [`Keys::check_expiry`], for a hash with expired fields. Returns false if it has no others.
+    #[cold]
+    pub(super) fn check_field_expiry(&mut self, key: &[u8]) -> bool {
+        let rules = self.rules;
+        let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
+        let Some(hash) = slot.get(key).and_then(Entry::timed_hash) else { return true };
+        let overdue_len = hash.overdue_len(rules.now_ms);
+        let has_others = overdue_len < hash.len();
+        if rules.removes_expired && overdue_len <= FEW_FIELDS {
+            let overdue = hash.overdue(rules.now_ms, FEW_FIELDS);
+            self.data.remove_expired_fields(slot, key, overdue, self.effects);
+        } else if rules.removes_expired && rules.writes && !has_others {
+            // The command treats the key as missing, and so must the replicas.
+            self.data.remove_expired_hash(slot, key, self.effects);
+        }
+        has_others
+    }
+}
+
+#[inline]
+pub(super) fn has_overdue_fields(entry: &Entry, now_ms: i64) -> bool {
+    entry.timed_hash().and_then(HashValue::first_expiry_ms).is_some_and(|first_ms| first_ms < now_ms)
+}
