@@ -7,7 +7,7 @@
 //! The mover skips the parts that earlier steps have completed, and remembers where its budget has ended. If commands
 //! change the value between two steps, some blocks are visited twice or not at all, which does no harm.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::ops::AddAssign;
 use triomphe::Arc;
@@ -207,11 +207,6 @@ impl Mover {
     /// Moves the nodes of a small map.
     pub fn map<K: Clone, V: Clone>(&mut self, map: &mut BTreeMap<K, V>) {
         self.tree(map, map.len(), |map, is_sparse| map.keys().any(|key| is_sparse(key)));
-    }
-
-    /// Moves the nodes of a small set.
-    pub fn set<K: Clone>(&mut self, set: &mut BTreeSet<K>) {
-        self.tree(set, set.len(), |set, is_sparse| set.iter().any(|key| is_sparse(key)));
     }
 }
 

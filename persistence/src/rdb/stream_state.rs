@@ -140,7 +140,7 @@ impl<R: Read> Input<R> {
             if producer.is_empty() || idempotent_id.is_empty() || records.find(message).is_some() {
                 return Err(self.corrupt("Invalid or duplicated stream IDMP entry"));
             }
-            records.record(message, entry);
+            records.load(message, entry);
         }
         Ok(())
     }

@@ -127,8 +127,9 @@ const STREAMS_OF_REDIS: Family = Family {
     letter: 't',
     templates: &[
         ("XADD <key> <nextid> <field> <element>", EXACT),
-        ("XADD <key> [ KEEPREF|DELREF|ACKED ] [ MAXLEN <count> ] <nextid> <field> <element>", EXACT),
-        ("XTRIM <key> MINID <id> KEEPREF|DELREF|ACKED", EXACT),
+        // Redis 8.8 leaves deleted entries pending when it trims with DELREF, so such trims are not compared.
+        ("XADD <key> [ KEEPREF|ACKED ] [ MAXLEN <count> ] <nextid> <field> <element>", EXACT),
+        ("XTRIM <key> MINID <id> KEEPREF|ACKED", EXACT),
         ("XGROUP CREATE <key> <group> 0 MKSTREAM", EXACT),
         ("XREADGROUP GROUP <group> alice COUNT <count> STREAMS <key> >", EXACT),
         ("XREADGROUP GROUP <group> alice CLAIM 100000000 [ NOACK ] STREAMS <key> >", Compare::ExceptTimes),

@@ -5,7 +5,7 @@ use balas_tests::resp::{Client, Value};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
-/// Makes the stream `s`. Its IDs are in the future, so records do not expire and `*` is predictable.
+/// Makes the stream `s`. Its IDs are in the future, so `*` is predictable.
 const HISTORY: &[&str] = &[
     "XADD s 9000000000000-1 n 1",
     "XCFGSET s IDMP-MAXSIZE 3 IDMP-DURATION 500",
@@ -242,4 +242,39 @@ fn xread_plus_returns_the_last_entry_and_does_not_block_a_script() {
     assert_eq!(reader.receive().to_string(), "s\n3-0\nn\n3");
     server.ask_line("XDEL s 3");
     assert_eq!(server.ask_line("XREAD COUNT 5 STREAMS s +"), "s\n2-0\nn\n2");
+}
+
+#[test]
+fn records_expire_although_their_entries_are_ahead_of_the_clock() {
+    let node = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+    node.ask_line("XADD s 9000000000000-1 n 1");
+    node.ask_line("XCFGSET s IDMP-DURATION 1");
+    let send = |producer: &str| node.ask_line(&format!("XADD s IDMP {producer} a * n 2"));
+    let loaded = send("loaded");
+    node.ok(&["DEBUG", "RELOAD"]);
+    let made = send("made");
+    wait_until("the record from the file has expired", SOON, || send("loaded") != loaded);
+    wait_until("the new record has expired", SOON, || send("made") != made);
+}
+
+#[test]
+fn a_trim_with_delref_leaves_nothing_pending_in_its_range() {
+    let [master, replica] = [(); 2].map(|()| Server::start_for_replication(Kind::Balas, &[]));
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(&master);
+    (1..=9).for_each(|id| drop(master.ask_line(&format!("XADD s {id} n 1"))));
+    master.ask_line("XGROUP CREATE s g 0");
+    master.ask_line("XREADGROUP GROUP g alice STREAMS s >");
+    master.ask_line("XDEL s 1 3 6 8");
+    for (trim, removed, summary) in [
+        ("MINID 2", "0", "8\n2-0"),
+        ("MAXLEN 3", "2", "5\n5-0"),
+        ("MINID 7", "1", "3\n7-0"),
+        ("MAXLEN 0", "2", "0\n"),
+    ] {
+        assert_eq!(master.ask_line(&format!("XTRIM s {trim} DELREF")), removed, "{trim}");
+        let pending = master.ask_line("XPENDING s g");
+        assert!(pending.starts_with(summary), "{trim}: {pending}");
+        wait_until("the replica has the same", SOON, || replica.ask_line("XPENDING s g") == pending);
+    }
 }

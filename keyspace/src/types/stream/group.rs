@@ -3,8 +3,9 @@
 
 use super::queue::Queue;
 use super::{MAX_COUNT, StreamId};
-use crate::mover::{MAX_TREE_LEN, Mover, is_name_sparse};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::mover::{Mover, is_name_sparse};
+use crate::types::ordered::Ordered;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// The index of a consumer in its group.
@@ -20,7 +21,7 @@ pub struct Group {
     pub(super) last_id: StreamId,
     /// Can be [`UNKNOWN`].
     entries_read: i64,
-    pending: BTreeMap<StreamId, Pending>,
+    pending: Ordered<StreamId, Pending>,
     names: BTreeMap<Box<[u8]>, ConsumerId>,
     /// The consumers by index. The index of a removed consumer is used again.
     consumers: Vec<Option<Consumer>>,
@@ -51,7 +52,7 @@ pub struct Consumer {
     pub seen_time_ms: i64,
     /// The time of the last successful read or claim.
     pub active_time_ms: Option<i64>,
-    pending: BTreeSet<StreamId>,
+    pending: Ordered<StreamId>,
 }
 
 impl Consumer {
@@ -66,7 +67,7 @@ impl Consumer {
 
     /// Returns the IDs of the entries that the consumer has not acknowledged.
     pub fn pending_ids(&self) -> impl Iterator<Item = StreamId> + '_ {
-        self.pending.iter().copied()
+        self.pending.iter().map(|(id, ())| id)
     }
 }
 
@@ -75,7 +76,7 @@ impl Group {
         Group {
             last_id,
             entries_read: entries_read.unwrap_or(UNKNOWN),
-            pending: BTreeMap::new(),
+            pending: Ordered::default(),
             names: BTreeMap::new(),
             consumers: Vec::new(),
             queue: None,
@@ -132,7 +133,7 @@ impl Group {
             name: name.into(),
             seen_time_ms: now_ms,
             active_time_ms: None,
-            pending: BTreeSet::new(),
+            pending: Ordered::default(),
         };
         let id = match self.consumers.iter().position(Option::is_none) {
             Some(free) => free,
@@ -163,7 +164,7 @@ impl Group {
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let id = self.names.remove(name)?;
         let consumer = self.consumers[id as usize].take()?;
-        for &entry in &consumer.pending {
+        for entry in consumer.pending_ids() {
             self.acknowledge(entry);
         }
         Some(consumer.pending.len())
@@ -180,11 +181,11 @@ impl Group {
 
     /// Returns the first and the last pending entry.
     pub fn pending_edges(&self) -> Option<(StreamId, StreamId)> {
-        Some((*self.pending.first_key_value()?.0, *self.pending.last_key_value()?.0))
+        self.pending.first_key().zip(self.pending.last_key())
     }
 
     pub fn pending(&self, id: StreamId) -> Option<&Pending> {
-        self.pending.get(&id)
+        self.pending.get(id)
     }
 
     /// Returns the name of the consumer to which a pending entry belongs; empty if it is released.
@@ -194,8 +195,7 @@ impl Group {
 
     /// Returns the pending entries in a range, in order. The range can be empty.
     pub fn pending_in(&self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = (StreamId, &Pending)> {
-        let range = (!ids.is_empty()).then(|| self.pending.range(ids));
-        range.into_iter().flatten().map(|(&id, pending)| (id, pending))
+        self.pending.range(ids)
     }
 
     /// Returns the pending entries of a consumer in a range, in order.
@@ -204,15 +204,14 @@ impl Group {
         consumer: &'a Consumer,
         ids: RangeInclusive<StreamId>,
     ) -> impl Iterator<Item = (StreamId, &'a Pending)> {
-        let range = (!ids.is_empty()).then(|| consumer.pending.range(ids));
-        range.into_iter().flatten().filter_map(|&id| Some((id, self.pending.get(&id)?)))
+        consumer.pending.range(ids).filter_map(|(id, ())| Some((id, self.pending.get(id)?)))
     }
 
     /// Acknowledges an entry. Returns `false` if it is not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
-        let Some(pending) = self.pending.remove(&id) else { return false };
+        let Some(pending) = self.pending.remove(id) else { return false };
         if let Some(owner) = self.by_id_mut(pending.owner) {
-            owner.pending.remove(&id);
+            owner.pending.remove(id);
         }
         if let Some(queue) = &mut self.queue {
             queue.remove(id, &pending);
@@ -237,20 +236,20 @@ impl Group {
         if let Some(before) = before.filter(|before| before.owner != owner)
             && let Some(loser) = self.by_id_mut(before.owner)
         {
-            loser.pending.remove(&id);
+            loser.pending.remove(id);
         }
         if let Some(consumer) = self.by_id_mut(owner) {
-            consumer.pending.insert(id);
+            consumer.pending.insert(id, ());
         }
     }
 
     /// Records another delivery of a pending entry to its consumer.
     pub(super) fn deliver_again(&mut self, id: StreamId, now_ms: i64) {
-        let Some(pending) = self.pending.get_mut(&id) else { return };
+        let Some(pending) = self.pending.get(id) else { return };
         let delivery_count = (pending.delivery_count + 1).min(MAX_COUNT);
         let again = Pending { delivery_time_ms: now_ms, delivery_count, ..*pending };
         match &mut self.queue {
-            None => *pending = again,
+            None => drop(self.pending.insert(id, again)),
             Some(queue) => drop(queue.set(&mut self.pending, id, again)),
         }
     }
@@ -268,7 +267,7 @@ impl Group {
     /// Returns the released entries, in the order of their release.
     pub fn released(&self) -> impl Iterator<Item = (StreamId, &Pending)> {
         let ids = self.queue.iter().flat_map(|queue| queue.released());
-        ids.filter_map(|id| Some((id, self.pending.get(&id)?)))
+        ids.filter_map(|id| Some((id, self.pending.get(id)?)))
     }
 
     /// Returns the queue, and builds it if necessary.
@@ -287,8 +286,8 @@ impl Group {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        // The nodes of a B-tree are about three quarters full.
-        let pending = self.pending.len() * (size_of::<(StreamId, Pending)>() + size_of::<StreamId>()) * 4 / 3;
+        let owned = self.pending.len() * size_of::<StreamId>() * 5 / 4;
+        let pending = self.pending.memory_bytes() + owned;
         let names: usize = self.names.keys().map(|name| 2 * name.len() + 64).sum();
         let queue = self.queue.as_ref().map_or(0, |queue| queue.memory_bytes());
         pending + queue + names + self.consumers.capacity() * size_of::<Option<Consumer>>()
@@ -376,22 +375,34 @@ impl GroupLoader {
 }
 
 impl Group {
-    pub(super) fn defragment(&mut self, mover: &mut Mover) {
-        mover.map(&mut self.pending);
-        let names = &mut self.names;
-        mover.tree(names, names.len(), |names, is_sparse| {
-            names.keys().any(|name| is_name_sparse(name, is_sparse))
-        });
-        mover.vec(&mut self.consumers);
-        for consumer in self.consumers.iter_mut().take(MAX_TREE_LEN).flatten() {
-            mover.bytes(&mut consumer.name);
-            // Otherwise, all these sets together could be of any size.
-            if self.pending.len() <= MAX_TREE_LEN {
-                mover.set(&mut consumer.pending);
+    /// Moves one leaf of one of the group's indexes. The position is the number of the index and a rank in it, and (0, 0) at
+    /// first. Returns the next position, if there is one.
+    pub(super) fn defragment_leaf(
+        &mut self,
+        mover: &mut Mover,
+        (index, rank): (usize, usize),
+    ) -> Option<(usize, usize)> {
+        /// The indexes of the consumers follow that of the group and the two of its queue.
+        const FIRST_CONSUMER: usize = 3;
+        if (index, rank) == (0, 0) {
+            let names = &mut self.names;
+            mover.tree(names, names.len(), |names, is_sparse| {
+                names.keys().any(|name| is_name_sparse(name, is_sparse))
+            });
+            mover.vec(&mut self.consumers);
+        }
+        let next_rank = match index {
+            0 => self.pending.defragment_leaf(mover, rank),
+            1 | 2 => {
+                self.queue.as_mut().and_then(|queue| queue.sets_mut()[index - 1].defragment_leaf(mover, rank))
             }
-        }
-        if let Some(queue) = &mut self.queue {
-            queue.defragment(mover);
-        }
+            _ => self.consumers.get_mut(index - FIRST_CONSUMER)?.as_mut().and_then(|consumer| {
+                if rank == 0 {
+                    mover.bytes(&mut consumer.name);
+                }
+                consumer.pending.defragment_leaf(mover, rank)
+            }),
+        };
+        Some(next_rank.map_or((index + 1, 0), |rank| (index, rank)))
     }
 }

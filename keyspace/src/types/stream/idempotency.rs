@@ -1,8 +1,9 @@
 //! What a stream remembers for XADD IDMP: the latest messages of each producer, and the entries that they became.
 //!
 //! A producer names each message with an *idempotent ID*. The record of a message is kept until the producer has
-//! [`IdmpLimits::max_size`] newer ones, or until [`Idempotency::expire`] finds that its entry's ID is older than
-//! [`IdmpLimits::duration_seconds`]. Each node expires records by its own clock.
+//! [`IdmpLimits::max_size`] newer ones, or until [`Idempotency::expire`] finds that it is older than
+//! [`IdmpLimits::duration_seconds`]. Its age is that of its entry's ID. If this ID is ahead of the clock, the age counts from
+//! when this node made or loaded the record. Each node expires records by its own clock.
 
 use super::{MAX_COUNT, StreamId};
 use foldhash::HashMap;
@@ -11,6 +12,9 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::RangeInclusive;
 use triomphe::Arc;
 use twox_hash::XxHash3_128;
+
+/// The age of a producer whose records were loaded without a clock, so their times can be in the future.
+const JUST_LOADED: u64 = 0;
 
 /// The options of XCFGSET.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +52,7 @@ pub struct Idempotency {
     counters: IdmpCounters,
     /// A clone of the stream shares the producers until they change. Each has at least one record.
     producers: BTreeMap<Arc<[u8]>, Arc<Producer>>,
-    /// Each producer once, with the time of its oldest record or an earlier one.
+    /// Each producer once, with the time of its oldest record or an earlier one, such as [`JUST_LOADED`].
     by_age: BinaryHeap<Reverse<(u64, Arc<[u8]>)>>,
     records: usize,
     /// The total length of the names of producers and of the idempotent IDs.
@@ -60,23 +64,23 @@ pub struct Idempotency {
 #[derive(Clone, Default, Debug)]
 pub struct Producer {
     entries: HashMap<Arc<[u8]>, StreamId>,
-    /// The keys of `entries`, the oldest first.
-    order: VecDeque<Arc<[u8]>>,
+    /// The keys of `entries` with the times from which their ages count, the oldest first.
+    order: VecDeque<(Arc<[u8]>, u64)>,
 }
 
 impl Producer {
     /// Returns the idempotent IDs with their entries, the oldest first.
     pub fn records(&self) -> impl ExactSizeIterator<Item = (&[u8], StreamId)> {
-        self.order.iter().map(|name| (&name[..], self.entries[name]))
+        self.order.iter().map(|(name, _)| (&name[..], self.entries[name]))
     }
 
     fn oldest_ms(&self) -> Option<u64> {
-        self.records().next().map(|(_, entry)| entry.ms)
+        self.order.front().map(|&(_, since_ms)| since_ms)
     }
 
     /// Removes the oldest record, and returns the length of its idempotent ID.
     fn remove_oldest(&mut self) -> usize {
-        let Some(name) = self.order.pop_front() else { return 0 };
+        let Some((name, _)) = self.order.pop_front() else { return 0 };
         self.entries.remove(&name);
         name.len()
     }
@@ -135,26 +139,37 @@ impl Idempotency {
     }
 
     /// Records that a message has become an entry. Replaces an earlier record of the message.
-    pub fn record(&mut self, message: Message<'_>, entry: StreamId) {
+    pub fn record(&mut self, message: Message<'_>, entry: StreamId, now_ms: i64) {
+        let since_ms = entry.ms.min(now_ms.max(0) as u64);
+        self.insert(message, entry, since_ms, since_ms);
+    }
+
+    /// Like [`Idempotency::record`], for a record from a file. The next [`Idempotency::expire`] settles its age.
+    pub fn load(&mut self, message: Message<'_>, entry: StreamId) {
+        self.insert(message, entry, entry.ms, JUST_LOADED);
+    }
+
+    /// `producer_ms` is the time for `by_age`, if the producer is new.
+    fn insert(&mut self, message: Message<'_>, entry: StreamId, since_ms: u64, producer_ms: u64) {
         let producer = Arc::make_mut(match self.producers.get_mut(message.producer) {
             Some(producer) => producer,
             None => {
                 let name = Arc::<[u8]>::from(message.producer);
                 self.text_bytes += name.len();
-                self.by_age.push(Reverse((entry.ms, name.clone())));
+                self.by_age.push(Reverse((producer_ms, name.clone())));
                 self.producers.entry(name).or_default()
             }
         });
         let name = Arc::<[u8]>::from(message.idempotent_id);
         if producer.entries.insert(name.clone(), entry).is_some() {
-            producer.order.retain(|other| *other != name);
+            producer.order.retain(|(other, _)| *other != name);
         } else if producer.order.len() as u64 >= self.limits.max_size {
             self.text_bytes = self.text_bytes + name.len() - producer.remove_oldest();
         } else {
             self.text_bytes += name.len();
             self.records += 1;
         }
-        producer.order.push_back(name);
+        producer.order.push_back((name, since_ms));
         self.counters.added = (self.counters.added + 1).min(MAX_COUNT);
     }
 
@@ -172,10 +187,14 @@ impl Idempotency {
         let kept_from_ms = self.kept_from_ms(now_ms);
         while effort > 0
             && self.is_due(now_ms)
-            && let Some(Reverse((_, name))) = self.by_age.pop()
+            && let Some(Reverse((producer_ms, name))) = self.by_age.pop()
             && let Some(producer) = self.producers.get_mut(&name)
         {
             effort -= 1;
+            if producer_ms == JUST_LOADED {
+                let times = Arc::make_mut(producer).order.iter_mut().map(|(_, since_ms)| since_ms);
+                times.for_each(|since_ms| *since_ms = (now_ms as u64).min(*since_ms));
+            }
             while producer.oldest_ms().is_some_and(|oldest_ms| oldest_ms < kept_from_ms) {
                 self.text_bytes -= Arc::make_mut(producer).remove_oldest();
                 self.records -= 1;
@@ -196,7 +215,8 @@ impl Idempotency {
     pub fn memory_bytes(&self) -> usize {
         // Tables and queues are about two thirds full. Each text has a reference count.
         const TEXT: usize = size_of::<Arc<[u8]>>();
-        const RECORD: usize = (2 * TEXT + size_of::<StreamId>()) * 3 / 2 + size_of::<usize>();
+        const RECORD: usize =
+            (2 * TEXT + size_of::<StreamId>() + size_of::<u64>()) * 3 / 2 + size_of::<usize>();
         const PRODUCER: usize = size_of::<Producer>() + 6 * TEXT + 2 * RECORD;
         size_of::<Self>() + self.text_bytes + self.records * RECORD + self.producers.len() * PRODUCER
     }
@@ -247,9 +267,9 @@ mod tests {
     #[test]
     fn each_producer_keeps_its_newest_records() {
         let mut all = Idempotency::new(IdmpLimits { duration_seconds: 1, max_size: 2 });
-        all.record(message("other", "a"), at(1));
+        all.record(message("other", "a"), at(1), 9_000);
         for (ms, id) in [(2, "a"), (3, "b"), (4, "a"), (5, "c")] {
-            all.record(message("p", id), at(ms));
+            all.record(message("p", id), at(ms), 9_000);
         }
         let found = ["a", "b", "c"].map(|id| all.find(message("p", id)));
         assert_eq!(found, [Some(at(4)), None, Some(at(5))]);
@@ -258,12 +278,25 @@ mod tests {
     }
 
     #[test]
+    fn records_of_entries_ahead_of_the_clock_expire_too() {
+        let mut all = Idempotency::new(IdmpLimits { duration_seconds: 1, max_size: 10 });
+        all.record(message("p", "made"), at(u64::MAX), 5_000);
+        all.load(message("q", "old"), at(4_900));
+        all.load(message("q", "loaded"), at(u64::MAX));
+        let left = [5_500, 5_999, 6_000, 6_500].map(|now_ms| {
+            all.expire(now_ms, usize::MAX);
+            all.record_count()
+        });
+        assert_eq!(left, [3, 2, 1, 0]);
+    }
+
+    #[test]
     fn records_expire_in_steps_and_a_clone_keeps_them() {
         let mut all = Idempotency::new(IdmpLimits { duration_seconds: 1, max_size: 10 });
         let empty_bytes = all.memory_bytes();
         for producer in 0..100 {
-            all.record(message(&producer.to_string(), "early"), at(5_000));
-            all.record(message(&producer.to_string(), "late"), at(7_000));
+            all.record(message(&producer.to_string(), "early"), at(5_000), 9_000);
+            all.record(message(&producer.to_string(), "late"), at(7_000), 9_000);
         }
         let clone = all.clone();
         assert!(!all.is_due(5_999));

@@ -213,7 +213,7 @@ impl StreamValue {
 
     /// Returns the approximate number of allocations.
     pub fn free_effort(&self) -> usize {
-        let pending = self.inner.groups.values().map(|group| 1 + group.pending_len() / 4);
+        let pending = self.inner.groups.values().map(|group| 1 + group.pending_len() / 16);
         let records = self.idempotency().map_or(0, Idempotency::record_count);
         1 + self.inner.nodes.len() + pending.sum::<usize>() + records
     }
@@ -699,14 +699,19 @@ impl StreamValue {
             rest.next().map(|(id, _)| u128::from(id.ms) << 64 | u128::from(id.seq))
         });
         mover.once(|mover| move_groups(groups, mover));
-        mover.indices(groups.len().min(MAX_TREE_LEN), |mover, index| {
-            mover.spend(index / 16);
-            groups.values_mut().nth(index).into_iter().for_each(|group| group.defragment(mover));
+        // The position consists of the number of a group, that of one of its indexes, and a rank in this index.
+        mover.part(|mover, at| {
+            let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
+            mover.spend(number / 16);
+            let group = groups.values_mut().take(MAX_TREE_LEN).nth(number)?;
+            let (number, (index, rank)) =
+                group.defragment_leaf(mover, position).map_or((number + 1, (0, 0)), |next| (number, next));
+            Some((number as u128) << 96 | (index as u128) << 64 | rank as u128)
         });
     }
 }
 
-/// Moves the nodes and names of a small map of groups. A clone would also copy all pending entries.
+/// Moves the nodes and names of a small map of groups. A clone would also copy all consumers.
 fn move_groups(groups: &mut BTreeMap<Box<[u8]>, Group>, mover: &mut Mover) {
     if mover
         .must_move_tree(groups.len(), |is_sparse| groups.keys().any(|name| is_name_sparse(name, is_sparse)))

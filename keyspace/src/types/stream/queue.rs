@@ -4,8 +4,7 @@
 //! A group builds its queue at the first XNACK or CLAIM, so other groups do not pay for it.
 
 use super::{Pending, StreamId};
-use crate::mover::Mover;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::types::ordered::Ordered;
 
 /// The place of a pending entry in the queue. The fields are in the order of their rank.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -26,25 +25,27 @@ impl Place {
 /// **Invariant:** each pending entry of the group is in exactly one of the two sets.
 #[derive(Clone, Debug)]
 pub(super) struct Queue {
-    waiting: BTreeSet<Place>,
+    waiting: Ordered<Place>,
     /// Entries that were found to be deleted from the stream. They stay pending, but CLAIM does not visit them again.
-    deleted: BTreeSet<Place>,
+    deleted: Ordered<Place>,
     next_turn: u32,
     released: usize,
 }
 
 impl Queue {
     /// Requires: no entry is released.
-    pub fn of(pending: &BTreeMap<StreamId, Pending>) -> Queue {
-        let waiting = pending.iter().map(|(&id, pending)| Place::of(id, pending)).collect();
-        Queue { waiting, deleted: BTreeSet::new(), next_turn: 1, released: 0 }
+    pub fn of(pending: &Ordered<StreamId, Pending>) -> Queue {
+        let mut places: Vec<_> = pending.iter().map(|(id, pending)| (Place::of(id, pending), ())).collect();
+        places.sort_unstable();
+        let waiting = places.into_iter().collect();
+        Queue { waiting, deleted: Ordered::default(), next_turn: 1, released: 0 }
     }
 
     /// Stores an entry in `all` and in the queue, behind all others with the same delivery time. Returns what it replaces.
     #[inline(never)]
     pub fn set(
         &mut self,
-        all: &mut BTreeMap<StreamId, Pending>,
+        all: &mut Ordered<StreamId, Pending>,
         id: StreamId,
         mut pending: Pending,
     ) -> Option<Pending> {
@@ -55,40 +56,55 @@ impl Queue {
         self.next_turn += 1;
         let before = all.insert(id, pending).inspect(|before| self.remove(id, before));
         self.released += usize::from(pending.is_released());
-        self.waiting.insert(Place::of(id, &pending));
+        self.waiting.insert(Place::of(id, &pending), ());
         before
     }
 
     /// Numbers the entries from 0 again, in their order.
     #[cold]
-    fn renumber(&mut self, pending: &mut BTreeMap<StreamId, Pending>) {
-        self.waiting.append(&mut self.deleted);
-        self.next_turn = 0;
-        for place in std::mem::take(&mut self.waiting) {
+    fn renumber(&mut self, pending: &mut Ordered<StreamId, Pending>) {
+        let places: Vec<Place> = self.all().collect();
+        (self.waiting, self.deleted, self.next_turn) = (Ordered::default(), Ordered::default(), 0);
+        for place in places {
             let turn = self.next_turn;
             self.next_turn = (turn + 1).min(u32::MAX - 1);
-            pending.entry(place.id).and_modify(|pending| pending.turn = turn);
-            self.waiting.insert(Place { turn, ..place });
+            if let Some(mut renumbered) = pending.get(place.id).copied() {
+                renumbered.turn = turn;
+                pending.insert(place.id, renumbered);
+            }
+            self.waiting.insert(Place { turn, ..place }, ());
         }
+    }
+
+    /// Returns the entries of both sets, in order.
+    fn all(&self) -> impl Iterator<Item = Place> {
+        let mut waiting = self.waiting().peekable();
+        let mut deleted = self.deleted.iter().map(|(place, ())| place).peekable();
+        std::iter::from_fn(move || {
+            let next_deleted = deleted.peek().copied();
+            waiting
+                .next_if(|&place| next_deleted.is_none_or(|deleted| place < deleted))
+                .or_else(|| deleted.next())
+        })
     }
 
     pub fn remove(&mut self, id: StreamId, pending: &Pending) {
         self.released -= usize::from(pending.is_released());
         let place = Place::of(id, pending);
-        if !self.waiting.remove(&place) {
-            self.deleted.remove(&place);
+        if self.waiting.remove(place).is_none() {
+            self.deleted.remove(place);
         }
     }
 
     /// Returns the entries that may be claimed, in order.
-    pub fn waiting(&self) -> impl Iterator<Item = &Place> {
-        self.waiting.iter()
+    pub fn waiting(&self) -> impl Iterator<Item = Place> {
+        self.waiting.iter().map(|(place, ())| place)
     }
 
     /// Records that the stream does not contain an entry any more.
     pub fn set_aside(&mut self, place: Place) {
-        self.waiting.remove(&place);
-        self.deleted.insert(place);
+        self.waiting.remove(place);
+        self.deleted.insert(place, ());
     }
 
     pub fn released_len(&self) -> usize {
@@ -97,18 +113,16 @@ impl Queue {
 
     /// Returns the released entries, in order.
     pub fn released(&self) -> impl Iterator<Item = StreamId> {
-        self.waiting.union(&self.deleted).take(self.released).map(|place| place.id)
+        self.all().take(self.released).map(|place| place.id)
     }
 
     pub fn memory_bytes(&self) -> usize {
-        size_of::<Queue>() + (self.waiting.len() + self.deleted.len()) * size_of::<Place>() * 4 / 3
+        size_of::<Queue>() + self.waiting.memory_bytes() + self.deleted.memory_bytes()
     }
-}
 
-impl Queue {
-    pub(super) fn defragment(&mut self, mover: &mut Mover) {
-        mover.set(&mut self.waiting);
-        mover.set(&mut self.deleted);
+    /// Returns the two sets, for defragmentation.
+    pub fn sets_mut(&mut self) -> [&mut Ordered<Place>; 2] {
+        [&mut self.waiting, &mut self.deleted]
     }
 }
 

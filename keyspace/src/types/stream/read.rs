@@ -118,7 +118,7 @@ impl StreamValue {
         for place in queue.waiting().take_while(|place| place.delivery_time_ms <= latest_ms) {
             match finder.find(place.id) {
                 Some(entry) => found.push(entry),
-                None => deleted.push(*place),
+                None => deleted.push(place),
             }
             if count > 0 && found.len() == count {
                 break;

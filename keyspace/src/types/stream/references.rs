@@ -68,13 +68,28 @@ impl StreamValue {
         all
     }
 
+    /// Acknowledges all entries up to an ID in all groups, whether the stream contains them or not.
+    fn acknowledge_up_to(&mut self, last: StreamId) -> Acknowledged {
+        let mut all = Vec::new();
+        for (name, group) in &mut self.inner.groups {
+            let pending: Vec<_> = group.pending_in(StreamId::MIN..=last).map(|(id, _)| id).collect();
+            for &id in &pending {
+                group.acknowledge(id);
+            }
+            if !pending.is_empty() {
+                all.push((name.clone(), pending));
+            }
+        }
+        all
+    }
+
     /// Like [`StreamValue::trim`], with DELREF or ACKED. As in Redis, it removes single entries even if the trim is
-    /// approximate.
+    /// approximate. DELREF leaves nothing pending in the trimmed range, not even entries that were deleted before.
     pub fn trim_with(&mut self, trim: &Trim, references: References) -> Trimmed {
         let respects = references == References::Respect;
         let read_by_all = self.inner.groups.values().filter(|_| respects).map(|group| group.last_id).min();
         let (mut trimmed, mut has_kept, mut ids) = (Trimmed::default(), false, Vec::new());
-        let mut from = Bound::Unbounded;
+        let (mut from, mut last_removed) = (Bound::Unbounded, None);
         while let Some((&master, node)) = self.inner.nodes.range((from, Bound::Unbounded)).next() {
             if trim.limit > 0 && trimmed.count() + node.live() > trim.limit {
                 break;
@@ -100,9 +115,7 @@ impl StreamValue {
                 }
             }
             self.remove_from_node(master, &ids);
-            if references == References::Delete {
-                trimmed.acknowledged.append(&mut self.acknowledge_everywhere(&ids));
-            }
+            last_removed = ids.last().copied().or(last_removed);
             if is_done {
                 break;
             }
@@ -111,6 +124,15 @@ impl StreamValue {
         }
         if trimmed.from_front > 0 {
             self.find_first();
+        }
+        if references == References::Delete {
+            let first_kept = (!self.is_empty()).then_some(self.inner.marks.first_id);
+            let end = match trim.to {
+                TrimTo::MinId(min) => first_kept.map_or(min, |first| first.min(min)).previous(),
+                TrimTo::MaxLen(0) if first_kept.is_none() => Some(StreamId::MAX),
+                TrimTo::MaxLen(_) => last_removed,
+            };
+            trimmed.acknowledged = end.map(|end| self.acknowledge_up_to(end)).unwrap_or_default();
         }
         trimmed
     }

@@ -373,3 +373,36 @@ fn loading_a_group() {
     loader.pending(id(1, 0), 0, 1).unwrap();
     assert_eq!(loader.finish().err(), Some(GroupCorrupt::Unowned));
 }
+
+#[test]
+fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentation() {
+    let mut stream = StreamValue::new();
+    for _ in 0..5_000 {
+        stream.append(NewId::Auto, &[("f", "v")], 1, &Limits::default()).unwrap();
+    }
+    for name in [b"a", b"b"] {
+        stream.create_group(name, StreamId::MIN, None);
+        stream.group_mut(name).unwrap().create_consumer(b"consumer", 0);
+        stream.deliver(name, b"consumer", 0, true, 0, |_| ()).unwrap();
+    }
+    let addresses = |stream: &StreamValue| -> Vec<*const Pending> {
+        let all = stream.groups().flat_map(|(_, group)| group.pending_in(StreamId::MIN..=StreamId::MAX));
+        all.map(|(_, pending)| std::ptr::from_ref(pending)).collect()
+    };
+    let moved_since = |before: Vec<_>, stream: &StreamValue| {
+        before.into_iter().zip(addresses(stream)).filter(|(old, new)| old != new).count()
+    };
+    let snapshot = stream.clone();
+    stream.group_mut(b"a").unwrap().deliver_again(StreamId::new(1, 2_500), 7);
+    assert!((1..100).contains(&moved_since(addresses(&snapshot), &stream)));
+    drop(snapshot);
+    let (mut from, mut moved) = (Some(crate::mover::Bookmark::default()), 0);
+    while let Some(bookmark) = from {
+        let before = addresses(&stream);
+        from = Mover::new(|_| true, 300).value(bookmark, |mover| stream.defragment(mover));
+        let in_step = moved_since(before, &stream);
+        assert!(in_step < 3_000, "{in_step}");
+        moved += in_step;
+    }
+    assert_eq!(moved, 10_000);
+}

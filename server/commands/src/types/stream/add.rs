@@ -199,7 +199,7 @@ fn add_with_options(
         Err(error) => return refuse(cx, key, is_new, error),
     };
     if let Some(message) = message {
-        stream.idempotency_mut().record(message, added);
+        stream.idempotency_mut().record(message, added, cx.now_ms);
     }
     let trimmed = trim.map(|trim| trim_with(stream, &trim, options.references.unwrap_or_default()));
     let (trimmed, len) = (trimmed.unwrap_or_default(), stream.len());
@@ -286,9 +286,12 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.integer(trimmed.count() as i64);
         if trimmed.count() > 0 {
             cx.keys.changed_by(trimmed.count() as usize, key, Classes::STREAM, "xtrim");
-            cx.keys.effects.keep_out_of_log();
-            log::trim(cx, key, &trimmed, len);
+        } else {
+            // As with XACK, neither WATCH nor subscribers notice pending entries that were deleted before.
+            cx.keys.effects.dirty += trimmed.acknowledged.len() as u64;
         }
+        cx.keys.effects.keep_out_of_log();
+        log::trim(cx, key, &trimmed, len);
         return Ok(());
     }
     let trimmed = stream.trim(&trim);

@@ -105,7 +105,7 @@ fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             ));
         }
         _ => {
-            stream.idempotency_mut().record(message, entry);
+            stream.idempotency_mut().record(message, entry, cx.now_ms);
             report_change(cx, key);
             log::guarded(cx, key, |log| log.record(message, entry));
         }
