@@ -224,7 +224,7 @@ impl SlowSave {
     fn new(saver: &Arc<dyn SlotSaver>, db: usize, slot: Slot) -> SlowSave {
         let saved = Table::new();
         let mut save = SlowSave { saver: Arc::downgrade(saver), db, slot, cursor: 0, saved, noted_bytes: 0 };
-        save.note(&**saver, SlotData::EXTRAS_BYTES as isize);
+        save.note(&**saver, SlotData::SLOW_SAVE_BYTES as isize);
         save
     }
 
