@@ -208,6 +208,15 @@ impl View {
         self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("handshake"))
     }
 
+    /// Returns a node to which the link of the cluster bus is still being set up.
+    ///
+    /// Gossip can be faster than CLUSTER MEET, so a member can be listed a second time, as a handshake. Only the MEET of
+    /// an unknown node starts one, so none follows once a node knows all members.
+    pub fn connecting(&self) -> Option<&Node> {
+        let is_connecting = |node: &&Node| node.is("handshake") || !node.is_connected;
+        self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("myself")).find(is_connecting)
+    }
+
     pub fn by_id(&self, id: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == id)
     }

@@ -125,7 +125,7 @@ fn answer_problems(address: &Address, answer: &Answer, seed: &View, problems: &m
     }
 }
 
-/// Waits until the nodes belong to one healthy cluster.
+/// Waits until the nodes belong to one healthy cluster, and each has a link to all others.
 pub fn wait_healthy(
     addresses: &[Address],
     auth: &Auth,
@@ -142,7 +142,11 @@ fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
         let (have, want) = (survey.members.len(), addresses.len());
         return Err(format!("{} knows {have} of {want} nodes", addresses[0]));
     }
-    let problem = survey.problems().into_iter().next();
+    let connecting = survey.members.iter().find_map(|member| {
+        let other = member.answer.as_ref().ok()?.view.connecting()?;
+        Some(format!("{} is still connecting to {}", member.node.address, other.address))
+    });
+    let problem = survey.problems().into_iter().next().or(connecting);
     problem.map_or(Ok(survey), Err)
 }
 

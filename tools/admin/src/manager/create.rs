@@ -143,14 +143,17 @@ pub fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
     }
 }
 
-/// Waits until all nodes know all roles and slots, and accept commands. Scripts use the cluster at once.
+/// Waits until all nodes know all roles and slots, have their links, and accept commands. Scripts use the cluster at once.
 pub fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
     let is_ready = |cluster: &mut Cluster| -> Result<bool, Error> {
         cluster.refresh()?;
         for member in &mut cluster.members {
             // With a short node timeout, the state can change all the time.
             let is_suspicious = member.view.nodes.iter().any(|node| node.is("fail") || node.is("fail?"));
-            if !is_suspicious && member.client.cluster_info()?.text("cluster_state") != "ok" {
+            if !is_suspicious
+                && (member.view.connecting().is_some()
+                    || member.client.cluster_info()?.text("cluster_state") != "ok")
+            {
                 return Ok(false);
             }
         }

@@ -11,7 +11,7 @@
 
 use super::findings::{Findings, SENTINELS_MIN};
 use super::status;
-use super::survey::{SentinelAnswer, Survey};
+use super::survey::{SentinelAnswer, Survey, View};
 use crate::args::{Logins, SentinelUp};
 use crate::clock::wait_for;
 use crate::error::Error;
@@ -183,8 +183,17 @@ fn start(
     problems::wait_until_none("a possible failover", HEALTHY_TIMEOUT_MS, interrupt, || {
         let survey = Survey::take(&sentinel, &logins).map_err(|error| error.to_string())?;
         let problem = Findings::of(&survey).problems.into_iter().next();
-        problem.map_or(Ok(survey), Err)
+        problem.or_else(|| still_discovering(&survey, folder)).map_or(Ok(survey), Err)
     })
+}
+
+/// Describes a new Sentinel that has not found all nodes yet. A failover can be possible before that.
+fn still_discovering(survey: &Survey, folder: &DeploymentFolder) -> Option<String> {
+    let (servers, sentinels) = (nodes(folder, Role::Server).count(), nodes(folder, Role::Sentinel).count());
+    let lacks_nodes = |view: &View| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;
+    let (address, _) =
+        survey.answers().find(|(_, answer)| folder.is_new() && answer.views.iter().any(lacks_nodes))?;
+    Some(format!("Sentinel {address} does not know all replicas and Sentinels"))
 }
 
 /// Waits until the master of new servers knows all replicas. It lists them before their first sync ends.
