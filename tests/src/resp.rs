@@ -1,5 +1,6 @@
 //! A client that keeps replies as the server sent them.
 
+use crate::last_replies::Excerpt;
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -91,6 +92,7 @@ impl fmt::Debug for Value {
 /// A connection. Methods that do not begin with `try_` panic when it fails.
 pub struct Client {
     stream: BufReader<TcpStream>,
+    port: u16,
 }
 
 impl Client {
@@ -103,7 +105,8 @@ impl Client {
         stream.set_nodelay(true)?;
         // No test waits so long for a reply.
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        Ok(Client { stream: BufReader::with_capacity(1 << 16, stream) })
+        let port = stream.peer_addr().map_or(0, |address| address.port());
+        Ok(Client { stream: BufReader::with_capacity(1 << 16, stream), port })
     }
 
     /// Sends a command and waits for its reply.
@@ -171,8 +174,16 @@ impl Client {
     }
 
     pub fn try_receive(&mut self) -> io::Result<Value> {
+        let mut excerpt = Excerpt::default();
+        let value = self.value(&mut excerpt)?;
+        excerpt.remember(self.port);
+        Ok(value)
+    }
+
+    fn value(&mut self, excerpt: &mut Excerpt) -> io::Result<Value> {
         let mut line = Vec::new();
         self.stream.read_until(b'\n', &mut line)?;
+        excerpt.add(&line);
         let Some(line) = line.strip_suffix(b"\r\n").filter(|line| !line.is_empty()) else {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server has closed the connection"));
         };
@@ -182,17 +193,18 @@ impl Client {
             (b'$' | b'=', Some(len)) => {
                 let mut body = vec![0; len + 2];
                 self.stream.read_exact(&mut body)?;
+                excerpt.add(&body);
                 body.truncate(len);
                 Ok(Value::Blob(kind, body))
             }
-            (b'*' | b'~' | b'>', Some(len)) => self.list(kind, len),
-            (b'%', Some(len)) => self.list(kind, 2 * len),
+            (b'*' | b'~' | b'>', Some(len)) => self.list(kind, len, excerpt),
+            (b'%', Some(len)) => self.list(kind, 2 * len, excerpt),
             _ => Ok(Value::Line(kind, rest.to_vec())),
         }
     }
 
-    fn list(&mut self, kind: u8, len: usize) -> io::Result<Value> {
-        Ok(Value::List(kind, (0..len).map(|_| self.try_receive()).collect::<io::Result<_>>()?))
+    fn list(&mut self, kind: u8, len: usize, excerpt: &mut Excerpt) -> io::Result<Value> {
+        Ok(Value::List(kind, (0..len).map(|_| self.value(excerpt)).collect::<io::Result<_>>()?))
     }
 
     /// Waits for the next reply, or for a message that the server pushes.

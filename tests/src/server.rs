@@ -13,22 +13,19 @@
 //! `balas cluster up`, and `bench/src/server.rs` for `balas-bench`.
 
 use crate::folder::TempFolder;
+use crate::ports::ReservedPort;
 use crate::resp::{Client, Value};
 use crate::wait::{SOON, now, wait_until};
-use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::TcpStream;
+use std::net::Shutdown;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-/// The distance from a node's port to the port of its cluster bus.
-pub const BUS_PORT_OFFSET: u16 = 10_000;
-/// The ports of servers. Neither they nor their bus ports are in the range from which the system takes the ports of
-/// outgoing connections, so a server that is restarted finds its port still free.
-const PORTS: std::ops::Range<u16> = 10_100..20_000;
+pub use crate::ports::{BUS_PORT_OFFSET, free_port, free_ports};
+
 /// Lines of a server's log that a failed test prints.
 const LOG_LINES_SHOWN: usize = 40;
 
@@ -121,6 +118,7 @@ pub struct Server {
     preparations: String,
     /// `None` after the process has ended.
     process: Option<Child>,
+    _reserved: ReservedPort,
 }
 
 impl Server {
@@ -148,14 +146,15 @@ impl Server {
 
     /// Creates the folder and redis.conf, but does not start the process. [`Server::restart`] does.
     pub fn new(kind: Kind, directives: &[&str]) -> Server {
-        let (port, folder) = (free_port(), TempFolder::new());
+        let (reserved, folder) = (ReservedPort::choose(), TempFolder::new());
+        let port = reserved.port;
         let mut lines = directives.to_vec();
         if !lines.iter().any(|line| line.starts_with("save ")) {
             lines.push("save \"\"");
         }
         let conf = format!("{}\nport {port}\ndir {}\n", lines.join("\n"), folder.display());
         fs::write(folder.join("redis.conf"), conf).expect("redis.conf is written");
-        Server { kind, port, folder, preparations: String::new(), process: None }
+        Server { kind, port, folder, preparations: String::new(), process: None, _reserved: reserved }
     }
 
     /// Starts the process, and does not wait until it is ready.
@@ -186,9 +185,7 @@ impl Server {
     pub fn wait_until_ready(&mut self) {
         let begun = now();
         loop {
-            if let Ok(reply) = self.try_call(&["PING"])
-                && (!reply.is_error() || reply.to_string().starts_with("-NOAUTH"))
-            {
+            if self.is_ready().unwrap_or(false) {
                 return;
             }
             let process = self.process.as_mut().expect("the server is running");
@@ -198,6 +195,16 @@ impl Server {
             assert!(begun.elapsed() < SOON, "{:?} on port {} does not answer", self.kind, self.port);
             std::thread::sleep(Duration::from_millis(10));
         }
+    }
+
+    /// Asks on a new connection, and waits until the server has closed it, so that no test finds it among the clients.
+    fn is_ready(&self) -> io::Result<bool> {
+        let mut client = Client::connect(self.port)?;
+        let reply = client.try_call(&["PING"])?;
+        // Dropping it is not enough: a process that another test is starting has a copy of the socket.
+        client.socket().shutdown(Shutdown::Write)?;
+        while client.try_receive().is_ok() {}
+        Ok(!reply.is_error() || reply.to_string().starts_with("-NOAUTH"))
     }
 
     /// Starts the server again in the same folder and on the same port, and waits until it is ready. A server that is
@@ -360,27 +367,4 @@ impl Drop for Server {
 pub fn signal(pid: u32, name: &str) {
     let sent = Command::new("kill").args(["-s", name, &pid.to_string()]).status();
     assert!(sent.is_ok_and(|status| status.success()), "kill -s {name} {pid}");
-}
-
-/// A free port whose bus port is free too. Each is returned only once in this process.
-pub fn free_port() -> u16 {
-    free_ports(1)
-}
-
-/// As [`free_port`], for so many consecutive ports. Returns the first one.
-pub fn free_ports(count: u16) -> u16 {
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut taken = TAKEN.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-    // Test processes that run at the same time try different ports.
-    let mut rng = fastrand::Rng::with_seed(u64::from(std::process::id()) << 16 | taken.len() as u64);
-    loop {
-        let first = rng.u16(PORTS.start..PORTS.end - count);
-        let mut ports = first..first + count;
-        // A listening socket could be inherited by a process that another test starts at this moment.
-        let is_free = |port: u16| TcpStream::connect(("127.0.0.1", port)).is_err();
-        if ports.all(|port| !taken.contains(&port) && is_free(port) && is_free(port + BUS_PORT_OFFSET)) {
-            taken.extend(first..first + count);
-            return first;
-        }
-    }
 }

@@ -3,7 +3,7 @@
 //! This program is also the command that it tests: with the arguments `cluster …`, it calls `admin::run`. Otherwise,
 //! it runs the tests. Each has its own folder and ports.
 
-use balas_tests::server::{Kind, Server, signal};
+use balas_tests::server::{Kind, Server, free_ports, signal};
 use balas_tests::wait::{now, wait_until};
 use std::fs;
 use std::io::Read;
@@ -86,13 +86,7 @@ impl TestEnv {
     fn new(number: usize) -> TestEnv {
         let dir = std::env::temp_dir().join(format!("balas-admin-{}-{number}", std::process::id()));
         fs::create_dir(&dir).unwrap();
-        let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        let all_free = |base: &u16| (*base..base + 8).all(|port| free(port) && free(port + 10_000));
-        // The ports, also those of the cluster bus, are below the range that the system uses for clients.
-        let first = 12_000 + (std::process::id() % 600) as u16 * 10;
-        let port =
-            (first + 8 * number as u16..22_000).step_by(8 * TESTS.len()).find(all_free).expect("free ports");
-        TestEnv { dir, port }
+        TestEnv { dir, port: free_ports(8) }
     }
 
     fn cluster_dir(&self) -> PathBuf {

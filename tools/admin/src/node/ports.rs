@@ -14,6 +14,7 @@ const CANDIDATES: Range<u16> = 10_000..20_000;
 pub struct ReservedPorts {
     pub ports: Vec<u16>,
     /// An abstract Unix socket for each port. Like ports, they belong to the network namespace, and leave no files.
+    /// `tests/src/ports.rs` takes the same locks.
     _locks: Vec<UnixListener>,
 }
 

@@ -1,0 +1,64 @@
+//! Free ports, which neither other test processes nor `balas cluster run` choose.
+//!
+//! The lock of a port is an abstract Unix socket, with the same name as in `tools/admin/src/node/ports.rs`.
+
+use std::collections::BTreeSet;
+use std::net::TcpStream;
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
+use std::sync::Mutex;
+
+/// The distance from a node's port to the port of its cluster bus.
+pub const BUS_PORT_OFFSET: u16 = 10_000;
+/// The ports of servers. Neither they nor their bus ports are in the range from which the system takes the ports of
+/// outgoing connections, so a server that is restarted finds its port still free.
+const PORTS: Range<u16> = 10_100..20_000;
+
+/// A free port whose bus port is free too. Other processes may choose it when this value is dropped.
+pub struct ReservedPort {
+    pub port: u16,
+    _lock: UnixListener,
+}
+
+impl ReservedPort {
+    pub fn choose() -> ReservedPort {
+        choose_consecutive(1).remove(0)
+    }
+
+    /// Returns `None` if the port is reserved or in use.
+    pub fn of(port: u16) -> Option<ReservedPort> {
+        let name = SocketAddr::from_abstract_name(format!("balas-port-{port}")).expect("a short name");
+        let lock = UnixListener::bind_addr(&name).ok()?;
+        // A listening socket could be inherited by a process that another test starts at this moment.
+        let is_free = |port: u16| TcpStream::connect(("127.0.0.1", port)).is_err();
+        (is_free(port) && is_free(port + BUS_PORT_OFFSET)).then_some(ReservedPort { port, _lock: lock })
+    }
+}
+
+/// A free port whose bus port is free too. It stays reserved until this process ends.
+pub fn free_port() -> u16 {
+    free_ports(1)
+}
+
+/// As [`free_port`], for so many consecutive ports. Returns the first one.
+pub fn free_ports(count: u16) -> u16 {
+    choose_consecutive(count).leak()[0].port
+}
+
+/// Each port is returned only once in this process.
+fn choose_consecutive(count: u16) -> Vec<ReservedPort> {
+    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let mut taken = TAKEN.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    // Test processes that run at the same time try different ports.
+    let mut rng = fastrand::Rng::with_seed(u64::from(std::process::id()) << 16 | taken.len() as u64);
+    for _ in PORTS {
+        let first = rng.u16(PORTS.start..PORTS.end - count);
+        let reserve = |port| if taken.contains(&port) { None } else { ReservedPort::of(port) };
+        if let Some(ports) = (first..first + count).map(reserve).collect() {
+            taken.extend(first..first + count);
+            return ports;
+        }
+    }
+    panic!("found no {count} free ports in {PORTS:?}, or this process may open no more files");
+}
