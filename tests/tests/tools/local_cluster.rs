@@ -2,9 +2,10 @@
 
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
+use balas_tests::ports::ReservedPort;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, free_ports, signal};
-use balas_tests::wait::wait_until;
+use balas_tests::wait::{SOON, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -56,7 +57,8 @@ fn runs_at_the_same_time_leave_nothing_behind_however_they_end() {
     assert_eq!(ports.len(), 12);
     let mut clients: Vec<Client> = ports.iter().map(|&port| Client::connect(port).unwrap()).collect();
     for client in &mut clients {
-        assert!(client.ask(&["CLUSTER", "INFO"]).contains("cluster_known_nodes:6"));
+        let nodes = client.ask(&["CLUSTER", "NODES"]);
+        assert_eq!((nodes.lines().count(), nodes.matches(" connected").count()), (6, 6), "{nodes}");
     }
     for ((mut child, _), (name, code)) in runs.into_iter().zip([("TERM", Some(143)), ("KILL", None)]) {
         // While its input is open, only a signal ends the command.
@@ -68,6 +70,36 @@ fn runs_at_the_same_time_leave_nothing_behind_however_they_end() {
     for client in &mut clients {
         assert!(client.try_call(&["PING"]).is_err());
     }
+}
+
+#[test]
+fn the_nodes_of_run_end_when_their_folder_is_gone_and_their_ports_stay_reserved() {
+    let folder = TempFolder::new();
+    let (mut child, ports) = start_run(&folder);
+    // This fails if a node creates a file meanwhile.
+    wait_until("the folder is removed", SOON, || std::fs::remove_dir_all(&folder).is_ok());
+    wait_until("the nodes end", SOON, || ports.iter().all(|&port| Client::connect(port).is_err()));
+    assert!(ports.iter().all(|&port| ReservedPort::of(port).is_none()), "{ports:?}");
+    assert_eq!(child.wait().unwrap().code(), Some(0));
+}
+
+#[test]
+fn the_nodes_of_run_end_when_it_is_killed_with_its_cleaner() {
+    let folder = TempFolder::new();
+    let (mut child, ports) = start_run(&folder);
+    let mut clients: Vec<Client> = ports.iter().map(|&port| Client::connect(port).unwrap()).collect();
+    let is_cleaner = |pid: &u32| {
+        let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        line.contains(&format!("clean-up\0--\0{}/", folder.display()))
+    };
+    let processes = std::fs::read_dir("/proc").unwrap().flatten();
+    let cleaner = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(is_cleaner);
+    signal(cleaner.expect("the cleaner runs"), "KILL");
+    child.kill().unwrap();
+    child.wait().unwrap();
+    wait_until("the nodes end", SOON, || {
+        clients.iter_mut().all(|client| client.try_call(&["PING"]).is_err())
+    });
 }
 
 #[test]

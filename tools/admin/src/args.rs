@@ -42,9 +42,16 @@ pub enum ClusterCommand {
     Up(Up),
     /// Runs a command beside a temporary cluster on free ports, and returns its exit code
     Run(Run),
-    /// Removes the cluster of 'run' when the standard input ends
+    /// Removes the cluster of 'run' when the standard input ends or DIR is gone
     #[command(hide = true)]
     CleanUp { dir: PathBuf },
+    /// Becomes a node of 'run', which is killed when its parent ends
+    #[command(hide = true)]
+    TiedNode {
+        parent: i32,
+        #[arg(last = true, required = true)]
+        command: Vec<std::ffi::OsString>,
+    },
     /// Stops the cluster in DIR
     Down(Folder),
     /// Makes a cluster of empty nodes that are running already

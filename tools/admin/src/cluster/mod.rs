@@ -3,6 +3,7 @@
 pub mod bus_links;
 mod change;
 pub mod check;
+mod cleaner;
 mod create;
 mod dashboard;
 mod down;
@@ -18,13 +19,15 @@ mod up;
 use crate::args::ClusterCommand;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
+use crate::node::process;
 use std::process::ExitCode;
 
 pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {
         ClusterCommand::Run(args) => return run::run(&args, &Interrupt::catch_signals()?),
         // It ignores the signals, because it must outlive `run`.
-        ClusterCommand::CleanUp { dir } => Interrupt::catch_signals().and_then(|_| temporary::clean_up(&dir)),
+        ClusterCommand::CleanUp { dir } => Interrupt::catch_signals().and_then(|_| cleaner::run(&dir)),
+        ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),
         ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Down(args) => down::run(&args.dir, &Interrupt::catch_signals()?),
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),

@@ -22,7 +22,7 @@ const POLL_MS: u64 = 10;
 /// does not exist, and 126 if it cannot be started.
 pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
-    let cluster = TemporaryCluster::start(&args.cluster, interrupt)?;
+    let mut cluster = TemporaryCluster::start(&args.cluster, interrupt)?;
     interrupt.check()?;
     let mut child = match Command::new(program).args(program_args).envs(variables(&cluster.folder)).spawn() {
         Ok(child) => child,
@@ -32,7 +32,8 @@ pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
             return Ok(ExitCode::from(code));
         }
     };
-    let status = wait(&mut child, interrupt).map_err(|error| Error::file("wait for", program, error))?;
+    let status =
+        wait(&mut child, &mut cluster, interrupt).map_err(|error| Error::file("wait for", program, error))?;
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     Ok(code.map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
@@ -58,7 +59,7 @@ fn variables(folder: &DeploymentFolder) -> Vec<(&'static str, String)> {
 }
 
 /// Waits until the command has ended, and passes signals on to it. The command decides whether they end it.
-fn wait(child: &mut Child, interrupt: &Interrupt) -> io::Result<ExitStatus> {
+fn wait(child: &mut Child, cluster: &mut TemporaryCluster, interrupt: &Interrupt) -> io::Result<ExitStatus> {
     let mut passed_on = 0;
     loop {
         if let Some(status) = child.try_wait()? {
@@ -71,6 +72,7 @@ fn wait(child: &mut Child, interrupt: &Interrupt) -> io::Result<ExitStatus> {
                 interrupt.last_signal().filter(|&signal| signal != Signal::SIGINT || !is_in_foreground());
             kill(Pid::from_raw(child.id() as i32), signal)?;
         }
+        cluster.remove_zombies();
         // Nothing interrupts this pause.
         let _ = pause(POLL_MS, &Interrupt::default());
     }

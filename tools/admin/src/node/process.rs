@@ -5,8 +5,10 @@ use crate::clock::{Stopwatch, pause, wait_for};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use client::{Address, Auth, Client, ClientError};
+use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill as send_signal};
 use nix::unistd::Pid;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::net::{Ipv4Addr, TcpListener};
@@ -34,6 +36,8 @@ const OUTPUT_LINES_MAX: usize = 15;
 pub struct Launcher {
     program: PathBuf,
     role: Option<&'static str>,
+    /// This binary, if nodes are started through [`exec_tied_to`].
+    tie: Option<PathBuf>,
 }
 
 /// A node that this process has started.
@@ -53,15 +57,24 @@ impl Launcher {
             // resolved, because a server can depend on the name with which it is called.
             Some(path) => {
                 match std::path::absolute(path).and_then(|program| program.metadata().map(|_| program)) {
-                    Ok(program) => Ok(Launcher { program, role: None }),
+                    Ok(program) => Ok(Launcher { program, role: None, tie: None }),
                     Err(error) => Err(Error::file("start", path, error)),
                 }
             }
-            None => match std::env::current_exe() {
-                Ok(program) => Ok(Launcher { program, role: Some(word) }),
-                Err(error) => Err(Error::file("find", "this program", error)),
-            },
+            None => Ok(Launcher { program: this_program()?, role: Some(word), tie: None }),
         }
+    }
+
+    /// Lets the kernel kill each node when the thread that has started it ends, however that happens.
+    pub fn tied_to_this_thread(self) -> Result<Launcher, Error> {
+        Ok(Launcher { tie: Some(this_program()?), ..self })
+    }
+
+    fn command(&self) -> Command {
+        let Some(tie) = &self.tie else { return Command::new(&self.program) };
+        let mut command = Command::new(tie);
+        command.args(["cluster", "tied-node", &std::process::id().to_string(), "--"]).arg(&self.program);
+        command
     }
 
     /// Starts a node in its folder. The node gets its own process group, so that Ctrl-C does not send it a signal.
@@ -72,7 +85,8 @@ impl Launcher {
         let log_start = log_len(node);
         // `cluster::dashboard` opens this port later, so that the node starts even if it is taken.
         let closes_http_port = node.role == Role::ClusterNode && node.http_port().is_some();
-        let child = Command::new(&self.program)
+        let child = self
+            .command()
             .args(self.role)
             .arg(node.conf_path())
             // Override the paths in redis.conf. They can be wrong if the folder was moved or copied.
@@ -93,6 +107,23 @@ impl Launcher {
             .map_err(|error| Error::file("write", node.pid_path(), error))
             .map(|()| Started { node: node.clone(), child, log_start })
     }
+}
+
+pub fn this_program() -> Result<PathBuf, Error> {
+    std::env::current_exe().map_err(|error| Error::file("find", "this program", error))
+}
+
+/// Replaces this process with `command`, which is killed when the process `parent` ends. Returns only after an error.
+pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
+    let (program, args) = command.split_first().expect("the command is required");
+    if let Err(error) = set_pdeathsig(Signal::SIGKILL) {
+        return Error::file("start", program, error.into());
+    }
+    // No signal comes if the parent has ended already.
+    if Pid::parent().as_raw() != parent {
+        return Error::Usage(format!("process {parent} is not the parent"));
+    }
+    Error::file("start", program, Command::new(program).args(args).exec())
 }
 
 impl Started {

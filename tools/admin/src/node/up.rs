@@ -90,7 +90,7 @@ pub fn wait_silently(started: &mut [Started], interrupt: &Interrupt) {
     }
 }
 
-fn remove_zombies(started: &mut [Started]) {
+pub fn remove_zombies(started: &mut [Started]) {
     for node in started {
         node.is_running();
     }

@@ -1,0 +1,99 @@
+//! The process that removes a temporary cluster: it kills the nodes and removes the folder.
+//!
+//! It does so when its standard input is closed, which also happens if `run` is killed, or when the folder is gone. The
+//! nodes include those that the user's command has started again.
+
+use crate::clock::wait_for;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::node::folder::{Deployment, DeploymentFolder, NodeFolder};
+use crate::node::process;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+/// The beginning of the folder's name. The cleaner removes no other folder.
+pub const PREFIX: &str = "balas-run-";
+
+/// The time between two looks at the folder.
+const POLL: Duration = Duration::from_millis(100);
+const KILL_TIMEOUT_MS: u64 = 10_000;
+
+/// The process that calls [`run`].
+pub struct Cleaner(Child);
+
+impl Cleaner {
+    pub fn start(path: &Path) -> Result<Cleaner, Error> {
+        let program = process::this_program()?;
+        let mut command = Command::new(&program);
+        command.args(["cluster", "clean-up", "--"]).arg(path).stdin(Stdio::piped()).stdout(Stdio::null());
+        // In a process group of its own, Ctrl-C does not reach it.
+        command.process_group(0).spawn().map(Cleaner).map_err(|error| Error::file("start", program, error))
+    }
+}
+
+impl Drop for Cleaner {
+    fn drop(&mut self) {
+        // Waiting closes its standard input. It prints its errors itself.
+        let _ = self.0.wait();
+    }
+}
+
+/// A node's process, which can be recognized without its PID file.
+struct NodeProcess {
+    pid: Pid,
+    /// Its working directory, which keeps its inode while it is open, even if it is moved or removed.
+    folder: File,
+}
+
+impl NodeProcess {
+    fn of(node: &NodeFolder) -> Option<NodeProcess> {
+        Some(NodeProcess { pid: process::pid_of(node)?, folder: File::open(&node.path).ok()? })
+    }
+
+    /// Returns false if the process has ended.
+    fn kill(&self) -> bool {
+        let inode = |found: Metadata| (found.dev(), found.ino());
+        let cwd = fs::metadata(format!("/proc/{}/cwd", self.pid)).map(inode);
+        let is_running = cwd.is_ok_and(|cwd| self.folder.metadata().is_ok_and(|own| inode(own) == cwd));
+        is_running && kill(self.pid, Signal::SIGKILL).is_ok()
+    }
+}
+
+/// Waits until the standard input has ended or `path` is gone. Then kills the nodes, and removes `path`.
+pub fn run(path: &Path) -> Result<(), Error> {
+    if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX)) {
+        return Err(Error::Usage(format!("{} was not made by 'balas cluster run'", path.display())));
+    }
+    let (input_open, input_end) = mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        // An error ends the input, too.
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        drop(input_open);
+    });
+    let mut nodes = BTreeMap::new();
+    let mut is_needed = true;
+    while is_needed && path.exists() {
+        is_needed = input_end.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout);
+        // The folder cannot be read while somebody removes it.
+        if let Ok(Some(folder)) = DeploymentFolder::find(path, Deployment::Cluster) {
+            nodes.extend(folder.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
+        }
+    }
+    wait_for("the nodes to end", KILL_TIMEOUT_MS, &Interrupt::default(), || {
+        let killed = nodes.values().filter(|node| node.kill()).count();
+        Ok((killed == 0).then_some(()))
+    })?;
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::file("remove", path, error)),
+        _ => Ok(()),
+    }
+}
