@@ -2,7 +2,7 @@
 
 use balas_tests::folder::TempFolder;
 use balas_tests::server::{BOTH, Kind, Server, free_port};
-use balas_tests::wait::{SOON, now};
+use balas_tests::wait::{SOON, now, wait_until};
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -116,9 +116,12 @@ fn two_nodes_cannot_use_the_same_nodes_conf() {
             assert_eq!(end.code, Some(1), "round {round}: {}", end.output());
             assert!(end.output().contains(text), "{}", end.output());
             node.ok(&["CLUSTER", "SAVECONFIG"]);
-            let files = fs::read_dir(&node.folder).expect("the folder").flatten();
-            let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
-            assert_eq!(names.filter(|name| name.starts_with("nodes")).collect::<Vec<_>>(), ["nodes.conf"]);
+            // A save in the background may follow, with a temporary file of its own.
+            wait_until("no temporary file is left", SOON, || {
+                let files = fs::read_dir(&node.folder).expect("the folder").flatten();
+                let names = files.map(|file| file.file_name().to_string_lossy().into_owned());
+                names.filter(|name| name.starts_with("nodes")).eq(["nodes.conf"])
+            });
         }
         // The same node can use it after a restart.
         node.restart();
