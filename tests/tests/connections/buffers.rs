@@ -123,3 +123,49 @@ fn a_reply_above_the_output_buffer_limit_closes_the_connection() {
     let script = "return #redis.call('SRANDMEMBER', 'set', -100000)";
     assert_eq!(node.ask(&["EVAL", script, "1", "set"]).text(), "100000");
 }
+
+#[test]
+fn unread_replies_take_and_count_as_much_memory_as_they_have_bytes() {
+    // Each has about 17 MB, of which the socket takes a few.
+    let pipeline = "GET key\r\n".repeat(17_000);
+    let one_reply = format!("MGET{}\r\n", " key".repeat(15_000));
+    let parts_of_a_string = "GETRANGE long 0 99999\r\n".repeat(170);
+    let mut node = Node::ours(&["maxmemory-clients 20mb"]);
+    node.ask(&["SET", "key", &"x".repeat(1100)]);
+    node.ask(&["SETRANGE", "long", "1000000", "x"]);
+    for commands in [pipeline, one_reply, parts_of_a_string] {
+        let before = node.info_number("used_memory") as usize;
+        let mut other = node.another();
+        other.ask(&["CLIENT", "SETNAME", "other"]);
+        other.send_raw(format!("{commands}SET done 1\r\n").as_bytes());
+        wait_until("the commands have run", SOON, || node.ask(&["DEL", "done"]).text() == "1");
+        let unsent = client(&mut node, "other", "omem").expect("the client is connected");
+        let counted = client(&mut node, "other", "tot-mem").expect("the client is connected");
+        let allocated = node.info_number("used_memory") as usize - before;
+        assert!(unsent > 5_000_000 && counted < unsent + 200_000, "{counted} for {unsent}");
+        assert!(allocated < unsent + 1_500_000, "{allocated} for {unsent}");
+        assert_eq!(node.ask(&["CLIENT", "KILL", "TYPE", "normal"]).text(), "1");
+        wait_until("the replies are freed", SOON, || {
+            node.info_number("used_memory") < before as u64 + 1_500_000
+        });
+    }
+}
+
+#[test]
+fn queries_and_transactions_count_with_their_bytes() {
+    let mut node = Node::ours(&[]);
+    let (mut reading, mut queueing) = (node.another(), node.another());
+    reading.ask(&["CLIENT", "SETNAME", "reading"]);
+    queueing.ask(&["CLIENT", "SETNAME", "queueing"]);
+    queueing.ask(&["MULTI"]);
+    reading.send_raw(b"*1000\r\n");
+    let value = "x".repeat(20_000);
+    for count in 1..=40 {
+        reading.send_raw(format!("$20000\r\n{value}\r\n").as_bytes());
+        queueing.ask(&["SET", "key", &value]);
+        for name in ["reading", "queueing"] {
+            let total = client(&mut node, name, "tot-mem").expect("the client is connected");
+            assert!(total < count * 20_000 + 10_000, "{name}: {total} for {count} values");
+        }
+    }
+}

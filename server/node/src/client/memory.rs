@@ -22,7 +22,8 @@ const NAME_BYTES: usize = 64;
 /// INFO shows the largest buffers of this many seconds.
 const RECENT_SECONDS: usize = 8;
 
-/// The memory of a connection in bytes.
+/// The memory of a connection in bytes. Buffers count with their contents, not with their capacity. As in Redis, a
+/// large argument counts with the room that is reserved for its announced length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Footprint {
     /// The query buffer, without complete arguments.
@@ -35,7 +36,7 @@ pub struct Footprint {
     pub multi: usize,
     /// The output buffer.
     pub output: usize,
-    /// The capacity of the output buffer.
+    /// The same, with the sent beginning of a block or string that is not freed yet.
     pub output_room: usize,
     pub total: usize,
 }
@@ -59,10 +60,10 @@ impl Footprint {
             query_free: input.capacity() - input.len() + arriving_room - arriving,
             argv: argv + large_argv,
             output: output.len(),
-            output_room: output.capacity(),
+            output_room: output.held_bytes(),
             ..Footprint::default()
         }
-        .with(&conn.session, input.capacity() + large_argv + arriving_room + output.capacity())
+        .with(&conn.session, input.len() + large_argv + arriving_room + output.held_bytes())
     }
 
     /// Returns the memory of a client whose command is running. `query` and `argv` are the sizes of the
@@ -148,8 +149,8 @@ impl ClientMemory {
         for (_, conn) in state.iter_mut() {
             self.count(thread, conn);
             let arriving_room = conn.large.as_ref().map_or(0, |large| large.arriving_bytes().1);
-            input_max = input_max.max(conn.input.capacity() + arriving_room);
-            output_max = output_max.max(conn.output.capacity());
+            input_max = input_max.max(conn.input.len() + arriving_room);
+            output_max = output_max.max(conn.output.held_bytes());
         }
         let Some(account) = self.threads.get(thread) else { return };
         let second = (now_ms / 1000) as usize % RECENT_SECONDS;

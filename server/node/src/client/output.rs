@@ -5,24 +5,29 @@ use crate::os::socket::write_some;
 use keyspace::{Object, SharedObject};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
+use std::mem;
 use std::ops::Range;
 
 /// The maximum number of pieces in one write: 32 strings, with the lines before and after them.
 const MAX_PARTS: usize = 65;
+/// The size of the blocks of a large buffer.
+const BLOCK_BYTES: usize = 32 * 1024;
+/// A buffer whose replies were moved to an [`Output`] is used again up to this capacity.
+const REUSED_BYTES_MAX: usize = 1 << 20;
 
-/// Replies that wait for the socket.
+/// Replies that wait for the socket: `pieces`, and then `tail`.
+///
+/// **Invariant:** however many bytes wait, the memory exceeds them by a few blocks at most. A growing `Vec` would take
+/// up to twice as much, and keep it until its last byte is sent.
 #[derive(Default)]
 pub struct Output {
-    bytes: Vec<u8>,
-    /// The length of the beginning that was sent. It is removed later, because moving the rest after each partial write
-    /// would take longer than sending it.
+    /// None of them is empty. Each is freed when it was sent.
+    pieces: VecDeque<Piece>,
+    /// The length of all `pieces`.
+    piece_bytes: usize,
+    tail: Vec<u8>,
+    /// The length of the beginning that was sent: of the first piece, or of `tail` if there is none.
     sent: usize,
-    /// Large strings between the bytes. They are sent without a copy.
-    strings: VecDeque<LargeString>,
-    /// The length of the unsent parts of `strings`.
-    unsent_string_bytes: usize,
-    /// The whole length of `strings`, which stay in memory until they are sent.
-    whole_string_bytes: usize,
 }
 
 /// A part of a published message, or of a string of the keyspace. If a command changes the string before it was sent, the
@@ -40,88 +45,152 @@ pub fn min_shared_bytes(session: &Session) -> usize {
     if session.is(SessionFlags::TLS) { 128 * 1024 } else { 32 * 1024 }
 }
 
-struct LargeString {
-    /// The string belongs before the byte with this index.
-    at: usize,
-    rest: SharedString,
+enum Piece {
+    Block(Box<[u8]>),
+    /// A large string, which is sent without a copy.
+    Shared(SharedString),
 }
 
-impl LargeString {
-    fn unsent(&self) -> &[u8] {
-        match &*self.rest.object {
-            Object::Str(bytes) => &bytes[self.rest.range.clone()],
+impl SharedString {
+    fn bytes(&self) -> &[u8] {
+        match &*self.object {
+            Object::Str(bytes) => &bytes[self.range.clone()],
             _ => &[],
         }
     }
 }
 
+impl Piece {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Piece::Block(bytes) => bytes,
+            Piece::Shared(string) => string.bytes(),
+        }
+    }
+}
+
 impl Output {
-    /// Returns the buffer, so that replies can be appended. The caller must not change what it contains.
+    /// Returns a buffer, so that replies can be appended. The caller must not change what it contains.
     pub fn for_appending(&mut self) -> &mut Vec<u8> {
-        &mut self.bytes
+        self.limit_tail();
+        &mut self.tail
     }
 
     /// Moves all bytes of `replies` to the end of the buffer.
+    #[inline]
     pub fn append(&mut self, replies: &mut Vec<u8>) {
-        self.bytes.append(replies);
+        self.extend_from_slice(replies);
+        replies.clear();
+        if replies.capacity() > REUSED_BYTES_MAX {
+            *replies = Vec::new();
+        }
     }
 
+    #[inline]
     pub fn extend_from_slice(&mut self, replies: &[u8]) {
-        self.bytes.extend_from_slice(replies);
+        if self.tail.len() + replies.len() <= BLOCK_BYTES {
+            self.tail.extend_from_slice(replies);
+        } else {
+            self.extend_in_blocks(replies);
+        }
+    }
+
+    #[cold]
+    fn extend_in_blocks(&mut self, replies: &[u8]) {
+        self.limit_tail();
+        let room = BLOCK_BYTES - self.tail.len();
+        let (filling, rest) = replies.split_at(room.min(replies.len()));
+        self.tail.reserve_exact(filling.len());
+        self.tail.extend_from_slice(filling);
+        if !rest.is_empty() {
+            self.close_tail();
+            self.tail = self.push_blocks(rest).to_vec();
+        }
     }
 
     pub fn append_string(&mut self, string: SharedString) {
-        self.unsent_string_bytes += string.range.len();
-        self.whole_string_bytes += string.object.len();
-        self.strings.push_back(LargeString { at: self.bytes.len(), rest: string });
+        // A part would keep the whole string in memory, which nobody else may need any more.
+        if string.range.len() <= string.object.len() - string.object.len().div_ceil(8) {
+            return self.extend_from_slice(string.bytes());
+        }
+        self.close_tail();
+        self.push(Piece::Shared(string));
+    }
+
+    fn push(&mut self, piece: Piece) {
+        let len = piece.bytes().len();
+        if len > 0 {
+            self.piece_bytes += len;
+            self.pieces.push_back(piece);
+        }
+    }
+
+    /// Appends whole blocks, and returns the rest. Requires: `tail` is empty.
+    fn push_blocks<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
+        let mut blocks = bytes.chunks_exact(BLOCK_BYTES);
+        blocks.by_ref().for_each(|block| self.push(Piece::Block(block.into())));
+        blocks.remainder()
+    }
+
+    /// Turns `tail` into pieces.
+    fn close_tail(&mut self) {
+        let tail = mem::take(&mut self.tail);
+        let sent = if self.pieces.is_empty() { mem::take(&mut self.sent) } else { 0 };
+        if sent == 0 && tail.len() == tail.capacity() && tail.len() <= BLOCK_BYTES {
+            return self.push(Piece::Block(tail.into_boxed_slice()));
+        }
+        let rest = self.push_blocks(&tail[sent..]);
+        self.push(Piece::Block(rest.into()));
+    }
+
+    /// Ensures that `tail` is not longer than a block.
+    #[inline]
+    fn limit_tail(&mut self) {
+        if self.tail.len() > BLOCK_BYTES {
+            self.close_tail();
+        }
     }
 
     /// Returns the number of bytes that were not sent yet.
+    #[inline]
     pub fn len(&self) -> usize {
-        self.bytes.len() - self.sent + self.unsent_string_bytes
+        self.held_bytes() - self.sent
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.sent == self.bytes.len() && self.strings.is_empty()
+        self.tail.is_empty() && self.pieces.is_empty()
     }
 
-    /// Returns the bytes that were not sent yet, in pieces that are not empty.
+    /// Returns the number of bytes in the buffer. A block or string counts until all of it was sent.
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        self.piece_bytes + self.tail.len()
+    }
+
+    /// Returns the bytes that were not sent yet, in parts that are not empty.
     fn parts(&self) -> impl Iterator<Item = &[u8]> {
-        let mut start = self.sent;
-        let strings = self.strings.iter().flat_map(move |string| {
-            let before = &self.bytes[std::mem::replace(&mut start, string.at)..string.at];
-            [before, string.unsent()]
-        });
-        let last = self.strings.back().map_or(self.sent, |string| string.at);
-        strings.chain([&self.bytes[last..]]).filter(|part| !part.is_empty())
+        let mut sent = self.sent;
+        let parts = self.pieces.iter().map(Piece::bytes).chain([&self.tail[..]]);
+        parts.map(move |part| &part[mem::take(&mut sent)..]).filter(|part| !part.is_empty())
     }
 
     /// Removes the first `len` bytes, which were sent.
     fn remove_sent(&mut self, len: usize) {
-        let mut rest = len;
-        while let Some(string) = self.strings.front_mut() {
-            let before = rest.min(string.at - self.sent);
-            self.sent += before;
-            rest -= before;
-            let taken = rest.min(string.unsent().len());
-            string.rest.range.start += taken;
-            self.unsent_string_bytes -= taken;
-            rest -= taken;
-            if self.sent < string.at || !string.unsent().is_empty() {
-                break;
+        self.sent += len;
+        while let Some(piece_len) = self.pieces.front().map(|piece| piece.bytes().len()) {
+            if self.sent < piece_len {
+                return;
             }
-            self.whole_string_bytes -= string.rest.object.len();
-            self.strings.pop_front();
+            self.sent -= piece_len;
+            self.piece_bytes -= piece_len;
+            self.pieces.pop_front();
         }
-        self.sent += rest;
-        if self.is_empty() {
-            self.sent = 0;
+        if self.sent == self.tail.len() {
             // Idle clients need no memory.
-            self.bytes = Vec::new();
-        } else if self.sent > self.bytes.len() / 2 {
-            self.bytes.drain(..self.sent);
-            self.strings.iter_mut().for_each(|string| string.at -= self.sent);
-            self.sent = 0;
+            *self = Output::default();
+        } else {
+            self.limit_tail();
         }
     }
 
@@ -130,8 +199,8 @@ impl Output {
         let mut written = 0;
         while !self.is_empty() && written < max_bytes {
             let mut left = max_bytes - written;
-            if self.strings.is_empty() {
-                let unsent = &self.bytes[self.sent..];
+            if self.pieces.is_empty() {
+                let unsent = &self.tail[self.sent..];
                 let taken = write_some(socket, &unsent[..unsent.len().min(left)])?;
                 self.remove_sent(taken);
                 return Ok(written + taken);
@@ -156,21 +225,17 @@ impl Output {
         Ok(written)
     }
 
-    /// Returns the size of the buffer's memory, with all strings. Often, nobody else needs them any more.
-    pub fn capacity(&self) -> usize {
-        self.bytes.capacity() + self.whole_string_bytes
-    }
-
     pub fn shrink_to_fit(&mut self) {
-        self.bytes.shrink_to_fit();
+        self.limit_tail();
+        self.tail.shrink_to_fit();
     }
 }
 
 /// The first `sent` bytes of a reply were sent already.
 impl From<(Vec<u8>, usize)> for Output {
     fn from((bytes, sent): (Vec<u8>, usize)) -> Output {
-        let mut output = Output { bytes, ..Output::default() };
-        output.remove_sent(sent);
+        let mut output = Output::default();
+        output.extend_from_slice(&bytes[sent..]);
         output
     }
 }
@@ -200,25 +265,29 @@ mod tests {
         let (mut output, mut expected) = (Output::default(), Vec::new());
         let mut socket = Slow(Vec::new(), 0);
         for _ in 0..3000 {
-            let new: Vec<u8> = (0..rng.usize(..100)).map(|_| rng.u8(..)).collect();
+            let scale = if rng.u8(..30) == 0 { 1000 } else { 1 };
+            let new: Vec<u8> = (0..rng.usize(..100 * scale)).map(|_| rng.u8(..)).collect();
             expected.extend_from_slice(&new);
             if rng.u8(..4) == 0 && !new.is_empty() {
                 let object = SharedObject::new(Object::Str([b"<", &new[..], b">"].concat()));
                 output.append_string(SharedString { object, range: 1..1 + new.len() });
-            } else {
+            } else if rng.bool() {
                 output.extend_from_slice(&new);
+            } else {
+                output.for_appending().extend_from_slice(&new);
             }
-            socket.1 = rng.usize(..120);
-            let max_bytes = rng.usize(..300);
+            let scale = if rng.u8(..30) == 0 { 1000 } else { 1 };
+            socket.1 = rng.usize(..140 * scale);
+            let max_bytes = rng.usize(..600 * scale);
             assert!(output.write_to(&mut socket, max_bytes).unwrap() <= max_bytes);
             let unsent = expected.len() - socket.0.len();
             assert_eq!((output.len(), output.is_empty()), (unsent, unsent == 0));
         }
         while !output.is_empty() {
-            socket.1 = 50;
+            socket.1 = 5000;
             output.write_to(&mut socket, usize::MAX).unwrap();
         }
         assert!(socket.0 == expected);
-        assert_eq!(output.capacity(), 0);
+        assert_eq!((output.held_bytes(), output.tail.capacity(), output.pieces.capacity()), (0, 0, 0));
     }
 }

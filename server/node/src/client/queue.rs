@@ -99,11 +99,11 @@ impl Queue {
         self.large = LargeArguments::default();
     }
 
-    /// Returns the memory in use.
+    /// Returns the size of the commands.
     pub fn memory_bytes(&self) -> usize {
-        self.commands.capacity() * size_of::<Entry>()
-            + self.ranges.capacity() * size_of::<Range>()
-            + self.bytes.capacity()
+        self.commands.len() * size_of::<Entry>()
+            + self.ranges.len() * size_of::<Range>()
+            + self.bytes.len()
             + self.large.total_bytes()
     }
 }
