@@ -68,6 +68,15 @@ impl Deframer {
         }
     }
 
+    /// Frees the buffer if it has more than `keep_bytes`, and most of it is not needed any more. Returns its capacity.
+    pub fn trim(&mut self, keep_bytes: usize) -> usize {
+        if self.buffer.capacity() > keep_bytes.max(4 * self.buffered()) {
+            self.buffer = self.buffer[self.consumed..].to_vec();
+            self.consumed = 0;
+        }
+        self.buffer.capacity()
+    }
+
     /// Returns the number of bytes that were not returned as frames yet.
     pub fn buffered(&self) -> usize {
         self.buffer.len() - self.consumed

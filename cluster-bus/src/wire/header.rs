@@ -42,6 +42,10 @@ const GRANTS_LEASES: u16 = 0x1ea5;
 /// The value of the field `BALAS` if the header has [`BalasFields`].
 const HAS_BALAS_FIELDS: u16 = 0xba1a;
 
+/// The part of the header that many messages in a row have in common: all but the length, the type, the epochs and the
+/// replication offset.
+pub const STEADY_HEADER: std::ops::Range<usize> = SENDER..HEADER_LEN;
+
 /// Returns the number of a frame's message type, which can be unknown.
 pub fn raw_type(frame: &[u8]) -> Option<u16> {
     u16_at(frame, TYPE).ok()

@@ -4,6 +4,7 @@ use super::Cluster;
 use super::frames::{READ_BYTES, transfer};
 use super::identity::HandshakeError;
 use super::link_states::{Protection, Unsent};
+use super::queues::{Outgoing, Queued, Received, send_limit_bytes};
 use super::renewal::Proof;
 use super::secure::{FailedAddresses, LinkError, Opened, Security};
 use super::socket::{BusSocket, Ends};
@@ -30,13 +31,24 @@ const BACKLOG: i32 = 511;
 const TICK: Duration = Duration::from_millis(100);
 /// How often the replication offset is read while a manual failover waits for it.
 const OFFSET_POLL: Duration = Duration::from_millis(2);
-/// The maximum size of unsent messages per link if `cluster-link-sendbuf-limit` is 0.
-const PENDING_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of accepted links that are not open yet.
 const OPENING_MAX: usize = 256;
 
 /// The memory of a link without its unsent messages.
 pub const LINK_BYTES: usize = READ_BYTES + size_of::<Link>();
+
+/// A task that the state machine has for the bus thread.
+pub(super) enum Task {
+    Send(LinkId, Queued),
+    /// Boxed, so that the many messages need less room in the queue.
+    Other(Box<Action>),
+}
+
+impl Task {
+    pub(super) fn send(link: LinkId, message: Arc<Outgoing>) -> Task {
+        Task::Send(link, Queued::new(message, size_of::<Task>()))
+    }
+}
 
 /// A message from the task of a link to the bus thread.
 enum LinkMessage {
@@ -48,7 +60,7 @@ enum LinkMessage {
     },
     /// A probe has shown that the node at the other end has the same security settings as this one.
     Probed(NodeId, Proof),
-    Frame(Vec<u8>),
+    Frame(Received),
     /// The other side has closed the connection in order.
     Closed,
     Down,
@@ -56,7 +68,7 @@ enum LinkMessage {
 
 /// A link that is open or being opened.
 struct Link {
-    frames: mpsc::UnboundedSender<Arc<[u8]>>,
+    frames: mpsc::UnboundedSender<Queued>,
     unsent: Arc<Unsent>,
     task: JoinHandle<()>,
     /// The addresses of an accepted link, until it is open.
@@ -89,7 +101,7 @@ pub fn run(cluster: &Arc<Cluster>, listeners: BusListeners) -> io::Result<()> {
 
 struct Bus<'s> {
     cluster: &'s Arc<Cluster>,
-    actions: mpsc::UnboundedReceiver<Action>,
+    tasks: mpsc::UnboundedReceiver<Task>,
     links: HashMap<LinkId, Link>,
     from_links: mpsc::UnboundedReceiver<(LinkId, LinkMessage)>,
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
@@ -103,11 +115,11 @@ struct Bus<'s> {
 
 impl<'s> Bus<'s> {
     fn new(cluster: &'s Arc<Cluster>) -> io::Result<Bus<'s>> {
-        let actions = cluster.bus_end.lock().take().ok_or(io::ErrorKind::AlreadyExists)?;
+        let tasks = cluster.bus_end.lock().take().ok_or(io::ErrorKind::AlreadyExists)?;
         let (to_thread, from_links) = mpsc::unbounded_channel();
         Ok(Bus {
             cluster,
-            actions,
+            tasks,
             links: HashMap::new(),
             from_links,
             to_thread,
@@ -148,7 +160,10 @@ impl<'s> Bus<'s> {
                     self.cluster.event(Event::Replication(self.cluster.facts()));
                     self.cluster.event(Event::Tick);
                 }
-                Some(action) = self.actions.recv() => self.perform(action),
+                Some(task) = self.tasks.recv() => match task {
+                    Task::Send(link, queued) => self.send(link, queued.message),
+                    Task::Other(action) => self.perform(*action),
+                },
                 Some((link, message)) = self.from_links.recv() => self.handle_message(link, message),
                 Some(stream) = accepted.recv() => self.accept(stream),
                 _ = tokio::time::sleep(OFFSET_POLL), if wants_offsets => {}
@@ -182,31 +197,42 @@ impl<'s> Bus<'s> {
         match action {
             Action::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
             Action::Resolve { host, bus_port } => self.resolve(host, bus_port),
-            Action::Send { link, frame } => {
-                let Some(open) = self.links.get(&link) else {
-                    return self.cluster.links.forget(link);
-                };
-                let before = open.unsent.bytes().saturating_sub(frame.len());
-                let limit = match self.cluster.data.config().settings().cluster_link_sendbuf_limit_bytes {
-                    0 => PENDING_BYTES_MAX,
-                    limit => limit,
-                };
-                if before > limit {
-                    self.remove(link);
-                    self.cluster.event(Event::LinkOverflowed { link });
-                } else {
-                    // If the task of the link has ended, its last message says how.
-                    let _ = open.frames.send(frame);
-                }
-            }
             Action::Close { link } => {
                 self.remove(link);
             }
-            Action::DeliverPublish { channel, message, sharded } => {
-                self.cluster.data.publish(sharded, &channel, &message);
-            }
             Action::SaveConfig { .. } => self.save_conf(),
             _ => {}
+        }
+    }
+
+    /// Adds a message to the queue of a link, or closes the link if the queue is full.
+    fn send(&mut self, link: LinkId, message: Arc<Outgoing>) {
+        let Some(open) = self.links.get(&link) else {
+            return self.cluster.links.forget(link);
+        };
+        let before = open.unsent.bytes().saturating_sub(message.queued_bytes());
+        if before > 0 && before > send_limit_bytes(&self.cluster.data.config().settings()) {
+            self.remove(link);
+            self.cluster.event(Event::LinkOverflowed { link });
+        } else {
+            // If the task of the link has ended, its last message says how.
+            let _ = open.frames.send(Queued::new(message, size_of::<Queued>()));
+        }
+    }
+
+    /// Passes a message to the state machine. A published one goes to the subscribers at once, so it needs no queue.
+    fn receive(&mut self, link: LinkId, frame: &[u8]) {
+        if let Some(sender) = raw_sender(frame) {
+            self.cluster.renewal.lock().note_sender(link, sender);
+        }
+        let published: Vec<Action> = self.cluster.with(|machine, cx| {
+            machine.step(cx, Event::Packet { link, frame });
+            cx.out.extract_if(.., |action| matches!(action, Action::DeliverPublish { .. })).collect()
+        });
+        for action in published {
+            if let Action::DeliverPublish { channel, message, sharded } = action {
+                self.cluster.data.publish(sharded, &channel, &message);
+            }
         }
     }
 
@@ -231,17 +257,14 @@ impl<'s> Bus<'s> {
                 });
             }
             LinkMessage::Probed(peer, proof) => self.close_outdated(peer, proof),
-            LinkMessage::Frame(frame) if self.is_dropped(&frame) => self.drop_frame(link, &frame),
-            LinkMessage::Frame(frame) if !self.is_from_its_sender(link, &frame) => {
+            LinkMessage::Frame(Received { frame, .. }) if self.is_dropped(&frame) => {
+                self.drop_frame(link, &frame)
+            }
+            LinkMessage::Frame(Received { frame, .. }) if !self.is_from_its_sender(link, &frame) => {
                 self.remove(link);
                 self.cluster.event(Event::LinkDown { link });
             }
-            LinkMessage::Frame(frame) => {
-                if let Some(sender) = raw_sender(&frame) {
-                    self.cluster.renewal.lock().note_sender(link, sender);
-                }
-                self.cluster.event(Event::Packet { link, frame: &frame });
-            }
+            LinkMessage::Frame(received) => self.receive(link, &received.frame),
             LinkMessage::Closed => {
                 self.remove(link);
                 self.cluster.event(Event::LinkClosed { link });
@@ -411,7 +434,7 @@ impl<'s> Bus<'s> {
             let Ok(opened) = open.await else { return send(LinkMessage::Down) };
             let peer = opened.peer.as_ref().map(|peer| peer.node);
             send(LinkMessage::Open { peer, proof: opened.proof(), ends: opened.ends });
-            let receive = |frame: &[u8]| send(LinkMessage::Frame(frame.to_vec()));
+            let receive = |received| send(LinkMessage::Frame(received));
             let Err(error) = transfer(opened, to_send, &counter, receive).await else {
                 return send(LinkMessage::Down);
             };

@@ -2,11 +2,12 @@
 
 use super::identity::{open, seal};
 use super::link_states::Unsent;
+use super::queues::{Queued, ReceiveWindow, Received};
 use super::secure::Opened;
+use crate::os::bus_memory::BusMemory;
 use cluster_bus::wire::Deframer;
 use snow::StatelessTransportState;
 use std::io;
-use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -14,13 +15,17 @@ use tokio::sync::mpsc::UnboundedReceiver;
 const FRAME_BYTES_MAX: usize = 64 << 20;
 /// The size of a link's read buffer.
 pub const READ_BYTES: usize = 16 * 1024;
+/// Up to this size, the buffer for incomplete messages is kept.
+const USUAL_BUFFER_BYTES: usize = 4 * READ_BYTES;
+/// The maximum size of one write.
+const WRITE_BYTES: usize = 32 * 1024;
 
 /// Sends the messages of `to_send`, and calls `receive` with each message that arrives, until the link ends.
 pub async fn transfer(
     opened: Opened,
-    to_send: UnboundedReceiver<Arc<[u8]>>,
+    to_send: UnboundedReceiver<Queued>,
     unsent: &Unsent,
-    receive: impl FnMut(&[u8]),
+    receive: impl FnMut(Received),
 ) -> io::Result<()> {
     let cipher = opened.peer.map(|peer| peer.cipher);
     let (reader, writer) = tokio::io::split(opened.stream);
@@ -34,13 +39,14 @@ async fn receive_all(
     reader: impl AsyncRead + Unpin,
     cipher: Option<&StatelessTransportState>,
     first: &[u8],
-    mut receive: impl FnMut(&[u8]),
+    mut receive: impl FnMut(Received),
 ) -> io::Result<()> {
     // Encrypted messages have a length before them. Without this buffer, each would need another system call.
     let mut reader = BufReader::with_capacity(READ_BYTES, reader);
     let mut deframer = Deframer::new(FRAME_BYTES_MAX);
     deframer.push(first);
     let (mut buf, mut pieces) = (Vec::new(), 0);
+    let (window, mut _large_buffer) = (ReceiveWindow::default(), None);
     loop {
         let bytes = match cipher {
             Some(cipher) => open(cipher, &mut pieces, &mut reader, &mut buf).await?,
@@ -54,26 +60,53 @@ async fn receive_all(
         };
         deframer.push(bytes);
         while let Some(frame) = deframer.next_frame().map_err(io::Error::other)? {
-            receive(frame);
+            receive(window.admit(frame).await);
         }
+        let capacity = deframer.trim(USUAL_BUFFER_BYTES);
+        _large_buffer = (capacity > USUAL_BUFFER_BYTES).then(|| BusMemory::of_blocks([capacity]));
     }
 }
 
 async fn send_all(
     mut writer: impl AsyncWrite + Unpin,
     cipher: Option<&StatelessTransportState>,
-    mut to_send: UnboundedReceiver<Arc<[u8]>>,
+    mut to_send: UnboundedReceiver<Queued>,
     unsent: &Unsent,
 ) -> io::Result<()> {
     let mut pieces = 0;
-    while let Some(frame) = to_send.recv().await {
-        match cipher {
-            Some(cipher) => writer.write_all(&seal(cipher, &mut pieces, &frame)?).await?,
-            None => writer.write_all(&frame).await?,
+    while let Some(first) = to_send.recv().await {
+        // The messages that are waiting share their system calls.
+        let (mut next, mut batch, mut batched_bytes) = (Some(first), Vec::new(), 0);
+        while let Some(queued) = next {
+            for mut part in queued.message.parts() {
+                while let Some((fitting, rest)) = part.split_at_checked(WRITE_BYTES - batch.len()) {
+                    batch.extend_from_slice(fitting);
+                    write(&mut writer, cipher, &mut pieces, &batch).await?;
+                    unsent.sent(std::mem::take(&mut batched_bytes));
+                    batch.clear();
+                    part = rest;
+                }
+                batch.extend_from_slice(part);
+            }
+            batched_bytes += queued.message.queued_bytes();
+            next = to_send.try_recv().ok();
         }
+        write(&mut writer, cipher, &mut pieces, &batch).await?;
         // TLS keeps the end of a message until then.
         writer.flush().await?;
-        unsent.sent(frame.len());
+        unsent.sent(batched_bytes);
     }
     Ok(())
+}
+
+async fn write(
+    writer: &mut (impl AsyncWrite + Unpin),
+    cipher: Option<&StatelessTransportState>,
+    pieces: &mut u64,
+    bytes: &[u8],
+) -> io::Result<()> {
+    match cipher {
+        Some(cipher) => writer.write_all(&seal(cipher, pieces, bytes)?).await,
+        None => writer.write_all(bytes).await,
+    }
 }

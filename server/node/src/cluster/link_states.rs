@@ -69,10 +69,8 @@ impl LinkStates {
         self.links.lock().get(&link).map_or_else(Protection::default, |state| state.protection)
     }
 
-    /// Returns the number of links, and the size of all unsent messages.
-    pub fn total(&self) -> (usize, usize) {
-        let links = self.links.lock();
-        (links.len(), links.values().map(|state| state.unsent.bytes()).sum())
+    pub fn count(&self) -> usize {
+        self.links.lock().len()
     }
 }
 
@@ -87,8 +85,8 @@ mod tests {
         links.add(one, 100);
         links.add(other, 10);
         links.unsent(one).sent(40);
-        assert_eq!((links.unsent_bytes(one), links.total()), (60, (2, 70)));
+        assert_eq!((links.unsent_bytes(one), links.count()), (60, 2));
         links.forget(one);
-        assert_eq!((links.unsent_bytes(one), links.total()), (0, (1, 10)));
+        assert_eq!((links.unsent_bytes(one), links.count()), (0, 1));
     }
 }

@@ -19,6 +19,7 @@ mod frames;
 pub mod endpoint;
 pub mod identity;
 pub mod link_states;
+mod queues;
 mod renewal;
 mod secure;
 mod socket;
@@ -29,6 +30,7 @@ pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
 
 use crate::config::{Identity, Settings};
 use crate::data::Dataset;
+use crate::os::bus_memory;
 use crate::os::clock;
 use crate::os::log;
 use crate::replication::Replication;
@@ -36,6 +38,7 @@ use crate::threads::gate::ExclusiveProof;
 use crate::threads::ordered::PartMutex;
 use apply::{Apply, Decisions};
 use arc_swap::ArcSwap;
+use bus::Task;
 use cluster_bus::{
     Action, Config as BusConfig, Cx as BusCx, Event, ForClients, LogLevel, Machine, NodeIp, NodesConf, Seed,
 };
@@ -43,6 +46,7 @@ use conf_file::{ConfFile, Draft};
 use identity::Identities;
 use link_states::LinkStates;
 use parking_lot::Mutex;
+use queues::{Compactor, Outgoing};
 use renewal::Renewal;
 use std::io;
 use std::path::Path;
@@ -63,8 +67,8 @@ pub struct Cluster {
     core: PartMutex<Core>,
     routing: ArcSwap<Routing>,
     /// Actions that concern sockets, for the bus thread.
-    to_bus: tokio_mpsc::UnboundedSender<Action>,
-    bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<Action>>>,
+    to_bus: tokio_mpsc::UnboundedSender<Task>,
+    bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<Task>>>,
     pub links: LinkStates,
     pub identities: Arc<Identities>,
     pub renewal: Mutex<Renewal>,
@@ -81,6 +85,7 @@ struct Core {
     machine: Machine,
     rng: fastrand::Rng,
     saves: Saves,
+    compactor: Compactor,
 }
 
 /// The state of saving nodes.conf.
@@ -150,7 +155,12 @@ impl Cluster {
             data: replication.data.clone(),
             replication,
             routing: ArcSwap::from_pointee(machine.routing()),
-            core: PartMutex::new(Core { machine, rng, saves: Saves::default() }),
+            core: PartMutex::new(Core {
+                machine,
+                rng,
+                saves: Saves::default(),
+                compactor: Compactor::default(),
+            }),
             to_bus,
             bus_end: Mutex::new(Some(bus_end)),
             links: LinkStates::default(),
@@ -177,8 +187,7 @@ impl Cluster {
 
     /// Returns the memory of the links to other nodes.
     pub fn links_bytes(&self) -> u64 {
-        let (links, waiting) = self.links.total();
-        (links * bus::LINK_BYTES + waiting) as u64
+        (self.links.count() * bus::LINK_BYTES) as u64 + bus_memory::queued_bytes()
     }
 
     /// Stops the cluster bus while `f` runs, for DEBUG SLEEP.
@@ -271,6 +280,8 @@ impl Cluster {
     }
 
     fn perform(&self, core: &mut Core, actions: Vec<Action>) {
+        // The last frame, which is often sent on several links. Sending to the bus fails only if the process is ending.
+        let mut last: Option<(Arc<[u8]>, Arc<Outgoing>)> = None;
         for action in actions {
             match action {
                 Action::SaveConfig { fsync: true } => {
@@ -283,20 +294,19 @@ impl Cluster {
                 }
                 Action::SaveConfig { fsync: false } => {
                     core.saves.is_behind = true;
-                    let _ = self.to_bus.send(action);
+                    let _ = self.to_bus.send(Task::Other(Box::new(action)));
                 }
                 Action::Send { .. } if core.saves.unsaved_since.is_some() => {}
                 Action::Log { level, text } => log::line(level_of(level), &text),
-                Action::Connect { .. }
-                | Action::Send { .. }
-                | Action::Close { .. }
-                | Action::Resolve { .. }
-                | Action::DeliverPublish { .. } => {
-                    if let Action::Send { link, frame } = &action {
-                        self.links.add(*link, frame.len());
-                    }
-                    // Fails only if the process is ending.
-                    let _ = self.to_bus.send(action);
+                Action::Send { link, frame } => {
+                    last.take_if(|(last_frame, _)| !Arc::ptr_eq(last_frame, &frame));
+                    let (_, message) =
+                        last.get_or_insert_with(|| (frame.clone(), core.compactor.compact(&frame)));
+                    self.links.add(link, message.queued_bytes());
+                    let _ = self.to_bus.send(Task::send(link, message.clone()));
+                }
+                Action::Connect { .. } | Action::Close { .. } | Action::Resolve { .. } => {
+                    let _ = self.to_bus.send(Task::Other(Box::new(action)));
                 }
                 other => {
                     if let Some(apply) = Apply::of(other) {

@@ -1,6 +1,7 @@
 //! The operating system: clock, log file, memory, limits, random numbers, sockets, and signals to end the
 //! process.
 
+pub mod bus_memory;
 pub mod ceiling;
 pub mod clock;
 pub mod connect;

@@ -1,0 +1,160 @@
+//! The messages that wait in the bus, and the limits of their queues.
+//!
+//! | queue | limit | at the limit |
+//! |---|---|---|
+//! | to be sent, per link | [`send_limit_bytes`] | the link is closed, and its messages are lost |
+//! | received, per link | [`RECEIVED_BYTES_MAX`], or one message | the socket is not read |
+
+use crate::config::Settings;
+use crate::container::{self, Container};
+use crate::os::bus_memory::BusMemory;
+use crate::os::memory;
+use cluster_bus::wire::{MessageType, STEADY_HEADER, raw_type};
+use std::sync::{Arc, Weak};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The maximum size of the messages of a link that wait for the state machine.
+const RECEIVED_BYTES_MAX: usize = 256 << 10;
+/// A longer message keeps its own header, because copying it costs more than it saves.
+const COMPACTED_BYTES_MAX: usize = 64 << 10;
+/// The least limit of a link that `maxmemory` can cause.
+const SEND_BYTES_WITH_MAXMEMORY: u64 = 256 << 20;
+/// The reference counts of an `Arc`.
+const ARC_BYTES: usize = 2 * size_of::<usize>();
+
+/// Returns the maximum size of the unsent messages of a link.
+pub fn send_limit_bytes(settings: &Settings) -> usize {
+    if settings.cluster_link_sendbuf_limit_bytes > 0 {
+        return settings.cluster_link_sendbuf_limit_bytes;
+    }
+    let usable_bytes = Container::own().last_limit_bytes().unwrap_or_else(container::system_memory_bytes);
+    default_send_limit(settings.maxmemory_bytes, usable_bytes, memory::used_bytes()) as usize
+}
+
+/// Redis has no limit by default. So a link is closed only where Redis would have evicted all keys, or would soon be
+/// killed. 0 means that there is no `maxmemory`, or that the usable memory is unknown.
+fn default_send_limit(maxmemory_bytes: u64, usable_bytes: u64, used_bytes: u64) -> u64 {
+    let is_short = usable_bytes > 0 && used_bytes > usable_bytes / 10 * 9;
+    let by_machine = is_short.then_some(usable_bytes / 32);
+    let is_limited = maxmemory_bytes > 0 || usable_bytes == 0;
+    let by_maxmemory = is_limited.then(|| maxmemory_bytes.max(SEND_BYTES_WITH_MAXMEMORY));
+    by_machine.into_iter().chain(by_maxmemory).min().unwrap_or(usable_bytes)
+}
+
+/// A message to be sent. All its links share it.
+pub struct Outgoing {
+    /// The frame, without `steady` if there is one.
+    own: Arc<[u8]>,
+    steady: Option<Arc<SteadyHeader>>,
+    _memory: BusMemory,
+}
+
+/// The [`STEADY_HEADER`] of published messages, which is most of a short one.
+struct SteadyHeader {
+    bytes: Box<[u8]>,
+    _memory: BusMemory,
+}
+
+impl Outgoing {
+    fn new(own: Arc<[u8]>, steady: Option<Arc<SteadyHeader>>) -> Arc<Outgoing> {
+        let _memory = BusMemory::of_blocks([ARC_BYTES + own.len(), ARC_BYTES + size_of::<Outgoing>()]);
+        Arc::new(Outgoing { own, steady, _memory })
+    }
+
+    /// Returns the size that counts for the limit of a link.
+    pub fn queued_bytes(&self) -> usize {
+        self.own.len()
+    }
+
+    /// Returns the frame.
+    pub fn parts(&self) -> [&[u8]; 3] {
+        let Some(steady) = &self.steady else { return [&self.own, &[], &[]] };
+        let (before, after) = self.own.split_at(STEADY_HEADER.start);
+        [before, &steady.bytes, after]
+    }
+}
+
+/// Turns frames into [`Outgoing`] messages, which share their headers where they can.
+#[derive(Default)]
+pub struct Compactor {
+    last_header: Weak<SteadyHeader>,
+}
+
+impl Compactor {
+    pub fn compact(&mut self, frame: &Arc<[u8]>) -> Arc<Outgoing> {
+        let message_type = raw_type(frame).and_then(MessageType::from_wire);
+        let is_published = matches!(message_type, Some(MessageType::Publish | MessageType::PublishShard));
+        if !is_published || frame.len() > COMPACTED_BYTES_MAX {
+            return Outgoing::new(frame.clone(), None);
+        }
+        let bytes = &frame[STEADY_HEADER];
+        let steady = self.last_header.upgrade().filter(|last| *last.bytes == *bytes).unwrap_or_else(|| {
+            let _memory = BusMemory::of_blocks([bytes.len(), ARC_BYTES + size_of::<SteadyHeader>()]);
+            Arc::new(SteadyHeader { bytes: bytes.into(), _memory })
+        });
+        self.last_header = Arc::downgrade(&steady);
+        let own = [&frame[..STEADY_HEADER.start], &frame[STEADY_HEADER.end..]].concat();
+        Outgoing::new(own.into(), Some(steady))
+    }
+}
+
+/// A message in the queue of a link.
+pub struct Queued {
+    pub message: Arc<Outgoing>,
+    _place: BusMemory,
+}
+
+impl Queued {
+    /// `place_bytes` is the size of an element of the queue.
+    pub fn new(message: Arc<Outgoing>, place_bytes: usize) -> Queued {
+        // A channel needs one more byte per element, for its lists.
+        Queued { message, _place: BusMemory::new(place_bytes + 1) }
+    }
+}
+
+/// A message that waits for the state machine.
+pub struct Received {
+    pub frame: Box<[u8]>,
+    _room: OwnedSemaphorePermit,
+    _memory: BusMemory,
+}
+
+/// The room for the [`Received`] messages of one link.
+pub struct ReceiveWindow(Arc<Semaphore>);
+
+impl Default for ReceiveWindow {
+    fn default() -> ReceiveWindow {
+        ReceiveWindow(Arc::new(Semaphore::new(RECEIVED_BYTES_MAX)))
+    }
+}
+
+impl ReceiveWindow {
+    /// Waits until there is room for a message.
+    pub async fn admit(&self, frame: &[u8]) -> Received {
+        let bytes = (frame.len() + size_of::<Received>()).min(RECEIVED_BYTES_MAX);
+        let _room = self.0.clone().acquire_many_owned(bytes as u32).await.expect("it is never closed");
+        let _memory = BusMemory::of_blocks([frame.len(), size_of::<Received>()]);
+        Received { frame: frame.into(), _room, _memory }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_limit_follows_maxmemory_and_the_free_memory() {
+        // In MB: maxmemory, usable memory, memory in use, limit.
+        let cases = [
+            (0, 8000, 7000, 8000),
+            (0, 8000, 7300, 250),
+            (50, 8000, 300, 256),
+            (1000, 8000, 1900, 1000),
+            (240, 320, 300, 10),
+            (0, 0, 10, 256),
+        ];
+        for (maxmemory, usable, used, limit) in cases {
+            assert_eq!(default_send_limit(maxmemory << 20, usable << 20, used << 20), limit << 20);
+        }
+    }
+}
