@@ -209,7 +209,7 @@ pub fn make_room(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut
 /// not count: evicting keys would make it longer.
 fn counted_bytes(data: &Dataset) -> u64 {
     let uncounted = if data.log.is_active() { data.log.excess_bytes() } else { 0 };
-    crate::os::memory::used_bytes().saturating_sub(uncounted)
+    crate::os::memory::used_bytes().saturating_sub(uncounted + crate::os::bus_memory::queued_bytes())
 }
 
 #[cold]
