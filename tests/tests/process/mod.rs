@@ -5,4 +5,5 @@ mod log;
 mod parameters;
 mod saved_files;
 mod shutdown;
+mod source_address;
 mod start;

@@ -3,7 +3,7 @@
 //! **Invariant:** a running node ends each of them with a reset. Other nodes take an orderly close for the end of its
 //! process, and then vote for its replica at once.
 
-use crate::os::listen::bind_address;
+use crate::os::connect::Source;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpStream, lookup_host};
 
 /// A connection that is reset when it is dropped, and whose reads end without an error only after an orderly close.
 pub struct BusSocket {
@@ -38,8 +38,9 @@ impl BusSocket {
     /// Connects to the first address of `host` that answers within `timeout`. `source` is `bind-source-addr`.
     pub async fn connect(host: &str, port: u16, source: &str, timeout: Duration) -> io::Result<BusSocket> {
         let mut result = Err(io::ErrorKind::NotFound.into());
-        for address in lookup_host((host, port)).await? {
-            result = tokio::time::timeout(timeout, connect_from(source, address))
+        let source = resolve_source(source).await?;
+        for address in source.order(lookup_host((host, port)).await?) {
+            result = tokio::time::timeout(timeout, connect_from(&source, address))
                 .await
                 .unwrap_or_else(|late| Err(late.into()));
             if result.is_ok() {
@@ -55,19 +56,19 @@ impl BusSocket {
     }
 }
 
-async fn connect_from(source: &str, address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    if !source.is_empty() {
-        let ip = match source.parse() {
-            Ok(ip) => ip,
-            Err(_) => {
-                let name = source.to_owned();
-                tokio::task::spawn_blocking(move || bind_address(&name)).await??
-            }
-        };
-        socket.bind(SocketAddr::new(ip, 0))?;
+/// Resolves `bind-source-addr`. A name is looked up on another thread.
+async fn resolve_source(text: &str) -> io::Result<Source> {
+    if let Some(source) = Source::without_lookup(text) {
+        return Ok(source);
     }
-    socket.connect(address).await
+    let name = text.to_owned();
+    Ok(tokio::task::spawn_blocking(move || Source::resolve(&name)).await?.unwrap_or_default())
+}
+
+async fn connect_from(source: &Source, address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::from_std(source.begin_to_connect(address)?)?;
+    stream.writable().await?;
+    stream.take_error()?.map_or(Ok(stream), Err)
 }
 
 impl Drop for BusSocket {

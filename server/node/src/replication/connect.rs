@@ -2,9 +2,10 @@
 
 use super::link::{LinkAttempt, fault};
 use super::target::Master;
+use crate::os::connect::Source;
 use parking_lot::Mutex;
 use std::io;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::Duration;
 use transport::Stream;
@@ -40,9 +41,10 @@ impl LinkAttempt<'_> {
         let timeout = Duration::from_secs(settings.repl_timeout_seconds.max(1));
         let Master { host, port, .. } = &self.master;
         let mut connected = Err(fault(format!("Unable to connect to MASTER: {host} has no address")));
-        for address in (host.as_str(), *port).to_socket_addrs()? {
+        let source = Source::resolve(&settings.bind_source_addr).unwrap_or_default();
+        for address in source.order((host.as_str(), *port).to_socket_addrs()?) {
             self.replication.still_follows(self.generation)?;
-            connected = connect_from(&settings.bind_source_addr, address, timeout.min(CONNECT_TIMEOUT));
+            connected = source.connect(address, timeout.min(CONNECT_TIMEOUT));
             if connected.is_ok() {
                 break;
             }
@@ -55,16 +57,4 @@ impl LinkAttempt<'_> {
         let encryption = self.replication.tls.client(settings.tls.replication)?;
         Stream::connect(socket, encryption.as_ref(), host)
     }
-}
-
-/// Connects from the address `source`, or from any if it is empty.
-fn connect_from(source: &str, address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
-    let Some(ip) = (!source.is_empty()).then(|| crate::os::listen::bind_address(source)).transpose()? else {
-        return TcpStream::connect_timeout(&address, timeout);
-    };
-    let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&SocketAddr::new(ip, 0).into())?;
-    socket.connect_timeout(&address.into(), timeout)?;
-    Ok(socket.into())
 }

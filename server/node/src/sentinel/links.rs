@@ -8,10 +8,11 @@
 //! ```
 
 use super::Sentinel;
-use super::lookups::{self, Lookups};
+use super::lookups::Lookups;
 use super::replies::{self, Invalid};
 use super::scripts::Ended;
 use crate::config::bytes::bytes_of;
+use crate::os::connect::Source;
 use crate::os::socket::Socket;
 use crate::os::{clock, log, random};
 use mio::event::Event as Ready;
@@ -19,7 +20,6 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use protocol::reply::write_command;
 use sentinel::{Action, Address, Cx, Event, LinkId, Machine, Purpose, Reply};
-use socket2::{Domain, Protocol, SockAddr, Type};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -96,8 +96,8 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
     let waker = Waker::new(poll.registry(), WAKE)?;
     assert!(sentinel.inbox.waker.set(waker).is_ok(), "the thread starts once");
     let (links, lookups, unsent) = Default::default();
-    let sources = source_addresses(&sentinel.data.settings().bind_source_addr);
-    let mut links = Links { sentinel, poll, inputs, links, lookups, sources, unsent };
+    let source = resolve_source(&sentinel.data.settings().bind_source_addr);
+    let mut links = Links { sentinel, poll, inputs, links, lookups, source, unsent };
     let start = sentinel.start();
     links.perform_all(start);
     links.serve()
@@ -110,8 +110,7 @@ struct Links<'s> {
     /// By the number of their ID.
     links: HashMap<usize, Link>,
     lookups: Lookups,
-    /// The IP addresses of `bind-source-addr`.
-    sources: Vec<IpAddr>,
+    source: Source,
     /// Links with new commands.
     unsent: Vec<usize>,
 }
@@ -233,13 +232,13 @@ impl Links<'_> {
     fn connect(&mut self, key: usize, ip: IpAddr) {
         let Some(link) = self.links.get_mut(&key) else { return };
         link.ip = Some(ip);
-        let source = self.sources.iter().copied().find(|source| source.is_ipv4() == ip.is_ipv4());
         let address = SocketAddr::new(ip, link.address.port);
-        let connected = begin_to_connect(address, source).and_then(|mut stream| {
-            let interest = Interest::READABLE | Interest::WRITABLE;
-            self.poll.registry().register(&mut stream, Token(key), interest)?;
-            Ok(stream)
-        });
+        let connected =
+            self.source.begin_to_connect(address).map(TcpStream::from_std).and_then(|mut stream| {
+                let interest = Interest::READABLE | Interest::WRITABLE;
+                self.poll.registry().register(&mut stream, Token(key), interest)?;
+                Ok(stream)
+            });
         match connected {
             Ok(stream) => link.state = State::Connecting(stream),
             Err(error) => self.lost(key, &error),
@@ -434,28 +433,12 @@ fn published(reply: Reply) -> Result<String, Reply> {
     }
 }
 
-/// Returns the IP addresses of `bind-source-addr`, which can be a name.
-fn source_addresses(host: &str) -> Vec<IpAddr> {
-    if host.is_empty() {
-        return Vec::new();
-    }
-    lookups::resolve(host).unwrap_or_else(|error| {
+/// Resolves `bind-source-addr`, which can be a name.
+fn resolve_source(host: &str) -> Source {
+    Source::resolve(host).unwrap_or_else(|error| {
         log::warning(&format!(
             "bind-source-addr has no effect, because '{host}' cannot be resolved: {error}"
         ));
-        Vec::new()
+        Source::default()
     })
-}
-
-/// Begins a connection. The socket is writable when it is established or has failed.
-fn begin_to_connect(address: SocketAddr, bind: Option<IpAddr>) -> io::Result<TcpStream> {
-    let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_nonblocking(true)?;
-    if let Some(ip) = bind {
-        socket.bind(&SockAddr::from(SocketAddr::new(ip, 0)))?;
-    }
-    match socket.connect(&SockAddr::from(address)) {
-        Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => Err(error),
-        _ => Ok(TcpStream::from_std(socket.into())),
-    }
 }
