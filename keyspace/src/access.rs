@@ -1,15 +1,20 @@
-//! The access bits of a key: 24 bits with the time or frequency of accesses. They have the same meaning as in
+//! The access bits of a key, with the time or frequency of accesses. The low 24 have the same meaning as in
 //! Redis, and so have OBJECT IDLETIME, OBJECT FREQ and the settings.
 //!
 //! ```text
-//!  LRU   │ seconds since the epoch, modulo 2^24 (194 days)     │
-//!  LFU   │ minutes since the epoch, modulo 2^16 │ counter, 0…255 │
+//!  LRU   │ 0 │ seconds since the epoch, modulo 2^24 (194 days)       │
+//!  LFU   │ 1 │ minutes since the epoch, modulo 2^16 │ counter, 0…255 │
 //! ```
+//!
+//! A key keeps its form until it is used, whatever happens to `maxmemory-policy`. So both forms have an idle time and a
+//! counter: for LFU, a key in the form of LRU was used once.
 //!
 //! The LFU counter is logarithmic: the higher it is, the less likely an access increments it. It decreases by
 //! one per `lfu-decay-time` minutes without an access.
 
 const LRU_MAX: u32 = (1 << 24) - 1;
+/// The bit that marks the form of LFU.
+const IS_LFU: u32 = 1 << 24;
 const MINUTES_MAX: u32 = (1 << 16) - 1;
 /// The counter of a new key. It is greater than 0, so that the key is not evicted before it can be read.
 const LFU_INITIAL: u8 = 5;
@@ -40,9 +45,19 @@ pub fn lru_idle_for(idle_s: u32, now_ms: i64) -> u32 {
     if now >= idle { now - idle } else { now + (LRU_MAX - idle) }
 }
 
-/// Returns the idle time in milliseconds, with a precision of one second.
+/// Returns the bits that Redis has, too.
+pub fn as_in_redis(access: u32) -> u32 {
+    access & !IS_LFU
+}
+
+/// Returns the idle time in milliseconds, with a precision of one second. In the form of LFU, it begins at the end of
+/// the minute of the last access.
 #[inline]
 pub fn lru_idle_ms(access: u32, now_ms: i64) -> u64 {
+    if access & IS_LFU != 0 {
+        let since_start_s = u64::from(lfu_idle_minutes(access, now_ms)) * 60 + (now_ms / 1_000 % 60) as u64;
+        return since_start_s.saturating_sub(60) * 1_000;
+    }
     let now = lru(now_ms);
     let idle_s = if now >= access { now - access } else { now + (LRU_MAX - access) };
     idle_s as u64 * 1_000
@@ -55,14 +70,17 @@ pub fn lfu_new(now_ms: i64) -> u32 {
 
 /// Returns the access bits for a given LFU counter.
 pub fn lfu_with(counter: u8, now_ms: i64) -> u32 {
-    minutes(now_ms) << 8 | counter as u32
+    IS_LFU | minutes(now_ms) << 8 | counter as u32
 }
 
 /// Returns the LFU counter after its decrease since the last access.
 #[inline]
 pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuKnobs) -> u8 {
-    let (since, now, counter) = (access >> 8, minutes(now_ms), access as u8);
-    let elapsed = if now >= since { now - since } else { MINUTES_MAX - since + now };
+    let (counter, elapsed) = if access & IS_LFU != 0 {
+        (access as u8, lfu_idle_minutes(access, now_ms))
+    } else {
+        (LFU_INITIAL, (lru_idle_ms(access, now_ms) / 60_000) as u32)
+    };
     let fallen = elapsed.checked_div(knobs.decay_time_min).unwrap_or(0);
     (counter as u32).saturating_sub(fallen) as u8
 }
@@ -74,6 +92,12 @@ pub fn lfu_touch(access: u32, now_ms: i64, knobs: LfuKnobs, rng: &mut fastrand::
     let above = counter.saturating_sub(LFU_INITIAL) as f64;
     let is_raised = counter < u8::MAX && rng.f64() < 1.0 / (above * knobs.log_factor as f64 + 1.0);
     lfu_with(counter + is_raised as u8, now_ms)
+}
+
+#[inline]
+fn lfu_idle_minutes(access: u32, now_ms: i64) -> u32 {
+    let (since, now) = (access >> 8 & MINUTES_MAX, minutes(now_ms));
+    if now >= since { now - since } else { MINUTES_MAX - since + now }
 }
 
 fn minutes(now_ms: i64) -> u32 {
@@ -98,6 +122,19 @@ mod tests {
             assert_eq!(lru_idle_ms(lru_idle_for(idle_s, NOW_MS), NOW_MS), idle_s as u64 * 1_000);
         }
         assert!(lru_idle_for(u32::MAX, 5_000) <= LRU_MAX);
+    }
+
+    #[test]
+    fn each_form_can_be_read_as_the_other() {
+        let knobs = LfuKnobs::default();
+        // The access is 20 seconds after the beginning of a minute.
+        for (later_s, counter, idle_s) in [(0, 5, 0), (45, 5, 5), (130, 3, 90), (86_400, 0, 86_360)] {
+            let now_ms = NOW_MS + later_s * 1_000;
+            assert_eq!(lfu_counter(lru(NOW_MS), now_ms, knobs), counter);
+            assert_eq!(lru_idle_ms(lfu_with(200, NOW_MS), now_ms), idle_s * 1_000);
+        }
+        let touched = lfu_touch(lru(NOW_MS), NOW_MS, knobs, &mut fastrand::Rng::with_seed(1));
+        assert_eq!(touched, lfu_with(LFU_INITIAL + 1, NOW_MS));
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl StringEncoding {
 impl Entry {
     /// `expire_at_ms` is in milliseconds since the Unix epoch.
     pub fn new(key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) -> Entry {
-        value.store(|stored| Entry(Block::new(key, stored, expire_at_ms, [0; 3])))
+        value.store(|stored| Entry(Block::new(key, stored, expire_at_ms, 0)))
     }
 
     #[inline]
@@ -242,18 +242,16 @@ impl Entry {
         }
     }
 
-    /// Returns the 24 access bits, see [`crate::access`].
+    /// Returns the 25 access bits, see [`crate::access`].
     #[inline]
     pub fn access(&self) -> u32 {
-        let [low, middle, high] = self.0.parts().access;
-        u32::from_le_bytes([low, middle, high, 0])
+        self.0.parts().access
     }
 
-    /// Sets the access bits. Only the low 24 bits are used.
+    /// Sets the access bits. Only the low 25 bits are used.
     #[inline]
     pub fn set_access(&mut self, access: u32) {
-        let [low, middle, high, _] = access.to_le_bytes();
-        *self.0.parts_mut().access = [low, middle, high];
+        self.0.parts_mut().set_access(access);
     }
 
     /// Replaces the value, and keeps expiry and access bits. Allocates only if the size of the block changes.

@@ -326,7 +326,7 @@ fn apply(step: Step, entry: Entry, model: &mut Model, pinned: &mut Vec<(SharedOb
         }
         Step::Access(access) => {
             entry.set_access(access);
-            model.access = access & 0xff_ffff;
+            model.access = access & 0x1ff_ffff;
         }
         Step::Rename(key) => {
             entry = entry.renamed(&key);

@@ -7,10 +7,10 @@
 //!          │        │            │ EXPIRES   │ WORD   │            │        │         │
 //!          └────────┴────────────┴───────────┴────────┴────────────┴────────┴─────────┘
 //!
-//!  header  ┌───────┬──────────────┬──────────────────────────────────────────┐
-//!          │ flags │ access       │ key length (22 bits), string length (10) │
-//!          │ 1     │ 3            │ 4                                        │
-//!          └───────┴──────────────┴──────────────────────────────────────────┘
+//!  header  ┌───────┬────────┬──────────────────────────────────────────────────────────────┐
+//!          │ flags │ access │ key length (21 bits), highest access bit, string length (10) │
+//!          │ 1     │ 3      │ 4                                                            │
+//!          └───────┴────────┴──────────────────────────────────────────────────────────────┘
 //! ```
 //!
 //! The size of the block follows from the flags and lengths, so no capacity is stored.
@@ -30,9 +30,12 @@ use crate::types::allocated;
 /// snapshot can share without copying.
 pub const INLINE_MAX: usize = (1 << STRING_BITS) - 1;
 /// From this length on, the length of a key does not fit into the header, and has a word of its own.
-pub(super) const WIDE_KEY: usize = 1 << (32 - STRING_BITS);
+pub(super) const WIDE_KEY: usize = 1 << (32 - KEY_SHIFT);
 pub(super) const WORD_BYTES: usize = 8;
 const STRING_BITS: u32 = 10;
+/// The place of the highest access bit among the lengths.
+const ACCESS_HIGH: u32 = 1 << STRING_BITS;
+const KEY_SHIFT: u32 = STRING_BITS + 1;
 
 /// The value is a word: an `i64`, or with [`OBJECT`] an `Option<SharedObject>`.
 const WORD: u8 = 1;
@@ -72,7 +75,7 @@ pub(super) enum Stored<'a, O> {
 
 /// The contents of a block. The compiler reads only the parts that the caller uses.
 pub(super) struct Parts<'a> {
-    pub access: [u8; 3],
+    pub access: u32,
     pub expire_at_ms: Option<i64>,
     pub key: &'a [u8],
     pub value: Stored<'a, &'a Option<SharedObject>>,
@@ -80,20 +83,22 @@ pub(super) struct Parts<'a> {
 
 /// The parts of a block that can change without a change of its shape.
 pub(super) struct PartsMut<'a> {
-    pub access: &'a mut [u8; 3],
+    header: &'a mut Header,
     pub expire_at_ms: Option<&'a mut i64>,
     /// The object may be taken out.
     pub object: Option<&'a mut Option<SharedObject>>,
 }
 
+impl PartsMut<'_> {
+    #[inline(always)]
+    pub fn set_access(self, access: u32) {
+        self.header.set_access(access);
+    }
+}
+
 impl Block {
     #[inline]
-    pub fn new(
-        key: &[u8],
-        value: Stored<'_, SharedObject>,
-        expire_at_ms: Option<i64>,
-        access: [u8; 3],
-    ) -> Block {
+    pub fn new(key: &[u8], value: Stored<'_, SharedObject>, expire_at_ms: Option<i64>, access: u32) -> Block {
         let shape = Shape::of(key.len(), &value, expire_at_ms.is_some());
         let layout = shape.layout();
         // SAFETY: a block is at least a header long.
@@ -137,7 +142,7 @@ impl Block {
         shape: Shape,
         value: Stored<'_, SharedObject>,
         expire_at_ms: Option<i64>,
-        access: [u8; 3],
+        access: u32,
     ) {
         // SAFETY: the shape has room for each part, and its words are aligned. `bytes` are not borrowed from the
         // block, because that is borrowed mutably.
@@ -172,7 +177,7 @@ impl Block {
                 Stored::String { bytes, tag: shape.flags >> TAG_SHIFT }
             };
             Parts {
-                access: (*self.at::<Header>(0)).access,
+                access: (*self.at::<Header>(0)).access(),
                 expire_at_ms: shape.has(EXPIRES).then(|| *self.at(shape.expire_at())),
                 key: slice::from_raw_parts(self.at(shape.key_at()), shape.key_len),
                 value,
@@ -186,7 +191,7 @@ impl Block {
         // SAFETY: as in `parts`. The parts do not overlap, and `self` is borrowed mutably.
         unsafe {
             PartsMut {
-                access: &mut (*self.at::<Header>(0)).access,
+                header: &mut *self.at(0),
                 expire_at_ms: shape.has(EXPIRES).then(|| &mut *self.at(shape.expire_at())),
                 object: shape.has(OBJECT).then(|| &mut *self.at(shape.word_at())),
             }
@@ -214,7 +219,7 @@ impl Block {
         // SAFETY: every block begins with an aligned header, which the length of the key follows if it says WIDE.
         let (header, key_len) = unsafe {
             let header = *self.at::<Header>(0);
-            let narrow = (header.lengths >> STRING_BITS) as usize;
+            let narrow = (header.lengths >> KEY_SHIFT) as usize;
             (header, if header.flags & WIDE == 0 { narrow } else { *self.at(WORD_BYTES) })
         };
         Shape { flags: header.flags, key_len, string_len: header.lengths as usize & INLINE_MAX }
@@ -240,8 +245,24 @@ impl Drop for Block {
 struct Header {
     flags: u8,
     access: [u8; 3],
-    /// Key length in the high bits, string length in the low [`STRING_BITS`].
+    /// Key length in the high bits, then [`ACCESS_HIGH`], and string length in the low [`STRING_BITS`].
     lengths: u32,
+}
+
+impl Header {
+    #[inline(always)]
+    fn access(&self) -> u32 {
+        let [low, middle, high] = self.access;
+        u32::from_le_bytes([low, middle, high, 0]) | (self.lengths & ACCESS_HIGH) << (24 - STRING_BITS)
+    }
+
+    /// Changes neither of the lengths.
+    #[inline(always)]
+    fn set_access(&mut self, access: u32) {
+        let [low, middle, high, _] = access.to_le_bytes();
+        self.access = [low, middle, high];
+        self.lengths = self.lengths & !ACCESS_HIGH | access >> (24 - STRING_BITS) & ACCESS_HIGH;
+    }
 }
 
 /// The properties that determine the layout and size of a block.
@@ -308,8 +329,11 @@ impl Shape {
     }
 
     #[inline]
-    fn header(self, access: [u8; 3]) -> Header {
+    fn header(self, access: u32) -> Header {
         let key_len = if self.has(WIDE) { 0 } else { self.key_len as u32 };
-        Header { flags: self.flags, access, lengths: key_len << STRING_BITS | self.string_len as u32 }
+        let lengths = key_len << KEY_SHIFT | self.string_len as u32;
+        let mut header = Header { flags: self.flags, access: [0; 3], lengths };
+        header.set_access(access);
+        header
     }
 }

@@ -248,7 +248,7 @@ fn object(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{length} lru:{} lru_seconds_idle:{}{extra}",
         entry.key().as_ptr(),
         encoding_name(entry),
-        entry.access(),
+        access::as_in_redis(entry.access()),
         access::lru_idle_ms(entry.access(), now_ms) / 1000,
     );
     cx.reply.simple(&text);
