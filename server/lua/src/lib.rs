@@ -29,6 +29,7 @@ mod library;
 pub mod extensions;
 
 pub use heap::roots::Root;
+pub use heap::string_hash::StringHash;
 pub use heap::strings::Text;
 pub use meter::Buffer;
 pub use value::{Error, Function, Result, Str, Table, Thread, Value, View};
@@ -64,8 +65,13 @@ impl Lua {
     /// Creates a state with the libraries base, coroutine, string, table and math. `seed` is for the hashes of
     /// strings, and should be random.
     pub fn new(seed: u64) -> Result<Lua> {
+        Lua::with_string_hash(seed, StringHash::default())
+    }
+
+    /// As [`Lua::new`], with the order of keys that `string_hash` gives.
+    pub fn with_string_hash(seed: u64, string_hash: StringHash) -> Result<Lua> {
         let meter = Rc::new(meter::Meter::new());
-        let (heap, stack) = heap::Heap::new(seed, &meter)?;
+        let (heap, stack) = heap::Heap::new(seed, string_hash, &meter)?;
         let mut lua = Lua {
             heap,
             stack,

@@ -1,6 +1,7 @@
 //! The objects of a Lua state, and their collector.
 
 pub mod arena;
+pub mod string_hash;
 pub mod strings;
 pub mod table;
 pub mod objects;
@@ -16,6 +17,7 @@ use roots::Roots;
 use stack::Stack;
 use std::cell::RefCell;
 use std::rc::Rc;
+use string_hash::StringHash;
 use strings::Strings;
 use table::TableData;
 
@@ -92,9 +94,9 @@ pub struct Heap {
 
 impl Heap {
     /// Returns a heap, and the stack of its main thread.
-    pub fn new(seed: u64, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
+    pub fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
         let mut heap = Heap {
-            strings: Strings::new(seed, meter)?,
+            strings: Strings::new(seed, string_hash, meter)?,
             tables: Arena::new(),
             functions: Arena::new(),
             upvalues: Arena::new(),

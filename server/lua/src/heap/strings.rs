@@ -4,6 +4,7 @@
 //! `pairs` has the order that it has in C. Both cover all bytes.
 
 use super::arena::Arena;
+use super::string_hash::StringHash;
 use crate::meter::{BYTES_PER_STEP, Buffer, Meter, PIECE};
 use crate::value::{Result, Str, Value};
 use foldhash::SharedSeed;
@@ -102,17 +103,19 @@ pub struct Strings {
     count: usize,
     seed: u64,
     shared_seed: SharedSeed,
+    string_hash: StringHash,
     meter: Rc<Meter>,
 }
 
 impl Strings {
-    pub fn new(seed: u64, meter: &Rc<Meter>) -> Result<Strings> {
+    pub fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<Strings> {
         Ok(Strings {
             arena: Arena::new(),
             index: meter.vector(&[], INDEX_MIN_LEN, Bucket::EMPTY)?,
             count: 0,
             seed,
             shared_seed: SharedSeed::from_u64(seed),
+            string_hash,
             meter: meter.clone(),
         })
     }
@@ -235,9 +238,7 @@ impl Strings {
             entry.seeded_hash
         } else {
             self.meter.spend(bytes.len() / 2);
-            bytes.iter().rfold(bytes.len() as u32, |hash, &byte| {
-                hash ^ (hash << 5).wrapping_add(hash >> 2).wrapping_add(byte.into())
-            })
+            self.string_hash.of(bytes)
         };
         // No table is large enough to use the highest bit.
         entry.lua_hash.set(hash | 1 << 31);

@@ -4,10 +4,11 @@ use super::environment::{self, Purpose};
 use super::errors::{self, ErrorTable, Place};
 use super::register::Loading;
 use super::{Refusal, debug, to_reply};
-use crate::os::{clock, random};
+use crate::config::Identity;
+use crate::os::{clock, identity, random};
 use crate::script::engine::{Code, Host, Job, RunResult, Verdict};
 use crate::script::libraries::FunctionSpec;
-use lua::{Error, Lua, Result, Root, Str, Table, Value, extensions};
+use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
 use protocol::{ArgVec, Argv};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -113,7 +114,11 @@ impl State {
     }
 
     fn open(purpose: Purpose) -> Result<State> {
-        let mut lua = Lua::new(random::seed())?;
+        let string_hash = match identity::own() {
+            Identity::Redis => StringHash::Redis,
+            Identity::Valkey => StringHash::Valkey,
+        };
+        let mut lua = Lua::with_string_hash(random::seed(), string_hash)?;
         let shared = Rc::new(Shared {
             names: Names::new(&mut lua)?,
             argv: RefCell::default(),
