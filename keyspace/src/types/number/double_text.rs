@@ -17,14 +17,28 @@ pub fn double_text(value: f64) -> Vec<u8> {
 
 /// Appends the text of a double.
 pub fn append_double(out: &mut Vec<u8>, value: f64) {
+    match double_as_i64(value) {
+        Some(integer) if integer != 0 => {
+            out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes())
+        }
+        _ => append_shortest(out, value),
+    }
+}
+
+/// As [`double_text`], but an integer with many zeros has the scientific format, too: `1.7e+9`. DEBUG DIGEST uses this.
+pub fn shortest_double_text(value: f64) -> Vec<u8> {
+    let mut out = Vec::new();
+    append_shortest(&mut out, value);
+    out
+}
+
+fn append_shortest(out: &mut Vec<u8>, value: f64) {
     if value.is_nan() {
         out.extend_from_slice(b"nan");
     } else if value.is_infinite() {
         out.extend_from_slice(if value < 0.0 { b"-inf" } else { b"inf" });
     } else if value == 0.0 {
         out.extend_from_slice(if value.is_sign_negative() { b"-0" } else { b"0" });
-    } else if let Some(integer) = double_as_i64(value) {
-        out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
     } else {
         let digits = Digits::of(value.abs());
         if value < 0.0 {

@@ -5,7 +5,7 @@ mod double_text;
 mod long_double;
 mod powers_of_ten;
 
-pub use double_text::{append_double, double_text};
+pub use double_text::{append_double, double_text, shortest_double_text};
 pub use long_double::LongDouble;
 /// This function accepts only texts that are printed in the same way, so a collection can store the integer
 /// instead.

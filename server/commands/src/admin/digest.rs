@@ -6,9 +6,11 @@
 
 use keyspace::listpack::Element;
 use keyspace::table::Item;
-use keyspace::types::number::double_text;
+use keyspace::types::number::shortest_double_text;
 use keyspace::types::stream::StreamId;
 use keyspace::{Entry, Keyspace, Object, Type, ValueRef};
+use node::config::Identity;
+use node::os::identity;
 use sha1::{Digest as _, Sha1};
 use std::fmt;
 
@@ -26,12 +28,12 @@ impl Digest {
         self.0 = Sha1::digest(self.0).into();
     }
 
-    /// Two parts, the second of which belongs to the first.
-    fn xor_pair(&mut self, first: &[u8], second: &[u8]) {
+    /// Returns the digest of two parts, the second of which belongs to the first.
+    fn of_pair(first: &[u8], second: &[u8]) -> Digest {
         let mut pair = Digest::default();
         pair.mix(first);
         pair.mix(second);
-        self.xor(&pair.0);
+        pair
     }
 
     /// A value and whether it expires, after whatever was mixed in before.
@@ -53,15 +55,18 @@ impl Digest {
             Object::List(list) => list.iter().for_each(|element| self.mix(&bytes(element))),
             Object::Set(set) => set.iter().for_each(|member| self.xor(&bytes(member))),
             Object::ZSet(zset) => {
-                zset.iter().for_each(|(member, score)| self.xor_pair(&bytes(member), &double_text(score)))
+                for (member, score) in zset.iter() {
+                    self.xor(&Digest::of_pair(&bytes(member), &shortest_double_text(score)).0);
+                }
             }
             Object::Hash(hash) => {
                 for (field, value) in hash.iter() {
-                    self.xor_pair(&bytes(field), &bytes(value));
-                    // 7.4 tells only that a field expires; when, is told here.
-                    if let Some(at_ms) = hash.expires_at(&bytes(field)) {
-                        self.xor_pair(&bytes(field), &at_ms.to_be_bytes());
+                    let mut pair = Digest::of_pair(&bytes(field), &bytes(value));
+                    // Redis tells only that a field expires, and Valkey not even that.
+                    if identity::own() == Identity::Redis && hash.expires_at(&bytes(field)).is_some() {
+                        pair.xor(b"!!hexpire!!");
                     }
+                    self.xor(&pair.0);
                 }
             }
             Object::Stream(stream) => {
