@@ -10,5 +10,6 @@ mod hostile_payloads;
 mod metadata;
 mod side_effects;
 mod statistics;
+mod stock_details;
 mod streams;
 mod transactions;

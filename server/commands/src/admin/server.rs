@@ -4,13 +4,14 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use node::client::wait::Wait;
 use node::config::Access;
+use node::config::bytes::bytes_of;
 use node::os::shutdown::{SaveMode, ShutdownOptions};
 use node::os::{clock, identity};
 use std::sync::atomic::Ordering;
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = crate::admin::info::info(cx, args.argv().tail(1).iter());
-    cx.reply.verbatim("txt", text.as_bytes());
+    cx.reply.verbatim("txt", &bytes_of(&text));
     Ok(())
 }
 

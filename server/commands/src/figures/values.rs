@@ -1,6 +1,7 @@
 //! The types that a figure can have.
 
 use super::declare::{Figure, Shown, Value, View};
+use node::config::bytes::text_of;
 use node::os::text::breaks_line;
 use serde::Serialize;
 use std::fmt::{self, Display};
@@ -122,7 +123,7 @@ pub struct Histogram {
 
 /// Returns text of a client as a part of a field's name. As in Redis, `_` replaces what has a meaning in INFO.
 pub fn safe_name(text: &[u8]) -> String {
-    String::from_utf8_lossy(text).replace(|c| matches!(c, ':' | '#') || breaks_line(c), "_")
+    text_of(text).replace(|c| matches!(c, ':' | '#') || breaks_line(c), "_")
 }
 
 #[cfg(test)]

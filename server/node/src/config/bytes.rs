@@ -12,8 +12,9 @@ use std::path::PathBuf;
 /// The character for byte 0. Those for the other bytes follow.
 const FIRST: u32 = 0x10_FF00;
 
+/// ASCII is always valid. So no character stands for a line break or a separator, whoever has made the text.
 fn stands_for_byte(c: char) -> Option<u8> {
-    u8::try_from(u32::from(c).wrapping_sub(FIRST)).ok()
+    u8::try_from(u32::from(c).wrapping_sub(FIRST)).ok().filter(|byte| !byte.is_ascii())
 }
 
 fn push_bytes(text: &mut String, bytes: &[u8]) {
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn no_byte_is_lost() {
-        let private = char::from_u32(FIRST + 7).unwrap().to_string();
+        let private = char::from_u32(FIRST + 0x87).unwrap().to_string();
         for bytes in
             [&b"plain"[..], "caf\u{e9}".as_bytes(), b"caf\xe9", b"\xff\x00\xe2\x82", private.as_bytes()]
         {
