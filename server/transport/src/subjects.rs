@@ -1,7 +1,7 @@
 //! The names in certificates, and the constraints with which an authority limits them (RFC 5280, 4.2.1.10).
 
 use crate::signatures::dotted;
-use x509_parser::asn1_rs::{Any, Tag};
+use x509_parser::asn1_rs::{Any, FromDer, Tag};
 use x509_parser::prelude::{GeneralName, GeneralSubtree, NameConstraints, X509Name};
 
 /// The name of a subject or issuer. As in OpenSSL, names that differ in case, in white space or in the encoding of their
@@ -66,21 +66,32 @@ pub enum Name {
     Uri(String),
     /// In a constraint, the mask follows the address.
     Address(Vec<u8>),
+    /// An `otherName` of this type, which cannot be compared.
+    Other(String),
+    /// An email address with other characters than ASCII, if it can be read. It is an `otherName`, to which the
+    /// constraints for email addresses apply.
+    Mailbox(Option<String>),
     /// A name of this kind that cannot be compared.
     Opaque(u32),
 }
 
+/// The type of a [`Name::Mailbox`].
+const SMTP_UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
+
 impl Name {
     pub fn of(name: &GeneralName<'_>) -> Name {
-        /// An email address with other characters than ASCII.
-        const SMTP_UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
         match name {
             GeneralName::RFC822Name(email) => Name::Email((*email).to_owned()),
             GeneralName::DNSName(host) => Name::Host((*host).to_owned()),
             GeneralName::DirectoryName(name) => Name::Directory(DistinguishedName::of(name)),
             GeneralName::URI(uri) => Name::Uri((*uri).to_owned()),
             GeneralName::IPAddress(address) => Name::Address(address.to_vec()),
-            GeneralName::OtherName(oid, _) => Name::Opaque(u32::from(dotted(oid) == SMTP_UTF8_MAILBOX)),
+            GeneralName::OtherName(oid, value) if dotted(oid) == SMTP_UTF8_MAILBOX => {
+                // The string is inside of an explicit tag.
+                let string = Any::from_der(value).and_then(|(_, tagged)| Any::from_der(tagged.data));
+                Name::Mailbox(string.ok().and_then(|(_, string)| text_of(&string)))
+            }
+            GeneralName::OtherName(oid, _) => Name::Other(dotted(oid)),
             GeneralName::X400Address(_) => Name::Opaque(3),
             GeneralName::EDIPartyName(_) => Name::Opaque(5),
             GeneralName::RegisteredID(_) => Name::Opaque(8),
@@ -88,10 +99,20 @@ impl Name {
         }
     }
 
+    /// Whether a constraint applies to this name. Each type of `otherName` is a kind of its own.
+    fn is_subject_to(&self, constraint: &Name) -> bool {
+        match (self, constraint) {
+            (Name::Other(own_type), Name::Other(other_type)) => own_type == other_type,
+            (_, Name::Mailbox(_)) => false,
+            _ => self.kind() == constraint.kind(),
+        }
+    }
+
     /// Returns the tag of the name in ASN.1.
     fn kind(&self) -> u32 {
         match self {
-            Name::Email(_) => 1,
+            Name::Other(_) => 0,
+            Name::Email(_) | Name::Mailbox(_) => 1,
             Name::Host(_) => 2,
             Name::Directory(_) => 4,
             Name::Uri(_) => 6,
@@ -110,6 +131,11 @@ impl Name {
                 let (user, host) = email.rsplit_once('@')?;
                 let (base_user, base) = base.rsplit_once('@').unwrap_or(("", base));
                 (base_user.is_empty() || base_user == user) && is_at(host, base)
+            }
+            (Name::Mailbox(Some(email)), Name::Email(base)) => {
+                // A constraint has other characters than ASCII in Punycode, which is not decoded here.
+                let (_, host) = email.rsplit_once('@').filter(|(_, host)| host.is_ascii())?;
+                is_at(host, base)
             }
             (Name::Uri(uri), Name::Uri(base)) => {
                 let authority = uri.split_once("://")?.1.split(['/', '?', '#']).next()?;
@@ -168,7 +194,7 @@ impl Constraints {
         let results = |constraints: &[Name]| -> Option<Vec<bool>> {
             constraints
                 .iter()
-                .filter(|base| base.kind() == name.kind())
+                .filter(|base| name.is_subject_to(base))
                 .map(|base| name.is_within(base))
                 .collect()
         };

@@ -100,7 +100,7 @@ fn clients_are_accepted_and_refused_as_by_openssl() {
         (format!("{CA}\nextendedKeyUsage=serverAuth"), format!("{CA}\nkeyUsage=cRLSign"));
     let constrained = format!(
         "{CA}\nnameConstraints=critical,permitted;URI:example.com,permitted;DNS:example.com,\
-         excluded;IP:10.0.0.0/255.0.0.0"
+         excluded;IP:10.0.0.0/255.0.0.0,permitted;otherName:1.2.3.4;UTF8:a,permitted;email:example.com"
     );
     // The name, the issuer, whether the server trusts it, the extensions, the key, and options for the signature.
     let authorities = [
@@ -150,6 +150,16 @@ fn clients_are_accepted_and_refused_as_by_openssl() {
         ),
         ("constrained", "subjectAltName=URI:spiffe://other.com/a", P256, "", Some("name constraints")),
         ("constrained", "subjectAltName=IP:10.0.0.1", P256, "", Some("name constraints")),
+        ("constrained", "subjectAltName=otherName:1.2.3.5;UTF8:b", P256, "", None),
+        ("constrained", "subjectAltName=otherName:1.2.3.4;UTF8:b", P256, "", Some("name constraints")),
+        ("constrained", "subjectAltName=otherName:1.3.6.1.5.5.7.8.9;UTF8:ä@example.com", P256, "", None),
+        (
+            "constrained",
+            "subjectAltName=otherName:1.3.6.1.5.5.7.8.9;UTF8:ä@a.com",
+            P256,
+            "",
+            Some("name constraints"),
+        ),
         ("constrained", NO_CA, P256, "-subj /CN=other.com", Some("name constraints")),
         ("ca", NO_CA, P256, "-days -1", Some("certificate has expired")),
         ("expired-root", NO_CA, P256, "", Some("'expired-root' has expired")),
