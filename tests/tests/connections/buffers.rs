@@ -141,9 +141,10 @@ fn unread_replies_take_and_count_as_much_memory_as_they_have_bytes() {
         wait_until("the commands have run", SOON, || node.ask(&["DEL", "done"]).text() == "1");
         let unsent = client(&mut node, "other", "omem").expect("the client is connected");
         let counted = client(&mut node, "other", "tot-mem").expect("the client is connected");
-        let allocated = node.info_number("used_memory") as usize - before;
         assert!(unsent > 5_000_000 && counted < unsent + 200_000, "{counted} for {unsent}");
-        assert!(allocated < unsent + 1_500_000, "{allocated} for {unsent}");
+        wait_until("only the unsent bytes are allocated", SOON, || {
+            (node.info_number("used_memory") as usize) < before + unsent + unsent / 7 + 1_500_000
+        });
         assert_eq!(node.ask(&["CLIENT", "KILL", "TYPE", "normal"]).text(), "1");
         wait_until("the replies are freed", SOON, || {
             node.info_number("used_memory") < before as u64 + 1_500_000

@@ -36,7 +36,7 @@ pub struct Footprint {
     pub multi: usize,
     /// The output buffer.
     pub output: usize,
-    /// The same, with the sent beginning of a block or string that is not freed yet.
+    /// The same, with the sent beginning of a shared string.
     pub output_room: usize,
     pub total: usize,
 }

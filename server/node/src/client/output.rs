@@ -17,8 +17,8 @@ const REUSED_BYTES_MAX: usize = 1 << 20;
 
 /// Replies that wait for the socket: `pieces`, and then `tail`.
 ///
-/// **Invariant:** however many bytes wait, the memory exceeds them by a few blocks at most. A growing `Vec` would take
-/// up to twice as much, and keep it until its last byte is sent.
+/// **Invariant:** no buffer of more than a block grows. A growing `Vec` would take up to twice its bytes, and keep them
+/// until the last one is sent. A long reply stays in its buffer, without the spare room, until [`Output::trim`].
 #[derive(Default)]
 pub struct Output {
     /// None of them is empty. Each is freed when it was sent.
@@ -79,11 +79,32 @@ impl Output {
     /// Moves all bytes of `replies` to the end of the buffer.
     #[inline]
     pub fn append(&mut self, replies: &mut Vec<u8>) {
+        if replies.capacity() > REUSED_BYTES_MAX {
+            return self.adopt(mem::take(replies));
+        }
         self.extend_from_slice(replies);
         replies.clear();
-        if replies.capacity() > REUSED_BYTES_MAX {
-            *replies = Vec::new();
+    }
+
+    /// Appends a large buffer. A copy would double its memory for a moment, although most clients read it at once.
+    #[cold]
+    fn adopt(&mut self, replies: Vec<u8>) {
+        self.close_tail();
+        self.push(Piece::Block(replies.into_boxed_slice()));
+    }
+
+    /// Divides a long reply into blocks if an eighth of it was sent, so that a slow client keeps only the rest.
+    pub fn trim(&mut self) {
+        let Some(Piece::Block(first)) = self.pieces.front_mut() else { return };
+        if first.len() <= BLOCK_BYTES || self.sent < first.len() / 8 {
+            return;
         }
+        let (reply, sent) = (mem::take(first), mem::take(&mut self.sent));
+        self.pieces.pop_front();
+        self.piece_bytes -= sent;
+        reply[sent..]
+            .rchunks(BLOCK_BYTES)
+            .for_each(|block| self.pieces.push_front(Piece::Block(block.into())));
     }
 
     #[inline]
@@ -154,7 +175,7 @@ impl Output {
     /// Returns the number of bytes that were not sent yet.
     #[inline]
     pub fn len(&self) -> usize {
-        self.held_bytes() - self.sent
+        self.piece_bytes + self.tail.len() - self.sent
     }
 
     #[inline]
@@ -162,10 +183,9 @@ impl Output {
         self.tail.is_empty() && self.pieces.is_empty()
     }
 
-    /// Returns the number of bytes in the buffer. A block or string counts until all of it was sent.
-    #[inline]
+    /// Returns the number of bytes in the buffer. A shared string counts in full until all of it was sent.
     pub fn held_bytes(&self) -> usize {
-        self.piece_bytes + self.tail.len()
+        self.len() + if matches!(self.pieces.front(), Some(Piece::Shared(_))) { self.sent } else { 0 }
     }
 
     /// Returns the bytes that were not sent yet, in parts that are not empty.
@@ -235,7 +255,10 @@ impl Output {
 impl From<(Vec<u8>, usize)> for Output {
     fn from((bytes, sent): (Vec<u8>, usize)) -> Output {
         let mut output = Output::default();
-        output.extend_from_slice(&bytes[sent..]);
+        if sent < bytes.len() {
+            output.adopt(bytes);
+            output.sent = sent;
+        }
         output
     }
 }
@@ -271,6 +294,9 @@ mod tests {
             if rng.u8(..4) == 0 && !new.is_empty() {
                 let object = SharedObject::new(Object::Str([b"<", &new[..], b">"].concat()));
                 output.append_string(SharedString { object, range: 1..1 + new.len() });
+            } else if rng.u8(..4) == 0 {
+                output.adopt(new);
+                output.trim();
             } else if rng.bool() {
                 output.extend_from_slice(&new);
             } else {

@@ -97,8 +97,9 @@ fn is_in_the_way(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
         && (conn.session.is(SessionFlags::RESERVED) || is_full && is_anonymous)
 }
 
-/// Frees the spare room in the buffers of an idle connection.
+/// Frees the spare room in the buffers of an idle connection, and in any case the sent part of a long reply.
 pub fn shrink_if_idle(conn: &mut Conn, now_ms: i64) {
+    conn.output.trim();
     if now_ms - conn.session.last_used_ms > SPARE_ROOM_MS {
         conn.input.shrink_to_fit();
         conn.large.iter_mut().for_each(|large| large.shrink());
