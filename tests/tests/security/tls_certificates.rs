@@ -89,6 +89,8 @@ impl Pki {
             "s_client -quiet -connect 127.0.0.1:{port} -cert {name}.crt -key {name}.key -cert_chain {name}.chain \
              -CAfile ca.crt -verify_return_error -cipher DEFAULT@SECLEVEL=0 {options}"
         ));
+        // A test that fails shows this.
+        eprintln!("{name} {options}: {}", String::from_utf8_lossy(&output.stderr));
         output.stdout.starts_with(b"+PONG")
     }
 }
