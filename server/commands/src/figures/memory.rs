@@ -5,7 +5,7 @@ use super::values::{Decimal, HumanBytes, Percent};
 use node::container::{self, Container};
 use node::data::lazyfree;
 use node::os::memory;
-use node::os::work_memory::{QUEUED, SNAPSHOT};
+use node::os::work_memory::SNAPSHOT;
 use node::script::Scripts;
 use node::server::Server;
 use std::sync::atomic::Ordering::Relaxed;
@@ -96,7 +96,7 @@ figures! {
         /// The resident memory minus the allocated memory.
         mem_fragmentation_bytes: i64 = usage.fragmentation_bytes() => gauge("redis_mem_fragmentation_bytes");
         /// Allocated memory that does not count for maxmemory.
-        mem_not_counted_for_evict: u64 = usage.log_for_readers + usage.snapshot + QUEUED.bytes()
+        mem_not_counted_for_evict: u64 = server.data.work_bytes()
             => gauge("redis_mem_not_counted_for_eviction_bytes");
         /// The memory that only the running snapshot needs, mostly for keys that have changed since it began.
         mem_snapshot_buffer: u64 = usage.snapshot => gauge("balas_mem_snapshot_buffer_bytes");

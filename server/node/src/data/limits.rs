@@ -3,7 +3,7 @@
 use super::Dataset;
 use crate::memory_policy::Plan;
 use crate::os::memory;
-use crate::os::work_memory::{QUEUED, SHARED_WITH_SNAPSHOT, SNAPSHOT};
+use crate::os::work_memory::{BUS, QUEUED, SHARED_WITH_SNAPSHOT, SNAPSHOT};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// 0 means no limit.
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 pub struct MemoryLimits {
     ceiling_bytes: AtomicU64,
     snapshot_bytes: AtomicU64,
+    link_bytes: AtomicU64,
     /// The dataset was beyond `maxmemory` when the snapshot's large values were last measured, and no eviction has ended this.
     /// Otherwise, an excess may consist of parts that commands have copied from these values since.
     exceeds_maxmemory: AtomicBool,
@@ -20,6 +21,7 @@ impl MemoryLimits {
     pub fn set(&self, plan: &Plan) {
         self.ceiling_bytes.store(plan.ceiling_bytes.unwrap_or(0), Relaxed);
         self.snapshot_bytes.store(plan.snapshot_limit_bytes.unwrap_or(0), Relaxed);
+        self.link_bytes.store(plan.link_limit_bytes.unwrap_or(0), Relaxed);
     }
 
     pub fn set_exceeds_maxmemory(&self, exceeds: bool) {
@@ -41,6 +43,11 @@ impl MemoryLimits {
         Some(self.snapshot_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
 
+    /// See [`Plan::link_limit_bytes`].
+    pub fn link_bytes(&self) -> Option<u64> {
+        Some(self.link_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
+    }
+
     /// Whether writes must wait until the snapshot has written what it keeps.
     #[inline]
     pub fn is_snapshot_full(&self) -> bool {
@@ -52,7 +59,7 @@ impl Dataset {
     /// Returns the memory of work in progress: `mem_not_counted_for_evict` of INFO.
     pub fn work_bytes(&self) -> u64 {
         let lag_bytes = if self.log.is_active() { self.log.excess_bytes() } else { 0 };
-        lag_bytes + SNAPSHOT.bytes() + QUEUED.bytes()
+        lag_bytes + SNAPSHOT.bytes() + BUS.bytes() + QUEUED.bytes()
     }
 
     /// Returns the memory that counts for the container's ceiling.

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | data | keys and values | eviction, or OOM |
 //! | clients | query and reply buffers, scripts | counts for `maxmemory`, as in Redis |
-//! | work in progress | what a snapshot keeps, the log for lagging replicas | writes wait, or the work is given up |
+//! | work in progress | what a snapshot keeps, the log for lagging replicas, the queues of the bus | writes wait, or the work is given up |
 //! | waste | free memory in resident pages | a purge, or a pass of defragmentation |
 
 mod ceiling;
@@ -58,8 +58,10 @@ pub struct Sample {
     pub limits: Vec<Limit>,
     /// The memory of clients, scripts and the replication backlog.
     pub buffer_bytes: u64,
-    /// Messages and garbage in queues, which have limits of their own.
+    /// Messages for clients, and garbage. They are soon gone.
     pub queued_bytes: u64,
+    /// The queues of the cluster bus.
+    pub bus_bytes: u64,
     /// The part of the write log that only lagging readers need.
     pub lag_bytes: u64,
     /// What only the running snapshot needs. `None` if there is none.
@@ -84,7 +86,7 @@ pub struct Sample {
 impl Sample {
     /// Returns the work in progress that the policy limits.
     fn work_bytes(&self) -> u64 {
-        self.lag_bytes + self.snapshot_bytes.unwrap_or(0)
+        self.lag_bytes + self.bus_bytes + self.snapshot_bytes.unwrap_or(0)
     }
 
     /// Returns the memory that counts for `maxmemory`.
@@ -144,6 +146,8 @@ pub struct Plan {
     pub gives_up_snapshot: bool,
     /// Replicas that lag by more are disconnected.
     pub lag_limit_bytes: Option<u64>,
+    /// A link of the cluster bus is closed if its unsent messages are larger, unless `cluster-link-sendbuf-limit` is set.
+    pub link_limit_bytes: Option<u64>,
     /// `None` if no pass of defragmentation runs.
     pub pass: Option<Pace>,
     /// All threads must give their free pages back, and a purge in the background follows.
@@ -258,7 +262,7 @@ fn interval(sample: &Sample, usage: Usage, settings: &Settings) -> Duration {
     let is_near = (1..2 * usage.resident_bytes()).contains(&settings.maxmemory_bytes)
         || sample.occupations().any(|group| group.is_half_full());
     // A snapshot can grow while writes wait for it, or with the first write of a burst.
-    if sample.snapshot_bytes.is_some() || sample.is_written && is_near {
+    if sample.snapshot_bytes.is_some() || is_near && (sample.is_written || sample.bus_bytes > 0) {
         BUSY_INTERVAL
     } else if sample.is_written && settings.defrag_always {
         // Passes over few keys are short, so the share determines how often they begin.

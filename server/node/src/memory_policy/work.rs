@@ -1,6 +1,6 @@
 //! Limits work in progress to the room that the keys leave in the container, or in the machine.
 //!
-//! Lagging replicas come first, because a snapshot gets smaller while writes wait for it, and their lag may not.
+//! A snapshot comes last, because it gets smaller while writes wait for it. Replicas and links can only be disconnected.
 
 use super::ceiling::{OVERFULL_PERCENT, percent_of};
 use super::{Limit, Plan, Sample};
@@ -10,6 +10,8 @@ use crate::config::Settings;
 const MIN_ROOM_PERCENT: u64 = 2;
 /// A snapshot needs buffers even if no key changes.
 const MIN_SNAPSHOT_BYTES: u64 = 1 << 20;
+/// With `maxmemory`, the unsent messages of a link may be as large, and at least this large. Redis would have evicted all keys.
+const MIN_LINK_BYTES: u64 = 256 << 20;
 /// In a group that is fuller, there is no time to wait for a snapshot.
 const CRITICAL_PERCENT: u64 = 97;
 /// A snapshot is given up when it has kept all writes waiting for this long.
@@ -32,6 +34,10 @@ impl WorkLimits {
         let machine =
             Some(Limit { bytes: sample.machine_bytes, foreign_bytes: 0 }).filter(|limit| limit.bytes > 0);
         let limits = || sample.limits.iter().copied().chain(machine);
+        let has_no_room = |&limit: &Limit| sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes);
+        let by_room = limits().filter(has_no_room).map(|limit| percent_of(limit.bytes, MIN_ROOM_PERCENT) / 2);
+        let by_maxmemory = (settings.maxmemory_bytes > 0).then(|| settings.maxmemory_bytes.max(MIN_LINK_BYTES));
+        plan.link_limit_bytes = by_room.chain(by_maxmemory).min();
         let configured = Some(settings.snapshot_buffer_limit_bytes)
             .filter(|&bytes| bytes > 0)
             .map(|bytes| bytes.max(MIN_SNAPSHOT_BYTES));

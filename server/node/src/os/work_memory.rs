@@ -9,7 +9,9 @@ pub static SNAPSHOT: Account = Account::new();
 /// The parts of large values that the snapshot shared with the keyspace when they were last measured. Commands may have
 /// copied or deleted them since.
 pub static SHARED_WITH_SNAPSHOT: Account = Account::new();
-/// Messages on their way to clients or other nodes, and values that wait to be freed.
+/// The messages that wait in the cluster bus, in both directions.
+pub static BUS: Account = Account::new();
+/// Messages on their way to the buffers of clients, and values that wait to be freed.
 pub static QUEUED: Account = Account::new();
 
 /// A number of bytes, to which any thread can add.
@@ -29,6 +31,11 @@ impl Account {
     pub fn charge(&'static self, bytes: usize) -> Charge {
         self.add(bytes as i64);
         Charge { account: self, bytes }
+    }
+
+    /// Like [`Account::charge`], for allocations of these sizes, which the allocator rounds.
+    pub fn charge_blocks(&'static self, sizes: impl IntoIterator<Item = usize>) -> Charge {
+        self.charge(sizes.into_iter().map(keyspace::types::counted).sum())
     }
 
     /// Adds bytes that the caller takes away again itself.

@@ -6,7 +6,7 @@ use node::container::{self, Container};
 use node::data::tracking::Invalidations;
 use node::data::{Loading, lazyfree, room};
 use node::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
-use node::os::work_memory::{QUEUED, SNAPSHOT};
+use node::os::work_memory::{BUS, QUEUED, SNAPSHOT};
 use node::os::{clock, log, memory, memory_limit};
 use node::server::Server;
 use node::stats::ThreadStats;
@@ -111,6 +111,7 @@ impl MemoryMonitor<'_> {
             limits: self.limits.clone(),
             buffer_bytes: log_bytes - lag_bytes + client_memory.total() + scripts_bytes,
             queued_bytes: QUEUED.bytes(),
+            bus_bytes: BUS.bytes(),
             lag_bytes,
             snapshot_bytes: disk.snapshots.is_running().then(|| SNAPSHOT.bytes()),
             is_snapshot_given_up: disk.snapshots.is_given_up(),
