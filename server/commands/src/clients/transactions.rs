@@ -11,6 +11,7 @@ use node::client::session::Multi;
 use node::client::wait::Wait;
 use node::command::places::DbSlot;
 use node::command::places::{Target, collect_places};
+use node::os::clock;
 use protocol::Slot;
 use std::sync::atomic::Ordering;
 
@@ -70,6 +71,14 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
             }
             cx.server.data.unwatch(cx.session);
             return Err(cx.server.data.busy().refusal());
+        }
+        if clock::has_waited() {
+            if !cx.batch.writes_paused && cx.server.data.are_writes_paused() {
+                // The lease has ended meanwhile, for example. The transaction must be admitted again.
+                multi.places.clear();
+                return Err(cx.request_exclusive());
+            }
+            cx.read_clock();
         }
     }
     let has_changed = cx.session.watch_broken.load(Ordering::Acquire) || watched_key_expired(cx);

@@ -180,7 +180,7 @@ fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session, out: &mut
 
 /// Whether a command must wait for the end of a pause.
 #[inline]
-fn is_paused(batch: &Batch, session: &Session, found: &Found) -> bool {
+pub(super) fn is_paused(batch: &Batch, session: &Session, found: &Found) -> bool {
     (batch.all_paused || batch.writes_paused && can_grow_log(session, found))
         && !session.is(SessionFlags::AOF_REPLAY)
 }

@@ -33,9 +33,10 @@ bitflags::bitflags! {
     }
 }
 
-/// The state that all commands of a batch share. It is read once at the beginning, and cannot change during
-/// the batch, because changes need exclusive access.
+/// The state that all commands of a batch share. Most of it is read once, because changes need exclusive access.
+/// The rest is read again [when the time has changed](Batch::set_time).
 pub struct Batch {
+    /// The time of the latest command.
     pub now_ms: i64,
     pub settings: Arc<Settings>,
     /// `None` outside cluster mode.
@@ -51,6 +52,8 @@ pub struct Batch {
     pub all_paused: bool,
     /// How many calls may be timed together.
     pub(super) run_calls: u32,
+    /// A snapshot is running, so locking a slot for a write can take long.
+    pub(super) has_snapshot: bool,
     access: AccessClock,
     /// Whether lookups remove expired keys: those of commands that only read, and those of the others.
     removes_expired: [bool; 2],
@@ -69,17 +72,15 @@ impl Batch {
             Conditions::MEMORY_LIMIT,
             settings.maxmemory_bytes > 0 || server.data.ceiling().bytes().is_some(),
         );
-        conditions.set(Conditions::DISK_FAILED, server.disk.saves.refuses_writes(&settings));
         conditions.set(Conditions::NEEDS_REPLICAS, settings.min_replicas_to_write > 0 && !is_replica);
         conditions.set(Conditions::READ_ONLY, is_replica && settings.replica_read_only);
-        conditions
-            .set(Conditions::STALE, !settings.replica_serve_stale_data && server.replication.is_link_down());
         conditions.set(Conditions::LOADING, loading != Loading::No);
         let mut sees_expired = SessionFlags::MASTER | SessionFlags::AOF_REPLAY;
         sees_expired.set(SessionFlags::IMPORT_SOURCE, settings.import_mode && !is_replica);
         let mut batch = Batch {
             now_ms,
             run_calls: super::timer::run_calls(&settings, &server.stats),
+            has_snapshot: server.data.keyspace().is_snapshot_running(),
             access: AccessClock::new(&settings, now_ms),
             routing: server.cluster.as_ref().map(|cluster| cluster.routing()),
             role_is_replica: is_replica,
@@ -92,8 +93,25 @@ impl Batch {
             sees_expired,
             settings,
         };
-        batch.update_pauses(server);
+        batch.update_conditions(server);
         batch
+    }
+
+    /// Sets the time of the following commands.
+    #[inline]
+    pub(super) fn set_time(&mut self, server: &Server, now_ms: i64) {
+        if now_ms != self.now_ms {
+            (self.now_ms, self.access) = (now_ms, AccessClock::new(&self.settings, now_ms));
+            self.update_conditions(server);
+        }
+    }
+
+    /// Reads the state that changes without exclusive access.
+    fn update_conditions(&mut self, server: &Server) {
+        let is_stale = !self.settings.replica_serve_stale_data && server.replication.is_link_down();
+        self.conditions.set(Conditions::STALE, is_stale);
+        self.conditions.set(Conditions::DISK_FAILED, server.disk.saves.refuses_writes(&self.settings));
+        self.update_pauses(server);
     }
 
     /// Begins a batch that runs beside a slow script. Most of its commands fail with BUSY.
@@ -109,7 +127,7 @@ impl Batch {
         self.conditions.intersects(conditions)
     }
 
-    /// Reads the pauses again. Unlike the rest, they can end without exclusive access.
+    /// Reads the pauses again. They include the wait for a lease.
     pub fn update_pauses(&mut self, server: &Server) {
         self.writes_paused = server.data.are_writes_paused();
         self.all_paused = server.data.pause().holds_all();
@@ -120,8 +138,7 @@ impl Batch {
     /// Returns the rules by which a command of this session looks up keys.
     #[inline]
     pub fn rules(&self, session: &Session, command: &Command) -> Rules {
-        // A transaction or script may write, whatever its own flags are. PFCOUNT stores its result in the key.
-        let writes = !command.has(Flags::READONLY) || command.has(Flags::MAY_REPLICATE);
+        let writes = may_write(command);
         Rules {
             removes_expired: self.removes_expired[usize::from(writes)],
             ignores_expiry: session.flags.intersects(self.sees_expired),
@@ -144,4 +161,11 @@ impl Batch {
             writes: true,
         }
     }
+}
+
+/// Whether a command can change keys. A transaction or script can, whatever its own flags are. PFCOUNT stores its result in
+/// the key.
+#[inline]
+pub(super) fn may_write(command: &Command) -> bool {
+    !command.has(Flags::READONLY) || command.has(Flags::MAY_REPLICATE)
 }

@@ -19,6 +19,11 @@ const CALLS_OTHERS: Flags = Flags::RUNS_SCRIPT.union(Flags::RUNS_QUEUE);
 /// Requires: the slots of its keys are locked.
 pub fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     cx.timer.before(command, cx.stats);
+    call_in_run(cx, command, argv);
+}
+
+/// Like [`call`], if the timer knows of the command already.
+pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     // The commands that it calls move the timer's mark.
     let began = command.spec.flags.intersects(CALLS_OTHERS).then(|| cx.timer.mark());
     let dirty_before = cx.keys.effects.dirty;

@@ -11,10 +11,12 @@ use node::client::{Session, SessionFlags};
 use node::command::table::Command;
 use node::config::Settings;
 use node::data::Keys;
+use node::data::evict::AccessClock;
+use node::os::clock;
 use node::server::Server;
 use node::stats::ThreadStats;
 use node::threads::gate::ExclusiveProof;
-use protocol::{Argv, Reply};
+use protocol::{Argv, Reply, ReplyError};
 use std::sync::Arc;
 
 /// Serves other clients while a slow script runs.
@@ -64,6 +66,12 @@ impl<'a> Cx<'a> {
         ExclusiveProof::of(self.exclusive.as_ref().expect("the command has the flag EXCLUSIVE"))
     }
 
+    /// Has the command run again with exclusive access. The handler must return the result as its error, which is not sent.
+    pub fn request_exclusive(&mut self) -> ReplyError {
+        self.wait = Some(Wait::Exclusive);
+        ReplyError::fixed("ERR")
+    }
+
     /// Calls `show` for every connection, the caller's own first.
     pub fn each_client(&mut self, proof: ExclusiveProof<'_>, mut show: impl FnMut(View<'_>)) {
         show(View::asking(self.session, self.argv));
@@ -77,6 +85,15 @@ impl<'a> Cx<'a> {
             let alive = state.iter_mut().filter(|(_, conn)| !conn.close_asap);
             alive.for_each(|(_, conn)| visit(thread, conn));
         }
+    }
+
+    /// Gives the command the present time, for a command that has waited for its slots after it was called.
+    ///
+    /// Requires: it has not looked at a key yet.
+    pub fn read_clock(&mut self) {
+        self.now_ms = clock::now_ms();
+        self.keys.rules.now_ms = self.now_ms;
+        self.keys.rules.access = AccessClock::new(self.settings, self.now_ms);
     }
 
     /// Selects another database for the client.

@@ -1,7 +1,8 @@
 //! Runs a command that has been admitted: locks its slots, calls it, and publishes its effects.
 
-use super::admission::{Found, admit};
-use super::call::call;
+use super::admission::{Found, admit, is_paused};
+use super::batch::may_write;
+use super::call::call_in_run;
 use super::cx::BusyServer;
 use super::ending::{end_asking, end_command};
 use super::serve::{ServeContext, serve};
@@ -19,6 +20,7 @@ use node::command::table::Command;
 use node::data::Keys;
 use node::data::effects::Effects;
 use node::data::keys::Guards;
+use node::os::clock;
 use node::server::Server;
 use node::stats::ThreadStats;
 use protocol::{Argv, Reply, Slot};
@@ -115,11 +117,18 @@ impl Executor {
         self.timer.mark()
     }
 
+    /// Gives the following commands the present time. Must be called after input was read, because a client may have sent it
+    /// after the last reading.
+    #[inline]
+    pub fn read_clock(&mut self, batch: &mut Batch) {
+        read_clock(&self.server, &mut self.timer, batch);
+    }
+
     /// Runs one command and appends its reply.
     #[inline(always)]
     pub fn execute(
         &mut self,
-        batch: &Batch,
+        batch: &mut Batch,
         session: &mut Session,
         invocation: &Invocation<'_>,
         access: SpecialAccess<'_, '_>,
@@ -141,7 +150,7 @@ impl Executor {
 
     fn admit_and_run(
         &mut self,
-        batch: &Batch,
+        batch: &mut Batch,
         session: &mut Session,
         invocation: &Invocation<'_>,
         access: SpecialAccess<'_, '_>,
@@ -187,14 +196,16 @@ impl Executor {
     #[inline(always)]
     fn run(
         &mut self,
-        batch: &Batch,
+        batch: &mut Batch,
         session: &mut Session,
-        Found { command, target, is_out_of_memory, .. }: Found,
+        found: Found,
         argv: Argv<'_>,
         SpecialAccess { exclusive, busy_server }: SpecialAccess<'_, '_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let rules = batch.rules(session, command);
+        let Found { command, target, is_out_of_memory, .. } = found;
+        self.timer.before(command, &self.stats);
+        let writes = may_write(command);
         // The log of a replica contains only its master's stream.
         let logged = batch.logged && !session.must_obey() && !batch.role_is_replica;
         self.effects.begin(logged);
@@ -203,14 +214,14 @@ impl Executor {
         let locked = match target {
             _ if is_exclusive => Ok(Guards::none()),
             Target::None => Ok(Guards::none()),
-            Target::One(slot) => Guards::one(&self.server.data, (db, slot), rules.writes),
+            Target::One(slot) => Guards::one(&self.server.data, (db, slot), writes),
             Target::Keys => {
                 self.places.clear();
                 collect_places(command, argv, db, &mut self.places);
                 if self.places.len() >= PREFETCHED_MIN {
                     self.prefetch(command, argv, db);
                 }
-                Guards::all(&self.server.data, &mut self.places, rules.writes)
+                Guards::all(&self.server.data, &mut self.places, writes)
             }
         };
         let Ok(guards) = locked else {
@@ -220,6 +231,14 @@ impl Executor {
             }
             return self.refuse(session, Some(command), &self.server.data.busy().refusal(), out);
         };
+        // The command takes effect now, with its slots locked.
+        if clock::has_waited() {
+            read_clock(&self.server, &mut self.timer, batch);
+            if is_paused(batch, session, &found) {
+                return Outcome::Postponed;
+            }
+        }
+        let (batch, rules) = (&*batch, batch.rules(session, command));
         let outcome = {
             let mut cx = Cx {
                 server: &self.server,
@@ -257,7 +276,7 @@ impl Executor {
                     None => None,
                 },
             };
-            call(&mut cx, command, argv);
+            call_in_run(&mut cx, command, argv);
             publish_effects(&mut cx, &mut self.pushes);
             let outcome = match cx.wait {
                 None => Outcome::Done,
@@ -302,6 +321,16 @@ impl Executor {
     }
 }
 
+#[inline(never)]
+fn read_clock(server: &Server, timer: &mut Timer, batch: &mut Batch) {
+    let (now_ms, valid_nanos) = clock::read_for_commands();
+    timer.expire_time_in(valid_nanos);
+    batch.set_time(server, now_ms);
+    if batch.has_snapshot {
+        clock::note_wait();
+    }
+}
+
 /// Serves the clients that are blocked on keys which a command has made ready. Its slots are still locked.
 #[inline]
 fn serve_ready(cx: Cx<'_>) {
@@ -343,10 +372,14 @@ fn add_to_stats(stats: &ThreadStats, effects: &Effects) {
     if dirty > 0 {
         stats.changes.add(dirty);
     }
-    if hits + misses + expired > 0 {
+    if hits + misses > 0 {
         stats.hits.add(hits);
         stats.misses.add(misses);
+    }
+    if expired > 0 {
         stats.expired.add(expired);
+        // Freeing a large value takes long, even in a command that is timed together with others.
+        clock::note_wait();
     }
 }
 

@@ -219,7 +219,7 @@ fn replay(
     session.flags = SessionFlags::AOF_REPLAY | SessionFlags::AUTHENTICATED;
     let mut reader = AofReader::new(source, offset);
     let mut replies = Replies::default();
-    let batch = Batch::begin(server);
+    let mut batch = Batch::begin(server);
     let mut seal = None;
     loop {
         let start = reader.offset();
@@ -274,11 +274,11 @@ fn replay(
         };
         let invocation = Invocation::from(argv);
         let access = SpecialAccess { exclusive: is_exclusive, busy_server: None };
-        let outcome = executor.execute(&batch, &mut session, &invocation, access, &mut replies);
+        let outcome = executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
         if matches!(outcome, Outcome::NeedsExclusive) {
             let mut exclusive = server.gate.enter_exclusive();
             let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
-            executor.execute(&batch, &mut session, &invocation, access, &mut replies);
+            executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
         }
         if let Some(error) = errors_in(&replies.bytes).find(|error| is_about_dialect(error)) {
             let error = String::from_utf8_lossy(error).into_owned();

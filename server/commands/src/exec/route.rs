@@ -9,6 +9,7 @@ use node::command::places::{DbSlot, Target};
 use node::command::spec::{DatabaseSpec, Flags};
 use node::command::table::Command;
 use node::data::keys::{SlotBusy, lock};
+use node::os::clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, ReplyError, Slot};
 
@@ -182,7 +183,7 @@ fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) ->
 
 fn is_stored(c: &Checked<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusy> {
     let guard = lock(&c.server.data, place, false)?;
-    Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > c.batch.now_ms)))
+    Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > clock::now_ms())))
 }
 
 /// Returns the database that a command names, if it exists.

@@ -35,23 +35,20 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let mut free = &mut runs.first;
     let mut keys = keys;
     keys.begin_writes();
-    // The previous command may have taken long, so its time is outdated.
-    let now_ms = clock::now_ms();
     while let Some((db, key)) = keys.effects.ready.pop_front() {
         let mut at = 0;
-        while let Some(waiter) = next(server, &mut keys, now_ms, (db, &key), &mut at) {
+        while let Some(waiter) = next(server, &mut keys, (db, &key), &mut at) {
             let Run { waiter, session, out, next } = Run::push(free, waiter);
             free = next;
             keys.db = db;
             keys.rules = batch.rules(session, waiter.command);
             keys.rules.writes = true;
-            keys.rules.now_ms = now_ms;
             let mut cx = Cx {
                 server,
                 settings: &batch.settings,
                 batch,
                 stats,
-                now_ms,
+                now_ms: batch.now_ms,
                 reply: Reply::new(out, session.resp),
                 session,
                 keys,
@@ -67,6 +64,8 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 timer,
                 busy_server: None,
             };
+            // The previous command, or the wait for the slots, may have taken long.
+            cx.read_clock();
             let argv = waiter.argv.as_argv();
             match check_again(&mut cx, waiter) {
                 Ok(()) => call(&mut cx, waiter.command, argv),
@@ -140,7 +139,6 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
 fn next(
     server: &Server,
     keys: &mut Keys<'_>,
-    now_ms: i64,
     (db, key): (usize, &[u8]),
     at: &mut usize,
 ) -> Option<Arc<Waiter>> {
@@ -152,7 +150,7 @@ fn next(
         if keys.waiting_for(db, key).len() <= *at {
             return None;
         }
-        let found = keys.type_in(db, key, now_ms);
+        let found = keys.type_in(db, key, clock::now_ms());
         // There can be thousands, so they are searched at once.
         let clients = keys.waiting_for(db, key).get(*at..)?;
         let (skipped, waiter) = server.data.waiters().first_met_by(clients, found)?;

@@ -43,6 +43,8 @@ pub struct Timer {
     owners: [Owner; RUN_CALLS as usize],
     /// The time of the runs that have ended before their owner was known. It belongs to the latest command.
     unassigned_nanos: u64,
+    /// How long after `mark` the time of the batch is still right.
+    valid_nanos: u64,
 }
 
 impl Timer {
@@ -52,12 +54,19 @@ impl Timer {
             run: None,
             owners: [Owner::Unknown; RUN_CALLS as usize],
             unassigned_nanos: 0,
+            valid_nanos: 0,
         }
     }
 
     /// Returns the last time that was read from the clock.
     pub fn mark(&self) -> Instant {
         self.mark
+    }
+
+    /// Declares that the time of the batch is right for so long. The first run that ends later [notes a wait](clock::note_wait).
+    #[inline]
+    pub(super) fn expire_time_in(&mut self, nanos: u64) {
+        self.valid_nanos = nanos;
     }
 
     /// Must be called before a command. Ends the run of another command.
@@ -91,6 +100,7 @@ impl Timer {
         let now = clock::monotonic();
         self.end_run_at(now, stats);
         self.mark = now;
+        clock::note_wait();
         let nanos = now.duration_since(began).as_nanos() as u64;
         stats.ran(command.id, nanos, 1);
         self.unassigned_nanos = nanos;
@@ -141,6 +151,7 @@ impl Timer {
             self.owners.fill(Owner::Unknown);
         }
         (self.mark, self.unassigned_nanos) = (clock::monotonic(), 0);
+        clock::note_wait();
     }
 
     /// Ignores the time of a command that will run again.
@@ -160,6 +171,10 @@ impl Timer {
         let Some((command, calls)) = self.run.take() else { return 0 };
         let nanos = now.duration_since(self.mark).as_nanos() as u64;
         self.mark = now;
+        match self.valid_nanos.checked_sub(nanos) {
+            Some(left_nanos) => self.valid_nanos = left_nanos,
+            None => clock::note_wait(),
+        }
         stats.ran(command.id, nanos, calls);
         if self.owners[0] == Owner::Unknown {
             self.unassigned_nanos += nanos;

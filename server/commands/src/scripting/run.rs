@@ -10,7 +10,6 @@ use node::acl::Context;
 use node::client::SessionFlags;
 use node::client::conn::ExclusiveAccess;
 use node::client::debugger::Debugger;
-use node::client::wait::Wait;
 use node::command::places::DbSlot;
 use node::command::places::{Target, collect_places};
 use node::command::spec::Flags;
@@ -62,7 +61,7 @@ impl Task<'_> {
 /// Runs a script or function. If this returns `Ok`, the reply or the error has been written.
 pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     if needs_exclusive(cx, task) {
-        return request_exclusive(cx);
+        return Err(cx.request_exclusive());
     }
     check_may_run(cx, task)?;
     let (db, resp, was_in_transaction) = (cx.session.db, cx.reply.resp, cx.in_transaction);
@@ -93,7 +92,7 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         Outcome::Failed(text) => return Err(ReplyError::new(identity::error_text(&text))),
         Outcome::NeedsExclusive => {
             task.reach.note_undeclared_keys();
-            return request_exclusive(cx);
+            return Err(cx.request_exclusive());
         }
     }
     // The log gets the commands that the script has called, and not the script.
@@ -102,12 +101,6 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         task.reach.note_exclusive_run();
     }
     Ok(())
-}
-
-/// Has the command run again with exclusive access. The error is not sent.
-fn request_exclusive(cx: &mut Cx<'_>) -> Result<(), ReplyError> {
-    cx.wait = Some(Wait::Exclusive);
-    Err(ReplyError::fixed("ERR"))
 }
 
 /// Whether the script must not start without exclusive access.

@@ -2,8 +2,35 @@
 #![allow(clippy::disallowed_methods)]
 
 use nix::time::{ClockId, clock_gettime};
+use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+thread_local! {
+    static HAS_WAITED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Records that this thread waits, or does slow work, so that its next command reads the clock. Short commands that follow
+/// each other share one reading.
+#[inline]
+pub fn note_wait() {
+    HAS_WAITED.set(true);
+}
+
+/// Whether this thread has called [`note_wait`] since [`read_for_commands`].
+#[inline]
+pub fn has_waited() -> bool {
+    HAS_WAITED.get()
+}
+
+/// Returns the milliseconds since the Unix epoch, and the nanoseconds until the next millisecond.
+#[inline]
+pub fn read_for_commands() -> (i64, u64) {
+    HAS_WAITED.set(false);
+    let now = clock_gettime(ClockId::CLOCK_REALTIME).expect("every system has this clock");
+    let nanos = now.tv_nsec() as u32;
+    (now.tv_sec() * 1000 + i64::from(nanos / 1_000_000), u64::from(1_000_000 - nanos % 1_000_000))
+}
 
 /// Returns the milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {

@@ -1,7 +1,7 @@
-//! The time that the current commands of each IO thread use.
+//! The time at which the current batch of each IO thread has begun. None of its commands has an earlier time.
 //!
-//! A batch reads the clock once, so time does not change during a script or transaction. The background
-//! removal of expired keys must use the same time. Otherwise, a key could disappear while a script uses it.
+//! Time does not change during a script or transaction. So the background removal of expired keys must not use a later
+//! time. Otherwise, a key could disappear while a script uses it.
 
 use super::gate::Gate;
 use crossbeam_utils::CachePadded;

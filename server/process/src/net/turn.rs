@@ -39,7 +39,7 @@ impl<'s> Turn<'s> {
     }
 
     /// Runs `f` with exclusive access, then begins a new batch. Returns `None` if a slow script prevents it.
-    pub fn with_exclusive<R>(&mut self, f: impl FnOnce(&mut Exclusive<'_>, &Batch) -> R) -> Option<R> {
+    pub fn with_exclusive<R>(&mut self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
         drop(self.cell.take()?);
         let exclusive = loop {
             match self.server.gate.try_enter_exclusive() {
@@ -48,7 +48,7 @@ impl<'s> Turn<'s> {
                 None => {}
             }
         };
-        let result = exclusive.map(|mut exclusive| f(&mut exclusive, &Batch::begin(self.server)));
+        let result = exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)));
         *self = Turn::begin(self.server, self.index);
         result
     }

@@ -135,7 +135,12 @@ impl Worker {
             conn.start_waiting(Wait::Unpaused);
         }
         let mut parser = self.input.begin_parsing(conn);
+        self.executor.read_clock(&mut turn.batch);
         let used = self.run_commands(turn, conn, &mut parser, data);
+        if clock::has_waited() {
+            // The client's idle time begins after its commands.
+            self.executor.read_clock(&mut turn.batch);
+        }
         self.input.end_parsing(conn, parser);
         used
     }
@@ -215,6 +220,7 @@ impl Worker {
         conn.is_interrupted = true;
         let result = self.send_replies(turn, conn);
         conn.is_interrupted = false;
+        clock::note_wait();
         result?;
         if turn.limits_user_of(conn) {
             self.meter.report_usage();
@@ -287,6 +293,7 @@ impl Worker {
         command.invocation.large = Some(&large.whole);
         command.len += large.whole.total_bytes();
         let has_run = self.run_command(turn, conn, &command);
+        clock::note_wait();
         if !has_run {
             conn.large = Some(large);
         }
@@ -298,7 +305,7 @@ impl Worker {
     fn run_command(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, command: &Incoming<'_>) -> bool {
         let outcome = match runs_scripts(&conn.session) {
             true => Outcome::NeedsBusyServer,
-            false => self.execute(turn.server, &turn.batch, conn, command, SpecialAccess::default()),
+            false => self.execute(turn.server, &mut turn.batch, conn, command, SpecialAccess::default()),
         };
         // Most commands end here.
         matches!(outcome, Outcome::Done) || self.continue_command(turn, conn, command, outcome)
@@ -316,7 +323,7 @@ impl Worker {
         if matches!(outcome, Outcome::NeedsBusyServer) {
             let mut busy_server = ClientServer::new(turn.server, turn.index, turn.cell.as_deref_mut());
             let access = SpecialAccess { exclusive: None, busy_server: Some(&mut busy_server) };
-            outcome = self.execute(turn.server, &turn.batch, conn, command, access);
+            outcome = self.execute(turn.server, &mut turn.batch, conn, command, access);
         }
         if matches!(outcome, Outcome::NeedsExclusive) {
             outcome = self.execute_exclusively(turn, conn, command);
@@ -361,7 +368,7 @@ impl Worker {
         outcome.unwrap_or_else(|| match conn.session.is(SessionFlags::MASTER) {
             true => Outcome::Postponed,
             false => {
-                self.execute(server, &Batch::begin_busy(server), conn, command, SpecialAccess::default())
+                self.execute(server, &mut Batch::begin_busy(server), conn, command, SpecialAccess::default())
             }
         })
     }
@@ -371,7 +378,7 @@ impl Worker {
     fn execute(
         &mut self,
         server: &Arc<Server>,
-        batch: &Batch,
+        batch: &mut Batch,
         conn: &mut Conn,
         command: &Incoming<'_>,
         access: SpecialAccess<'_, '_>,

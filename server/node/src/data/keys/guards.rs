@@ -333,6 +333,7 @@ pub fn lock(data: &Dataset, (db, slot): DbSlot, writes: bool) -> Result<SlotGuar
 #[cold]
 fn wait_for<'a>(data: &Dataset, db: &'a Db, slot: Slot) -> Result<SlotGuard<'a>, SlotBusy> {
     const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
+    crate::os::clock::note_wait();
     loop {
         if let Some(guard) = db.try_lock_for(slot, RETRY_INTERVAL) {
             return Ok(guard);
