@@ -220,6 +220,7 @@ fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalida
     if settings.import_mode && !data.history.is_replica() {
         return EvictResult::Failed;
     }
+    crate::os::clock::note_wait();
     let started = crate::os::clock::monotonic();
     let slice = time_slice(settings.maxmemory_eviction_tenacity);
     if await_flush(data, started, slice) {

@@ -4,7 +4,7 @@ use super::defrag::URGENT_PERCENT;
 use super::tracking::Invalidations;
 use super::{Dataset, evict, headroom};
 use crate::config::Settings;
-use crate::os::memory;
+use crate::os::{clock, memory};
 use keyspace::evict::Policy;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -100,6 +100,7 @@ pub fn note_removal_by_master(data: &Dataset) {
 
 #[inline(never)]
 fn help_pass(data: &Dataset, settings: &Settings, removed_keys: usize) {
+    clock::note_wait();
     let help = if data.ceiling.is_overfull.load(Relaxed) { OVERFULL } else { USUAL };
     data.defrag.help(removed_keys * help.visits_per_eviction, help.at_most, &data.keyspace, settings);
 }
@@ -117,6 +118,7 @@ fn evict_for_ceiling(
         if used_bytes <= tolerated_bytes {
             break;
         }
+        clock::note_wait();
         evict::evict_down_to(data, settings, ceiling_bytes, now_ms, changes);
         let before_bytes = std::mem::replace(&mut used_bytes, memory::used_bytes());
         // If nothing was freed, the loop ends, too.
@@ -137,5 +139,6 @@ fn try_again(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Inv
         policy if policy.is_volatile() => data.keyspace.dbs().iter().any(|db| db.expires() > 0),
         _ => !data.keyspace.is_empty(),
     };
+    clock::note_wait();
     has_candidates && data.defrag.between_steps(|| evict::make_room(data, settings, now_ms, changes))
 }
