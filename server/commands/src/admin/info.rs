@@ -6,6 +6,7 @@ use crate::exec::Cx;
 use crate::figures::{Reader, Source, clients, cluster, commands, keyspace, memory, persistence};
 use crate::figures::{history, replication, sentinel, server, stats, tls, users};
 use node::client::SessionFlags;
+use protocol::ReplyError;
 use text::Text;
 
 /// The requests that include a section, besides those that name it. Each includes the ones before it.
@@ -61,7 +62,7 @@ const SECTIONS: &[Section] = &[
 const OF_SENTINEL: [&str; 5] = ["server", "clients", "cpu", "stats", "sentinel"];
 
 /// Returns the text of the requested sections; of the default ones if none is requested.
-pub fn info<'a>(cx: &Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> String {
+pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Result<String, ReplyError> {
     let requested: Vec<Vec<u8>> = requested.map(<[u8]>::to_ascii_lowercase).collect();
     let is_requested = |name: &str| requested.iter().any(|word| word == name.as_bytes());
     let least = match () {
@@ -70,6 +71,13 @@ pub fn info<'a>(cx: &Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Strin
         () if requested.is_empty() || is_requested("default") => Some(Shown::ByDefault),
         () => None,
     };
+    let is_shown = |section: &&Section| {
+        section.names.iter().any(|name| is_requested(name))
+            || least.is_some_and(|least| section.shown >= least)
+    };
+    if SECTIONS.iter().filter(is_shown).any(|section| section.names[0] == "keyspace") {
+        cx.stop_other_threads()?;
+    }
     let reader = if cx.session.is(SessionFlags::SENTINEL) { Reader::Sentinel } else { Reader::Client };
     let source = Source {
         server: cx.server,
@@ -83,12 +91,9 @@ pub fn info<'a>(cx: &Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Strin
         Some(_) => OF_SENTINEL.contains(&section.names[0]),
         None => section.names[0] != "sentinel",
     };
-    for section in SECTIONS.iter().filter(exists) {
-        let is_named = section.names.iter().any(|name| is_requested(name));
-        if is_named || least.is_some_and(|least| section.shown >= least) {
-            text.title(section.title);
-            (section.write)(&mut text, &source);
-        }
+    for section in SECTIONS.iter().filter(exists).filter(is_shown) {
+        text.title(section.title);
+        (section.write)(&mut text, &source);
     }
-    text.finish()
+    Ok(text.finish())
 }

@@ -104,7 +104,8 @@ pub(super) fn admit(
             return Break(Outcome::NeedsBusyServer);
         }
         if access.exclusive.is_none()
-            && (needs_exclusive(session, command) || script_must_run_alone(executor, batch, session, &found))
+            && (needs_exclusive(server, session, command)
+                || script_must_run_alone(executor, batch, session, &found))
         {
             return Break(Outcome::NeedsExclusive);
         }
@@ -202,9 +203,10 @@ fn runs_script(session: &Session, command: &Command) -> bool {
         && !session.is(SessionFlags::AOF_REPLAY)
 }
 
-fn needs_exclusive(session: &Session, command: &Command) -> bool {
+fn needs_exclusive(server: &Server, session: &Session, command: &Command) -> bool {
     command.has(Flags::EXCLUSIVE)
         || queue::run_by(session, command).is_some_and(|multi| multi.needs_exclusive)
+        || queue::any_has(session, command, Flags::COUNTS_KEYS) && server.gate.threads() > 1
 }
 
 /// Whether a script needs exclusive access, so that it works as with one thread. Beside other threads, a script can fail

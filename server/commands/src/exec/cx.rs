@@ -72,6 +72,13 @@ impl<'a> Cx<'a> {
         ReplyError::fixed("ERR")
     }
 
+    /// Must be called by a command that has to see all slots at one moment. If other threads run commands, it fails, and the
+    /// command runs again with exclusive access. For a transaction or script, the command's flags decide this.
+    pub fn stop_other_threads(&mut self) -> Result<(), ReplyError> {
+        let is_alone = self.exclusive.is_some() || self.server.gate.threads() == 1;
+        if is_alone || !self.may_wait() { Ok(()) } else { Err(self.request_exclusive()) }
+    }
+
     /// Calls `show` for every connection, the caller's own first.
     pub fn each_client(&mut self, proof: ExclusiveProof<'_>, mut show: impl FnMut(View<'_>)) {
         show(View::asking(self.session, self.argv));

@@ -4,6 +4,7 @@ use crate::common::prelude::*;
 use protocol::number::parse_i64;
 
 fn dbsize(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+    cx.stop_other_threads()?;
     let count = cx.keys.count();
     cx.reply.integer(count as i64);
     Ok(())
@@ -78,7 +79,7 @@ fn swapdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub const COMMANDS: &[CommandSpec] = &[
-    row::server("dbsize", 1, flags!(READONLY | FAST), dbsize)
+    row::server("dbsize", 1, flags!(READONLY | FAST | COUNTS_KEYS), dbsize)
         .acl(acl!(KEYSPACE))
         .since("1.0.0")
         .summary("Counts the keys of the database.")

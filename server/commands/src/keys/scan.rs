@@ -1,5 +1,6 @@
-//! KEYS, SCAN and RANDOMKEY, which read keys that they do not name. They lock one slot at a time. In a
-//! transaction, they run with exclusive access, and first release the slots that the transaction has locked.
+//! KEYS, SCAN and RANDOMKEY, which read keys that they do not name. They lock one slot at a time, and stop
+//! the other threads if their reply is about the whole database. In a transaction, they run with exclusive access, and
+//! first release the slots that the transaction has locked.
 
 use crate::common::prelude::*;
 use crate::common::{ScanOptions, ScanTarget, reply_cursor, scan_cursor};
@@ -8,6 +9,7 @@ use protocol::{Reply, Resp, SLOT_COUNT, Slot, glob};
 
 fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let pattern = args.bytes()?;
+    cx.stop_other_threads()?;
     cx.keys.unlock();
     let (start, mut count) = (cx.reply.out.len(), 0);
     let rules = cx.keys.rules;
@@ -30,6 +32,10 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let cursor = scan_cursor(args)?;
     let options = ScanOptions::parse(args, ScanTarget::Keys, cx.settings.identity)?;
+    if cursor == 0 {
+        // Only the first call can be a whole scan. Between two calls, keys change with any number of threads.
+        cx.stop_other_threads()?;
+    }
     let found = scan_keys(cx, cursor, Slot::LAST, &options)?;
     reply_cursor(&mut cx.reply, found.cursor, found.count, &found.replies);
     Ok(())
@@ -88,6 +94,7 @@ pub fn scan_keys(
 fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     /// The maximum number of expired keys to skip on a replica, which never removes them.
     const ATTEMPTS_MAX: usize = 100;
+    cx.stop_other_threads()?;
     cx.keys.unlock();
     let rules = cx.keys.rules;
     let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };

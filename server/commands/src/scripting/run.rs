@@ -403,6 +403,13 @@ impl<'r, 'c> Run<'r, 'c> {
     /// Locks the slots that the command needs and that are not locked yet.
     fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
         let is_unbounded = command.spec.flags.intersects(UNBOUNDED);
+        if command.has(Flags::COUNTS_KEYS) {
+            self.task.reach.note_undeclared_keys();
+            // A script that has written cannot start again. For it, a count of another moment is better than an error.
+            if self.cx.exclusive.is_none() && self.cx.server.gate.threads() > 1 && !self.wrote {
+                return Err(self.undeclared_key());
+            }
+        }
         if self.cx.exclusive.is_some() {
             if is_unbounded {
                 // The command locks slots by itself. Nobody else does meanwhile.
