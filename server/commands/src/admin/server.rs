@@ -9,7 +9,7 @@ use node::os::{clock, identity};
 use std::sync::atomic::Ordering;
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let text = crate::admin::info::info(cx, args.argv().tail(1).iter());
+    let text = crate::admin::info::info(cx, args.argv().tail(1).iter())?;
     cx.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
@@ -172,7 +172,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .since("1.0.0")
         .summary("Shows every command as it is processed.")
         .without_complexity(),
-    row::server("info", -1, flags!(LOADING | STALE | SENTINEL | CHANGES_NOTHING), info)
+    row::server("info", -1, flags!(LOADING | STALE | SENTINEL | CHANGES_NOTHING | COUNTS_KEYS), info)
         .acl(acl!(DANGEROUS))
         .since("1.0.0")
         .summary("Shows how the server is.")
