@@ -100,6 +100,13 @@ pub(super) fn admit(
         return Break(Outcome::Postponed);
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
+        if session.thread != 0 && calls_library_with_state(server, session, command, argv) {
+            // A slow script prevents the move.
+            return Break(match server.data.busy().is_any() {
+                true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
+                false => Outcome::NeedsFirstThread,
+            });
+        }
         if access.busy_server.is_none() && runs_script(session, command) {
             return Break(Outcome::NeedsBusyServer);
         }
@@ -201,6 +208,22 @@ fn can_grow_log(session: &Session, found: &Found) -> bool {
 fn runs_script(session: &Session, command: &Command) -> bool {
     (command.has(Flags::RUNS_SCRIPT) || queue::any_has(session, command, Flags::RUNS_SCRIPT))
         && !session.is(SessionFlags::AOF_REPLAY)
+}
+
+/// Whether a command, or the transaction that it runs, calls a function whose library keeps values between calls.
+fn calls_library_with_state(server: &Server, session: &Session, command: &Command, argv: Argv<'_>) -> bool {
+    let calls = |command: &Command, argv: Argv<'_>| {
+        command.has(Flags::RUNS_FUNCTION)
+            && server.scripts.libraries.find(argv.get(1)).is_some_and(|(library, _)| library.keeps_state)
+    };
+    match queue::run_by(session, command) {
+        Some(multi) if multi.flags.contains(Flags::RUNS_FUNCTION) => {
+            // A command with exclusive access may load the library first.
+            multi.flags.contains(Flags::EXCLUSIVE)
+                || multi.queue.iter().any(|queued| calls(queued.command, queued.argv))
+        }
+        _ => calls(command, argv),
+    }
 }
 
 fn needs_exclusive(server: &Server, session: &Session, command: &Command) -> bool {

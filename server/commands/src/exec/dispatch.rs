@@ -71,6 +71,8 @@ pub enum Outcome {
     NeedsExclusive,
     /// The command runs a script and must be called again with a [`BusyServer`]. It has not changed anything.
     NeedsBusyServer,
+    /// The command must be called again when its connection has moved to the first thread. It has not changed anything.
+    NeedsFirstThread,
     /// The client must wait. Its reply comes later.
     Wait(Wait),
     /// The command must be called again when writes are not paused any more. It has not changed anything.

@@ -8,8 +8,7 @@ use node::command::spec::Flags;
 /// MULTI.
 #[cold]
 pub(super) fn end_asking(session: &mut Session, outcome: &Outcome) {
-    let runs_again =
-        matches!(outcome, Outcome::NeedsExclusive | Outcome::NeedsBusyServer | Outcome::Postponed);
+    let runs_again = !matches!(outcome, Outcome::Done | Outcome::Wait(_));
     let was_asking = session.last_command.is_some_and(|last| last.has(Flags::STARTS_ASKING));
     if !(runs_again || was_asking || session.multi.is_some()) {
         session.flags.remove(SessionFlags::ASKING);

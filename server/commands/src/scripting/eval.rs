@@ -118,7 +118,7 @@ fn script_flush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(ReplyError::fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
         }
     }
-    cx.server.scripts.cache.flush();
+    cx.server.scripts.flush();
     cx.reply.ok();
     Ok(())
 }

@@ -75,7 +75,7 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     }
     let job = Job { code: task.code, keys: task.keys, args: task.args };
     let server = run.cx.server;
-    let ended = engine::with(&server.scripts, |engine| engine.run(&mut run, &job));
+    let ended = engine::with(&server.scripts, |engine| engine.run(&server.scripts, &mut run, &job));
     run.cx.keys.effects.slot = run.slot.filter(|_| !run.may_cross);
     let outcome = run.finish(ended);
     cx.select(db);
@@ -111,9 +111,15 @@ fn needs_exclusive(cx: &Cx<'_>, task: &Task<'_>) -> bool {
     if task.reach.needs_exclusive() {
         return true;
     }
+    // A run that starts again would change the variables of its library twice.
+    let must_run_once = matches!(task.code, Code::Function(library, _) if library.keeps_state)
+        && !cx.settings.io_threads.is_fixed_above_one();
     match cx.batch.routing {
         Some(_) => task.flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
-        None => cx.server.gate.threads() > 1 && (task.keys.is_empty() || !task.reach.has_run_exclusively()),
+        None => {
+            cx.server.gate.threads() > 1
+                && (task.keys.is_empty() || !task.reach.has_run_exclusively() || must_run_once)
+        }
     }
 }
 

@@ -11,17 +11,21 @@ mod structs;
 #[cfg(test)]
 mod tests;
 
+pub use cjson::Settings as CjsonSettings;
+pub use random::share_random_seed;
+
 use crate::{Lua, Result, Table, Value};
+use std::rc::Rc;
 
 /// The maximum nesting of the tables that are encoded or decoded. In C, the size of Lua's stack limits it.
 const DEPTH_MAX: usize = 1000;
 
-/// Adds the extensions to the globals.
-pub fn open(lua: &mut Lua) -> Result<()> {
-    let globals = lua.globals();
+/// Adds the extensions to the globals. Returns the settings of the table `cjson`.
+pub fn open(lua: &mut Lua) -> Result<Rc<CjsonSettings>> {
+    let (globals, settings) = (lua.globals(), Rc::default());
     for (name, library) in [
         ("bit", bit::library(lua)?),
-        ("cjson", cjson::library(lua)?),
+        ("cjson", cjson::library(lua, &settings)?),
         ("cmsgpack", cmsgpack::library(lua)?),
         ("struct", structs::library(lua)?),
     ] {
@@ -32,7 +36,7 @@ pub fn open(lua: &mut Lua) -> Result<()> {
         lua.register(math, "random", random::random)?;
         lua.register(math, "randomseed", random::randomseed)?;
     }
-    Ok(())
+    Ok(settings)
 }
 
 /// The errors of commands are tables. This `pcall` returns their field `err`.

@@ -1,26 +1,49 @@
 //! math.random. It is the 48-bit linear congruential generator of drand48, so a seed gives the same numbers
 //! everywhere.
+//!
+//! The process has one sequence, from which all states and threads draw. A script that sets a seed draws from a sequence of its
+//! own, so that other threads do not take its numbers. When it ends, all continue with that sequence.
 
 use crate::{Lua, Result};
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Random numbers are smaller than this.
 const RANDOM_END: i64 = i32::MAX as i64;
 
+/// The state of the common sequence. It begins like a drand48 that was never seeded.
+static COMMON: AtomicU64 = AtomicU64::new(0x1234_abcd_330e);
+
 thread_local! {
-    /// The generator outlives a Lua state, so that a new state does not repeat its numbers. It begins like a drand48 that was never seeded.
-    static STATE: Cell<u64> = const { Cell::new(0x1234_abcd_330e) };
+    /// The state of the running script's sequence, if it has set a seed.
+    static SEEDED: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Makes the seed of the script that has run on this thread, if it has set one, that of all scripts.
+#[inline]
+pub fn share_random_seed() {
+    if let Some(state) = SEEDED.take() {
+        COMMON.store(state, Relaxed);
+    }
 }
 
 fn seed(seed: i32) {
-    STATE.set(u64::from(seed as u32) << 16 | 0x330e);
+    SEEDED.set(Some(u64::from(seed as u32) << 16 | 0x330e));
 }
 
 /// Returns 31 random bits.
 fn next() -> i64 {
-    let next = STATE.get().wrapping_mul(0x5_deec_e66d).wrapping_add(0xb) & 0xffff_ffff_ffff;
-    STATE.set(next);
-    (next >> 17) as i64
+    let step = |state: u64| state.wrapping_mul(0x5_deec_e66d).wrapping_add(0xb) & 0xffff_ffff_ffff;
+    let before = match SEEDED.get() {
+        Some(state) => {
+            SEEDED.set(Some(step(state)));
+            state
+        }
+        None => {
+            COMMON.fetch_update(Relaxed, Relaxed, |state| Some(step(state))).unwrap_or_else(|state| state)
+        }
+    };
+    (step(before) >> 17) as i64
 }
 
 /// math.random

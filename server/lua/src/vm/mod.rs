@@ -4,6 +4,7 @@
 //! metamethod, collects, or fails. Calls from Lua to Lua do not use the stack of Rust.
 
 pub mod inspect;
+mod stateful;
 mod errors;
 pub mod calls;
 mod operators;

@@ -42,16 +42,23 @@ impl<'a> Code<'a> {
     }
 }
 
+/// The result of running a library's code.
+pub struct LoadedCode {
+    pub functions: Vec<FunctionSpec>,
+    /// See [`Library::keeps_state`].
+    pub keeps_state: bool,
+}
+
 /// An interpreter. Each thread has its own.
 pub trait Engine {
     /// Compiles a script for later runs. The error has no error code yet.
     fn compile(&mut self, script: &Arc<Script>) -> Result<(), Vec<u8>>;
 
     /// Runs a library's code and returns the functions that it registers.
-    fn load(&mut self, library: &[u8], timeout_ms: Option<u64>) -> Result<Vec<FunctionSpec>, Vec<u8>>;
+    fn load(&mut self, library: &[u8], timeout_ms: Option<u64>) -> Result<LoadedCode, Vec<u8>>;
 
     /// Runs a script or function.
-    fn run(&mut self, host: &mut dyn Host, job: &Job<'_>) -> RunResult;
+    fn run(&mut self, scripts: &Scripts, host: &mut dyn Host, job: &Job<'_>) -> RunResult;
 }
 
 /// Whether a script may continue.

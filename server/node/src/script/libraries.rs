@@ -30,6 +30,9 @@ pub struct Library {
     pub body: Box<[u8]>,
     pub functions: Vec<FunctionSpec>,
     pub reach: KeyAccess,
+    /// Its functions can keep values from one call to the next. These are in the interpreter of one thread, so only the first
+    /// thread runs them.
+    pub keeps_state: bool,
 }
 
 impl Library {
@@ -175,14 +178,15 @@ impl Scripts {
         if !replace && set.libraries.contains_key(&head.name) {
             return Err([b"Library '", &head.name[..], b"' already exists"].concat());
         }
-        let functions = engine::with(self, |engine| engine.load(head.code, timeout_ms))?;
+        let engine::LoadedCode { functions, keeps_state } =
+            engine::with(self, |engine| engine.load(head.code, timeout_ms))?;
         if functions.is_empty() {
             return Err(b"No functions registered".to_vec());
         }
         let id = self.libraries.next_id.fetch_add(1, Ordering::Relaxed);
         let reach = KeyAccess::of(head.code);
         let name = head.name.clone();
-        let library = Library { id, name: head.name, body: body.into(), functions, reach };
+        let library = Library { id, name: head.name, body: body.into(), functions, reach, keeps_state };
         set.add(Arc::new(library), replace)?;
         Ok(name)
     }

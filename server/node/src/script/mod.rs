@@ -30,9 +30,17 @@ pub struct Scripts {
     pub libraries: Libraries,
     /// The memory of the Lua states of all threads.
     pub vm_bytes: std::sync::atomic::AtomicU64,
+    cjson_of_scripts: lua::cjson::CommonSettings,
+    cjson_of_functions: lua::cjson::CommonSettings,
 }
 
 impl Scripts {
+    /// SCRIPT FLUSH: forgets all scripts, and what they have set.
+    pub fn flush(&self) {
+        self.cache.flush();
+        self.cjson_of_scripts.reset();
+    }
+
     /// Compiles a script and adds it to the cache. The error has no error code yet.
     pub fn load(&self, body: &[u8], retention: Retention) -> Result<Arc<Script>, Vec<u8>> {
         let sha = Sha::of(body);

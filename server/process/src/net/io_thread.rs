@@ -76,6 +76,9 @@ impl IoThread {
             if turn.batch.settings.io_threads.is_auto {
                 self.worker.executor.stats.busy_nanos.add(began.elapsed().as_nanos() as u64);
             }
+            if !self.worker.leaving.is_empty() {
+                self.move_to_first_thread(&mut turn);
+            }
             if self.plan.is_some() {
                 self.reassign(&mut turn);
             }

@@ -83,6 +83,20 @@ impl IoThread {
         }
     }
 
+    /// Moves the clients whose next command must run on the first thread. Those that cannot leave now try the command again.
+    ///
+    /// Requires: the batch has ended.
+    #[cold]
+    pub(super) fn move_to_first_thread(&mut self, turn: &mut Turn<'_>) {
+        let moves: Vec<(u64, usize)> = self.worker.leaving.drain(..).map(|client| (client, 0)).collect();
+        let server = turn.server;
+        turn.with_exclusive(|exclusive, _| self.move_connections(server, exclusive, &moves));
+        self.worker
+            .input
+            .unread
+            .extend(moves.iter().filter_map(|&(client, _)| turn.state().token_of(client)));
+    }
+
     /// Moves each of these clients to its new thread, if it can leave now.
     fn move_connections(&mut self, server: &Server, exclusive: &mut Exclusive<'_>, moves: &[(u64, usize)]) {
         let from = self.index;

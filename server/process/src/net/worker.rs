@@ -32,6 +32,8 @@ pub struct Worker {
     pub outbox: Outbox,
     pub meter: Meter,
     pub memory: MemoryLimits,
+    /// The clients whose next command must run on the first thread.
+    pub leaving: Vec<u64>,
 }
 
 /// A command in a connection's input.
@@ -58,6 +60,7 @@ impl Worker {
             outbox: Outbox::new(executor.stats.clone()),
             meter: Meter::new(executor.stats.clone()),
             memory: MemoryLimits::default(),
+            leaving: Vec::new(),
             executor,
         }
     }
@@ -331,12 +334,16 @@ impl Worker {
         match outcome {
             Outcome::Postponed => conn.start_waiting(Wait::Unpaused),
             Outcome::Wait(wait) => conn.start_waiting(wait),
+            Outcome::NeedsFirstThread => {
+                self.leaving.push(conn.session.id);
+                conn.is_interrupted = true;
+            }
             Outcome::Done => {}
             Outcome::NeedsExclusive | Outcome::NeedsBusyServer => {
                 debug_assert!(false, "a command gets no reply")
             }
         }
-        !matches!(outcome, Outcome::Postponed)
+        !matches!(outcome, Outcome::Postponed | Outcome::NeedsFirstThread)
     }
 
     /// Runs a command that needs exclusive access. Also finishes it with exclusive access: the log of a

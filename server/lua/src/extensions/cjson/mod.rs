@@ -18,7 +18,8 @@ enum InvalidNumbers {
 }
 
 /// The settings of one `cjson` table.
-struct Settings {
+#[derive(Clone, PartialEq, Eq)]
+pub struct Settings {
     sparse_convert: Cell<bool>,
     sparse_ratio: Cell<i32>,
     sparse_safe: Cell<i32>,
@@ -46,6 +47,21 @@ impl Default for Settings {
     }
 }
 
+impl Settings {
+    /// Takes over the values of `other`.
+    pub fn assign(&self, other: &Settings) {
+        self.sparse_convert.set(other.sparse_convert.get());
+        self.sparse_ratio.set(other.sparse_ratio.get());
+        self.sparse_safe.set(other.sparse_safe.get());
+        self.encode_max_depth.set(other.encode_max_depth.get());
+        self.decode_max_depth.set(other.decode_max_depth.get());
+        self.precision.set(other.precision.get());
+        self.keep_buffer.set(other.keep_buffer.get());
+        self.encode_invalid.set(other.encode_invalid.get());
+        self.decode_invalid.set(other.decode_invalid.get());
+    }
+}
+
 type Method = fn(&mut Lua, &Settings) -> Result<usize>;
 
 const METHODS: &[(&str, Method)] = &[
@@ -58,12 +74,11 @@ const METHODS: &[(&str, Method)] = &[
     ("encode_keep_buffer", |lua, s| only_switch(lua, &s.keep_buffer)),
     ("encode_invalid_numbers", encode_invalid_numbers),
     ("decode_invalid_numbers", |lua, s| only_switch(lua, &s.decode_invalid)),
-    ("new", |lua, _| library(lua).and_then(|library| lua.give(library))),
+    ("new", |lua, _| library(lua, &Rc::default()).and_then(|library| lua.give(library))),
 ];
 
-pub fn library(lua: &mut Lua) -> Result<Table> {
+pub fn library(lua: &mut Lua, settings: &Rc<Settings>) -> Result<Table> {
     let library = lua.table(0, 0)?;
-    let settings = Rc::new(Settings::default());
     for &(name, method) in METHODS {
         let settings = settings.clone();
         lua.register(library, name, move |lua| method(lua, &settings))?;

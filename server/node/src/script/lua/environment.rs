@@ -2,6 +2,7 @@
 
 use super::state::Shared;
 use super::{debug, errors, redis, register};
+use lua::extensions::CjsonSettings;
 use lua::{Lua, Result, Table, extensions};
 use std::rc::Rc;
 
@@ -12,9 +13,9 @@ pub enum Purpose {
     Functions,
 }
 
-/// Completes the globals of a new state.
-pub fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Result<()> {
-    extensions::open(lua)?;
+/// Completes the globals of a new state. Returns the settings of its `cjson`.
+pub fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Result<Rc<CjsonSettings>> {
+    let cjson = extensions::open(lua)?;
     let (globals, api, os) = (lua.globals(), redis::library(lua, shared)?, lua.table(0, 0)?);
     lua.register(os, "clock", |lua| {
         let cpu = crate::os::limits::cpu_of_process();
@@ -30,7 +31,8 @@ pub fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Result<()> 
     add_api(lua, globals, api)?;
     refuse_missing_fields(lua, globals)?;
     protect(lua, globals)?;
-    protect(lua, lua.string_metatable())
+    protect(lua, lua.string_metatable())?;
+    Ok(cjson)
 }
 
 /// Creates the globals for the loading of a library. They have few functions, and none that runs a command.

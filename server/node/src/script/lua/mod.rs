@@ -5,8 +5,9 @@
 //!
 //! **Invariant:** all tables that a run finds in its state are read-only, apart from those of a function's own library.
 //! So no Lua value passes from one script to the next. The settings of cjson and the seed of `math.random` do, as in
-//! Redis.
+//! Redis, also to other threads.
 
+pub mod cjson;
 mod debug;
 mod environment;
 mod errors;
@@ -18,7 +19,7 @@ mod to_reply;
 
 use super::Scripts;
 use super::cache::{Script, Sha};
-use super::engine::{Code, Engine, Host, Job, RunResult};
+use super::engine::{Code, Engine, Host, Job, LoadedCode, RunResult};
 use super::libraries::{FunctionSpec, Library};
 use environment::Purpose;
 use foldhash::HashMap;
@@ -165,24 +166,32 @@ impl Engine for Interpreter {
         self.for_scripts().function(script).map(drop)
     }
 
-    fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<Vec<FunctionSpec>, Refusal> {
-        let functions = self.for_functions().load(code, timeout_ms.map(Duration::from_millis))?;
-        Ok(functions.into_iter().map(|(spec, _)| spec).collect())
+    fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedCode, Refusal> {
+        let loader = self.for_functions();
+        let functions = loader.load(code, timeout_ms.map(Duration::from_millis))?;
+        let keeps_state = loader.state.can_keep_state(functions.iter().map(|(_, function)| function));
+        Ok(LoadedCode { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })
     }
 
-    fn run(&mut self, host: &mut dyn Host, job: &Job<'_>) -> RunResult {
-        let (function, state) = match job.code {
+    fn run(&mut self, common: &Scripts, host: &mut dyn Host, job: &Job<'_>) -> RunResult {
+        let (function, state, cjson) = match job.code {
             Code::Script(script) => {
                 let scripts = self.for_scripts();
-                (scripts.function(script), &mut scripts.state)
+                (scripts.function(script), &mut scripts.state, &common.cjson_of_scripts)
             }
             Code::Function(library, name) => {
                 let functions = self.for_functions();
-                (functions.function(library, name), &mut functions.state)
+                (functions.function(library, name), &mut functions.state, &common.cjson_of_functions)
             }
         };
         match function {
-            Ok(function) => state.run(host, function, job),
+            Ok(function) => {
+                state.cjson.catch_up(cjson);
+                let ended = state.run(host, function, job);
+                state.cjson.share_changes(cjson);
+                lua::extensions::share_random_seed();
+                ended
+            }
             Err(text) => RunResult::Failed { text: [b"ERR ", &*text].concat(), counted: false },
         }
     }
