@@ -97,6 +97,7 @@ pub struct Shared {
 pub struct State {
     lua: Lua,
     shared: Rc<Shared>,
+    pub cjson: super::cjson::OwnSettings,
     globals: Table,
     /// The fields of the globals while a library is loaded, and at other times.
     loading_fields: Table,
@@ -120,7 +121,7 @@ impl State {
             loading: RefCell::default(),
             is_tidying: Cell::new(false),
         });
-        environment::open(&mut lua, &shared, purpose)?;
+        let cjson = environment::open(&mut lua, &shared, purpose)?.into();
         let loading_fields = environment::for_loading(&mut lua, &shared)?;
         let running_fields = environment::save_globals(&mut lua)?;
         lua.set_memory_limit(MEMORY_MAX_BYTES);
@@ -137,11 +138,16 @@ impl State {
         });
         let globals = lua.globals();
         let _roots = [globals, loading_fields, running_fields].map(|table| lua.root(table));
-        Ok(State { lua, shared, globals, loading_fields, running_fields, _roots, least_bytes: 0 })
+        Ok(State { lua, shared, cjson, globals, loading_fields, running_fields, _roots, least_bytes: 0 })
     }
 
     pub fn used_bytes(&self) -> usize {
         self.lua.used_memory()
+    }
+
+    /// Whether these functions can keep a value from one call to the next.
+    pub fn can_keep_state<'a>(&self, functions: impl Iterator<Item = &'a Root>) -> bool {
+        self.lua.can_keep_state(functions.filter_map(|function| function.get().as_function()))
     }
 
     /// Frees all garbage. Requires: no script runs.
