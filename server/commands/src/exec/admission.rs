@@ -86,9 +86,6 @@ pub(super) fn admit(
             }
         }
     }
-    if session.is(SessionFlags::TRACKING) && access.exclusive.is_none() {
-        trim_tracked(server, batch, session, out);
-    }
     if queue::takes(session, command)
         && let Some(multi) = &mut session.multi
     {
@@ -171,19 +168,9 @@ fn check(
     if let Some(mut evicted) = checked.evicted.take() {
         // The invalidation messages must come before the reply, because the client may have cached the
         // evicted keys.
-        server.data.tracking().tell(&server.mailboxes, &mut evicted, Some(session), out);
+        server.data.tracking().tell(&server.mailboxes, &mut evicted, session, out);
     }
     verdict
-}
-
-/// Limits the number of tracked keys, before a command of a client with client-side caching.
-#[cold]
-fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session, out: &mut Vec<u8>) {
-    let max_keys = batch.settings.tracking_table_max_keys;
-    if server.data.tracking().is_over(max_keys) {
-        let mut invalidated = server.data.tracking().trim(server.data.keyspace(), max_keys);
-        server.data.tracking().tell(&server.mailboxes, &mut invalidated, Some(session), out);
-    }
 }
 
 /// Whether a command must wait for the end of a pause.

@@ -170,7 +170,20 @@ impl Executor {
         if invocation.large.is_some() {
             self.share_large_arguments(None);
         }
+        if session.is(SessionFlags::TRACKING) {
+            self.trim_tracked(batch, session);
+        }
         outcome
+    }
+
+    /// Limits the number of tracked keys, after a command of a client with client-side caching.
+    #[cold]
+    fn trim_tracked(&mut self, batch: &Batch, session: &mut Session) {
+        let (server, tracking) = (&self.server, self.server.data.tracking());
+        let mut given_up = tracking.trim(server.data.keyspace(), batch.settings.tracking_table_max_keys);
+        if !given_up.is_empty() {
+            tracking.tell(&server.mailboxes, &mut given_up, session, &mut self.pushes);
+        }
     }
 
     /// Asserts what must be true for every command that runs.
@@ -364,7 +377,7 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         deliver(server, cx.session, &mut effects.deliveries, pushes);
     }
     if !effects.tracked.is_empty() {
-        server.data.tracking().tell(&server.mailboxes, &mut effects.tracked, Some(cx.session), pushes);
+        server.data.tracking().tell(&server.mailboxes, &mut effects.tracked, cx.session, pushes);
     }
 }
 

@@ -7,6 +7,7 @@ use crate::exec::Batch;
 use crate::exec::Cx;
 use crate::exec::rights;
 use node::client::Mail;
+use node::client::receipt::Receipt;
 use node::client::wait::Waiter;
 use node::client::{Session, SessionFlags};
 use node::command::places::{DbSlot, Target};
@@ -91,21 +92,19 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             }
             server.data.waiters().remove(&server.stats, client);
             let reply = std::mem::take(reply.out);
-            server.mailboxes.post(waiter.session.thread, Mail::Unblock { client, reply, write_offset });
+            let (thread, tracked) = (waiter.session.thread, &mut keys.effects.tracked);
+            let receipt = (!tracked.is_empty()).then(|| Receipt::new(&server.mailboxes, &waiter.session));
+            if let Some(receipt) = receipt.as_ref().map(Arc::downgrade) {
+                server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
+            }
+            server.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset });
             // After the reply, because the client may track the key that its own command has changed.
-            if !keys.effects.tracked.is_empty() {
-                server.data.tracking().tell(
-                    &server.mailboxes,
-                    &mut keys.effects.tracked,
-                    None,
-                    &mut Vec::new(),
-                );
+            if receipt.is_some() {
+                server.data.tracking().post(&server.mailboxes, tracked, receipt);
             }
         }
     }
-    if !keys.effects.tracked.is_empty() {
-        server.data.tracking().tell(&server.mailboxes, &mut keys.effects.tracked, None, &mut Vec::new());
-    }
+    server.data.send_invalidations(&mut keys.effects.tracked);
 }
 
 /// Checks a blocked command like a new one. While it was blocked, ACL rules and settings may have changed, and

@@ -1,9 +1,10 @@
 //! The messages between threads.
 
 use super::Conn;
+use crate::client::receipt::Receipt;
 use crate::client::subscriptions::Delivery;
-use crate::client::tracking::Invalidation;
-use std::sync::Arc;
+use crate::client::tracking::{Invalidation, Receipts};
+use std::sync::{Arc, Weak};
 
 /// A message to an IO thread.
 pub enum Mail {
@@ -29,7 +30,13 @@ pub enum Mail {
     Invalidate { client: u64, invalidation: Invalidation },
     /// An invalidation message for the target of a redirection. `origin` is the client that redirects, with
     /// its thread.
-    Redirected { client: u64, origin: (u64, usize), keys: Arc<[u8]> },
+    Redirected { client: u64, origin: (u64, usize), keys: Arc<[u8]>, receipts: Receipts },
+    /// The thread must send the changed keys that it has collected to the clients with BCAST.
+    Broadcast,
+    /// The reply for a blocked client follows, and must wait for this receipt.
+    AwaitReceipt { client: u64, receipt: Weak<Receipt> },
+    /// The invalidation messages for the client's writes have been sent, so its replies can follow.
+    Confirmed { client: u64 },
     /// The target of the client's redirection has disconnected.
     RedirectBroke { client: u64, target: u64 },
     /// The output of MONITOR.
@@ -59,6 +66,8 @@ impl Mail {
             | Mail::Push { client, .. }
             | Mail::Invalidate { client, .. }
             | Mail::Redirected { client, .. }
+            | Mail::AwaitReceipt { client, .. }
+            | Mail::Confirmed { client }
             | Mail::RedirectBroke { client, .. }
             | Mail::Monitored { client, .. }
             | Mail::Kill { client } => Some(client),

@@ -12,6 +12,7 @@ pub mod monitor;
 pub mod output;
 pub mod pause;
 pub mod queue;
+pub mod receipt;
 pub mod session;
 pub mod subscriptions;
 pub mod tracking;

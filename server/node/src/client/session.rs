@@ -94,6 +94,8 @@ pub struct Session {
     pub subscriptions: Option<Box<Subscriptions>>,
     /// `None` without CLIENT TRACKING.
     pub tracking: Option<Box<crate::client::tracking::TrackingOptions>>,
+    /// The client's output waits while this exists.
+    pub receipt: Option<std::sync::Weak<crate::client::receipt::Receipt>>,
     /// Set while the client is blocked on keys.
     pub blocked: Option<std::sync::Arc<crate::client::wait::Waiter>>,
     /// The offset in the write log after the client's last write, for WAIT and held replies.
@@ -247,6 +249,7 @@ impl Session {
             watch_broken: Default::default(),
             subscriptions: None,
             tracking: None,
+            receipt: None,
             blocked: None,
             last_write_offset: 0,
             replica: None,

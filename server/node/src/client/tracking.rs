@@ -1,5 +1,6 @@
 //! CLIENT TRACKING: the options of one client, and invalidation messages.
 
+use super::receipt::Receipt;
 use std::sync::Arc;
 
 /// The options of CLIENT TRACKING.
@@ -42,7 +43,11 @@ pub struct Invalidation {
     pub keys: Option<Arc<[u8]>>,
     /// For BCAST, the same keys one by one. The client has not read them, so its user may lack the permission.
     pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
+    pub receipts: Receipts,
 }
+
+/// The receipts of the clients whose writes a message is about. They must be kept until it has been sent.
+pub type Receipts = Option<Arc<[Arc<Receipt>]>>;
 
 #[cfg(test)]
 mod tests {

@@ -9,49 +9,33 @@
 //!
 //! The clients that have read a key are in the side table of the key's slot, which is protected by the slot's
 //! lock. So a client that reads an old value is remembered before the key changes. Its thread writes the
-//! reply before it reads its mailbox, so the invalidation always follows the reply.
+//! reply before it reads its mailbox, so the invalidation always follows the reply. The reply to the write
+//! [waits](crate::client::receipt) for the invalidation.
 //!
 //! Unlike in Redis, keys with the same name in different databases are tracked separately.
 
-use crate::client::Mail;
-use crate::client::Mailboxes;
-use crate::client::tracking::{Invalidation, TrackingOptions};
-use crate::client::{Session, SessionFlags};
-use crate::threads::gate::ExclusiveProof;
+mod broadcast;
+mod table;
+
+use crate::client::receipt::Receipt;
+use crate::client::tracking::{Invalidation, Receipts, TrackingOptions};
+use crate::client::{Mail, Mailboxes, Session, SessionFlags};
+use broadcast::Broadcasts;
 use foldhash::HashMap;
-use keyspace::{Db, Keyspace, SlotGuard};
-use parking_lot::{Mutex, RwLock};
+use keyspace::SlotGuard;
+use parking_lot::RwLock;
 use protocol::reply::write_command;
-use protocol::slot::SLOT_COUNT;
-use protocol::{Reply, Resp, Slot};
-use std::collections::BTreeMap;
+use protocol::{Reply, Resp};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use table::KeyTable;
 
-/// The maximum number of keys that one call of [`Tracking::trim`] removes.
-const TRIM_KEYS_MAX: usize = 100;
-
-/// A client in BCAST mode.
-#[derive(Clone, Copy)]
-struct PrefixClient {
-    client: u64,
-    thread: usize,
-    no_loop: bool,
-}
-
-/// All clients with CLIENT TRACKING ON, and the number of keys they track.
+/// All clients with CLIENT TRACKING ON, and what they track.
 #[derive(Default)]
 pub struct Tracking {
     /// For each client, its thread, and whether it uses BCAST.
     clients: RwLock<HashMap<u64, (usize, bool)>>,
-    prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<PrefixClient>>>,
-    prefix_count: AtomicUsize,
-    /// The number of tracked keys.
-    keys: AtomicUsize,
-    /// The number of pairs of a tracked key and a client.
-    items: AtomicUsize,
-    /// The database and slot in which [`Tracking::trim`] continues.
-    trim_at: Mutex<(usize, u16)>,
+    broadcasts: Broadcasts,
+    table: KeyTable,
 }
 
 /// The figures of INFO.
@@ -68,7 +52,7 @@ pub struct Invalidations {
     /// Clients that have read a changed key, the key, and whether a client changed it (otherwise the server
     /// did, and NOLOOP does not apply).
     invalidated: Vec<(u64, Arc<[u8]>, bool)>,
-    /// All changed keys, if a client uses BCAST. The flag has the same meaning.
+    /// The changed keys with a prefix of a client in BCAST mode. The flag has the same meaning.
     all: Vec<(Arc<[u8]>, bool)>,
     /// A database was emptied.
     flushed: bool,
@@ -108,70 +92,44 @@ impl Invalidations {
 impl Tracking {
     #[inline]
     pub fn has_prefixes(&self) -> bool {
-        self.prefix_count.load(Relaxed) > 0
+        self.broadcasts.prefix_count() > 0
     }
 
     pub fn summary(&self) -> Summary {
         Summary {
             clients: self.clients.read().len(),
-            keys: self.keys.load(Relaxed),
-            items: self.items.load(Relaxed),
-            prefixes: self.prefix_count.load(Relaxed),
+            keys: self.table.keys(),
+            items: self.table.items(),
+            prefixes: self.broadcasts.prefix_count(),
         }
     }
 
     /// Turns tracking on for a client, or changes its options.
-    pub fn begin(&self, session: &mut Session, options: TrackingOptions) {
+    pub fn begin(&self, mailboxes: &Mailboxes, session: &mut Session, options: TrackingOptions) {
+        // The client must not hear of earlier changes.
+        (0..crate::threads::MAX_IO_THREADS).for_each(|thread| self.broadcast(mailboxes, thread));
         let mut options = Box::new(options);
         if let Some(before) = session.tracking.take() {
-            self.leave_prefixes(session.id, &before);
+            self.broadcasts.leave(session.id, &before);
             options.prefixes.extend(before.prefixes);
         }
         self.clients.write().insert(session.id, (session.thread, options.is_broadcast));
         session.flags.insert(SessionFlags::TRACKING);
         options.prefixes.sort_unstable();
         options.prefixes.dedup();
-        let listener = PrefixClient { client: session.id, thread: session.thread, no_loop: options.no_loop };
-        let mut prefixes = self.prefixes.write();
-        for prefix in &options.prefixes {
-            prefixes.entry(prefix.clone()).or_default().push(listener);
-        }
-        self.prefix_count.store(prefixes.len(), Relaxed);
+        self.broadcasts.join(session, &options);
         session.tracking = Some(options);
     }
 
-    /// Turns tracking off for a client. Its entries in side tables are removed when the keys change.
+    /// Turns tracking off for a client. Its entries in side tables are removed [later](Tracking::tidy).
     pub fn end(&self, session: &mut Session) {
         let Some(options) = session.tracking.take() else { return };
         session.flags.remove(SessionFlags::TRACKING);
         self.clients.write().remove(&session.id);
-        self.leave_prefixes(session.id, &options);
-    }
-
-    fn leave_prefixes(&self, client: u64, options: &TrackingOptions) {
-        if options.prefixes.is_empty() {
-            return;
+        self.broadcasts.leave(session.id, &options);
+        if !options.is_broadcast {
+            self.table.note_departure();
         }
-        let mut prefixes = self.prefixes.write();
-        for prefix in &options.prefixes {
-            if let Some(listeners) = prefixes.get_mut(prefix) {
-                listeners.retain(|listener| listener.client != client);
-                if listeners.is_empty() {
-                    prefixes.remove(prefix);
-                }
-            }
-        }
-        self.prefix_count.store(prefixes.len(), Relaxed);
-    }
-
-    /// Remembers that a client has read `key`.
-    pub fn remember(&self, slot: &mut SlotGuard<'_>, key: &[u8], session: &Session) {
-        if !session.tracking.as_ref().is_some_and(|options| options.remembers()) {
-            return;
-        }
-        let tracked = &mut slot.side_mut().tracked;
-        self.keys.fetch_add(usize::from(tracked.get(key).is_empty()), Relaxed);
-        self.items.fetch_add(usize::from(tracked.add(key, session.id)), Relaxed);
     }
 
     /// Adds the clients that need an invalidation message for `key` to `changes`.
@@ -183,167 +141,98 @@ impl Tracking {
         by_client: bool,
         changes: &mut Invalidations,
     ) {
-        if slot.side().is_some_and(|side| !side.tracked.get(key).is_empty()) {
-            changes.push(self.take(slot, key), key, by_client);
+        if slot.side().is_some_and(|side| side.tracked.contains(key)) {
+            changes.push(self.table.take(slot, key), key, by_client);
         }
-        if self.has_prefixes() {
+        if self.has_prefixes() && self.broadcasts.is_wanted(key) {
             changes.key_bytes += key.len();
             changes.all.push((key.into(), by_client));
         }
     }
 
-    #[cold]
-    fn take(&self, slot: &mut SlotGuard<'_>, key: &[u8]) -> Vec<u64> {
-        let clients = slot.side_mut().tracked.take(key);
-        slot.trim();
-        self.keys.fetch_sub(1, Relaxed);
-        self.items.fetch_sub(clients.len(), Relaxed);
-        clients
-    }
-
-    /// Sends the invalidation messages for `changes`. Those for `session` are appended to `own`, because they
-    /// must follow its reply.
+    /// Sends the invalidation messages for `changes`, which a command of `session` has made. Its reply waits for them. Those
+    /// for the client itself are appended to `own`, because they must follow its reply.
     #[cold]
     pub fn tell(
         &self,
-        mailboxes: &Mailboxes,
+        mailboxes: &Arc<Mailboxes>,
         changes: &mut Invalidations,
-        session: Option<&mut Session>,
+        session: &mut Session,
         own: &mut Vec<u8>,
     ) {
-        let changes = std::mem::take(changes);
-        let (id, no_loop) = session.as_ref().map_or((0, false), |session| {
-            (session.id, session.tracking.as_ref().is_some_and(|options| options.no_loop))
-        });
-        let mut invalidated: Vec<(u64, usize, Invalidation)> = Vec::new();
-        let clients = self.clients.read();
-        // Changes of one key follow each other, so their clients can share one message.
-        let (mut latest_key, mut latest): (_, Option<Arc<[u8]>>) = (None, None);
-        for (client, key, by_client) in &changes.invalidated {
-            let is_own_change = *client == id && no_loop && *by_client;
-            // A client in BCAST mode may have read keys before it changed its mode.
-            if let Some(&(thread, false)) = clients.get(client).filter(|_| !is_own_change) {
-                let is_same = latest_key.is_some_and(|latest: &Arc<[u8]>| Arc::ptr_eq(latest, key));
-                let keys = latest.take().filter(|_| is_same).unwrap_or_else(|| array([&**key].into_iter()));
-                latest_key = Some(key);
-                latest = Some(keys.clone());
-                invalidated.push((*client, thread, Invalidation { keys: Some(keys), unread: None }));
+        let mut changes = std::mem::take(changes);
+        let no_loop = session.tracking.as_ref().is_some_and(|options| options.no_loop);
+        let messages = self.address(&changes, no_loop.then_some(session.id));
+        if messages.is_empty() && changes.all.is_empty() {
+            return;
+        }
+        let receipt = Receipt::of(mailboxes, session);
+        let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
+        for (client, thread, keys) in messages {
+            let invalidation = Invalidation { keys, unread: None, receipts: receipts.clone() };
+            if client == session.id {
+                give(mailboxes, session, &invalidation, own);
+            } else {
+                mailboxes.post(thread, Mail::Invalidate { client, invalidation });
             }
         }
-        if changes.flushed {
-            invalidated.extend(
-                clients.iter().map(|(&client, &(thread, _))| {
-                    (client, thread, Invalidation { keys: None, unread: None })
-                }),
-            );
-        }
-        drop(clients);
-        if !changes.all.is_empty() {
-            self.address_prefixes(&changes, id, &mut invalidated);
-        }
-        let mut session = session;
-        for (client, thread, invalidation) in invalidated {
-            match &mut session {
-                Some(session) if client == id => give(mailboxes, session, &invalidation, own),
-                _ => mailboxes.post(thread, Mail::Invalidate { client, invalidation }),
-            }
-        }
+        self.broadcasts.collect(mailboxes, &mut changes.all, Some(session.id), receipt);
     }
 
     /// Sends the invalidation messages for `changes` that no client has made.
     #[inline]
     pub fn tell_if_any(&self, mailboxes: &Mailboxes, changes: &mut Invalidations) {
         if !changes.is_empty() {
-            self.tell(mailboxes, changes, None, &mut Vec::new());
+            self.post(mailboxes, changes, None);
         }
     }
 
-    /// Creates one message for each client and prefix, with all changed keys that have this prefix.
-    fn address_prefixes(
-        &self,
-        changes: &Invalidations,
-        id: u64,
-        invalidated: &mut Vec<(u64, usize, Invalidation)>,
-    ) {
-        for (prefix, listeners) in self.prefixes.read().iter() {
-            let mut keys: BTreeMap<&Arc<[u8]>, bool> = BTreeMap::new();
-            for (key, by_client) in changes.all.iter().filter(|(key, _)| key.starts_with(prefix)) {
-                keys.insert(key, *by_client);
-            }
-            let Some(all) = broadcast(keys.keys().copied()) else { continue };
-            for listener in listeners {
-                let message = if listener.no_loop && listener.client == id {
-                    broadcast(keys.iter().filter(|(_, by_client)| !**by_client).map(|(key, _)| *key))
-                } else {
-                    Some(all.clone())
-                };
-                invalidated.extend(message.map(|message| (listener.client, listener.thread, message)));
-            }
-        }
-    }
-
-    /// Forgets all tracked keys of a database.
-    pub fn forget_all(&self, _: ExclusiveProof<'_>, db: &Db) {
-        if self.keys.load(Relaxed) == 0 {
-            return;
-        }
-        for slot in Slot::all() {
-            let mut guard = db.lock(slot);
-            let tracked = guard.side().map_or(0, |side| side.tracked.iter().count());
-            if tracked > 0 {
-                let tracked = std::mem::take(&mut guard.side_mut().tracked);
-                self.keys.fetch_sub(tracked.iter().count(), Relaxed);
-                self.items.fetch_sub(tracked.iter().map(|(_, clients)| clients.len()).sum(), Relaxed);
-                guard.trim();
-            }
-        }
-    }
-
-    /// Whether more keys are tracked than `tracking-table-max-keys` allows.
-    #[inline]
-    pub fn is_over(&self, max_keys: usize) -> bool {
-        max_keys > 0 && self.keys.load(Relaxed) > max_keys
-    }
-
-    /// Stops tracking some keys, and returns invalidations for their clients.
-    ///
-    /// Requires: no slot is locked.
+    /// Sends all invalidation messages for `changes` by mail. They keep `receipt` until they have been sent.
     #[cold]
-    pub fn trim(&self, keyspace: &Keyspace, max_keys: usize) -> Invalidations {
-        let mut changes = Invalidations::default();
-        let databases = keyspace.dbs().len();
-        let Some(mut at) = self.trim_at.try_lock() else { return changes };
-        let mut given_up = 0;
-        for _ in 0..databases * SLOT_COUNT {
-            if !self.is_over(max_keys) || given_up >= TRIM_KEYS_MAX {
-                break;
-            }
-            let (db, slot) = *at;
-            *at = if usize::from(slot) + 1 < SLOT_COUNT { (db, slot + 1) } else { ((db + 1) % databases, 0) };
-            let (Some(db), Some(slot)) = (keyspace.db(db), Slot::new(slot)) else { continue };
-            let mut guard = db.lock(slot);
-            while self.is_over(max_keys) && given_up < TRIM_KEYS_MAX {
-                let first = guard.side().and_then(|side| side.tracked.iter().next());
-                let Some(key) = first.map(|(key, _)| Box::<[u8]>::from(key)) else { break };
-                changes.push(self.take(&mut guard, &key), &key, false);
-                given_up += 1;
+    pub fn post(&self, mailboxes: &Mailboxes, changes: &mut Invalidations, receipt: Option<Arc<Receipt>>) {
+        let mut changes = std::mem::take(changes);
+        let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
+        for (client, thread, keys) in self.address(&changes, None) {
+            let invalidation = Invalidation { keys, unread: None, receipts: receipts.clone() };
+            mailboxes.post(thread, Mail::Invalidate { client, invalidation });
+        }
+        self.broadcasts.collect(mailboxes, &mut changes.all, None, receipt);
+    }
+
+    /// Sends the changed keys that a thread has collected to the clients with BCAST.
+    pub fn broadcast(&self, mailboxes: &Mailboxes, thread: usize) {
+        self.broadcasts.send(mailboxes, thread);
+    }
+
+    /// Returns the messages for the clients that have read the changed keys. `no_loop` is not told of changes by a client.
+    fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<Addressed> {
+        let (clients, mut messages) = (self.clients.read(), Vec::new());
+        // Changes of one key follow each other, so their clients can share one message.
+        for of_key in changes.invalidated.chunk_by(|(_, a, _), (_, b, _)| Arc::ptr_eq(a, b)) {
+            let mut message = None;
+            for (client, key, by_client) in of_key {
+                let is_own_change = no_loop == Some(*client) && *by_client;
+                // A client in BCAST mode may have read keys before it changed its mode.
+                if let Some(&(thread, false)) = clients.get(client).filter(|_| !is_own_change) {
+                    let keys = message.get_or_insert_with(|| array([&**key].into_iter()));
+                    messages.push((*client, thread, Some(keys.clone())));
+                }
             }
         }
-        changes
+        if changes.flushed {
+            messages.extend(clients.iter().map(|(&client, &(thread, _))| (client, thread, None)));
+        }
+        messages
     }
 }
+
+/// A client, its thread, and the [keys](Invalidation::keys) of a message for it.
+type Addressed = (u64, usize, Option<Arc<[u8]>>);
 
 fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
     let mut bytes = Vec::new();
     write_command(&mut bytes, keys);
     bytes.into()
-}
-
-/// Creates a message for clients in BCAST mode. `None` if there are no keys.
-fn broadcast<'a>(keys: impl Iterator<Item = &'a Arc<[u8]>>) -> Option<Invalidation> {
-    let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
-    let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;
-    Some(Invalidation { keys: Some(encoded), unread: Some(Arc::new(keys)) })
 }
 
 /// Sends an invalidation to a client with tracking, or to the client that it redirects to. It names only keys
@@ -366,7 +255,10 @@ pub fn give(mailboxes: &Mailboxes, session: &mut Session, invalidation: &Invalid
     if let Some((target, thread)) = options.redirect {
         let keys = keys.unwrap_or_else(|| null.into());
         let origin = (session.id, session.thread);
-        mailboxes.post(thread, Mail::Redirected { client: target, origin, keys });
+        mailboxes.post(
+            thread,
+            Mail::Redirected { client: target, origin, keys, receipts: invalidation.receipts.clone() },
+        );
     } else if session.resp == Resp::V3 {
         write_push(out, keys.as_deref().unwrap_or(null));
     }

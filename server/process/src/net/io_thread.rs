@@ -10,11 +10,12 @@ use commands::exec::end_command;
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::client::wait::Wait;
-use node::client::{Conn, Mailbox, SessionFlags};
+use node::client::{Conn, Mail, Mailbox, SessionFlags};
 use node::os::clock;
 use node::server::Server;
 use node::threads::sync::set_io_thread_index;
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl IoThread {
         Ok(IoThread { index, poll, mailbox, worker, waits, plan: None })
     }
 
-    /// Runs the thread until it gets [`Mail::Stop`](node::client::Mail::Stop).
+    /// Runs the thread until it gets [`Mail::Stop`].
     pub fn run(mut self) -> io::Result<()> {
         let server = self.worker.executor.server.clone();
         let mut events = Events::with_capacity(1024);
@@ -72,7 +73,9 @@ impl IoThread {
             if has_mail && self.read_mail(&mut turn, &mut mail).is_break() {
                 return Ok(());
             }
-            self.run_batch(&mut turn, &events, log_end);
+            if self.run_batch(&mut turn, &events, &mut mail, log_end).is_break() {
+                return Ok(());
+            }
             if turn.batch.settings.io_threads.is_auto {
                 self.worker.executor.stats.busy_nanos.add(began.elapsed().as_nanos() as u64);
             }
@@ -98,7 +101,14 @@ impl IoThread {
     }
 
     /// Runs the commands of a batch, and then sends what has waited for its end. The log ended at `log_end` before.
-    fn run_batch(&mut self, turn: &mut Turn<'_>, events: &Events, log_end: u64) {
+    /// Breaks if the thread must end.
+    fn run_batch(
+        &mut self,
+        turn: &mut Turn<'_>,
+        events: &Events,
+        mail: &mut Vec<Mail>,
+        log_end: u64,
+    ) -> ControlFlow<()> {
         // With `maxmemory-clients`, a client could be disconnected because its reply waits.
         if turn.batch.settings.client_memory_limit_bytes == 0
             && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some()
@@ -112,6 +122,7 @@ impl IoThread {
         if !self.waits.is_empty() {
             self.resume_due(turn);
         }
+        let flow = self.send_own_invalidations(turn, mail);
         self.worker.meter.end_batch(self.worker.executor.end_batch());
         self.worker.outbox.end_batch(turn, turn.server.data.log().end() != log_end);
         self.flush_deferred(turn);
@@ -121,6 +132,7 @@ impl IoThread {
             self.flush(turn, token);
         }
         self.flush_held(turn);
+        flow
     }
 
     /// Serves the connections that have an event, or data left from the last batch.

@@ -4,6 +4,7 @@ use super::io_thread::PostedReply;
 use super::reassign::Plan;
 use super::turn::Turn;
 use super::{Closed, IoThread, limits};
+use node::client::tracking::Receipts;
 use node::client::{Conn, Mail, Session, SessionFlags};
 use node::data::pubsub::shard_channel_gone;
 use node::data::tracking;
@@ -18,6 +19,8 @@ impl IoThread {
         let mut plain_left = settings.max_new_connections_per_cycle;
         let mut tls_left = settings.max_new_tls_connections_per_cycle;
         let mut later = Vec::new();
+        // They are dropped when their messages have been offered to the sockets.
+        let mut receipts = Vec::new();
         for message in mail.drain(..) {
             if let Mail::Connection(conn) = &message {
                 let left = if conn.session.is(SessionFlags::TLS) { &mut tls_left } else { &mut plain_left };
@@ -27,17 +30,39 @@ impl IoThread {
                 }
                 *left -= 1;
             }
-            self.handle(turn, message)?;
+            self.handle(turn, message, &mut receipts)?;
         }
         if !later.is_empty() {
             self.mailbox.put_back(later);
         }
         self.flush_deferred(turn);
+        drop(receipts);
         self.worker.memory.enforce(turn);
         ControlFlow::Continue(())
     }
 
-    fn handle(&mut self, turn: &mut Turn<'_>, message: Mail) -> ControlFlow<()> {
+    /// Reads the mail before the batch ends, if replies wait for invalidation messages. So those for the clients of this
+    /// thread leave in the same batch.
+    #[inline]
+    pub(super) fn send_own_invalidations(
+        &mut self,
+        turn: &mut Turn<'_>,
+        mail: &mut Vec<Mail>,
+    ) -> ControlFlow<()> {
+        /// One message leads to the next: `Broadcast`, `Invalidate`, `Redirected`, `Confirmed`.
+        const STEPS: usize = 4;
+        if self.worker.outbox.take_awaits_mail() {
+            (0..STEPS).try_for_each(|_| self.read_mail(turn, mail))?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn handle(
+        &mut self,
+        turn: &mut Turn<'_>,
+        message: Mail,
+        receipts: &mut Vec<Receipts>,
+    ) -> ControlFlow<()> {
         match message {
             Mail::Connection(conn) => self.open(turn, conn),
             Mail::Reassign(order) => self.plan = Plan::new(turn, order),
@@ -58,14 +83,27 @@ impl IoThread {
                 self.push(turn, client, |session, out| {
                     tracking::give(&server.mailboxes, session, &invalidation, out)
                 });
+                receipts.push(invalidation.receipts);
             }
-            Mail::Redirected { client, origin: (origin, thread), keys } => {
+            Mail::Redirected { client, origin: (origin, thread), keys, receipts: of_message } => {
+                receipts.push(of_message);
                 if turn.state().token_of(client).is_none() {
                     turn.server
                         .mailboxes
                         .post(thread, Mail::RedirectBroke { client: origin, target: client });
                 }
                 self.push(turn, client, |session, out| tracking::give_redirected(session, &keys, out));
+            }
+            Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
+            Mail::AwaitReceipt { client, receipt } => {
+                if let Some(conn) = turn.state().get_mut(client) {
+                    conn.session.receipt = Some(receipt);
+                }
+            }
+            Mail::Confirmed { client } => {
+                if let Some(token) = turn.state().token_of(client) {
+                    self.release(turn, token);
+                }
             }
             Mail::RedirectBroke { client, target } => {
                 self.push(turn, client, |session, out| tracking::redirect_broke(session, target, out));
@@ -97,6 +135,20 @@ impl IoThread {
             Mail::Stop => return ControlFlow::Break(()),
         }
         ControlFlow::Continue(())
+    }
+
+    /// Continues with a client that has waited for the invalidation messages of its writes, if it need not wait any more.
+    fn release(&mut self, turn: &mut Turn<'_>, token: usize) {
+        self.work_on(turn, token, |worker, turn, conn| {
+            if turn.holds_for_receipt(conn) {
+                return Ok(());
+            }
+            conn.session.receipt = None;
+            if conn.is_interrupted {
+                worker.input.unread.insert(token);
+            }
+            worker.flush(turn, conn)
+        });
     }
 
     /// Appends data to the output of a client that has not sent a command. It is written after the whole
@@ -146,6 +198,10 @@ impl IoThread {
             }
         }
         for token in to_check {
+            if turn.state().get(token).is_some_and(|conn| conn.session.receipt.is_some()) {
+                // The thread that has to send the messages may run a slow script.
+                self.release(turn, token);
+            }
             self.work_on(turn, token, |worker, turn, conn| {
                 if limits::has_timed_out(&turn.batch, conn, is_full) {
                     return Err(Closed);

@@ -4,7 +4,8 @@
 //!  replies of the present client ──┐                         ┌─▶ the socket, up to a number of bytes
 //!                                  ├─▶ flush ─▶ allowance ──┤
 //!  output kept in its connection ──┘     ▲                   ╰─▶ kept until: the AOF has the writes · the batch ends ·
-//!                                        ╰───────────────────────  the next batch ends · the user's delay ends
+//!                                        ╰───────────────────────  the next batch ends · the user's delay ends ·
+//!                                                                  the invalidations are sent
 //! ```
 //!
 //! Everything else only appends to these two buffers. [`Outbox::allowance`] has all reasons why output waits.
@@ -68,6 +69,8 @@ enum Allowance {
 enum Until {
     /// The AOF has the log up to [`Conn::held_until`].
     OnDisk,
+    /// The invalidation messages for the client's writes have been sent.
+    Confirmed,
     EndOfBatch,
     /// The other clients have been served once more.
     NextBatch,
@@ -90,6 +93,8 @@ pub struct Outbox {
     /// A held reply shows what other threads have written to the log. The cron does not write its entries, such as the
     /// PINGs to replicas, to the AOF by itself.
     awaits_log: bool,
+    /// Output was held for invalidation messages, which may be in this thread's own mailbox.
+    awaits_mail: bool,
     stats: Arc<ThreadStats>,
 }
 
@@ -104,6 +109,7 @@ impl Outbox {
             held: Vec::new(),
             held_until: 0,
             awaits_log: false,
+            awaits_mail: false,
             stats,
         }
     }
@@ -146,6 +152,7 @@ impl Outbox {
         conn: &mut Conn,
     ) -> Result<(), Closed> {
         self.string_bytes = 0;
+        self.awaits_mail |= conn.session.receipt.is_some();
         let shows_keys = mem::take(&mut self.replies.show_keys);
         let mut shown_offset = conn.session.last_write_offset;
         if turn.batch.settings.appendfsync == AppendFsync::Always && !turn.batch.is(Conditions::DISK_FAILED) {
@@ -219,6 +226,9 @@ impl Outbox {
                 _ => turn.feed_replicas(&self.stats),
             }
         }
+        if self.phase != Phase::Closing && turn.holds_for_receipt(conn) {
+            return Allowance::Nothing(Until::Confirmed);
+        }
         match self.phase {
             Phase::Collecting if !is_closing && (1..=COLLECTED_BYTES).contains(&new_bytes) => {
                 Allowance::Nothing(Until::EndOfBatch)
@@ -244,7 +254,7 @@ impl Outbox {
                 self.held.push(conn.token);
                 self.held_until = self.held_until.max(conn.held_until);
             }
-            Until::OnDisk | Until::NextBatch | Until::EndOfDelay => {}
+            Until::OnDisk | Until::Confirmed | Until::NextBatch | Until::EndOfDelay => {}
         }
     }
 
@@ -331,7 +341,8 @@ impl Outbox {
     pub fn close(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) {
         self.discard_replies();
         let is_unwritten = self.unwritten.remove(&conn.token);
-        let is_kept = || is_unwritten || conn.held_until > 0 || self.deferred.contains(&conn.token);
+        let is_held = conn.held_until > 0 || conn.session.receipt.is_some();
+        let is_kept = || is_unwritten || is_held || self.deferred.contains(&conn.token);
         if conn.close_asap || conn.output.is_empty() || !is_kept() {
             return;
         }
@@ -361,6 +372,12 @@ impl Outbox {
     /// Returns the connections that wait for the end of the batch. The caller must flush them.
     pub fn take_deferred(&mut self) -> Vec<usize> {
         mem::take(&mut self.deferred)
+    }
+
+    /// Returns whether output was held for invalidation messages since the last call.
+    #[inline]
+    pub fn take_awaits_mail(&mut self) -> bool {
+        mem::take(&mut self.awaits_mail)
     }
 
     /// Returns the connections that wait for the AOF. The caller must flush them, and then call [`Outbox::await_disk`].

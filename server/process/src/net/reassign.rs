@@ -155,6 +155,7 @@ impl IoThread {
                 Mail::Connection(_) | Mail::KeyReady { .. } | Mail::Redirected { .. } => {
                     turn.server.mailboxes.post(0, message)
                 }
+                Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
                 Mail::ReleaseMemory(_purge) => node::os::memory::release_free_pages(),
                 // The others are about connections of this thread.
                 _ => {}

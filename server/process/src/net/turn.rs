@@ -74,6 +74,13 @@ impl<'s> Turn<'s> {
         conn.session.is(SessionFlags::LIMITED) && !self.batch.is(Conditions::BUSY)
     }
 
+    /// Whether a client's output waits for the invalidation messages of its writes. During a slow script, they may not be
+    /// sent for long, and SCRIPT KILL must get through.
+    #[inline]
+    pub fn holds_for_receipt(&self, conn: &Conn) -> bool {
+        conn.session.awaits_receipt() && !self.server.data.busy().is_any()
+    }
+
     /// Sends the write log to all replicas.
     pub fn feed_replicas(&self, stats: &ThreadStats) {
         let server = self.server;

@@ -82,6 +82,11 @@ impl Worker {
         if input::is_suspended(conn) {
             return if conn.peer_closed { Err(Closed) } else { Ok(()) };
         }
+        if turn.holds_for_receipt(conn) {
+            // Further writes would make the replies wait for ever more messages.
+            conn.is_interrupted = true;
+            return Ok(());
+        }
         if mem::take(&mut conn.is_interrupted) {
             self.input.unread.insert(conn.token);
             conn.session.last_used_ms = turn.batch.now_ms;
@@ -217,7 +222,7 @@ impl Worker {
     }
 
     /// Sends the replies so far, in the middle of a pipeline. Returns false if they have reached a limit of memory or a
-    /// rate.
+    /// rate, or must wait for invalidation messages.
     fn send_between_commands(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<bool, Closed> {
         // Commands remain, and they run even if the socket fails.
         conn.is_interrupted = true;
@@ -228,7 +233,7 @@ impl Worker {
         if turn.limits_user_of(conn) {
             self.meter.report_usage();
         }
-        Ok(!self.memory.is_reached(turn, conn) && conn.waiting.is_none())
+        Ok(!self.memory.is_reached(turn, conn) && conn.waiting.is_none() && !turn.holds_for_receipt(conn))
     }
 
     /// Lets the rest of a connection's input run in the next batch.

@@ -1,0 +1,103 @@
+//! The clients that have read the keys of a slot, for client-side caching.
+
+use super::{ClientId, Waiting};
+use crate::hash::hash;
+use crate::table::{Item, Table};
+
+/// The clients for each key, sorted by ID.
+#[derive(Default)]
+pub struct Readers {
+    by_key: Table<Waiting>,
+    /// The number of pairs of a key and a client.
+    items: usize,
+}
+
+impl Readers {
+    pub fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    pub fn key_count(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// Returns the number of pairs of a key and a client.
+    pub fn item_count(&self) -> usize {
+        self.items
+    }
+
+    pub fn contains(&self, key: &[u8]) -> bool {
+        !self.is_empty() && self.by_key.find(hash(key), key).is_some()
+    }
+
+    /// Adds a client to a key. Before the list of the key grows, `prune` may remove clients from it. So its length depends on
+    /// the clients that stay, and not on those that come and go.
+    pub fn add(&mut self, key: &[u8], client: ClientId, prune: impl FnOnce(&mut Vec<ClientId>)) {
+        let make = || Waiting(Box::new((key.into(), Vec::new())));
+        let clients = &mut self.by_key.find_or_insert_with(hash(key), key, make).0.0.1;
+        if clients.binary_search(&client).is_ok() {
+            return;
+        }
+        if !clients.is_empty() && clients.len() == clients.capacity() {
+            self.items -= clients.len();
+            prune(clients);
+            self.items += clients.len();
+            // With this room, the list is pruned once for as many additions as it has clients.
+            clients.reserve(clients.len());
+        }
+        clients.insert(clients.partition_point(|&other| other < client), client);
+        self.items += 1;
+    }
+
+    /// Removes and returns all clients of a key.
+    pub fn take(&mut self, key: &[u8]) -> Vec<ClientId> {
+        let clients = self.by_key.remove(hash(key), key).map_or(Vec::new(), |waiting| waiting.0.1);
+        self.items -= clients.len();
+        clients
+    }
+
+    pub fn random_key(&self, rng: &mut fastrand::Rng) -> Option<&[u8]> {
+        self.by_key.random(rng).map(Item::key)
+    }
+
+    /// Removes the clients for which `is_wanted` returns false from the keys of one bucket. It is called once for each
+    /// pair of a key and a client. Returns the next cursor, as [`Table::scan`] does.
+    pub fn prune(&mut self, cursor: u64, mut is_wanted: impl FnMut(ClientId) -> bool) -> u64 {
+        let mut changed = Vec::new();
+        let next = self.by_key.scan(cursor, |Waiting(waiting)| {
+            let (key, clients) = &**waiting;
+            let wanted: Vec<ClientId> = clients.iter().copied().filter(|&client| is_wanted(client)).collect();
+            if wanted.len() < clients.len() {
+                changed.push((key.clone(), wanted));
+            }
+        });
+        for (key, wanted) in changed {
+            self.take(&key);
+            if !wanted.is_empty() {
+                self.items += wanted.len();
+                self.by_key.insert(hash(&key), Waiting(Box::new((key, wanted))));
+            }
+        }
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_that_come_and_go_do_not_lengthen_a_list() {
+        let (mut readers, mut checks) = (Readers::default(), 0);
+        for client in 0..10_000 {
+            readers.add(b"key", client, |clients| {
+                checks += clients.len();
+                clients.retain(|&other| other < 127);
+            });
+        }
+        assert!(readers.item_count() <= 4 * 127 && checks <= 2 * 10_000, "{checks} checks");
+        assert_eq!(readers.prune(0, |client| client < 3), 0);
+        assert_eq!((readers.item_count(), readers.take(b"key")), (3, vec![0, 1, 2]));
+        assert!(readers.is_empty());
+    }
+}

@@ -1,0 +1,147 @@
+//! CLIENT TRACKING BCAST. Each thread collects the keys that its batch changes, and then sends one message for each prefix
+//! and client.
+
+use super::array;
+use crate::client::receipt::Receipt;
+use crate::client::tracking::{Invalidation, Receipts, TrackingOptions};
+use crate::client::{Mail, Mailboxes, Session};
+use crate::threads::MAX_IO_THREADS;
+use crate::threads::sync::io_thread_index;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// A client in BCAST mode.
+#[derive(Clone, Copy)]
+struct Listener {
+    client: u64,
+    thread: usize,
+    no_loop: bool,
+}
+
+/// The changes that have not been sent yet.
+#[derive(Default)]
+struct Collected {
+    /// Each key has the client that has changed it, if nobody else has.
+    keys: BTreeMap<Arc<[u8]>, Option<u64>>,
+    receipts: Vec<Arc<Receipt>>,
+}
+
+pub struct Broadcasts {
+    prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<Listener>>>,
+    prefix_count: AtomicUsize,
+    /// By IO thread. Other threads use that of the first one.
+    collected: Box<[Mutex<Collected>]>,
+}
+
+impl Default for Broadcasts {
+    fn default() -> Broadcasts {
+        Broadcasts {
+            prefixes: RwLock::default(),
+            prefix_count: AtomicUsize::new(0),
+            collected: (0..MAX_IO_THREADS).map(|_| Mutex::default()).collect(),
+        }
+    }
+}
+
+impl Broadcasts {
+    #[inline]
+    pub fn prefix_count(&self) -> usize {
+        self.prefix_count.load(Relaxed)
+    }
+
+    /// Adds a client to its prefixes.
+    pub fn join(&self, session: &Session, options: &TrackingOptions) {
+        let listener = Listener { client: session.id, thread: session.thread, no_loop: options.no_loop };
+        let mut prefixes = self.prefixes.write();
+        for prefix in &options.prefixes {
+            prefixes.entry(prefix.clone()).or_default().push(listener);
+        }
+        self.prefix_count.store(prefixes.len(), Relaxed);
+    }
+
+    pub fn leave(&self, client: u64, options: &TrackingOptions) {
+        if options.prefixes.is_empty() {
+            return;
+        }
+        let mut prefixes = self.prefixes.write();
+        for prefix in &options.prefixes {
+            if let Some(listeners) = prefixes.get_mut(prefix) {
+                listeners.retain(|listener| listener.client != client);
+                if listeners.is_empty() {
+                    prefixes.remove(prefix);
+                }
+            }
+        }
+        self.prefix_count.store(prefixes.len(), Relaxed);
+    }
+
+    /// Whether a key has the prefix of a client.
+    pub fn is_wanted(&self, key: &[u8]) -> bool {
+        self.prefixes.read().keys().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Takes changed keys for the next messages of this thread. Those with the flag were changed by `writer`.
+    pub fn collect(
+        &self,
+        mailboxes: &Mailboxes,
+        keys: &mut Vec<(Arc<[u8]>, bool)>,
+        writer: Option<u64>,
+        receipt: Option<Arc<Receipt>>,
+    ) {
+        if keys.is_empty() {
+            return;
+        }
+        let thread = io_thread_index();
+        let mut collected = self.collected[thread].lock();
+        let is_first = collected.keys.is_empty();
+        for (key, by_client) in keys.drain(..) {
+            let writer = writer.filter(|_| by_client);
+            let known = collected.keys.entry(key).or_insert(writer);
+            *known = writer.filter(|_| *known == writer);
+        }
+        if let Some(receipt) = receipt
+            && !collected.receipts.last().is_some_and(|last| Arc::ptr_eq(last, &receipt))
+        {
+            collected.receipts.push(receipt);
+        }
+        drop(collected);
+        if is_first {
+            mailboxes.post(thread, Mail::Broadcast);
+        }
+    }
+
+    /// Sends what a thread has collected.
+    pub fn send(&self, mailboxes: &Mailboxes, thread: usize) {
+        let Collected { keys, receipts } = std::mem::take(&mut *self.collected[thread].lock());
+        if keys.is_empty() {
+            return;
+        }
+        let receipts: Receipts = Some(receipts.into());
+        for (prefix, listeners) in self.prefixes.read().iter() {
+            let from_prefix = keys.range::<[u8], _>((Included(&**prefix), Unbounded));
+            let changed = from_prefix.take_while(|(key, _)| key.starts_with(prefix));
+            let Some(all) = message(changed.clone().map(|(key, _)| key), &receipts) else { continue };
+            for &Listener { client, thread, no_loop } in listeners {
+                let invalidation = if no_loop {
+                    let of_others = changed.clone().filter(|(_, writer)| **writer != Some(client));
+                    message(of_others.map(|(key, _)| key), &receipts)
+                } else {
+                    Some(all.clone())
+                };
+                if let Some(invalidation) = invalidation {
+                    mailboxes.post(thread, Mail::Invalidate { client, invalidation });
+                }
+            }
+        }
+    }
+}
+
+/// Creates a message. `None` if there are no keys.
+fn message<'a>(keys: impl Iterator<Item = &'a Arc<[u8]>>, receipts: &Receipts) -> Option<Invalidation> {
+    let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
+    let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;
+    Some(Invalidation { keys: Some(encoded), unread: Some(Arc::new(keys)), receipts: receipts.clone() })
+}
