@@ -1,6 +1,10 @@
 //! Side tables: for each key, the clients that watch it, cache it, or are blocked on it. Most slots have
 //! none.
 
+mod readers;
+
+pub use readers::Readers;
+
 use crate::hash::hash;
 use crate::table::{Item, Table};
 
@@ -15,7 +19,7 @@ pub struct SideTables {
     /// Clients that are blocked on keys (BLPOP and similar commands), in the order of arrival.
     pub blocked: Waiters,
     /// Clients that have read keys (client-side caching).
-    pub tracked: Waiters,
+    pub tracked: Readers,
 }
 
 impl SideTables {

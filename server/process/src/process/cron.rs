@@ -56,10 +56,10 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if let Some(limit_bytes) = server.data.ceiling().bytes().into_iter().chain(unfinished_bytes).min() {
             evict_while_idle(server, &settings, limit_bytes, now_ms, period / 4);
         }
-        if server.data.tracking().is_over(settings.tracking_table_max_keys) {
+        if server.data.tracking().is_untidy(settings.tracking_table_max_keys) {
             let _no_exclusive = server.gate.enter_background();
             let max_keys = settings.tracking_table_max_keys;
-            let mut given_up = server.data.tracking().trim(server.data.keyspace(), max_keys);
+            let mut given_up = server.data.tracking().tidy(server.data.keyspace(), max_keys, period / 10);
             server.data.send_invalidations(&mut given_up);
         }
         if server.active_expire.load(Ordering::Relaxed) {
