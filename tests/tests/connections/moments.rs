@@ -1,0 +1,120 @@
+//! Each command takes effect at one moment, with the time of that moment, however many threads there are.
+
+use balas_tests::resp::Client;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+/// Announces its start, keeps its thread and slots for ARGV[1] seconds of CPU time, and returns the milliseconds at its end.
+const SLOW: &str = "redis.log(redis.LOG_WARNING, 'slow for ' .. ARGV[1])
+    local began = os.clock()
+    while os.clock() - began < tonumber(ARGV[1]) do end
+    local time = redis.call('TIME')
+    return time[1] * 1000 + math.floor(time[2] / 1000)";
+
+/// Returns two clients that different threads of a server with two threads serve.
+pub fn on_both_threads(server: &Server) -> [Client; 2] {
+    [server.accepted_client(), server.accepted_client()]
+}
+
+fn receive_number(client: &mut Client) -> i64 {
+    let reply = client.receive();
+    reply.as_i64().unwrap_or_else(|| panic!("{reply:?}"))
+}
+
+fn expiry_ms(server: &Server, key: &str) -> i64 {
+    server.call(&["PEXPIRETIME", key]).as_i64().expect("a number")
+}
+
+#[test]
+fn a_command_has_the_time_after_the_slow_one_before_it() {
+    let server = Server::start(Kind::Balas, &[]);
+    let mut client = server.client();
+    client.send_all(&[
+        &["SET", "short", "value", "PX", "5"][..],
+        &["EVAL", SLOW, "0", "0.05"],
+        &["EXISTS", "short"],
+        &["SET", "lock", "owner", "PX", "100000"],
+    ]);
+    client.receive();
+    let ended_ms = receive_number(&mut client);
+    assert_eq!(receive_number(&mut client), 0);
+    client.receive();
+    assert!(expiry_ms(&server, "lock") >= ended_ms + 100_000);
+}
+
+#[test]
+fn a_command_has_the_time_after_its_wait_for_a_slot() {
+    let server = Server::start(Kind::Balas, &["io-threads 2"]);
+    let [mut slow, mut owner] = on_both_threads(&server);
+    // The first run of a script stops all threads.
+    slow.call(&["EVAL", SLOW, "1", "lock", "0"]);
+    let set = &["SET", "lock", "owner", "PX", "100000"][..];
+    for (seconds, commands) in [("0.15", vec![set]), ("0.16", vec![&["MULTI"], set, &["EXEC"]])] {
+        slow.send(&["EVAL", SLOW, "1", "lock", seconds]);
+        wait_until("the script runs", SOON, || server.log().contains(&format!("slow for {seconds}")));
+        owner.send_all(&commands);
+        commands.iter().for_each(|_| assert!(!owner.receive().is_error()));
+        let ended_ms = receive_number(&mut slow);
+        assert!(expiry_ms(&server, "lock") >= ended_ms + 100_000, "{commands:?}");
+    }
+}
+
+#[test]
+fn commands_about_a_whole_database_see_no_half_of_a_rename() {
+    const ROUNDS: usize = 60;
+    let server = Server::start(Kind::Balas, &["io-threads 2"]);
+    let [mut writer, mut reader] = on_both_threads(&server);
+    writer.ok(&["SET", "first", "value"]);
+    let renames = [["RENAME", "first", "second"], ["RENAME", "second", "first"]].repeat(500);
+    for _ in 0..ROUNDS {
+        writer.send_all(&renames);
+        for _ in 0..5 {
+            assert_eq!(reader.call(&["KEYS", "*"]).items().len(), 1);
+            assert_eq!(reader.call(&["SCAN", "0"]).items()[1].items().len(), 1);
+            assert!(["first", "second"].contains(&&*reader.ask(&["RANDOMKEY"])));
+            assert_eq!(reader.ask(&["DBSIZE"]), "1");
+            assert!(reader.ask(&["INFO", "keyspace"]).contains("db0:keys=1,"));
+            assert_eq!(reader.ask(&["EVAL", "return redis.call('DBSIZE')", "1", "other"]), "1");
+            reader.send_all(&[["MULTI"], ["DBSIZE"], ["EXEC"]]);
+            assert_eq!([(); 3].map(|()| reader.receive())[2].items()[0].as_i64(), Some(1));
+        }
+        renames.iter().for_each(|_| assert!(!writer.receive().is_error()));
+    }
+}
+
+#[test]
+fn threads_share_the_random_numbers_and_the_settings_of_cjson() {
+    let server = Server::start(Kind::Balas, &["io-threads 2"]);
+    let [mut first, mut second] = on_both_threads(&server);
+    let eval = |client: &mut Client, code: &str| client.call(&["EVAL", code, "1", "key"]);
+    let expected = eval(&mut first, "math.randomseed(7) return {math.random(1e9), math.random(1e9)}");
+    eval(&mut first, "math.randomseed(7)");
+    let drawn = [&mut second, &mut first].map(|client| eval(client, "return math.random(1e9)"));
+    assert_eq!(drawn, expected.items());
+
+    const ENCODE: [&str; 3] = ["EVAL", "return cjson.encode(3.14159)", "0"];
+    assert_eq!(second.ask(&ENCODE), "3.14159");
+    eval(&mut first, "cjson.encode_number_precision(3)");
+    assert_eq!(second.ask(&ENCODE), "3.14");
+    first.ok(&["SCRIPT", "FLUSH"]);
+    assert_eq!(second.ask(&ENCODE), "3.14159");
+}
+
+#[test]
+fn the_variables_of_a_library_exist_once() {
+    const LIBRARY: &str = "#!lua name=ids\nlocal ids = {last = 0}\n\
+                           redis.register_function('next', function() ids.last = ids.last + 1 return ids.last end)";
+    let server = Server::start(Kind::Balas, &["io-threads 2"]);
+    assert_eq!(server.ask(&["FUNCTION", "LOAD", LIBRARY]), "ids");
+    let mut numbers = Vec::new();
+    for mut client in on_both_threads(&server) {
+        client.send_all(&[&["INCR", "calls"][..], &["FCALL", "next", "0"], &["FCALL", "next", "1", "key"]]);
+        client.receive();
+        numbers.extend([(); 2].map(|()| receive_number(&mut client)));
+    }
+    for mut client in on_both_threads(&server) {
+        client.send_all(&[&["MULTI"][..], &["FCALL", "next", "0"], &["EXEC"]]);
+        numbers.extend([(); 3].map(|()| client.receive())[2].items()[0].as_i64());
+    }
+    assert_eq!((numbers, server.ask(&["GET", "calls"])), (vec![1, 2, 3, 4, 5, 6], "2".to_owned()));
+}
