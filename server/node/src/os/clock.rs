@@ -4,7 +4,7 @@
 use nix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::OnceLock;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 thread_local! {
     static HAS_WAITED: Cell<bool> = const { Cell::new(false) };
@@ -27,19 +27,27 @@ pub fn has_waited() -> bool {
 #[inline]
 pub fn read_for_commands() -> (i64, u64) {
     HAS_WAITED.set(false);
-    let now = clock_gettime(ClockId::CLOCK_REALTIME).expect("every system has this clock");
-    let nanos = now.tv_nsec() as u32;
-    (now.tv_sec() * 1000 + i64::from(nanos / 1_000_000), u64::from(1_000_000 - nanos % 1_000_000))
+    let (seconds, nanos) = wall();
+    (seconds * 1000 + i64::from(nanos / 1_000_000), u64::from(1_000_000 - nanos % 1_000_000))
 }
 
 /// Returns the milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
-    now_micros() / 1000
+    let (seconds, nanos) = wall();
+    seconds * 1000 + i64::from(nanos / 1_000_000)
 }
 
 /// Returns the microseconds since the Unix epoch.
 pub fn now_micros() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
+    let (seconds, nanos) = wall();
+    seconds * 1_000_000 + i64::from(nanos / 1000)
+}
+
+/// Returns the seconds since the Unix epoch, and the nanoseconds since the last second.
+#[inline]
+fn wall() -> (i64, u32) {
+    let now = clock_gettime(ClockId::CLOCK_REALTIME).expect("every system has this clock");
+    (now.tv_sec(), now.tv_nsec() as u32)
 }
 
 /// Returns the time of a clock that cannot be set, in milliseconds. It continues while the process is stopped
