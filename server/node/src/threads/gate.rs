@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// The maximum time to wait for each lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
+/// How long [`Gate::try_enter`] waits.
+const ENTER_TIMEOUT: Duration = Duration::from_millis(5);
 /// The delay before another attempt, during which other threads continue.
 const RETRY: Duration = Duration::from_millis(2);
 
@@ -67,6 +69,11 @@ impl<S: Default> Gate<S> {
     #[inline]
     pub fn enter(&self, index: usize) -> Locked<'_, S> {
         Locked::new(Level::Gate, &self.cells[index])
+    }
+
+    /// Like [`Gate::enter`], but returns `None` if exclusive access does not end soon.
+    pub fn try_enter(&self, index: usize) -> Option<Locked<'_, S>> {
+        Locked::try_for(Level::Gate, &self.cells[index], ENTER_TIMEOUT)
     }
 
     /// Whether thread `index` is running a batch, or another thread has exclusive access.

@@ -44,6 +44,12 @@ impl<'a, T> Locked<'a, T> {
         Locked { guard: mutex.lock(), _held: Held::new(level) }
     }
 
+    /// Like [`Locked::new`], but gives up after `patience`.
+    pub fn try_for(level: Level, mutex: &'a Mutex<T>, patience: Duration) -> Option<Locked<'a, T>> {
+        before_waiting(level);
+        Some(Locked { guard: mutex.try_lock_for(patience)?, _held: Held::new(level) })
+    }
+
     /// Releases the lock until `condition` is notified.
     pub fn wait(&mut self, condition: &Condvar) {
         condition.wait(&mut self.guard);

@@ -117,6 +117,21 @@ impl Work {
     }
 }
 
+/// Serves a connection that its thread was working on when a slow script of another thread took the gate, until the thread
+/// can begin a batch again.
+#[cold]
+pub fn serve_until_script_ends(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn, is_open: bool) {
+    *turn = loop {
+        if let Some(turn) = Turn::begin_unless_busy(turn.server, turn.index) {
+            break turn;
+        }
+        if is_open {
+            serve(worker, turn, conn);
+        }
+    };
+    worker.outbox.phase = Phase::Serving;
+}
+
 /// Serves one connection. Only its own thread can close it.
 fn serve(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn) {
     if conn.feed.is_some() {

@@ -5,7 +5,7 @@ use super::reassign::Plan;
 use super::turn::Turn;
 use super::waits::{self, WaitCheck, Waits};
 use super::worker::Worker;
-use super::{Closed, input};
+use super::{Closed, busy_server, input};
 use commands::exec::end_command;
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -307,6 +307,9 @@ impl IoThread {
 
     /// Returns a connection to the others after it was served, or closes it.
     pub(super) fn put_back(&mut self, turn: &mut Turn<'_>, mut conn: Box<Conn>, result: Result<(), Closed>) {
+        if turn.cell.is_none() {
+            busy_server::serve_until_script_ends(&mut self.worker, turn, &mut conn, result.is_ok());
+        }
         if turn.limits_user_of(&conn) {
             self.worker.meter.report_usage();
         }

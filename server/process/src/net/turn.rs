@@ -22,13 +22,27 @@ pub struct Turn<'s> {
 
 impl<'s> Turn<'s> {
     pub fn begin(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
-        let cell = Some(server.gate.enter(index));
-        let batch = Batch::begin(server);
-        server.data.set_batch_clock(index, batch.now_ms);
-        Turn { server, index, cell, batch }
+        Turn::begin_in(server, index, server.gate.enter(index))
     }
 
-    /// Begins a batch on the thread of a slow script, without the gate.
+    /// Like [`Turn::begin`], but returns `None` if a slow script of another thread keeps the gate.
+    pub fn begin_unless_busy(server: &'s Arc<Server>, index: usize) -> Option<Turn<'s>> {
+        loop {
+            match server.gate.try_enter(index) {
+                Some(cell) => return Some(Turn::begin_in(server, index, cell)),
+                None if server.data.busy().is_any() => return None,
+                None => {}
+            }
+        }
+    }
+
+    fn begin_in(server: &'s Arc<Server>, index: usize, cell: Locked<'s, IoState>) -> Turn<'s> {
+        let batch = Batch::begin(server);
+        server.data.set_batch_clock(index, batch.now_ms);
+        Turn { server, index, cell: Some(cell), batch }
+    }
+
+    /// Begins a batch beside a slow script, without the gate.
     pub fn beside_script(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
         Turn { server, index, cell: None, batch: Batch::begin_busy(server) }
     }
@@ -41,6 +55,25 @@ impl<'s> Turn<'s> {
     /// Runs `f` with exclusive access, then begins a new batch. Returns `None` if a slow script prevents it.
     pub fn with_exclusive<R>(&mut self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
         drop(self.cell.take()?);
+        let result = self.run_exclusively(f);
+        *self = Turn::begin(self.server, self.index);
+        result
+    }
+
+    /// Like [`Turn::with_exclusive`], while the thread serves a connection. If a slow script of another thread has taken the
+    /// gate meanwhile, the new batch is one beside it, because that thread cannot reach this connection.
+    pub fn with_exclusive_for_client<R>(
+        &mut self,
+        f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
+    ) -> Option<R> {
+        drop(self.cell.take()?);
+        let (server, index, result) = (self.server, self.index, self.run_exclusively(f));
+        *self = Turn::begin_unless_busy(server, index).unwrap_or_else(|| Turn::beside_script(server, index));
+        result
+    }
+
+    /// Requires: the thread has released its lock.
+    fn run_exclusively<R>(&self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
         let exclusive = loop {
             match self.server.gate.try_enter_exclusive() {
                 Some(exclusive) => break Some(exclusive),
@@ -48,9 +81,7 @@ impl<'s> Turn<'s> {
                 None => {}
             }
         };
-        let result = exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)));
-        *self = Turn::begin(self.server, self.index);
-        result
+        exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)))
     }
 
     /// Runs `f` with exclusive access, unless all clients would have to wait for a slow command of another thread. Then

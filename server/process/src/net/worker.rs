@@ -5,7 +5,7 @@ use super::input::{self, Input, Parser};
 use super::limits::{close_for_query, is_query_too_large};
 use super::memory::MemoryLimits;
 use super::meter::Meter;
-use super::outbox::Outbox;
+use super::outbox::{Outbox, Phase};
 use super::pipeline::PipelineLimit;
 use super::turn::Turn;
 use super::{Closed, login, replication};
@@ -362,7 +362,7 @@ impl Worker {
     ) -> Outcome {
         let (server, index) = (turn.server, turn.index);
         let began = clock::monotonic();
-        let outcome = turn.with_exclusive(|exclusive, batch| {
+        let outcome = turn.with_exclusive_for_client(|exclusive, batch| {
             // Another thread may have changed the master before this one got exclusive access.
             replication::check_link(server, conn);
             if conn.close_asap {
@@ -372,6 +372,9 @@ impl Worker {
             let access = SpecialAccess { exclusive: Some(exclusive), busy_server: Some(&mut busy_server) };
             self.execute(server, batch, conn, command, access)
         });
+        if turn.cell.is_none() {
+            self.outbox.phase = Phase::BesideScript;
+        }
         self.executor.stats.exclusive_needs.add(1);
         self.executor.stats.exclusive_nanos.add(began.elapsed().as_nanos() as u64);
         replication::check_link(server, conn);
