@@ -1,6 +1,6 @@
 //! Each command takes effect at one moment, with the time of that moment, however many threads there are.
 
-use balas_tests::resp::Client;
+use balas_tests::resp::{Client, Value};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
@@ -60,25 +60,52 @@ fn a_command_has_the_time_after_its_wait_for_a_slot() {
 }
 
 #[test]
-fn commands_about_a_whole_database_see_no_half_of_a_rename() {
-    const ROUNDS: usize = 60;
+fn commands_about_a_whole_database_wait_for_the_writes_of_other_threads() {
     let server = Server::start(Kind::Balas, &["io-threads 2"]);
     let [mut writer, mut reader] = on_both_threads(&server);
-    writer.ok(&["SET", "first", "value"]);
-    let renames = [["RENAME", "first", "second"], ["RENAME", "second", "first"]].repeat(500);
-    for _ in 0..ROUNDS {
-        writer.send_all(&renames);
-        for _ in 0..5 {
-            assert_eq!(reader.call(&["KEYS", "*"]).items().len(), 1);
-            assert_eq!(reader.call(&["SCAN", "0"]).items()[1].items().len(), 1);
-            assert!(["first", "second"].contains(&&*reader.ask(&["RANDOMKEY"])));
-            assert_eq!(reader.ask(&["DBSIZE"]), "1");
-            assert!(reader.ask(&["INFO", "keyspace"]).contains("db0:keys=1,"));
-            assert_eq!(reader.ask(&["EVAL", "return redis.call('DBSIZE')", "1", "other"]), "1");
-            reader.send_all(&[["MULTI"], ["DBSIZE"], ["EXEC"]]);
-            assert_eq!([(); 3].map(|()| reader.receive())[2].items()[0].as_i64(), Some(1));
+    let write = format!("redis.call('SET', KEYS[1], 1) {SLOW}");
+    writer.call(&["EVAL", &write, "1", "key", "0"]);
+    let reads: [(&[&[&str]], &str); 7] = [
+        (&[&["KEYS", "*"]], "key"),
+        (&[&["SCAN", "0"]], "key"),
+        (&[&["RANDOMKEY"]], "key"),
+        (&[&["DBSIZE"]], "1"),
+        (&[&["INFO", "keyspace"]], "keys=1,"),
+        (&[&["MULTI"], &["DBSIZE"], &["EXEC"]], "1"),
+        (&[&["EVAL", "return redis.call('DBSIZE')", "1", "other"]], "1"),
+    ];
+    // The first run of a script stops all threads.
+    reader.call(reads[6].0[0]);
+    for (round, (commands, expected)) in reads.into_iter().enumerate() {
+        writer.ok(&["FLUSHALL"]);
+        let seconds = format!("0.05{round}");
+        writer.send(&["EVAL", &write, "1", "key", &seconds]);
+        wait_until("the script has written", SOON, || server.log().contains(&format!("slow for {seconds}")));
+        reader.send_all(commands);
+        let mut reply = commands.iter().map(|_| reader.receive()).last().expect("there is a command");
+        while let Value::List(_, items) = &reply
+            && let Some(last) = items.last()
+        {
+            reply = last.clone();
         }
-        renames.iter().for_each(|_| assert!(!writer.receive().is_error()));
+        assert!(
+            reply.bytes().is_some_and(|text| String::from_utf8_lossy(text).contains(expected)),
+            "{commands:?}: {reply:?}"
+        );
+        writer.receive();
+    }
+}
+
+#[test]
+fn a_client_that_waits_for_exclusive_access_can_kill_the_script_that_gets_it() {
+    let server = Server::start(Kind::Balas, &["io-threads 2", "busy-reply-threshold 10"]);
+    let [mut runner, mut other] = on_both_threads(&server);
+    for _ in 0..10 {
+        other.send_all(&[["DBSIZE"]; 500]);
+        runner.send(&["EVAL", "while true do end", "0"]);
+        (0..500).for_each(|_| drop(other.receive()));
+        wait_until("the script is killed", SOON, || other.ask(&["SCRIPT", "KILL"]) == "OK");
+        assert!(runner.receive().is_error());
     }
 }
 
