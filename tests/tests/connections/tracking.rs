@@ -70,6 +70,24 @@ fn bcast_names_the_keys_of_a_pipeline_once_in_one_message() {
 }
 
 #[test]
+fn bcast_names_the_keys_of_an_expire_cycle_in_one_message() {
+    const KEYS: usize = 300;
+    let server = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+    server.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    let mut told = server.client();
+    (0..KEYS).for_each(|n| told.ok(&["SET", &format!("key:{n}"), "value", "PX", "1"]));
+    track(&mut told, "BCAST");
+    server.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "1"]);
+    let (mut keys, mut messages) = (0, 0);
+    while keys < KEYS {
+        keys += told.receive().items()[1].items().len();
+        messages += 1;
+    }
+    // On a busy machine, a cycle can end early.
+    assert!(messages <= 10, "{messages} messages");
+}
+
+#[test]
 fn the_table_keeps_its_limit_and_loses_closed_connections() {
     let server = Server::start(Kind::Balas, &["tracking-table-max-keys 100"]);
     let mut client = server.client();

@@ -17,6 +17,8 @@
 mod broadcast;
 mod table;
 
+pub use broadcast::Round;
+
 use crate::client::receipt::Receipt;
 use crate::client::tracking::{Invalidation, Receipts, TrackingOptions};
 use crate::client::{Mail, Mailboxes, Session, SessionFlags};
@@ -106,8 +108,10 @@ impl Tracking {
 
     /// Turns tracking on for a client, or changes its options.
     pub fn begin(&self, mailboxes: &Mailboxes, session: &mut Session, options: TrackingOptions) {
-        // The client must not hear of earlier changes.
-        (0..crate::threads::MAX_IO_THREADS).for_each(|thread| self.broadcast(mailboxes, thread));
+        if options.is_broadcast {
+            // The client must not hear of earlier changes.
+            self.broadcasts.send_all(mailboxes);
+        }
         let mut options = Box::new(options);
         if let Some(before) = session.tracking.take() {
             self.broadcasts.leave(session.id, &before);
@@ -202,6 +206,12 @@ impl Tracking {
     /// Sends the changed keys that a thread has collected to the clients with BCAST.
     pub fn broadcast(&self, mailboxes: &Mailboxes, thread: usize) {
         self.broadcasts.send(mailboxes, thread);
+    }
+
+    /// Lets the clients with BCAST hear of all changes that this background thread makes until the result is dropped, in one
+    /// message for each prefix.
+    pub fn begin_round<'a>(&'a self, mailboxes: &'a Mailboxes) -> Round<'a> {
+        self.broadcasts.begin_round(mailboxes)
     }
 
     /// Returns the messages for the clients that have read the changed keys. `no_loop` is not told of changes by a client.

@@ -8,10 +8,31 @@ use crate::client::{Mail, Mailboxes, Session};
 use crate::threads::MAX_IO_THREADS;
 use crate::threads::sync::io_thread_index;
 use parking_lot::{Mutex, RwLock};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The index of the changes of a [`Round`].
+const OF_ROUND: usize = MAX_IO_THREADS;
+
+thread_local! {
+    static IS_IN_ROUND: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Background work whose changes are sent together, like those of a batch, when this value is dropped.
+pub struct Round<'a> {
+    broadcasts: &'a Broadcasts,
+    mailboxes: &'a Mailboxes,
+}
+
+impl Drop for Round<'_> {
+    fn drop(&mut self) {
+        IS_IN_ROUND.set(false);
+        self.broadcasts.send(self.mailboxes, OF_ROUND);
+    }
+}
 
 /// A client in BCAST mode.
 #[derive(Clone, Copy)]
@@ -32,7 +53,7 @@ struct Collected {
 pub struct Broadcasts {
     prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<Listener>>>,
     prefix_count: AtomicUsize,
-    /// By IO thread. Other threads use that of the first one.
+    /// By IO thread, and then [`OF_ROUND`]. Outside a round, other threads use that of the first IO thread.
     collected: Box<[Mutex<Collected>]>,
 }
 
@@ -41,7 +62,7 @@ impl Default for Broadcasts {
         Broadcasts {
             prefixes: RwLock::default(),
             prefix_count: AtomicUsize::new(0),
-            collected: (0..MAX_IO_THREADS).map(|_| Mutex::default()).collect(),
+            collected: (0..=OF_ROUND).map(|_| Mutex::default()).collect(),
         }
     }
 }
@@ -94,7 +115,7 @@ impl Broadcasts {
         if keys.is_empty() {
             return;
         }
-        let thread = io_thread_index();
+        let thread = if IS_IN_ROUND.get() { OF_ROUND } else { io_thread_index() };
         let mut collected = self.collected[thread].lock();
         let is_first = collected.keys.is_empty();
         for (key, by_client) in keys.drain(..) {
@@ -108,9 +129,19 @@ impl Broadcasts {
             collected.receipts.push(receipt);
         }
         drop(collected);
-        if is_first {
+        if is_first && thread != OF_ROUND {
             mailboxes.post(thread, Mail::Broadcast);
         }
+    }
+
+    pub fn begin_round<'a>(&'a self, mailboxes: &'a Mailboxes) -> Round<'a> {
+        IS_IN_ROUND.set(true);
+        Round { broadcasts: self, mailboxes }
+    }
+
+    /// Sends what all threads have collected.
+    pub fn send_all(&self, mailboxes: &Mailboxes) {
+        (0..=OF_ROUND).for_each(|thread| self.send(mailboxes, thread));
     }
 
     /// Sends what a thread has collected.
