@@ -51,6 +51,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             surplus_check = now_ms / SURPLUS_INTERVAL_MS;
             node::data::lazyfree::return_memory(&mut surplus, &server.mailboxes);
         }
+        let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
         let maxmemory_bytes = Some(settings.maxmemory_bytes).filter(|&bytes| bytes > 0);
         let unfinished_bytes = maxmemory_bytes.filter(|_| server.data.eviction().is_unfinished());
         if let Some(limit_bytes) = server.data.ceiling().bytes().into_iter().chain(unfinished_bytes).min() {
