@@ -86,9 +86,6 @@ pub(super) fn admit(
             }
         }
     }
-    if session.is(SessionFlags::TRACKING) && access.exclusive.is_none() {
-        trim_tracked(server, batch, session, out);
-    }
     if queue::takes(session, command)
         && let Some(multi) = &mut session.multi
     {
@@ -100,11 +97,19 @@ pub(super) fn admit(
         return Break(Outcome::Postponed);
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
+        if session.thread != 0 && calls_library_with_state(server, session, command, argv) {
+            // A slow script prevents the move.
+            return Break(match server.data.busy().is_any() {
+                true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
+                false => Outcome::NeedsFirstThread,
+            });
+        }
         if access.busy_server.is_none() && runs_script(session, command) {
             return Break(Outcome::NeedsBusyServer);
         }
         if access.exclusive.is_none()
-            && (needs_exclusive(session, command) || script_must_run_alone(executor, batch, session, &found))
+            && (needs_exclusive(server, session, command)
+                || script_must_run_alone(executor, batch, session, &found))
         {
             return Break(Outcome::NeedsExclusive);
         }
@@ -163,24 +168,14 @@ fn check(
     if let Some(mut evicted) = checked.evicted.take() {
         // The invalidation messages must come before the reply, because the client may have cached the
         // evicted keys.
-        server.data.tracking().tell(&server.mailboxes, &mut evicted, Some(session), out);
+        server.data.tracking().tell(&server.mailboxes, &mut evicted, session, out);
     }
     verdict
 }
 
-/// Limits the number of tracked keys, before a command of a client with client-side caching.
-#[cold]
-fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session, out: &mut Vec<u8>) {
-    let max_keys = batch.settings.tracking_table_max_keys;
-    if server.data.tracking().is_over(max_keys) {
-        let mut invalidated = server.data.tracking().trim(server.data.keyspace(), max_keys);
-        server.data.tracking().tell(&server.mailboxes, &mut invalidated, Some(session), out);
-    }
-}
-
 /// Whether a command must wait for the end of a pause.
 #[inline]
-fn is_paused(batch: &Batch, session: &Session, found: &Found) -> bool {
+pub(super) fn is_paused(batch: &Batch, session: &Session, found: &Found) -> bool {
     (batch.all_paused || batch.writes_paused && can_grow_log(session, found))
         && !session.is(SessionFlags::AOF_REPLAY)
 }
@@ -202,9 +197,26 @@ fn runs_script(session: &Session, command: &Command) -> bool {
         && !session.is(SessionFlags::AOF_REPLAY)
 }
 
-fn needs_exclusive(session: &Session, command: &Command) -> bool {
+/// Whether a command, or the transaction that it runs, calls a function whose library keeps values between calls.
+fn calls_library_with_state(server: &Server, session: &Session, command: &Command, argv: Argv<'_>) -> bool {
+    let calls = |command: &Command, argv: Argv<'_>| {
+        command.has(Flags::RUNS_FUNCTION)
+            && server.scripts.libraries.find(argv.get(1)).is_some_and(|(library, _)| library.keeps_state)
+    };
+    match queue::run_by(session, command) {
+        Some(multi) if multi.flags.contains(Flags::RUNS_FUNCTION) => {
+            // A command with exclusive access may load the library first.
+            multi.flags.contains(Flags::EXCLUSIVE)
+                || multi.queue.iter().any(|queued| calls(queued.command, queued.argv))
+        }
+        _ => calls(command, argv),
+    }
+}
+
+fn needs_exclusive(server: &Server, session: &Session, command: &Command) -> bool {
     command.has(Flags::EXCLUSIVE)
         || queue::run_by(session, command).is_some_and(|multi| multi.needs_exclusive)
+        || queue::any_has(session, command, Flags::COUNTS_KEYS) && server.gate.threads() > 1
 }
 
 /// Whether a script needs exclusive access, so that it works as with one thread. Beside other threads, a script can fail

@@ -7,6 +7,7 @@ use crate::exec::Batch;
 use crate::exec::Cx;
 use crate::exec::rights;
 use node::client::Mail;
+use node::client::receipt::Receipt;
 use node::client::wait::Waiter;
 use node::client::{Session, SessionFlags};
 use node::command::places::{DbSlot, Target};
@@ -35,23 +36,20 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let mut free = &mut runs.first;
     let mut keys = keys;
     keys.begin_writes();
-    // The previous command may have taken long, so its time is outdated.
-    let now_ms = clock::now_ms();
     while let Some((db, key)) = keys.effects.ready.pop_front() {
         let mut at = 0;
-        while let Some(waiter) = next(server, &mut keys, now_ms, (db, &key), &mut at) {
+        while let Some(waiter) = next(server, &mut keys, (db, &key), &mut at) {
             let Run { waiter, session, out, next } = Run::push(free, waiter);
             free = next;
             keys.db = db;
             keys.rules = batch.rules(session, waiter.command);
             keys.rules.writes = true;
-            keys.rules.now_ms = now_ms;
             let mut cx = Cx {
                 server,
                 settings: &batch.settings,
                 batch,
                 stats,
-                now_ms,
+                now_ms: batch.now_ms,
                 reply: Reply::new(out, session.resp),
                 session,
                 keys,
@@ -67,6 +65,8 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 timer,
                 busy_server: None,
             };
+            // The previous command, or the wait for the slots, may have taken long.
+            cx.read_clock();
             let argv = waiter.argv.as_argv();
             match check_again(&mut cx, waiter) {
                 Ok(()) => call(&mut cx, waiter.command, argv),
@@ -92,21 +92,19 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             }
             server.data.waiters().remove(&server.stats, client);
             let reply = std::mem::take(reply.out);
-            server.mailboxes.post(waiter.session.thread, Mail::Unblock { client, reply, write_offset });
+            let (thread, tracked) = (waiter.session.thread, &mut keys.effects.tracked);
+            let receipt = (!tracked.is_empty()).then(|| Receipt::new(&server.mailboxes, &waiter.session));
+            if let Some(receipt) = receipt.as_ref().map(Arc::downgrade) {
+                server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
+            }
+            server.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset });
             // After the reply, because the client may track the key that its own command has changed.
-            if !keys.effects.tracked.is_empty() {
-                server.data.tracking().tell(
-                    &server.mailboxes,
-                    &mut keys.effects.tracked,
-                    None,
-                    &mut Vec::new(),
-                );
+            if receipt.is_some() {
+                server.data.tracking().post(&server.mailboxes, tracked, receipt);
             }
         }
     }
-    if !keys.effects.tracked.is_empty() {
-        server.data.tracking().tell(&server.mailboxes, &mut keys.effects.tracked, None, &mut Vec::new());
-    }
+    server.data.send_invalidations(&mut keys.effects.tracked);
 }
 
 /// Checks a blocked command like a new one. While it was blocked, ACL rules and settings may have changed, and
@@ -140,7 +138,6 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
 fn next(
     server: &Server,
     keys: &mut Keys<'_>,
-    now_ms: i64,
     (db, key): (usize, &[u8]),
     at: &mut usize,
 ) -> Option<Arc<Waiter>> {
@@ -152,7 +149,7 @@ fn next(
         if keys.waiting_for(db, key).len() <= *at {
             return None;
         }
-        let found = keys.type_in(db, key, now_ms);
+        let found = keys.type_in(db, key, clock::now_ms());
         // There can be thousands, so they are searched at once.
         let clients = keys.waiting_for(db, key).get(*at..)?;
         let (skipped, waiter) = server.data.waiters().first_met_by(clients, found)?;

@@ -10,7 +10,6 @@ use node::acl::Context;
 use node::client::SessionFlags;
 use node::client::conn::ExclusiveAccess;
 use node::client::debugger::Debugger;
-use node::client::wait::Wait;
 use node::command::places::DbSlot;
 use node::command::places::{Target, collect_places};
 use node::command::spec::Flags;
@@ -62,7 +61,7 @@ impl Task<'_> {
 /// Runs a script or function. If this returns `Ok`, the reply or the error has been written.
 pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     if needs_exclusive(cx, task) {
-        return request_exclusive(cx);
+        return Err(cx.request_exclusive());
     }
     check_may_run(cx, task)?;
     let (db, resp, was_in_transaction) = (cx.session.db, cx.reply.resp, cx.in_transaction);
@@ -76,7 +75,7 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     }
     let job = Job { code: task.code, keys: task.keys, args: task.args };
     let server = run.cx.server;
-    let ended = engine::with(&server.scripts, |engine| engine.run(&mut run, &job));
+    let ended = engine::with(&server.scripts, |engine| engine.run(&server.scripts, &mut run, &job));
     run.cx.keys.effects.slot = run.slot.filter(|_| !run.may_cross);
     let outcome = run.finish(ended);
     cx.select(db);
@@ -93,7 +92,7 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         Outcome::Failed(text) => return Err(ReplyError::new(identity::error_text(&text))),
         Outcome::NeedsExclusive => {
             task.reach.note_undeclared_keys();
-            return request_exclusive(cx);
+            return Err(cx.request_exclusive());
         }
     }
     // The log gets the commands that the script has called, and not the script.
@@ -104,12 +103,6 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     Ok(())
 }
 
-/// Has the command run again with exclusive access. The error is not sent.
-fn request_exclusive(cx: &mut Cx<'_>) -> Result<(), ReplyError> {
-    cx.wait = Some(Wait::Exclusive);
-    Err(ReplyError::fixed("ERR"))
-}
-
 /// Whether the script must not start without exclusive access.
 fn needs_exclusive(cx: &Cx<'_>, task: &Task<'_>) -> bool {
     if cx.exclusive.is_some() {
@@ -118,9 +111,15 @@ fn needs_exclusive(cx: &Cx<'_>, task: &Task<'_>) -> bool {
     if task.reach.needs_exclusive() {
         return true;
     }
+    // A run that starts again would change the variables of its library twice.
+    let must_run_once = matches!(task.code, Code::Function(library, _) if library.keeps_state)
+        && !cx.settings.io_threads.is_fixed_above_one();
     match cx.batch.routing {
         Some(_) => task.flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
-        None => cx.server.gate.threads() > 1 && (task.keys.is_empty() || !task.reach.has_run_exclusively()),
+        None => {
+            cx.server.gate.threads() > 1
+                && (task.keys.is_empty() || !task.reach.has_run_exclusively() || must_run_once)
+        }
     }
 }
 
@@ -410,6 +409,13 @@ impl<'r, 'c> Run<'r, 'c> {
     /// Locks the slots that the command needs and that are not locked yet.
     fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
         let is_unbounded = command.spec.flags.intersects(UNBOUNDED);
+        if command.has(Flags::COUNTS_KEYS) {
+            self.task.reach.note_undeclared_keys();
+            // A script that has written cannot start again. For it, a count of another moment is better than an error.
+            if self.cx.exclusive.is_none() && self.cx.server.gate.threads() > 1 && !self.wrote {
+                return Err(self.undeclared_key());
+            }
+        }
         if self.cx.exclusive.is_some() {
             if is_unbounded {
                 // The command locks slots by itself. Nobody else does meanwhile.

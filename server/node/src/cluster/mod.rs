@@ -30,9 +30,9 @@ pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
 
 use crate::config::{Identity, Settings};
 use crate::data::Dataset;
-use crate::os::work_memory::BUS;
 use crate::os::clock;
 use crate::os::log;
+use crate::os::work_memory::BUS;
 use crate::replication::Replication;
 use crate::threads::gate::ExclusiveProof;
 use crate::threads::ordered::PartMutex;

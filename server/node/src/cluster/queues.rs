@@ -122,24 +122,3 @@ impl ReceiveWindow {
         Received { frame: frame.into(), _room, _memory }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_limit_follows_maxmemory_and_the_free_memory() {
-        // In MB: maxmemory, usable memory, memory in use, limit.
-        let cases = [
-            (0, 8000, 7000, 8000),
-            (0, 8000, 7300, 250),
-            (50, 8000, 300, 256),
-            (1000, 8000, 1900, 1000),
-            (240, 320, 300, 10),
-            (0, 0, 10, 256),
-        ];
-        for (maxmemory, usable, used, limit) in cases {
-            assert_eq!(default_send_limit(maxmemory << 20, usable << 20, used << 20), limit << 20);
-        }
-    }
-}

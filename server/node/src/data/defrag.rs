@@ -108,6 +108,7 @@ impl Defrag {
         if visits == 0 || self.debt.fetch_add(visits, Relaxed) + visits <= MAX_DEBT {
             return;
         }
+        clock::note_wait();
         let began = clock::monotonic();
         while self.step(keyspace, settings) == Progress::Continues
             && self.debt.load(Relaxed) > MAX_DEBT

@@ -4,6 +4,7 @@ use super::tracking::Invalidations;
 use super::{Dataset, evict, headroom};
 use crate::config::Settings;
 use crate::memory_policy::URGENT_PERCENT;
+use crate::os::clock;
 use keyspace::evict::Policy;
 
 /// Large values can be written faster than small ones are evicted. So if used memory exceeds the ceiling by this fraction, a
@@ -76,6 +77,7 @@ fn evict_for_ceiling(
         if used_bytes <= tolerated_bytes {
             break;
         }
+        clock::note_wait();
         evict::evict_down_to(data, settings, ceiling_bytes, now_ms, changes);
         let before_bytes = std::mem::replace(&mut used_bytes, data.counted_bytes());
         // If nothing was freed, the loop ends, too.
@@ -96,5 +98,6 @@ fn try_again(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Inv
         policy if policy.is_volatile() => data.keyspace.dbs().iter().any(|db| db.expires() > 0),
         _ => !data.keyspace.is_empty(),
     };
+    clock::note_wait();
     has_candidates && data.defrag.between_steps(|| evict::make_room(data, settings, now_ms, changes))
 }

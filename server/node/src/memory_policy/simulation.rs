@@ -218,8 +218,16 @@ fn a_link_of_the_bus_may_use_the_room_that_the_keys_leave() {
     let settings = Settings::from_values(&Values::default());
     let link_limit = |key_mb: u64, bus_mb: u64| {
         let (used_bytes, bus_bytes) = ((key_mb + bus_mb) * MB, bus_mb * MB);
-        let sample = Sample { machine_bytes: 1000 * MB, used_bytes, resident_bytes: used_bytes, bus_bytes, ..Sample::default() };
-        let Decision::Plan(plan) = Policy::new(&sample).decide(&sample, &settings) else { panic!("there is no waste") };
+        let sample = Sample {
+            machine_bytes: 1000 * MB,
+            used_bytes,
+            resident_bytes: used_bytes,
+            bus_bytes,
+            ..Sample::default()
+        };
+        let Decision::Plan(plan) = Policy::new(&sample).decide(&sample, &settings) else {
+            panic!("there is no waste")
+        };
         plan.link_limit_bytes.map(|bytes| bytes / MB)
     };
     assert_eq!([link_limit(100, 800), link_limit(100, 850), link_limit(950, 10)], [None, Some(10), None]);

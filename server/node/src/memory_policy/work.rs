@@ -34,9 +34,11 @@ impl WorkLimits {
         let machine =
             Some(Limit { bytes: sample.machine_bytes, foreign_bytes: 0 }).filter(|limit| limit.bytes > 0);
         let limits = || sample.limits.iter().copied().chain(machine);
-        let has_no_room = |&limit: &Limit| sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes);
+        let has_no_room =
+            |&limit: &Limit| sample.bus_bytes > room_bytes(sample, limit, sample.bus_bytes + snapshot_bytes);
         let by_room = limits().filter(has_no_room).map(|limit| percent_of(limit.bytes, MIN_ROOM_PERCENT) / 2);
-        let by_maxmemory = (settings.maxmemory_bytes > 0).then(|| settings.maxmemory_bytes.max(MIN_LINK_BYTES));
+        let by_maxmemory =
+            (settings.maxmemory_bytes > 0).then(|| settings.maxmemory_bytes.max(MIN_LINK_BYTES));
         plan.link_limit_bytes = by_room.chain(by_maxmemory).min();
         let configured = Some(settings.snapshot_buffer_limit_bytes)
             .filter(|&bytes| bytes > 0)

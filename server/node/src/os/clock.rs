@@ -2,17 +2,52 @@
 #![allow(clippy::disallowed_methods)]
 
 use nix::time::{ClockId, clock_gettime};
+use std::cell::Cell;
 use std::sync::OnceLock;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
+
+thread_local! {
+    static HAS_WAITED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Records that this thread waits, or does slow work, so that its next command reads the clock. Short commands that follow
+/// each other share one reading.
+#[inline]
+pub fn note_wait() {
+    HAS_WAITED.set(true);
+}
+
+/// Whether this thread has called [`note_wait`] since [`read_for_commands`].
+#[inline]
+pub fn has_waited() -> bool {
+    HAS_WAITED.get()
+}
+
+/// Returns the milliseconds since the Unix epoch, and the nanoseconds until the next millisecond.
+#[inline]
+pub fn read_for_commands() -> (i64, u64) {
+    HAS_WAITED.set(false);
+    let (seconds, nanos) = wall();
+    (seconds * 1000 + i64::from(nanos / 1_000_000), u64::from(1_000_000 - nanos % 1_000_000))
+}
 
 /// Returns the milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
-    now_micros() / 1000
+    let (seconds, nanos) = wall();
+    seconds * 1000 + i64::from(nanos / 1_000_000)
 }
 
 /// Returns the microseconds since the Unix epoch.
 pub fn now_micros() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
+    let (seconds, nanos) = wall();
+    seconds * 1_000_000 + i64::from(nanos / 1000)
+}
+
+/// Returns the seconds since the Unix epoch, and the nanoseconds since the last second.
+#[inline]
+fn wall() -> (i64, u32) {
+    let now = clock_gettime(ClockId::CLOCK_REALTIME).expect("every system has this clock");
+    (now.tv_sec(), now.tv_nsec() as u32)
 }
 
 /// Returns the time of a clock that cannot be set, in milliseconds. It continues while the process is stopped

@@ -5,7 +5,7 @@ use super::input::{self, Input, Parser};
 use super::limits::{close_for_query, is_query_too_large};
 use super::memory::MemoryLimits;
 use super::meter::Meter;
-use super::outbox::Outbox;
+use super::outbox::{Outbox, Phase};
 use super::pipeline::PipelineLimit;
 use super::turn::Turn;
 use super::{Closed, login, replication};
@@ -32,6 +32,8 @@ pub struct Worker {
     pub outbox: Outbox,
     pub meter: Meter,
     pub memory: MemoryLimits,
+    /// The clients whose next command must run on the first thread.
+    pub leaving: Vec<u64>,
 }
 
 /// A command in a connection's input.
@@ -58,6 +60,7 @@ impl Worker {
             outbox: Outbox::new(executor.stats.clone()),
             meter: Meter::new(executor.stats.clone()),
             memory: MemoryLimits::default(),
+            leaving: Vec::new(),
             executor,
         }
     }
@@ -78,6 +81,11 @@ impl Worker {
     pub fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if input::is_suspended(conn) {
             return if conn.peer_closed { Err(Closed) } else { Ok(()) };
+        }
+        if turn.holds_for_receipt(conn) {
+            // Further writes would make the replies wait for ever more messages.
+            conn.is_interrupted = true;
+            return Ok(());
         }
         if mem::take(&mut conn.is_interrupted) {
             self.input.unread.insert(conn.token);
@@ -135,7 +143,12 @@ impl Worker {
             conn.start_waiting(Wait::Unpaused);
         }
         let mut parser = self.input.begin_parsing(conn);
+        self.executor.read_clock(&mut turn.batch);
         let used = self.run_commands(turn, conn, &mut parser, data);
+        if clock::has_waited() {
+            // The client's idle time begins after its commands.
+            self.executor.read_clock(&mut turn.batch);
+        }
         self.input.end_parsing(conn, parser);
         used
     }
@@ -209,17 +222,18 @@ impl Worker {
     }
 
     /// Sends the replies so far, in the middle of a pipeline. Returns false if they have reached a limit of memory or a
-    /// rate.
+    /// rate, or must wait for invalidation messages.
     fn send_between_commands(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<bool, Closed> {
         // Commands remain, and they run even if the socket fails.
         conn.is_interrupted = true;
         let result = self.send_replies(turn, conn);
         conn.is_interrupted = false;
+        clock::note_wait();
         result?;
         if turn.limits_user_of(conn) {
             self.meter.report_usage();
         }
-        Ok(!self.memory.is_reached(turn, conn) && conn.waiting.is_none())
+        Ok(!self.memory.is_reached(turn, conn) && conn.waiting.is_none() && !turn.holds_for_receipt(conn))
     }
 
     /// Lets the rest of a connection's input run in the next batch.
@@ -287,6 +301,7 @@ impl Worker {
         command.invocation.large = Some(&large.whole);
         command.len += large.whole.total_bytes();
         let has_run = self.run_command(turn, conn, &command);
+        clock::note_wait();
         if !has_run {
             conn.large = Some(large);
         }
@@ -298,7 +313,7 @@ impl Worker {
     fn run_command(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, command: &Incoming<'_>) -> bool {
         let outcome = match runs_scripts(&conn.session) {
             true => Outcome::NeedsBusyServer,
-            false => self.execute(turn.server, &turn.batch, conn, command, SpecialAccess::default()),
+            false => self.execute(turn.server, &mut turn.batch, conn, command, SpecialAccess::default()),
         };
         // Most commands end here.
         matches!(outcome, Outcome::Done) || self.continue_command(turn, conn, command, outcome)
@@ -316,7 +331,7 @@ impl Worker {
         if matches!(outcome, Outcome::NeedsBusyServer) {
             let mut busy_server = ClientServer::new(turn.server, turn.index, turn.cell.as_deref_mut());
             let access = SpecialAccess { exclusive: None, busy_server: Some(&mut busy_server) };
-            outcome = self.execute(turn.server, &turn.batch, conn, command, access);
+            outcome = self.execute(turn.server, &mut turn.batch, conn, command, access);
         }
         if matches!(outcome, Outcome::NeedsExclusive) {
             outcome = self.execute_exclusively(turn, conn, command);
@@ -324,12 +339,16 @@ impl Worker {
         match outcome {
             Outcome::Postponed => conn.start_waiting(Wait::Unpaused),
             Outcome::Wait(wait) => conn.start_waiting(wait),
+            Outcome::NeedsFirstThread => {
+                self.leaving.push(conn.session.id);
+                conn.is_interrupted = true;
+            }
             Outcome::Done => {}
             Outcome::NeedsExclusive | Outcome::NeedsBusyServer => {
                 debug_assert!(false, "a command gets no reply")
             }
         }
-        !matches!(outcome, Outcome::Postponed)
+        !matches!(outcome, Outcome::Postponed | Outcome::NeedsFirstThread)
     }
 
     /// Runs a command that needs exclusive access. Also finishes it with exclusive access: the log of a
@@ -343,7 +362,7 @@ impl Worker {
     ) -> Outcome {
         let (server, index) = (turn.server, turn.index);
         let began = clock::monotonic();
-        let outcome = turn.with_exclusive(|exclusive, batch| {
+        let outcome = turn.with_exclusive_for_client(|exclusive, batch| {
             // Another thread may have changed the master before this one got exclusive access.
             replication::check_link(server, conn);
             if conn.close_asap {
@@ -353,6 +372,9 @@ impl Worker {
             let access = SpecialAccess { exclusive: Some(exclusive), busy_server: Some(&mut busy_server) };
             self.execute(server, batch, conn, command, access)
         });
+        if turn.cell.is_none() {
+            self.outbox.phase = Phase::BesideScript;
+        }
         self.executor.stats.exclusive_needs.add(1);
         self.executor.stats.exclusive_nanos.add(began.elapsed().as_nanos() as u64);
         replication::check_link(server, conn);
@@ -361,7 +383,7 @@ impl Worker {
         outcome.unwrap_or_else(|| match conn.session.is(SessionFlags::MASTER) {
             true => Outcome::Postponed,
             false => {
-                self.execute(server, &Batch::begin_busy(server), conn, command, SpecialAccess::default())
+                self.execute(server, &mut Batch::begin_busy(server), conn, command, SpecialAccess::default())
             }
         })
     }
@@ -371,7 +393,7 @@ impl Worker {
     fn execute(
         &mut self,
         server: &Arc<Server>,
-        batch: &Batch,
+        batch: &mut Batch,
         conn: &mut Conn,
         command: &Incoming<'_>,
         access: SpecialAccess<'_, '_>,

@@ -42,11 +42,11 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             server.disk.cron(&settings, now_ms);
         }
         let budget = || Budget::starting_now(period / 4);
-        let trimming = budget();
-        while server.data.tracking().is_over(settings.tracking_table_max_keys) && !trimming.is_used_up() {
+        let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
+        if server.data.tracking().is_untidy(settings.tracking_table_max_keys) {
             let _no_exclusive = server.gate.enter_background();
             let max_keys = settings.tracking_table_max_keys;
-            let mut given_up = server.data.tracking().trim(server.data.keyspace(), max_keys);
+            let mut given_up = server.data.tracking().tidy(server.data.keyspace(), max_keys, period / 10);
             server.data.send_invalidations(&mut given_up);
         }
         if server.active_expire.load(Ordering::Relaxed) {
