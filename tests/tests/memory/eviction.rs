@@ -81,3 +81,31 @@ fn the_writes_that_a_replica_has_not_read_do_not_count_for_eviction() {
     }
     assert!(master.info_number("mem_not_counted_for_evict") > 30 << 20);
 }
+
+#[test]
+fn the_messages_about_evicted_keys_do_not_empty_the_cache() {
+    let listeners: [&[&str]; 2] =
+        [&["CLIENT", "TRACKING", "ON", "BCAST"], &["SUBSCRIBE", "__keyevent@0__:evicted"]];
+    for listen in listeners {
+        let directives =
+            ["maxmemory-policy allkeys-lru", "notify-keyspace-events Ee", "enable-debug-command yes"];
+        let (server, prefix) = (Server::start(Kind::Balas, &directives), "k".repeat(100));
+        server.ok(&["DEBUG", "POPULATE", "30000", &prefix]);
+        let mut clients: Vec<_> = (0..10).map(|_| server.client()).collect();
+        for client in &mut clients {
+            client.call(&["HELLO", "3"]);
+            client.call(listen);
+        }
+        let mut writer = server.client();
+        writer.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
+        // The sockets of the listeners have room for all messages.
+        for batch in 0..4 {
+            writer.send_all(&Vec::from_iter(
+                (0..100).map(|key| ["SET".into(), format!("{prefix}{batch}:{key}"), "v".into()]),
+            ));
+            (0..100).for_each(|_| assert_eq!(writer.receive().to_string(), "OK"));
+        }
+        let evicted = server.info_number("evicted_keys");
+        assert!((1..3000).contains(&evicted), "{listen:?}: {evicted} keys are evicted for 400");
+    }
+}

@@ -60,9 +60,9 @@ impl PlainHash {
 
     /// See [`crate::Object::unshared_bytes`].
     pub(crate) fn unshared_bytes(&self) -> usize {
-        match &self.repr {
-            Repr::Flat(flat) => flat.capacity(),
-            Repr::Table(table) => table.unshared_bytes(),
+        match self {
+            PlainHash::Flat(flat) => flat.capacity(),
+            PlainHash::Table(table) => table.unshared_bytes(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::Session;
 use super::output::{Output, SharedString, min_shared_bytes};
+use crate::os::work_memory::Charge;
 use foldhash::HashSet;
 use keyspace::{Object, SharedObject};
 use protocol::Resp;
@@ -98,9 +99,17 @@ pub struct Delivery {
     pub name: Arc<[u8]>,
     /// A string with the message in RESP2. In RESP3, only the first byte is different.
     pub message: SharedObject,
+    /// Not empty while an event that no client has caused waits in a mailbox. Evicting keys for it would cause more events.
+    pub charge: Charge,
 }
 
 impl Delivery {
+    /// Counts the message as work in progress, with its place in a mailbox.
+    pub fn charge(&mut self) {
+        let message_bytes = self.message.unshared_bytes() + size_of::<keyspace::Object>();
+        self.charge.set(message_bytes + size_of::<Delivery>() + 3 * size_of::<super::Mail>());
+    }
+
     /// Appends the message to a client's replies, if it is still subscribed.
     pub fn give(&self, session: &Session, out: &mut Vec<u8>) {
         if self.is_for(session) {

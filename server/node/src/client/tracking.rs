@@ -1,6 +1,8 @@
 //! CLIENT TRACKING: the options of one client, and invalidation messages.
 
+use super::Mail;
 use super::receipt::Receipt;
+use crate::os::work_memory::{Charge, QUEUED};
 use std::sync::Arc;
 
 /// The options of CLIENT TRACKING.
@@ -44,6 +46,20 @@ pub struct Invalidation {
     /// For BCAST, the same keys one by one. The client has not read them, so its user may lack the permission.
     pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
     pub receipts: Receipts,
+    _charge: Charge,
+}
+
+impl Invalidation {
+    pub fn new(
+        keys: Option<Arc<[u8]>>,
+        unread: Option<Arc<Vec<Arc<[u8]>>>>,
+        receipts: Receipts,
+    ) -> Invalidation {
+        /// The message in a mailbox, whose capacity doubles, and the beginning of its blocks.
+        const OVERHEAD_BYTES: usize = 2 * size_of::<Mail>() + 64;
+        let key_bytes = keys.as_ref().map_or(0, |keys| keys.len()) * (1 + usize::from(unread.is_some()));
+        Invalidation { keys, unread, receipts, _charge: QUEUED.charge(OVERHEAD_BYTES + key_bytes) }
+    }
 }
 
 /// The receipts of the clients whose writes a message is about. They must be kept until it has been sent.

@@ -16,6 +16,7 @@ use crate::client::Mailboxes;
 use crate::client::Session;
 use crate::client::SessionFlags;
 use crate::client::subscriptions::{Delivery, SubscriptionKind, Subscriptions};
+use crate::os::work_memory::QUEUED;
 use foldhash::HashMap;
 use keyspace::{Object, SharedObject};
 use parking_lot::RwLock;
@@ -255,6 +256,7 @@ fn deliver(
         space,
         name: name.clone(),
         message: message.clone(),
+        charge: QUEUED.charge(0),
     }));
     listeners.count()
 }

@@ -5,6 +5,7 @@ use super::Dataset;
 use super::effects::Effects;
 use super::lazyfree::{self, deletion};
 use super::tracking::Invalidations;
+use crate::client::subscriptions::Delivery;
 use crate::config::{Classes, Settings};
 use crate::data::SoleAccess;
 use crate::threads::gate::ExclusiveProof;
@@ -135,6 +136,7 @@ impl Dataset {
     pub fn publish_effects(&self, slot: &SlotGuard<'_>, effects: &mut Effects) {
         debug_assert!(!effects.logged || !self.is_replica(), "a replica appends to the stream of its master");
         effects.append_to(&self.log);
+        effects.deliveries.iter_mut().for_each(Delivery::charge);
         self.mailboxes.deliver(std::mem::take(&mut effects.deliveries));
         self.send_invalidations(&mut effects.tracked);
         for (db, key) in effects.ready.drain(..) {

@@ -173,7 +173,7 @@ impl Tracking {
         let receipt = Receipt::of(mailboxes, session);
         let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
         for (client, thread, keys) in messages {
-            let invalidation = Invalidation { keys, unread: None, receipts: receipts.clone() };
+            let invalidation = Invalidation::new(keys, None, receipts.clone());
             if client == session.id {
                 give(mailboxes, session, &invalidation, own);
             } else {
@@ -197,7 +197,7 @@ impl Tracking {
         let mut changes = std::mem::take(changes);
         let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
         for (client, thread, keys) in self.address(&changes, None) {
-            let invalidation = Invalidation { keys, unread: None, receipts: receipts.clone() };
+            let invalidation = Invalidation::new(keys, None, receipts.clone());
             mailboxes.post(thread, Mail::Invalidate { client, invalidation });
         }
         self.broadcasts.collect(mailboxes, &mut changes.all, None, receipt);

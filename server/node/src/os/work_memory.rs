@@ -53,8 +53,18 @@ pub struct Charge {
 }
 
 impl Charge {
+    pub fn add(&mut self, bytes: usize) {
+        self.set(self.bytes + bytes);
+    }
+
     pub fn set(&mut self, bytes: usize) {
         self.account.add(bytes as i64 - std::mem::replace(&mut self.bytes, bytes) as i64);
+    }
+}
+
+impl Clone for Charge {
+    fn clone(&self) -> Charge {
+        self.account.charge(self.bytes)
     }
 }
 

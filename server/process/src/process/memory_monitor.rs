@@ -158,7 +158,8 @@ impl MemoryMonitor<'_> {
     /// Evicts keys in short steps, if no command arrives that would do it. While a script is running, no key is evicted, so that
     /// the script finds the same keys until its end. Returns whether it has stopped only to take another sample.
     fn evict_while_idle(&self, settings: &Settings) -> bool {
-        let (Server { data, gate, .. }, started) = (self.server, clock::monotonic());
+        let (Server { data, gate, mailboxes, .. }, started) = (self.server, clock::monotonic());
+        let _one_broadcast = data.tracking().begin_round(mailboxes);
         while started.elapsed() < BUSY_INTERVAL {
             let is_idle = (0..gate.threads()).all(|thread| !gate.is_in_batch(thread));
             let Some(exclusive) = is_idle.then(|| gate.try_enter_exclusive()).flatten() else { return false };

@@ -5,8 +5,10 @@ use super::array;
 use crate::client::receipt::Receipt;
 use crate::client::tracking::{Invalidation, Receipts, TrackingOptions};
 use crate::client::{Mail, Mailboxes, Session};
+use crate::os::work_memory::{Charge, QUEUED};
 use crate::threads::MAX_IO_THREADS;
 use crate::threads::sync::io_thread_index;
+use keyspace::types::counted;
 use parking_lot::{Mutex, RwLock};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,6 +18,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The index of the changes of a [`Round`].
 const OF_ROUND: usize = MAX_IO_THREADS;
+/// The memory of a collected key besides its bytes: its reference counts, and its place in a node that is half full.
+const ARC_BYTES: usize = 16;
+const PLACE_BYTES: usize = 2 * size_of::<(Arc<[u8]>, Option<u64>)>();
 
 thread_local! {
     static IS_IN_ROUND: Cell<bool> = const { Cell::new(false) };
@@ -43,11 +48,17 @@ struct Listener {
 }
 
 /// The changes that have not been sent yet.
-#[derive(Default)]
 struct Collected {
     /// Each key has the client that has changed it, if nobody else has.
     keys: BTreeMap<Arc<[u8]>, Option<u64>>,
     receipts: Vec<Arc<Receipt>>,
+    charge: Charge,
+}
+
+impl Default for Collected {
+    fn default() -> Collected {
+        Collected { keys: BTreeMap::new(), receipts: Vec::new(), charge: QUEUED.charge(0) }
+    }
 }
 
 pub struct Broadcasts {
@@ -118,11 +129,16 @@ impl Broadcasts {
         let thread = if IS_IN_ROUND.get() { OF_ROUND } else { io_thread_index() };
         let mut collected = self.collected[thread].lock();
         let is_first = collected.keys.is_empty();
+        let (known_keys, mut added_bytes) = (&mut collected.keys, 0);
         for (key, by_client) in keys.drain(..) {
             let writer = writer.filter(|_| by_client);
-            let known = collected.keys.entry(key).or_insert(writer);
+            let known = known_keys.entry(key).or_insert_with_key(|key| {
+                added_bytes += counted(ARC_BYTES + key.len()) + PLACE_BYTES;
+                writer
+            });
             *known = writer.filter(|_| *known == writer);
         }
+        collected.charge.add(added_bytes);
         if let Some(receipt) = receipt
             && !collected.receipts.last().is_some_and(|last| Arc::ptr_eq(last, &receipt))
         {
@@ -146,7 +162,8 @@ impl Broadcasts {
 
     /// Sends what a thread has collected.
     pub fn send(&self, mailboxes: &Mailboxes, thread: usize) {
-        let Collected { keys, receipts } = std::mem::take(&mut *self.collected[thread].lock());
+        let Collected { keys, receipts, charge: _charge } =
+            std::mem::take(&mut *self.collected[thread].lock());
         if keys.is_empty() {
             return;
         }
@@ -174,5 +191,5 @@ impl Broadcasts {
 fn message<'a>(keys: impl Iterator<Item = &'a Arc<[u8]>>, receipts: &Receipts) -> Option<Invalidation> {
     let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
     let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;
-    Some(Invalidation { keys: Some(encoded), unread: Some(Arc::new(keys)), receipts: receipts.clone() })
+    Some(Invalidation::new(Some(encoded), Some(Arc::new(keys)), receipts.clone()))
 }
