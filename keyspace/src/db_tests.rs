@@ -184,7 +184,8 @@ fn apply(db: &Db, model: &mut Model, step: Step) {
     match step {
         Step::Upsert(n, value, at_ms) => {
             let (key, mut guard) = (key(n), lock(&key(n)));
-            let (_, is_new) = guard.upsert(&key, NewValue::Plain(&value), at_ms);
+            let is_new =
+                matches!(guard.upsert(&key, NewValue::Plain(&value), at_ms).1, slot::Replaced::Nothing);
             assert_eq!(is_new, model.insert(key, (value, at_ms)).is_none());
         }
         Step::GetOrInsert(n) => {

@@ -22,9 +22,10 @@ use crate::db::snapshot::{Change, EVERYTHING, Portion, SlowSave};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
 use crate::mover::{Bookmark, Mover, is_name_sparse};
-use crate::object::{Object, TypedValue};
+use crate::object::{Object, SharedObject, TypedValue};
 use crate::side::SideTables;
 use crate::table::{Item, Table};
+use crate::types::LARGE_BYTES;
 use crate::types::deadlines::Deadlines;
 use crate::types::stream::StreamValue;
 use timed::first_field_expiry_ms;
@@ -38,6 +39,15 @@ pub struct SlotData {
     /// The last snapshot that has saved this slot.
     pub(crate) epoch: u32,
     extras: Option<Box<Extras>>,
+}
+
+/// The former value of a key that has got a new one.
+pub enum Replaced {
+    Nothing,
+    /// It has been freed.
+    Small,
+    /// Freeing it can take long.
+    Object(SharedObject),
 }
 
 /// Data that only few slots have.
@@ -111,7 +121,7 @@ impl SlotData {
         }
     }
 
-    /// Sets the value and expiry of a key. Also returns whether the key is new.
+    /// Sets the value and expiry of a key. Also returns what the key had before.
     ///
     /// Requires: the value is no hash with expiring fields. [`SlotData::insert_entry`] stores those.
     pub fn upsert(
@@ -119,7 +129,7 @@ impl SlotData {
         key: &[u8],
         value: NewValue<'_>,
         expire_at_ms: Option<i64>,
-    ) -> (EntryMut<'_>, bool) {
+    ) -> (EntryMut<'_>, Replaced) {
         let hash = hash(key);
         self.before_change(hash, key, Change::Replacement);
         if self.has_timed() {
@@ -133,10 +143,14 @@ impl SlotData {
             self.expires += expire_at_ms.is_some() as u32;
         }
         let mut entry = EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras };
-        if !is_new {
-            entry.replace(value(), expire_at_ms);
+        if is_new {
+            return (entry, Replaced::Nothing);
         }
-        (entry, is_new)
+        let is_short =
+            |object: &&SharedObject| object.as_contiguous().is_some_and(|bytes| bytes.len() < LARGE_BYTES);
+        let object = entry.object_arc().filter(|object| !is_short(object)).cloned();
+        entry.replace(value(), expire_at_ms);
+        (entry, object.map_or(Replaced::Small, Replaced::Object))
     }
 
     /// Returns a key. If it does not exist, creates it with `value` and without an expiry. Also returns

@@ -335,9 +335,7 @@ pub fn store_result<T: keyspace::object::TypedValue>(cx: &mut Cx<'_>, key: &[u8]
         delete(cx, key);
         return;
     }
-    let replaced = cx.keys.held(key).and_then(Entry::object_arc).cloned();
     cx.keys.insert(key, NewValue::Object(object), None);
-    replaced.into_iter().for_each(node::data::lazyfree::drop_object);
     cx.keys.changed(key, class, event);
 }
 

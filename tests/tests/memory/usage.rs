@@ -129,3 +129,25 @@ fn free_memory_is_returned_to_the_system() {
     }
     panic!("{} MB", resident_mb(&mut node));
 }
+
+#[test]
+fn another_thread_frees_a_large_value_that_a_command_replaces() {
+    let mut node = Node::ours(&[]);
+    node.ask(&["SADD", "small", "member"]);
+    let payload = "return redis.call('RESTORE', 'large', 0, redis.call('DUMP', 'small'), 'REPLACE')";
+    let commands: [&[&str]; 5] = [
+        &["SET", "large", "value"],
+        &["MSET", "large", "value"],
+        &["SETEX", "large", "100", "value"],
+        &["SUNIONSTORE", "large", "small"],
+        &["EVAL", payload, "0"],
+    ];
+    for (command, freed) in commands.into_iter().zip(1..) {
+        node.ask(&["DEL", "large"]);
+        node.ask(&["EVAL", "for i = 1, 5000 do redis.call('SADD', 'large', 'member ' .. i) end", "0"]);
+        node.ask(command);
+        wait_until(&format!("{command:?} has freed it"), SOON, || {
+            node.info_number("lazyfreed_objects") == freed
+        });
+    }
+}

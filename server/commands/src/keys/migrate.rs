@@ -100,7 +100,9 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // MIGRATE of Redis sends a time that overflows here if a key has the latest possible expiry.
         ttl_ms => Some(cx.now_ms.saturating_add(ttl_ms)),
     };
-    let old_type = cx.keys.remove(key).map(|old| old.type_of());
+    let old = cx.keys.remove(key);
+    let old_type = old.as_ref().map(Entry::type_of);
+    old.into_iter().for_each(node::data::lazyfree::drop_entry);
     if at_ms.is_some_and(|at_ms| is_past(cx, at_ms)) {
         // The key has already expired, so all that remains to be done is to remove the old value.
         if old_type.is_some() {

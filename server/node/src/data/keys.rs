@@ -19,6 +19,9 @@ pub use hashes::VisibleHash;
 use super::effects::Effects;
 use crate::config::Classes;
 use crate::data::Dataset;
+use crate::data::lazyfree;
+use crate::os::clock;
+use keyspace::Replaced;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;
 use keyspace::types::stream::StreamValue;
@@ -262,13 +265,19 @@ impl<'a> Keys<'a> {
         }
         let rules = &self.rules;
         let slot = self.guards.of(self.data, self.is_exclusive.then_some(rules.writes), self.db, key);
-        let (mut entry, is_new) = slot.upsert(key, value, expire_at_ms);
-        if is_new {
+        let (mut entry, replaced) = slot.upsert(key, value, expire_at_ms);
+        if let Replaced::Nothing = replaced {
             entry.set_access(rules.access.created());
-            self.event(Classes::NEW, "new", key);
-        } else if rules.touches {
+            return self.event(Classes::NEW, "new", key);
+        }
+        if rules.touches {
             // A new value keeps the LFU counter of the key.
             entry.set_access(rules.access.touched(entry.access(), self.rng));
+        }
+        if let Replaced::Object(object) = replaced {
+            lazyfree::drop_object(object);
+            // A long string is freed at once.
+            clock::note_wait();
         }
     }
 
