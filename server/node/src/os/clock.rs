@@ -1,7 +1,7 @@
 //! Reads the clock. All other code gets the time as an argument or from here.
 #![allow(clippy::disallowed_methods)]
 
-use nix::time::{ClockId, clock_gettime};
+use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::Instant;
@@ -46,15 +46,15 @@ pub fn now_micros() -> i64 {
 /// Returns the seconds since the Unix epoch, and the nanoseconds since the last second.
 #[inline]
 fn wall() -> (i64, u32) {
-    let now = clock_gettime(ClockId::CLOCK_REALTIME).expect("every system has this clock");
-    (now.tv_sec(), now.tv_nsec() as u32)
+    let now = clock_gettime(ClockId::Realtime);
+    (now.tv_sec, now.tv_nsec as u32)
 }
 
 /// Returns the time of a clock that cannot be set, in milliseconds. It continues while the process is stopped
 /// and while the machine sleeps. All deadlines use this clock.
 pub fn steady_ms() -> i64 {
-    let now = clock_gettime(ClockId::CLOCK_BOOTTIME).expect("Linux has had this clock since 2.6.39");
-    now.tv_sec() * 1000 + now.tv_nsec() / 1_000_000
+    let now = clock_gettime(ClockId::Boottime);
+    now.tv_sec * 1000 + now.tv_nsec / 1_000_000
 }
 
 /// Returns what the wall clock would show if nobody had set it since the first call, in milliseconds.
