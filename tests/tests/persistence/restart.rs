@@ -74,7 +74,7 @@ fn a_node_continues_while_nodes_conf_cannot_be_saved() {
     node.ok(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
     node.ok(&["CLUSTER", "SET-CONFIG-EPOCH", "7"]);
     wait_until("the node serves its slots", SOON, || node.ask(&["SET", "a", "1"]) == "OK");
-    assert!(node.log().contains("Can't update cluster config file."));
+    wait_until("the save has failed", SOON, || node.log().contains("Can't update cluster config file."));
     fs::rename(&away, &conf).expect("renamed back");
     wait_until("the file is saved", SOON, || {
         fs::read_to_string(conf.join("nodes.conf")).is_ok_and(|text| text.contains(" 7 connected 0-16383"))
