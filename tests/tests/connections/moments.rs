@@ -145,3 +145,28 @@ fn the_variables_of_a_library_exist_once() {
     }
     assert_eq!((numbers, server.ask(&["GET", "calls"])), (vec![1, 2, 3, 4, 5, 6], "2".to_owned()));
 }
+
+#[test]
+fn dbsize_gets_its_turn_among_threads_that_are_never_idle() {
+    let server = Server::start(Kind::Balas, &["io-threads 3"]);
+    let [mut counter, first, second] = [(); 3].map(|()| server.accepted_client());
+    counter.call(&["EVAL", SLOW, "1", "any", "0"]);
+    let is_counted = std::sync::atomic::AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for (mut client, seconds) in [(first, "0.31"), (second, "0.47")] {
+            let is_counted = &is_counted;
+            scope.spawn(move || {
+                let mut is_over = |_| {
+                    client.call(&["EVAL", SLOW, "1", seconds, seconds]);
+                    is_counted.load(std::sync::atomic::Ordering::Relaxed)
+                };
+                assert!((0..20).any(&mut is_over), "DBSIZE waits for 20 slow commands");
+            });
+        }
+        wait_until("both scripts run", SOON, || {
+            ["slow for 0.31", "slow for 0.47"].iter().all(|line| server.log().contains(line))
+        });
+        (0..3).for_each(|_| assert_eq!(counter.ask(&["DBSIZE"]), "0"));
+        is_counted.store(true, std::sync::atomic::Ordering::Relaxed);
+    });
+}

@@ -93,8 +93,8 @@ impl<S: Default> Gate<S> {
 
     /// Waits until all threads have finished their batches, and prevents new ones.
     ///
-    /// If a thread runs a slow script, the other threads do not have to wait for it: their locks are
-    /// released, and all are tried again.
+    /// If a thread runs a slow command, the other threads do not have to wait for it: their locks are released, and all are
+    /// tried again.
     ///
     /// Requires: this thread holds no lock of the gate and no slot.
     pub fn enter_exclusive(&self) -> Exclusive<'_, S> {
@@ -106,12 +106,31 @@ impl<S: Default> Gate<S> {
         }
     }
 
+    /// Like [`Gate::enter_exclusive`], but returns `None` when `gives_up` says so. Each attempt waits four times as long as the
+    /// last one, because threads that run one slow command after the other are never free at the same moment.
+    pub fn enter_exclusive_unless(&self, gives_up: impl Fn() -> bool) -> Option<Exclusive<'_, S>> {
+        let mut timeouts = 1_u32;
+        loop {
+            match self.attempt_exclusive(timeouts, &gives_up) {
+                None if !gives_up() => timeouts = timeouts.saturating_mul(4),
+                result => return result,
+            }
+        }
+    }
+
     /// Like [`Gate::enter_exclusive`], but returns `None` if a thread does not finish in time.
     pub fn try_enter_exclusive(&self) -> Option<Exclusive<'_, S>> {
+        self.attempt_exclusive(1, &|| false)
+    }
+
+    /// Waits for each lock up to so many times [`LOCK_TIMEOUT`].
+    fn attempt_exclusive(&self, timeouts: u32, gives_up: &dyn Fn() -> bool) -> Option<Exclusive<'_, S>> {
         before_waiting(Level::Gate);
-        let exclusive = self.exclusive.try_lock_for(LOCK_TIMEOUT)?;
-        let threads = self.cells[..self.threads()].iter().map(|cell| cell.try_lock_for(LOCK_TIMEOUT));
-        let threads = threads.collect::<Option<_>>()?;
+        let tries = || (0..timeouts).take_while(|&tried| tried == 0 || !gives_up());
+        let exclusive = tries().find_map(|_| self.exclusive.try_lock_for(LOCK_TIMEOUT))?;
+        let cells = self.cells[..self.threads()].iter();
+        let threads =
+            cells.map(|cell| tries().find_map(|_| cell.try_lock_for(LOCK_TIMEOUT))).collect::<Option<_>>()?;
         Some(Exclusive { threads, _exclusive: exclusive, _held: Held::new(Level::Gate) })
     }
 }

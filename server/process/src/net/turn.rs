@@ -74,13 +74,7 @@ impl<'s> Turn<'s> {
 
     /// Requires: the thread has released its lock.
     fn run_exclusively<R>(&self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
-        let exclusive = loop {
-            match self.server.gate.try_enter_exclusive() {
-                Some(exclusive) => break Some(exclusive),
-                None if self.server.data.busy().is_any() => break None,
-                None => {}
-            }
-        };
+        let exclusive = self.server.gate.enter_exclusive_unless(|| self.server.data.busy().is_any());
         exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)))
     }
 
