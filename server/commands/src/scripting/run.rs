@@ -112,8 +112,7 @@ fn needs_exclusive(cx: &Cx<'_>, task: &Task<'_>) -> bool {
         return true;
     }
     // A run that starts again would change the variables of its library twice.
-    let must_run_once = matches!(task.code, Code::Function(library, _) if library.keeps_state)
-        && !cx.settings.io_threads.is_fixed_above_one();
+    let must_run_once = matches!(task.code, Code::Function(library, _) if library.keeps_state);
     match cx.batch.routing {
         Some(_) => task.flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
         None => {
