@@ -20,7 +20,6 @@ use super::effects::Effects;
 use crate::config::Classes;
 use crate::data::Dataset;
 use crate::data::lazyfree;
-use crate::os::clock;
 use keyspace::Replaced;
 use keyspace::object::TypedValue;
 use keyspace::table::Item;
@@ -276,8 +275,6 @@ impl<'a> Keys<'a> {
         }
         if let Replaced::Object(object) = replaced {
             lazyfree::drop_object(object);
-            // A long string is freed at once.
-            clock::note_wait();
         }
     }
 

@@ -101,6 +101,8 @@ pub fn drop_entry(entry: Entry) {
 
 /// Frees an object; a large one is freed in the background.
 pub fn drop_object(object: SharedObject) {
+    // A long string is freed here, and the other thread may take over this core.
+    crate::os::clock::note_wait();
     if object.free_effort() > MAX_FOREGROUND_EFFORT {
         // A snapshot that has the object accounts for it.
         let charge = QUEUED.charge(if object.is_unique() { object.memory_bytes() } else { 0 });
