@@ -371,6 +371,12 @@ impl Entry {
     pub fn memory_bytes(&self) -> usize {
         self.0.size() + self.object_arc().map_or(0, |object| object_bytes(object))
     }
+
+    /// Like [`Entry::memory_bytes`], but exact, and without the parts that the value [shares](Object::unshared_bytes).
+    pub fn unshared_bytes(&self) -> usize {
+        let of_object = |object: &SharedObject| WORD_BYTES + size_of::<Object>() + object.unshared_bytes();
+        self.0.size() + self.object_arc().map_or(0, of_object)
+    }
 }
 
 /// Defragmentation.

@@ -86,9 +86,9 @@ impl ThinBytes {
         layout(self.len()).size()
     }
 
-    /// Returns the used memory of the block, or 0 if it has other owners.
+    /// Returns the size of the block, or 0 if it has other owners.
     pub(crate) fn unshared_bytes(&self) -> usize {
-        if self.is_unique() { crate::types::counted(self.memory_bytes()) } else { 0 }
+        if self.is_unique() { self.memory_bytes() } else { 0 }
     }
 
     /// Moves the block, unless it has other owners.

@@ -289,9 +289,6 @@ impl SlowSave {
         change: Change,
     ) -> bool {
         let Some(saver) = self.saver.upgrade() else { return true };
-        if self.advance(&*saver, table, WRITER_STEP, WRITER_STEP.bytes) {
-            return true;
-        }
         if position(hash) < self.cursor {
             return false;
         }
@@ -301,6 +298,10 @@ impl SlowSave {
         };
         if is_marked {
             return false;
+        }
+        let is_done = self.advance(&*saver, table, WRITER_STEP, WRITER_STEP.bytes);
+        if is_done || position(hash) < self.cursor {
+            return is_done;
         }
         if let Some(entry) = table.find(hash, key) {
             let fate = if change == Change::InPlace { Fate::Kept } else { Fate::Dropped };
@@ -345,11 +346,9 @@ impl FlushedSlot {
         self.save.step(&self.table, WALK_STEP)
     }
 
-    /// Returns the memory of the keys, estimated from a few of them.
-    pub fn memory_bytes(&self) -> usize {
-        const SAMPLES: usize = 4;
-        let sampled_bytes: usize = self.table.iter().take(SAMPLES).map(Entry::memory_bytes).sum();
-        self.table.memory_bytes() + sampled_bytes * self.table.len() / self.table.len().clamp(1, SAMPLES)
+    /// Returns the memory that dropping the slot would free. Visits all keys.
+    pub fn unshared_bytes(&self) -> usize {
+        self.table.memory_bytes() + self.table.iter_prefetched().map(Entry::unshared_bytes).sum::<usize>()
     }
 }
 

@@ -18,7 +18,7 @@ use std::ops::Range;
 use triomphe::Arc;
 
 /// Shorter strings are copied as a whole.
-const MIN_BYTES: usize = 1 << 20;
+const MIN_BYTES: usize = 8 << 10;
 /// Small, because the changes of a bitmap are all over it. With its reference count, a block takes 256 bytes.
 const BLOCK: usize = 248;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
@@ -35,6 +35,11 @@ pub struct PatchedString {
 }
 
 impl PatchedString {
+    /// Whether a change of this object would make a `PatchedString`, or has made one.
+    pub fn applies_to(object: &Object) -> bool {
+        matches!(object, Object::Str(_) | Object::Patched(_)) && object.len() >= MIN_BYTES
+    }
+
     /// Replaces a long string that others refer to with a `PatchedString`. Does not change other objects.
     #[inline]
     pub fn replace_shared(object: &mut SharedObject) {

@@ -26,7 +26,7 @@ use crate::mover::Mover;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::ThinBytes;
 use crate::types::segments::Segments;
-use crate::types::{allocated, varint};
+use crate::types::{allocated, counted, varint};
 
 /// The mean number of records per bucket above which one is split.
 const MAX_RECORDS: usize = 16;
@@ -270,7 +270,8 @@ impl<const PARTS: usize> Packed<PARTS> {
 
     /// See [`crate::Object::unshared_bytes`].
     pub(crate) fn unshared_bytes(&self) -> usize {
-        self.buckets.unshared_bytes(|bucket| bucket.as_ref().map_or(0, ThinBytes::unshared_bytes))
+        self.buckets
+            .unshared_bytes(|bucket| bucket.as_ref().map_or(0, |block| counted(block.unshared_bytes())))
     }
 
     /// Returns the number of allocations.

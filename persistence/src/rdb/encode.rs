@@ -302,12 +302,12 @@ impl Encoder {
             return self.string(out, bytes);
         }
         if self.options.compress
-            && let Some(compressed) = compress_in_blocks(out, bytes)
+            && let Some(blocks) = compress_in_blocks(out, bytes)
         {
             out.push(length::ENCODED << 6 | encoding::LZF);
-            put_len(out, compressed.len() as u64);
+            put_len(out, blocks.iter().map(|block| block.len() as u64).sum());
             put_len(out, bytes.len() as u64);
-            return out.extend_in_pieces(&compressed);
+            return blocks.into_iter().for_each(|block| out.extend_in_pieces(&block));
         }
         put_len(out, bytes.len() as u64);
         out.extend_in_pieces(bytes);
@@ -324,17 +324,20 @@ impl Encoder {
 }
 
 /// Compresses a long string. Returns `None` if that saves no space. Calls [`Pieces::pause`] between blocks.
-fn compress_in_blocks(out: &mut Pieces<'_, '_>, bytes: &[u8]) -> Option<Vec<u8>> {
-    let (mut compressed, mut done) = (Vec::new(), 0);
+/// The blocks stay apart, because one growing buffer would need twice their memory.
+fn compress_in_blocks(out: &mut Pieces<'_, '_>, bytes: &[u8]) -> Option<Vec<Box<[u8]>>> {
+    let (mut blocks, mut compressed, mut done, mut compressed_len) = (Vec::new(), Vec::new(), 0, 0);
     for block in bytes.chunks(LZF_BLOCK_BYTES) {
+        compressed.clear();
         lzf::compress(block, usize::MAX, &mut compressed);
-        done += block.len();
-        if compressed.len() > done + LZF_MAX_LOST {
+        (done, compressed_len) = (done + block.len(), compressed_len + compressed.len());
+        if compressed_len > done + LZF_MAX_LOST {
             return None;
         }
+        blocks.push(compressed.as_slice().into());
         out.pause();
     }
-    (compressed.len() + LZF_MIN_SAVED <= bytes.len()).then_some(compressed)
+    (compressed_len + LZF_MIN_SAVED <= bytes.len()).then_some(blocks)
 }
 
 /// Appends a compressed string. If that saves no space, returns false and appends nothing.

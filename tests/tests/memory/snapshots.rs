@@ -62,6 +62,41 @@ fn a_cache_keeps_its_keys_and_the_snapshot_keeps_only_the_evicted_ones() {
 }
 
 #[test]
+fn a_new_expiry_copies_no_value_and_evicting_such_keys_makes_room() {
+    for (count, value_bytes) in [(4000, 8000), (320, 100_000)] {
+        let server = start("allkeys-lru");
+        server.ok(&["DEBUG", "POPULATE", &count.to_string(), "old", &value_bytes.to_string()]);
+        let digest = server.ask(&["DEBUG", "DIGEST"]);
+        limit_memory(&server, 100_000);
+        begin_save(&server);
+        repeat(&server, count as usize, "redis.call('EXPIRE', 'old:' .. i - 1, 1000)");
+        assert!(server.info_number("mem_snapshot_buffer") < 4 * MB);
+        let (mut client, value) = (server.client(), "v".repeat(value_bytes));
+        for key in 0..count / 2 {
+            client.ok(&["SET", &format!("new:{key}"), &value]);
+            assert!(key % 10 != 0 || keys(&server) > count * 9 / 10, "{} of {count} keys", keys(&server));
+        }
+        finish_save(&server, &digest);
+    }
+}
+
+#[test]
+fn flushed_keys_of_different_sizes_count_with_their_real_memory() {
+    let server = start("noeviction");
+    repeat(&server, 5000, "redis.call('SET', '{tag}' .. i, string.rep('v', i % 50 == 0 and 100000 or 10))");
+    repeat(&server, 5000, "redis.call('SET', i, string.rep('v', 1800))");
+    let (digest, data_bytes) = (server.ask(&["DEBUG", "DIGEST"]), server.info_number("used_memory_dataset"));
+    begin_save(&server);
+    server.ok(&["FLUSHDB"]);
+    wait_until("the keys are measured", SOON, || {
+        server.info_number("mem_snapshot_buffer") > data_bytes * 9 / 10
+    });
+    let counted_bytes = server.info_number("used_memory") - server.info_number("mem_not_counted_for_evict");
+    assert!((0..4 * MB).contains(&counted_bytes), "{counted_bytes} of {data_bytes} bytes still count");
+    finish_save(&server, &digest);
+}
+
+#[test]
 fn changes_of_a_large_value_are_not_refused_and_maxmemory_still_holds() {
     let long = "string.rep('v', 200)";
     let types = [

@@ -5,6 +5,7 @@ use super::removed::RemovalReason;
 use super::{Dataset, headroom};
 use crate::config::Settings;
 use crate::data::tracking::Invalidations;
+use crate::os::work_memory::{SHARED_WITH_SNAPSHOT, UNMEASURED};
 use crate::stats::latency::Event;
 use crate::threads::ordered::Locked;
 use crate::threads::sync::io_thread_index;
@@ -337,7 +338,10 @@ fn delete(data: &Dataset, settings: &Settings, victim: &Victim, changes: &mut In
     let Some(database) = data.keyspace.db(*db) else { return };
     let Some(mut slot) = database.try_lock(*slot) else { return };
     slot.ensure_saved();
+    let is_shared = SHARED_WITH_SNAPSHOT.bytes() > 0;
+    let before_bytes = if is_shared { data.counted_bytes() } else { 0 };
     let Some(entry) = slot.remove(key) else { return };
+    let entry_bytes = if is_shared { entry.memory_bytes() as u64 } else { 0 };
     let mut effects = Effects::default();
     effects.begin(data.logs_own_writes());
     data.removed(&mut slot, key, RemovalReason::Evicted, &mut effects);
@@ -347,6 +351,13 @@ fn delete(data: &Dataset, settings: &Settings, victim: &Victim, changes: &mut In
     drop(slot);
     if RemovalReason::Evicted.is_lazy(settings) {
         crate::data::lazyfree::drop_entry(entry);
+    } else {
+        drop(entry);
+    }
+    if is_shared {
+        // If a snapshot has saved the value earlier, it keeps what was not freed.
+        let freed_bytes = before_bytes.saturating_sub(data.counted_bytes());
+        UNMEASURED.add(entry_bytes.saturating_sub(freed_bytes) as i64);
     }
     data.eviction.own_evictor().evicted.fetch_add(1, Relaxed);
 }

@@ -3,7 +3,7 @@
 use super::Dataset;
 use crate::memory_policy::Plan;
 use crate::os::memory;
-use crate::os::work_memory::{BUS, QUEUED, SHARED_WITH_SNAPSHOT, SNAPSHOT};
+use crate::os::work_memory::{BUS, QUEUED, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// 0 means no limit.
@@ -64,7 +64,7 @@ impl Dataset {
 
     /// Returns the memory that counts for the container's ceiling.
     pub fn counted_bytes(&self) -> u64 {
-        memory::used_bytes().saturating_sub(self.work_bytes())
+        memory::used_bytes().saturating_sub(self.work_bytes() + UNMEASURED.bytes())
     }
 
     /// Returns the memory that certainly counts for `maxmemory`.

@@ -32,7 +32,7 @@ use crate::disk::saves::Saves;
 use crate::os::clock;
 use crate::os::files;
 use crate::os::log;
-use crate::os::work_memory::SNAPSHOT;
+use crate::os::work_memory::{SNAPSHOT, UNMEASURED};
 use crate::script::Scripts;
 use crate::script::libraries::LibrarySet;
 use keyspace::{Fate, SlotSaver, SnapshotId};
@@ -108,8 +108,9 @@ impl Snapshots {
 
     /// Updates the memory that the running snapshot keeps of large values.
     pub fn measure(&self) {
-        let running = self.running.lock().clone();
+        let (guessed_bytes, running) = (UNMEASURED.bytes(), self.running.lock().clone());
         running.inspect(|(_, collector)| collector.measure(self.data.keyspace()));
+        UNMEASURED.add(-(guessed_bytes as i64));
     }
 
     /// Makes the running snapshot fail, and frees its queue, even if the `snapshot` thread waits for a disk or a replica.

@@ -9,6 +9,8 @@ pub static SNAPSHOT: Account = Account::new();
 /// The parts of large values that the snapshot shared with the keyspace when they were last measured. Commands may have
 /// copied or deleted them since.
 pub static SHARED_WITH_SNAPSHOT: Account = Account::new();
+/// What the snapshot may keep of evicted or flushed keys, besides [`SNAPSHOT`]. The next measurement replaces this guess.
+pub static UNMEASURED: Account = Account::new();
 /// The messages that wait in the cluster bus, in both directions.
 pub static BUS: Account = Account::new();
 /// Messages on their way to the buffers of clients, and values that wait to be freed.

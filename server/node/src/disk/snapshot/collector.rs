@@ -6,7 +6,8 @@
 use super::Progress;
 use super::writer::{KeyEncoder, SnapshotWriter};
 use crate::os::memory;
-use crate::os::work_memory::{Charge, SHARED_WITH_SNAPSHOT, SNAPSHOT};
+use crate::os::work_memory::{Charge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
+use keyspace::object::PatchedString;
 use keyspace::table::Item;
 use keyspace::types::counted;
 use keyspace::{Entry, Fate, FlushedSlot, Keyspace, Object, Ref, SharedObject, SlotSaver, Type, ValueRef};
@@ -21,6 +22,8 @@ use std::thread::ThreadId;
 
 /// Values with more bytes are large: they are encoded later, when their slot is not locked any more.
 const LARGE_BYTES: usize = 16 * 1024;
+/// The same, if a command saves the value. It may change only the expiry, the name or a small part.
+const LARGE_BYTES_FOR_COMMANDS: usize = 1024;
 /// So are those with more blocks of memory, whose size is only estimated.
 const LARGE_BLOCKS: usize = 16;
 
@@ -41,6 +44,8 @@ pub struct Collector {
     queue: Mutex<Option<VecDeque<Chunk>>>,
     /// The large values that may still share parts with the keyspace.
     shared: Mutex<Vec<Weak<LargeValue>>>,
+    /// The flushed slots whose memory is not known yet.
+    unmeasured: Mutex<Vec<Weak<Flushed>>>,
     /// The number of keys that it has got.
     keys: AtomicUsize,
     /// What slots have added to [`SNAPSHOT`].
@@ -52,8 +57,10 @@ pub struct Collector {
 enum Chunk {
     Encoded(EncodedKeys),
     Large(Arc<LargeValue>),
-    Flushed(Box<FlushedSlot>, Charge),
+    Flushed(Arc<Flushed>),
 }
+
+type Flushed = Mutex<(FlushedSlot, Charge)>;
 
 /// Encoded keys of one database.
 struct EncodedKeys {
@@ -106,7 +113,9 @@ impl LargeValue {
 
     fn charge(&self, unshared_bytes: usize) {
         let (own, shared) = &mut *self.charges.lock();
-        own.set(unshared_bytes + size_of::<LargeValue>() + self.key.len());
+        /// With its reference counts, the object, and its places in the queue and in [`Collector::shared`].
+        const OWN_BYTES: usize = size_of::<LargeValue>() + size_of::<Object>() + 2 * size_of::<Chunk>() + 48;
+        own.set(unshared_bytes + OWN_BYTES + self.key.len());
         shared.set(self.whole_bytes.saturating_sub(unshared_bytes));
     }
 
@@ -114,7 +123,7 @@ impl LargeValue {
     fn measure(&self, keyspace: &Keyspace) -> bool {
         let unshared_bytes = if self.object.is_unique() {
             Some(self.object.unshared_bytes())
-        } else if self.object.type_of() == Type::String {
+        } else if PatchedString::applies_to(&self.object) {
             keyspace.copied_string_bytes(self.db, self.slot, &self.key)
         } else {
             Some(0)
@@ -134,6 +143,7 @@ impl Collector {
             snapshot_thread: std::thread::current().id(),
             queue: Mutex::new(Some(VecDeque::new())),
             shared: Mutex::default(),
+            unmeasured: Mutex::default(),
             keys: AtomicUsize::new(0),
             bookkeeping_bytes: AtomicI64::new(0),
             _write_buffers: SNAPSHOT.charge(WRITE_BUFFER_BYTES),
@@ -155,8 +165,13 @@ impl Collector {
         self.queue.lock().is_none()
     }
 
-    /// Finds out how much of its large values only the snapshot still needs.
+    /// Finds out how much of its flushed slots and large values only the snapshot still needs.
     pub fn measure(&self, keyspace: &Keyspace) {
+        let unmeasured = std::mem::take(&mut *self.unmeasured.lock());
+        for flushed in unmeasured.iter().filter_map(Weak::upgrade) {
+            let (slot, charge) = &mut *flushed.lock();
+            charge.set(slot.unshared_bytes() + size_of::<Flushed>());
+        }
         let mut values = std::mem::take(&mut *self.shared.lock());
         values.retain(|value| value.upgrade().is_some_and(|value| value.measure(keyspace)));
         self.shared.lock().append(&mut values);
@@ -189,9 +204,10 @@ impl Collector {
                     select(writer, large.db)?;
                     self.write_large(keyspace, writer, large, &mut pause)?;
                 }
-                Some(Chunk::Flushed(mut slot, charge)) => {
-                    if !slot.step() {
-                        self.push([Chunk::Flushed(slot, charge)]);
+                Some(Chunk::Flushed(flushed)) => {
+                    let is_saved = flushed.lock().0.step();
+                    if !is_saved {
+                        self.push([Chunk::Flushed(flushed)]);
                     }
                 }
             }
@@ -221,7 +237,7 @@ impl Collector {
         self.encoder.parts(&mut pieces, &large.key, large.expire_at_ms, large.access, value);
         result?;
         writer.entries(&rest)?;
-        if large.object.type_of() == Type::String {
+        if PatchedString::applies_to(&large.object) {
             let (db, slot, key) = (large.db, large.slot, large.key.clone());
             drop(large);
             keyspace.settle_string(db, slot, &key, pause);
@@ -256,6 +272,10 @@ impl SlotSaver for Collector {
         let mut bytes = Vec::with_capacity(SMALL_BYTES * entries.size_hint().0);
         let mut large = Vec::new();
         let (mut keys, mut string_bytes) = (0, 0);
+        let is_command = std::thread::current().id() != self.snapshot_thread;
+        let large_bytes = if is_command { LARGE_BYTES_FOR_COMMANDS } else { LARGE_BYTES };
+        let is_large =
+            |object: &Object| object.free_effort() > LARGE_BLOCKS || object.memory_bytes() > large_bytes;
         for entry in entries {
             keys += 1;
             match entry.object_arc().filter(|object| is_large(object)) {
@@ -268,7 +288,9 @@ impl SlotSaver for Collector {
         }
         self.keys.fetch_add(keys, Relaxed);
         self.progress.keys_processed.fetch_add(keys as u64, Relaxed);
-        if std::thread::current().id() != self.snapshot_thread {
+        if is_command {
+            let dropped = large.iter().filter(|_| fate == Fate::Dropped);
+            string_bytes += dropped.map(|value| value.whole_bytes).sum::<usize>();
             // INFO shows this as `current_cow_size`. A string counts with its full size, even if its encoding is
             // compressed.
             self.progress.copied_bytes.fetch_add(bytes.len().max(string_bytes) as u64, Relaxed);
@@ -283,8 +305,11 @@ impl SlotSaver for Collector {
     }
 
     fn adopt(&self, slot: FlushedSlot) {
-        let charge = SNAPSHOT.charge(slot.memory_bytes());
-        self.push([Chunk::Flushed(Box::new(slot), charge)]);
+        let flushed = Arc::new(Mutex::new((slot, SNAPSHOT.charge(0))));
+        self.unmeasured.lock().push(Arc::downgrade(&flushed));
+        // Counting its memory would delay FLUSHDB.
+        UNMEASURED.add(memory::used_bytes() as i64);
+        self.push([Chunk::Flushed(flushed)]);
     }
 
     fn note_bookkeeping(&self, change_bytes: isize) {
@@ -310,8 +335,4 @@ fn string_len(entry: &Entry) -> usize {
         ValueRef::Object(object) if object.type_of() == Type::String => object.len(),
         _ => 0,
     }
-}
-
-fn is_large(object: &Object) -> bool {
-    object.free_effort() > LARGE_BLOCKS || object.memory_bytes() > LARGE_BYTES
 }
