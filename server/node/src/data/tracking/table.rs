@@ -153,8 +153,9 @@ impl Tracking {
     /// Forgets all tracked keys of a database.
     pub fn forget_all(&self, _: ExclusiveProof<'_>, db: &Db) {
         let mut places = self.table.places.lock();
-        let in_db = places.extract_if(.., |&(index, _)| index == db.index());
-        let slots: Vec<Slot> = in_db.map(|(_, slot)| slot).collect();
+        let slots: Vec<Slot> =
+            places.iter().filter(|place| place.0 == db.index()).map(|place| place.1).collect();
+        places.retain(|place| place.0 != db.index());
         drop(places);
         for slot in slots {
             self.table.change(&mut db.lock(slot), std::mem::take);
