@@ -248,7 +248,9 @@ impl Policy {
         });
         let exceeds_ceiling = plan.ceiling_bytes.is_some_and(|bytes| bytes <= counted_bytes);
         plan.exceeds_maxmemory = (1..counted_bytes).contains(&settings.maxmemory_bytes);
-        plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished;
+        // Commands may have taken the excess for the snapshot's.
+        let is_overdue = plan.exceeds_maxmemory && may_evict && sample.snapshot_bytes.is_some();
+        plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished || is_overdue;
         if exceeds_ceiling
             && self.warned_at_ms.is_none_or(|at_ms| sample.now_ms - at_ms > WARNING_INTERVAL_MS)
         {
