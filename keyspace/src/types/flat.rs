@@ -27,6 +27,9 @@ pub struct Flat<const PARTS: usize> {
     bytes: PackBytes,
 }
 
+/// Where a record is. It is valid until the next change.
+pub(super) struct Place(Range<usize>);
+
 impl<const PARTS: usize> Default for Flat<PARTS> {
     fn default() -> Self {
         Flat { bytes: PackBytes::borrowed(&[0]) }
@@ -114,6 +117,12 @@ impl<const PARTS: usize> Flat<PARTS> {
         Iter(&self.bytes[self.range_of(Element::of(key))?]).next()
     }
 
+    /// Like [`Flat::find`], for a change that follows.
+    pub(super) fn locate(&self, key: &[u8]) -> Option<(Place, [Element<'_>; PARTS])> {
+        let range = self.range_of(Element::of(key))?;
+        Some((Place(range.clone()), Iter(&self.bytes[range]).next()?))
+    }
+
     pub(super) fn contains(&self, key: &[u8]) -> bool {
         self.range_of(Element::of(key)).is_some()
     }
@@ -194,8 +203,14 @@ impl<const PARTS: usize> Flat<PARTS> {
             self.push(record);
             return true;
         };
-        write_record(self.resize(range, record_len(record)), record);
+        self.replace(Place(range), record);
         false
+    }
+
+    /// Requires: the key stays the same, and integers are passed as [`Element::Int`].
+    #[inline]
+    pub(super) fn replace(&mut self, place: Place, record: [Element<'_>; PARTS]) {
+        write_record(self.resize(place.0, record_len(record)), record);
     }
 
     /// Appends a record.
@@ -210,10 +225,15 @@ impl<const PARTS: usize> Flat<PARTS> {
     /// Removes a record. Returns `false` if it does not exist.
     pub(super) fn remove(&mut self, key: &[u8]) -> bool {
         let Some(range) = self.range_of(Element::of(key)) else { return false };
-        self.resize(range, 0);
+        self.remove_at(Place(range));
+        true
+    }
+
+    #[inline]
+    pub(super) fn remove_at(&mut self, place: Place) {
+        self.resize(place.0, 0);
         self.set_len(self.len() - 1);
         self.bytes.shrink_if_sparse();
-        true
     }
 
     /// Keeps only the records for which `keep` returns true.

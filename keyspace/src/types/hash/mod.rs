@@ -332,6 +332,14 @@ impl HashValue {
         }
     }
 
+    /// Removes fields, and keeps only the names of those that existed. The next expiry is searched only once.
+    pub fn remove_all(&mut self, names: &mut Vec<Box<[u8]>>) {
+        match &mut self.repr {
+            Repr::Plain(plain) => names.retain(|name| plain.remove(name)),
+            Repr::Timed(_) => self.change_timed(|timed| timed.remove_all(names)),
+        }
+    }
+
     /// Makes a change that can add the first expiry, or remove the last one.
     #[inline(never)]
     fn change_timed<R>(&mut self, change: impl FnOnce(&mut TimedHash) -> R) -> R {

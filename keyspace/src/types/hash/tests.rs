@@ -243,6 +243,22 @@ proptest! {
 }
 
 #[test]
+fn a_shared_expiry_stays_the_first_until_its_last_field_has_gone() {
+    let (mut hash, limits) = (HashValue::new(), Limits::default());
+    for (name, at_ms) in [(b"a", 5), (b"b", 5), (b"c", 5), (b"d", 5), (b"e", 7), (b"f", 8)] {
+        hash.set_expiring(name, b"", at_ms, &limits);
+    }
+    assert!(hash.expire_at(b"a", 9) && hash.persist(b"b") && hash.remove(b"c"));
+    assert!(!hash.set_expiring(b"d", b"new", 5, &limits));
+    assert_eq!(hash.first_expiry_ms(), Some(5));
+    assert!(hash.remove(b"d"));
+    assert_eq!(hash.first_expiry_ms(), Some(7));
+    let mut names = [b"e", b"x", b"f", b"e"].map(|name| Box::from(&name[..])).to_vec();
+    hash.remove_all(&mut names);
+    assert_eq!((names.concat(), hash.first_expiry_ms()), (b"ef".to_vec(), Some(9)));
+}
+
+#[test]
 fn expiring_fields_do_not_enlarge_other_hashes() {
     assert_eq!(size_of::<HashValue>(), size_of::<plain::PlainHash>());
 }

@@ -183,6 +183,13 @@ impl TimedHash {
         }
     }
 
+    pub fn remove_all(&mut self, names: &mut Vec<Box<[u8]>>) {
+        match self {
+            TimedHash::Flat(flat) => flat.remove_all(names),
+            TimedHash::Table(table) => names.retain(|name| table.remove(name)),
+        }
+    }
+
     pub(crate) fn defragment(&mut self, mover: &mut Mover) {
         match self {
             TimedHash::Flat(flat) => flat.defragment(mover),

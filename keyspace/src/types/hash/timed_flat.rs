@@ -11,19 +11,50 @@ const NO_EXPIRY: Element<'static> = Element::Bytes(&[]);
 #[derive(Clone, Default, Debug)]
 pub struct TimedFlat {
     records: Flat<3>,
-    /// The earliest expiry in `records`.
-    first_ms: Option<i64>,
+    first: Earliest,
+}
+
+/// The earliest expiry, and the number of fields that have it. Only when the last of them goes is a search needed.
+#[derive(Clone, Copy, Default, Debug)]
+struct Earliest {
+    at_ms: i64,
+    fields: usize,
+}
+
+impl Earliest {
+    fn get(self) -> Option<i64> {
+        (self.fields > 0).then_some(self.at_ms)
+    }
+
+    fn add(&mut self, at_ms: Option<i64>) {
+        let Some(at_ms) = at_ms else { return };
+        if self.get().is_none_or(|first_ms| at_ms < first_ms) {
+            *self = Earliest { at_ms, fields: 1 };
+        } else if at_ms == self.at_ms {
+            self.fields += 1;
+        }
+    }
+
+    fn remove(&mut self, at_ms: Option<i64>) {
+        if at_ms.is_some() && at_ms == self.get() {
+            self.fields -= 1;
+        }
+    }
 }
 
 fn field([name, value, expiry]: [Element<'_>; 3]) -> Field<'_> {
     Field { name, value, expires_at_ms: expiry.as_i64() }
 }
 
+fn record<'a>(name: &'a [u8], value: &'a [u8], at_ms: Option<i64>) -> [Element<'a>; 3] {
+    [Element::of(name), Element::of(value), at_ms.map_or(NO_EXPIRY, Element::Int)]
+}
+
 impl TimedFlat {
     pub fn of(plain: &Flat<2>) -> TimedFlat {
         let mut records = Flat::default();
         plain.iter().for_each(|[name, value]| records.push([name, value, NO_EXPIRY]));
-        TimedFlat { records, first_ms: None }
+        TimedFlat { records, first: Earliest::default() }
     }
 
     pub fn without_expiries(&self) -> Flat<2> {
@@ -45,7 +76,7 @@ impl TimedFlat {
     }
 
     pub fn first_ms(&self) -> Option<i64> {
-        self.first_ms
+        self.first.get()
     }
 
     pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
@@ -58,38 +89,60 @@ impl TimedFlat {
 
     /// Sets a field with its expiry. Returns `true` if it is new.
     pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
-        let old = self.find(name).map(|old| old.expires_at_ms);
-        let record = [Element::of(name), Element::of(value), at_ms.map_or(NO_EXPIRY, Element::Int)];
-        match old {
-            Some(_) => drop(self.records.insert_elements(record)),
-            None => self.records.push(record),
-        }
-        self.expiry_changed(old.flatten(), at_ms);
-        old.is_none()
+        let Some((place, [.., old])) = self.records.locate(name) else {
+            self.records.push(record(name, value, at_ms));
+            self.first.add(at_ms);
+            return true;
+        };
+        let old_ms = old.as_i64();
+        self.records.replace(place, record(name, value, at_ms));
+        self.expiry_changed(old_ms, at_ms);
+        false
     }
 
     /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
     pub fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
-        let Field { value, expires_at_ms, .. } = self.find(name)?;
-        if expires_at_ms != at_ms {
-            self.set(name, &value.to_vec(), at_ms);
+        let (place, [_, value, old]) = self.records.locate(name)?;
+        let old_ms = old.as_i64();
+        if old_ms != at_ms {
+            let value = value.to_vec();
+            self.records.replace(place, record(name, &value, at_ms));
+            self.expiry_changed(old_ms, at_ms);
         }
-        Some(expires_at_ms)
+        Some(old_ms)
     }
 
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        let Some(Field { expires_at_ms, .. }) = self.find(name) else { return false };
-        self.records.remove(name);
-        self.expiry_changed(expires_at_ms, None);
+        let Some(old_ms) = self.take(name) else { return false };
+        self.expiry_changed(old_ms, None);
         true
     }
 
+    /// See [`super::HashValue::remove_all`].
+    pub fn remove_all(&mut self, names: &mut Vec<Box<[u8]>>) {
+        names.retain(|name| self.take(name).is_some());
+        self.find_first();
+    }
+
+    /// Removes a record, and returns its expiry. The caller must correct `first`.
+    fn take(&mut self, name: &[u8]) -> Option<Option<i64>> {
+        let (place, [.., old]) = self.records.locate(name)?;
+        let old_ms = old.as_i64();
+        self.records.remove_at(place);
+        Some(old_ms)
+    }
+
     fn expiry_changed(&mut self, old_ms: Option<i64>, new_ms: Option<i64>) {
-        self.first_ms = if old_ms.is_some() && old_ms == self.first_ms {
-            self.iter().filter_map(|field| field.expires_at_ms).min()
-        } else {
-            self.first_ms.into_iter().chain(new_ms).min()
-        };
+        self.first.add(new_ms);
+        self.first.remove(old_ms);
+        if old_ms.is_some() && self.first.get().is_none() {
+            self.find_first();
+        }
+    }
+
+    fn find_first(&mut self) {
+        self.first = Earliest::default();
+        self.records.iter().for_each(|[.., expiry]| self.first.add(expiry.as_i64()));
     }
 
     pub(crate) fn defragment(&mut self, mover: &mut Mover) {

@@ -68,15 +68,16 @@ fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResu
     let mut changed = Vec::new();
     cx.reply.array(fields.len());
     for name in fields.iter() {
-        let code = match hash.as_mut().filter(|hash| hash.contains(name)) {
+        let old_ms = hash.as_ref().and_then(|hash| Some(hash.stored().get_with_expiry(name)?.1));
+        let code = match hash.as_mut().zip(old_ms) {
             None => NO_FIELD,
-            Some(hash) if !conditions.allow(hash.expires_at(name), at_ms) => 0,
-            Some(hash) if removes => {
+            Some((_, old_ms)) if !conditions.allow(old_ms, at_ms) => 0,
+            Some((hash, _)) if removes => {
                 hash.remove(name);
                 changed.push(name);
                 2
             }
-            Some(hash) => {
+            Some((hash, _)) => {
                 hash.expire_at(name, at_ms);
                 changed.push(name);
                 1

@@ -69,7 +69,7 @@ impl Dataset {
         let Some(mut hash) = slot.get_mut(key).and_then(|entry| entry.into_hash_mut(key)) else { return };
         hash.prefetch(names.iter().map(|name| &**name));
         // A command can name a field twice.
-        names.retain(|name| hash.remove(name));
+        hash.remove_all(&mut names);
         let is_empty = hash.is_empty();
         drop(hash);
         if is_empty {
