@@ -165,6 +165,7 @@ impl<'a> Pattern<'a> {
     fn look_up<R>(
         &self,
         cx: &mut Cx<'_>,
+        options: &Options<'_>,
         element: &[u8],
         f: impl FnOnce(Option<&[u8]>, &mut Cx<'_>) -> R,
     ) -> R {
@@ -174,6 +175,9 @@ impl<'a> Pattern<'a> {
             Pattern::Key { before, after, field } => (before, after, field),
         };
         let key = [*before, element, *after].concat();
+        if options.store.is_some() && field.is_some() {
+            cx.keys.expire_fields(&key, *field);
+        }
         let mut buffer = itoa::Buffer::new();
         let now_ms = cx.keys.hides_before_ms();
         let value: Option<Vec<u8>> = match (cx.keys.get(&key).map(Entry::value), field) {
@@ -308,7 +312,7 @@ fn by_number(
             None => parse_double_weight(text),
             Some(pattern) => {
                 pattern.prefetch(cx, texts, i);
-                pattern.look_up(cx, text, |value, _| value.map_or(Some(0.0), parse_double_weight))
+                pattern.look_up(cx, options, text, |value, _| value.map_or(Some(0.0), parse_double_weight))
             }
         };
         weights.push((ordered_bits(weight.ok_or(NOT_NUMBERS)?), i));
@@ -334,7 +338,7 @@ fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<
     let (mut weights, mut keyed) = (Texts::default(), Vec::with_capacity(texts.len()));
     for i in all {
         pattern.prefetch(cx, texts, i);
-        pattern.look_up(cx, texts.get(i), |value, _| {
+        pattern.look_up(cx, options, texts.get(i), |value, _| {
             weights.push(value.unwrap_or_default());
             keyed.push((value.map(prefix), i));
         });
@@ -402,7 +406,7 @@ fn reply<'t>(cx: &mut Cx<'_>, sorted: impl ExactSizeIterator<Item = &'t [u8]>, o
             cx.reply.bulk(element);
         }
         for pattern in &options.get {
-            pattern.look_up(cx, element, |value, cx| cx.reply.bulk_or_null(value));
+            pattern.look_up(cx, options, element, |value, cx| cx.reply.bulk_or_null(value));
         }
     }
 }
@@ -419,7 +423,7 @@ fn store<'t>(
             found.push(element);
         }
         for pattern in &options.get {
-            pattern.look_up(cx, element, |value, _| found.push(value.unwrap_or_default()));
+            pattern.look_up(cx, options, element, |value, _| found.push(value.unwrap_or_default()));
         }
     }
     let list = ListValue::from_elements((0..found.len()).map(|i| found.get(i)), &cx.settings.limits);

@@ -94,6 +94,25 @@ fn commands_hide_expired_fields_and_remove_only_those_that_they_write() {
 }
 
 #[test]
+fn sort_stores_the_same_on_a_replica_and_in_the_aof_if_fields_have_expired() {
+    let (master, replica) = (start(&["appendonly yes"]), start(&[]));
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(&master);
+    master.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    expect(&master, &[("HSET h stays 1", "1"), ("HSET g f1 2 f2 2", "2"), ("RPUSH list g h", "2")]);
+    add_expired_fields(&mut master.client(), "h", 100);
+    expect(
+        &master,
+        &[("SORT list BY *->f1 STORE by", "2"), ("SORT list BY nosort GET *->f2 STORE got", "2")],
+    );
+    let stored = [("LRANGE by 0 -1", "h g"), ("LRANGE got 0 -1", "2")];
+    expect(&master, &stored);
+    wait_for_same_data(&master, &replica);
+    master.ok(&["DEBUG", "LOADAOF"]);
+    expect(&master, &stored);
+}
+
+#[test]
 fn the_cycle_removes_as_many_fields_as_have_expired() {
     // A fixed number of fields for each tick would not be enough.
     let node = start(&["hz 2", "server-identity valkey"]);

@@ -45,9 +45,7 @@ impl Keys<'_> {
         key: &'k [u8],
         names: impl IntoIterator<Item = &'n [u8]>,
     ) -> Result<Option<HashMut<'k>>, ReplyError> {
-        if self.slot(key).has_timed() {
-            self.remove_if_expired(key, &mut names.into_iter());
-        }
+        self.expire_fields(key, names);
         self.get_mut(key).map(|entry| entry.into_hash_mut(key).ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
@@ -58,10 +56,17 @@ impl Keys<'_> {
         key: &'k [u8],
         names: impl IntoIterator<Item = &'n [u8]>,
     ) -> Result<HashMut<'k>, ReplyError> {
+        self.expire_fields(key, names);
+        self.entry_or_new::<HashValue>(key).into_hash_mut(key).ok_or(ReplyError::WRONG_TYPE)
+    }
+
+    /// Removes those of the fields that have expired. A write must do this for all fields that its result depends on,
+    /// because replicas and the AOF repeat it without regard to expiries.
+    #[inline]
+    pub fn expire_fields<'n>(&mut self, key: &[u8], names: impl IntoIterator<Item = &'n [u8]>) {
         if self.slot(key).has_timed() {
             self.remove_if_expired(key, &mut names.into_iter());
         }
-        self.entry_or_new::<HashValue>(key).into_hash_mut(key).ok_or(ReplyError::WRONG_TYPE)
     }
 
     /// Must be called when a command has given a field an expiry.
@@ -69,7 +74,7 @@ impl Keys<'_> {
         self.note_own_expiry(self.db, key);
     }
 
-    /// Removes those of the fields that have expired. A writable replica does this too, for the writes of its own clients.
+    /// Does the work of [`Keys::expire_fields`]. A writable replica does this too, for the writes of its own clients.
     fn remove_if_expired(&mut self, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
         let now_ms = self.hides_before_ms();
         if !self.slot(key).get(key).is_some_and(|entry| has_overdue_fields(entry, now_ms))
