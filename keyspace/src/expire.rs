@@ -173,20 +173,24 @@ impl FieldCycle {
     }
 
     /// Calls `on_overdue` for the hash with the earliest expired field, which must remove and log at least this one. The slot
-    /// is locked then.
+    /// is locked then. While it returns true, the other such hashes of the slot follow under the same lock.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
         now_ms: i64,
-        on_overdue: impl FnOnce(&mut SlotGuard<'_>, &[u8]),
+        mut on_overdue: impl FnMut(&mut SlotGuard<'_>, &[u8]) -> bool,
     ) {
         let Some(Reverse((_, db, slot))) = self.due.pop() else { return };
         let Some(mut guard) = keyspace.db(db).and_then(|db| db.try_lock_for(slot, PATIENCE)) else { return };
         let overdue_ms =
             |guard: &SlotGuard<'_>| guard.first_field_expiry_ms().filter(|&first_ms| first_ms < now_ms);
-        let Some(entry) = overdue_ms(&guard).and_then(|_| guard.first_timed()) else { return };
-        let key: Box<[u8]> = entry.key().into();
-        on_overdue(&mut guard, &key);
+        while overdue_ms(&guard).is_some() {
+            let Some(entry) = guard.first_timed() else { return };
+            let key: Box<[u8]> = entry.key().into();
+            if !on_overdue(&mut guard, &key) {
+                break;
+            }
+        }
         self.due.extend(overdue_ms(&guard).map(|first_ms| Reverse((first_ms, db, slot))));
         guard.unlock_fairly();
     }

@@ -92,6 +92,7 @@ fn expire_fields(keyspace: &Keyspace, now_ms: i64) -> Vec<i64> {
             removed.extend(hash.first_expiry_ms());
             let overdue = hash.overdue(now_ms, 1);
             assert!(hash.remove(&overdue[0]));
+            false
         });
     }
     removed

@@ -57,8 +57,10 @@ impl SlotData {
     /// Returns the hash with the field that expires first.
     pub fn first_timed(&self) -> Option<&Entry> {
         let first = self.extras.as_ref()?.timed.first()?;
-        let is_first =
-            |entry: &&Entry| first_field_expiry_ms(entry).is_some_and(|ms| first.is_of(ms, entry.key()));
+        // The key comes first, because the values of the other entries are rarely in the CPU's cache.
+        let is_first = |entry: &&Entry| {
+            first.is_of(first.at_ms(), entry.key()) && first_field_expiry_ms(entry) == Some(first.at_ms())
+        };
         self.table.bucket_items(first.bucket_hash()).find(is_first)
     }
 

@@ -1,10 +1,13 @@
 //! The active expire cycles, which remove expired keys, hash fields and records of IDMP that no command reads.
 //!
 //! No cycle has a fixed amount of work: it runs short steps for as long as it finds a backlog and its [`Budget`] lasts.
+//! If the backlog outlasts the budget, the caller gives the cycles another turn.
 
 use super::Dataset;
+use super::budget::Budget;
 use super::effects::Effects;
 use super::lazyfree::drop_entry;
+use super::own_expiry::NotedKey;
 use super::removed::RemovalReason;
 use crate::os::clock;
 use crate::stats::expiry::Sample;
@@ -12,55 +15,95 @@ use crate::stats::latency::Event;
 use crate::threads::ordered::Locked;
 use keyspace::expire::{ExpireCycle, FieldCycle, Step, StreamCycle};
 use keyspace::{Db, Entry, SlotGuard};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-/// Keys checked under one lock.
+/// The number of keys that a step checks.
 pub(super) const STEP: usize = 20;
 /// A cycle checks this many keys with an expiry before it judges whether more steps are useful.
 const SAMPLE_KEYS: usize = 10 * STEP;
 /// Likewise, the number of steps at random places.
 const SAMPLE_PROBES: usize = 5;
 
-/// The time that a job may take in one tick.
-#[derive(Clone, Copy)]
-pub struct Budget {
-    started: Instant,
-    length: Duration,
+/// A step removes at most this many fields of a hash, and takes no further hash when it has removed as many.
+const STEP_FIELDS: usize = 256;
+
+/// Where the cycles continue in their next turn.
+pub struct Cycles {
+    keys: ExpireCycle,
+    /// The databases that had a backlog of expired keys at the end of their last visit.
+    behind: BTreeSet<usize>,
+    own: Option<NotedKey>,
 }
 
-impl Budget {
-    pub fn starting_now(length: Duration) -> Budget {
-        Budget { started: clock::monotonic(), length }
+impl Cycles {
+    pub fn new(seed: u64) -> Cycles {
+        Cycles { keys: ExpireCycle::new(seed), behind: BTreeSet::new(), own: None }
     }
+}
 
-    pub fn is_used_up(&self) -> bool {
-        self.started.elapsed() > self.length
-    }
+/// The result of a turn.
+#[derive(Default)]
+pub struct Turn {
+    pub expired_keys: u64,
+    /// The time was too short for the backlog.
+    pub is_behind: bool,
+}
+
+/// Why a run of steps has ended.
+#[derive(PartialEq)]
+pub(super) enum End {
+    /// At most a tenth of the checked keys had expired. Other keys were not checked.
+    FewExpired,
+    /// More had expired, but the budget is used up.
+    Behind,
+    /// Further steps are useless or forbidden.
+    Done,
 }
 
 /// Runs steps until one ends a round, or until at most a tenth of the checked keys had expired. The share counts as soon as
-/// `is_enough` accepts the numbers of steps and checked keys. Returns true in the second case: other keys were not checked.
+/// `is_enough` accepts the numbers of steps and checked keys, or the budget is used up.
 fn run_while_useful(
-    budget: Budget,
+    budget: &Budget,
     is_enough: impl Fn(usize, usize) -> bool,
     mut step: impl FnMut() -> Option<Step>,
-) -> bool {
+) -> End {
     let (mut steps, mut met, mut expired) = (0, 0, 0);
     while let Some(step) = step() {
         (steps, met, expired) = (steps + 1, met + step.met, expired + step.expired);
-        if step.is_new_lap && met > 0 || budget.is_used_up() {
-            return false;
+        let are_few = expired * 10 <= met;
+        if !budget.allows_step() {
+            return if are_few { End::Done } else { End::Behind };
         }
-        if is_enough(steps, met) && expired * 10 <= met {
-            return true;
+        if step.is_new_lap && met > 0 {
+            return End::Done;
+        }
+        if is_enough(steps, met) && are_few {
+            return End::FewExpired;
         }
     }
-    false
+    End::Done
 }
 
 /// Like [`run_while_useful`], for steps that visit all keys in turn.
-pub(super) fn continue_round(budget: Budget, step: impl FnMut() -> Option<Step>) -> bool {
+pub(super) fn continue_round(budget: &Budget, step: impl FnMut() -> Option<Step>) -> End {
     run_while_useful(budget, |_, met| met >= SAMPLE_KEYS, step)
+}
+
+/// Joins visits of slots with few keys to one step, because each step has a fixed cost.
+fn join_visits(mut visit: impl FnMut() -> Option<Step>) -> Option<Step> {
+    let mut step = visit()?;
+    for _ in 1..STEP {
+        if step.met >= STEP || step.is_new_lap {
+            break;
+        }
+        let Some(next) = visit() else { break };
+        step.met += next.met;
+        step.expired += next.expired;
+        step.ttl_sum_ms += next.ttl_sum_ms;
+        step.is_new_lap = next.is_new_lap;
+    }
+    Some(step)
 }
 
 impl Dataset {
@@ -89,40 +132,63 @@ impl Dataset {
         step(self.batch_clocks.earliest(&self.gate, now_ms), effects)
     }
 
-    /// Runs the expire cycle in each database. Returns the number of removed keys.
-    pub fn expire(&self, cycle: &mut ExpireCycle, now_ms: i64, budget: Budget) -> u64 {
+    /// Runs the cycles for keys, for fields and for the own expiries of a writable replica, each for up to `length`.
+    pub fn expire(&self, cycles: &mut Cycles, length: Duration) -> Turn {
+        let keys = self.expire_keys(cycles, clock::now_ms(), &Budget::starting_now(length));
+        let are_fields_behind = self.expire_fields(clock::now_ms(), length);
+        let own = self.expire_own(&mut cycles.own, clock::now_ms(), &Budget::starting_now(length));
+        Turn {
+            expired_keys: keys.expired_keys + own.expired_keys,
+            is_behind: keys.is_behind || are_fields_behind || own.is_behind,
+        }
+    }
+
+    /// Runs the cycle for keys in each database.
+    fn expire_keys(&self, cycles: &mut Cycles, now_ms: i64, budget: &Budget) -> Turn {
         if !self.may_expire(&self.gate.enter_background()) {
-            return 0;
+            return Turn::default();
         }
         let mut sample = Sample::default();
-        for db in cycle.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
-            self.expire_in(db, cycle, now_ms, budget, &mut sample);
+        for db in cycles.keys.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
+            match self.expire_in(db, &mut cycles.keys, now_ms, budget, &mut sample) {
+                End::Behind => cycles.behind.insert(db.index()),
+                End::FewExpired | End::Done => cycles.behind.remove(&db.index()),
+            };
         }
-        let took = budget.started.elapsed();
+        let took = budget.used();
         let has_expiries = |db| self.keyspace.db(db).is_some_and(|db| db.expires() > 0);
         self.stats.expiry.note(&sample, took, budget.length, has_expiries);
         let threshold_ms = self.config.settings().latency_monitor_threshold_ms;
         self.stats.latency.note(threshold_ms, Event::ExpireCycle, took.as_micros() as u64);
-        sample.expired() as u64
+        cycles.behind.retain(|&db| has_expiries(db));
+        Turn { expired_keys: sample.expired() as u64, is_behind: !cycles.behind.is_empty() }
     }
 
-    fn expire_in(&self, db: &Db, cycle: &mut ExpireCycle, now_ms: i64, budget: Budget, sample: &mut Sample) {
+    fn expire_in(
+        &self,
+        db: &Db,
+        cycle: &mut ExpireCycle,
+        now_ms: i64,
+        budget: &Budget,
+        sample: &mut Sample,
+    ) -> End {
         let mut effects = Effects::default();
         let mut step = |is_probe: bool| {
             let step = self.expiry_step(now_ms, &mut effects, |now_ms, effects| {
-                let remove =
+                let mut remove =
                     |slot: &mut SlotGuard<'_>, key: &[u8]| self.remove_expired_key(slot, key, effects);
                 if is_probe {
                     cycle.probe(db, now_ms, STEP, remove)
                 } else {
-                    cycle.step(db, now_ms, STEP, remove)
+                    join_visits(|| cycle.step(db, now_ms, STEP, &mut remove))
                 }
             });
             step.inspect(|step| sample.add(step))
         };
-        if continue_round(budget, || step(false)) {
+        match continue_round(budget, || step(false)) {
             // The round is among keys that stay, but with hash tags, other slots can be full of expired ones.
-            run_while_useful(budget, |steps, _| steps >= SAMPLE_PROBES, || step(true));
+            End::FewExpired => run_while_useful(budget, |steps, _| steps >= SAMPLE_PROBES, || step(true)),
+            end => end,
         }
     }
 
@@ -136,53 +202,70 @@ impl Dataset {
         self.publish_effects(slot, effects);
     }
 
-    /// Removes expired hash fields, beginning with the hash that has the earliest expiry.
-    pub fn expire_fields(&self, now_ms: i64, budget: Budget) {
+    /// Removes expired hash fields, beginning with the hash that has the earliest expiry. Returns true if `length` was too
+    /// short.
+    fn expire_fields(&self, now_ms: i64, length: Duration) -> bool {
         let (mut cycle, mut effects) = (FieldCycle::begin(&self.keyspace, now_ms), Effects::default());
-        while !cycle.is_done() && !budget.is_used_up() {
+        let budget = Budget::starting_now(length);
+        while !cycle.is_done() {
+            if !budget.allows_step() {
+                return true;
+            }
             let step = self.expiry_step(now_ms, &mut effects, |now_ms, effects| {
-                cycle.step(&self.keyspace, now_ms, |slot, key| {
-                    self.expire_some_fields(slot, key, now_ms, effects)
-                });
+                let (mut hashes, mut fields, mut has_room) = (0, 0, true);
+                for _ in 0..STEP {
+                    cycle.step(&self.keyspace, now_ms, |slot, key| {
+                        hashes += 1;
+                        fields += self.expire_some_fields(slot, key, now_ms, effects);
+                        has_room = hashes < STEP && fields < STEP_FIELDS;
+                        has_room
+                    });
+                    if !has_room {
+                        break;
+                    }
+                }
                 Some(())
             });
             if step.is_none() {
-                return;
+                break;
             }
         }
+        false
     }
 
-    /// Removes as many expired fields of a hash as fit one step, and tells everybody.
+    /// Removes as many expired fields of a hash as fit one step, and tells everybody. Returns their number.
     pub(super) fn expire_some_fields(
         &self,
         slot: &mut SlotGuard<'_>,
         key: &[u8],
         now_ms: i64,
         effects: &mut Effects,
-    ) {
-        /// The maximum number of fields removed under one lock.
-        const FIELDS: usize = 256;
-        let Some(hash) = slot.get(key).and_then(Entry::timed_hash) else { return };
-        let is_gone = hash.len() > FIELDS && hash.live(now_ms).is_empty();
+    ) -> usize {
+        let Some(hash) = slot.get(key).and_then(Entry::timed_hash) else { return 0 };
+        let mut count = hash.len();
+        let is_gone = count > STEP_FIELDS && hash.live(now_ms).is_empty();
         // An event that names all fields would not fit one step.
         if is_gone && !self.config.settings().notify.names_fields() {
             self.remove_expired_hash(slot, key, effects);
         } else {
-            let overdue = hash.overdue(now_ms, FIELDS);
+            let overdue = hash.overdue(now_ms, STEP_FIELDS);
+            count = overdue.len();
             self.remove_expired_fields(slot, key, overdue, effects);
         }
         self.publish_effects(slot, effects);
+        count
     }
 
     /// Removes expired records of IDMP from streams. Returns whether all streams were visited. Replicas do this too, and
     /// nothing is logged.
-    pub fn expire_idmp_records(&self, cycle: &mut StreamCycle, now_ms: i64, budget: Budget) -> bool {
+    pub fn expire_idmp_records(&self, cycle: &mut StreamCycle, now_ms: i64, length: Duration) -> bool {
         /// The number of records removed under one lock.
         const RECORDS: usize = 1000;
         if !self.keyspace.dbs().iter().any(|db| db.has_extended_streams()) {
             return true;
         }
-        while !budget.is_used_up() {
+        let budget = Budget::starting_now(length);
+        while budget.allows_step() {
             let _no_exclusive = self.gate.enter_background();
             if self.loading.is_alone() {
                 return false;

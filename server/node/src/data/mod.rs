@@ -1,6 +1,7 @@
 //! The dataset, and everything that is notified of its changes: the write log, clients that watch, cache or
 //! wait for keys, and subscribers of keyspace notifications.
 
+mod budget;
 pub mod busy;
 pub mod defrag;
 pub mod effects;

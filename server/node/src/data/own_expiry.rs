@@ -5,8 +5,9 @@
 //! itself.
 
 use super::Dataset;
+use super::budget::Budget;
 use super::effects::Effects;
-use super::expire::{Budget, STEP, continue_round};
+use super::expire::{End, STEP, Turn, continue_round};
 use keyspace::expire::Step;
 use parking_lot::Mutex;
 use protocol::Slot;
@@ -52,10 +53,10 @@ impl OwnExpiries {
 impl Dataset {
     /// Checks the keys after `last` while many of them have expired, and moves `last` forward. Returns how many keys it removed.
     /// Nothing is logged, as for all writes of a replica's own clients.
-    pub fn expire_own(&self, last: &mut Option<NotedKey>, now_ms: i64, budget: Budget) -> u64 {
+    pub(super) fn expire_own(&self, last: &mut Option<NotedKey>, now_ms: i64, budget: &Budget) -> Turn {
         let mut effects = Effects::default();
         effects.begin(false);
-        continue_round(budget, || {
+        let end = continue_round(budget, || {
             let noted = self.own_expiries.next(last.as_ref());
             *last = noted.last().filter(|_| noted.len() == STEP).cloned();
             noted.first()?;
@@ -68,11 +69,11 @@ impl Dataset {
                 noted.iter().filter(|noted| self.expire_if_due(noted, now_ms, budget, &mut effects)).count();
             Some(Step { met: noted.len(), expired, is_new_lap: last.is_none(), ..Step::default() })
         });
-        effects.expired
+        Turn { expired_keys: effects.expired, is_behind: end == End::Behind }
     }
 
     /// Returns whether anything was removed, including the note of a key in which nothing expires.
-    fn expire_if_due(&self, noted: &NotedKey, now_ms: i64, budget: Budget, effects: &mut Effects) -> bool {
+    fn expire_if_due(&self, noted: &NotedKey, now_ms: i64, budget: &Budget, effects: &mut Effects) -> bool {
         let (db, key) = (noted.0, &*noted.1);
         let Some(database) = self.keyspace.db(db) else { return false };
         let mut has_removed = false;

@@ -1,25 +1,31 @@
 //! The periodic work of the server: expiry, statistics, save points.
 
 use crate::net::IoPool;
-use keyspace::expire::{ExpireCycle, StreamCycle};
+use keyspace::expire::StreamCycle;
 use node::client::Mail;
-use node::data::expire::Budget;
+use node::data::expire::Cycles;
 use node::os::clock;
 use node::server::Server;
+use node::stats::ThreadStats;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// The time for each expire cycle in a turn between two ticks. After a turn, replicas and tracking clients get the news.
+const TURN: Duration = Duration::from_millis(5);
+
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
-    let mut expiry = ExpireCycle::new(node::os::random::seed());
+    let mut expiry = Cycles::new(node::os::random::seed());
     let (mut idmp_expiry, mut idmp_second) = (StreamCycle::default(), 0);
     let stats = server.stats.thread();
-    let (mut own_expiry, mut second) = (None, 0);
+    let (mut is_behind, mut second) = (false, 0);
     loop {
         let settings = server.settings();
         let period = Duration::from_millis(1000 / settings.hz);
-        std::thread::sleep(period);
+        wait_for_tick(period, std::mem::take(&mut is_behind), || {
+            catch_up(server, &mut expiry, TURN.min(period / 4), &stats)
+        });
         if server.config.switches.cron_paused.load(Ordering::Relaxed) {
             continue;
         }
@@ -41,7 +47,6 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             server.replication.cron(second as u64);
             server.disk.cron(&settings, now_ms);
         }
-        let budget = || Budget::starting_now(period / 4);
         let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
         if server.data.tracking().is_untidy(settings.tracking_table_max_keys) {
             let _no_exclusive = server.gate.enter_background();
@@ -49,18 +54,12 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             let mut given_up = server.data.tracking().tidy(server.data.keyspace(), max_keys, period / 10);
             server.data.send_invalidations(&mut given_up);
         }
-        if server.active_expire.load(Ordering::Relaxed) {
-            stats.expired.add(server.data.expire(&mut expiry, now_ms, budget()));
-            server.data.expire_fields(now_ms, budget());
-            stats.expired.add(server.data.expire_own(&mut own_expiry, now_ms, budget()));
-        }
-        if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, now_ms, budget()) {
+        is_behind = expire(server, &mut expiry, period / 4, &stats);
+        if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, now_ms, period / 4) {
             idmp_second = second;
         }
         server.data.retry_waiters(now_ms);
-        if !server.data.is_replica()
-            && (own_expiry.take().is_some() || server.data.own_expiries().count() > 0)
-        {
+        if !server.data.is_replica() && server.data.own_expiries().count() > 0 {
             server.data.own_expiries().forget();
         }
         // Sends what this thread has written, and disconnects replicas that lag too much.
@@ -68,5 +67,57 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         let took = began.elapsed();
         stats.cron_nanos.add(took.as_nanos() as u64);
         stats.cycles.end(&stats, took);
+    }
+}
+
+/// Lets a period pass. While expiry is behind, the time goes to `catch_up`, which returns whether it still is: the cycles
+/// do not stop the writers, so a fixed share of the time would not keep up with them.
+fn wait_for_tick(period: Duration, mut is_behind: bool, mut catch_up: impl FnMut() -> bool) {
+    let began = clock::monotonic();
+    while is_behind && began.elapsed() < period {
+        is_behind = catch_up();
+    }
+    std::thread::sleep(period.saturating_sub(began.elapsed()));
+}
+
+/// Gives the expire cycles a turn between two ticks. Returns whether they are still behind.
+fn catch_up(server: &Server, cycles: &mut Cycles, length: Duration, stats: &ThreadStats) -> bool {
+    if server.config.switches.cron_paused.load(Ordering::Relaxed) {
+        return false;
+    }
+    let began = clock::monotonic();
+    let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
+    let is_behind = expire(server, cycles, length, stats);
+    server.replication.feed(server.data.log(), &server.settings(), clock::now_ms(), stats);
+    stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
+    is_behind
+}
+
+/// Gives the expire cycles a turn. Returns whether they are behind.
+fn expire(server: &Server, cycles: &mut Cycles, length: Duration, stats: &ThreadStats) -> bool {
+    if !server.active_expire.load(Ordering::Relaxed) {
+        return false;
+    }
+    let turn = server.data.expire(cycles, length);
+    stats.expired.add(turn.expired_keys);
+    turn.is_behind
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_between_ticks_goes_to_expiry_only_while_it_is_behind() {
+        let turns = |is_behind, needed: u64| {
+            let mut turns = 0;
+            wait_for_tick(Duration::from_millis(200), is_behind, || {
+                turns += 1;
+                turns < needed
+            });
+            turns
+        };
+        assert_eq!([turns(false, 3), turns(true, 3)], [0, 3]);
+        assert!(turns(true, u64::MAX) > 3, "the tick comes although the backlog stays");
     }
 }

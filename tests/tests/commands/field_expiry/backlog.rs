@@ -113,6 +113,23 @@ fn sort_stores_the_same_on_a_replica_and_in_the_aof_if_fields_have_expired() {
 }
 
 #[test]
+fn a_backlog_that_outlasts_a_tick_is_removed_here_and_on_the_replica() {
+    // A cycle has half a millisecond in a tick.
+    let (master, replica) = (start(&["hz 500"]), start(&[]));
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(&master);
+    let writes =
+        "redis.call('SET', n, 1, 'PX', 5) redis.call('HSETEX', 'h' .. n, 'PX', 5, 'FIELDS', 1, 'f', 1)";
+    repeat(&mut master.client(), 10_000, writes);
+    wait_until("all is removed", SOON, || {
+        [master.info("expired_keys"), master.info("expired_subkeys")] == ["10000", "10000"]
+    });
+    assert!(master.info_number("expired_time_cap_reached_count") > 0);
+    wait_for_same_data(&master, &replica);
+    expect(&replica, &[("DBSIZE", "0")]);
+}
+
+#[test]
 fn the_cycle_removes_as_many_fields_as_have_expired() {
     // A fixed number of fields for each tick would not be enough.
     let node = start(&["hz 2", "server-identity valkey"]);

@@ -1,0 +1,42 @@
+//! The time that an expire cycle may take in one turn.
+
+use crate::os::clock;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+/// A cycle rests after this time. Otherwise, an IO thread on the same core would wait until the scheduler interrupts it.
+const WORK: Duration = Duration::from_micros(500);
+const REST: Duration = Duration::from_micros(20);
+
+pub(super) struct Budget {
+    started: Instant,
+    pub(super) length: Duration,
+    /// The time from the start to the next rest.
+    next_rest: Cell<Duration>,
+}
+
+impl Budget {
+    pub(super) fn starting_now(length: Duration) -> Budget {
+        Budget { started: clock::monotonic(), length, next_rest: Cell::new(WORK) }
+    }
+
+    pub(super) fn used(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(super) fn is_used_up(&self) -> bool {
+        self.used() > self.length
+    }
+
+    /// Returns whether there is time for another step. Rests first if that is due.
+    ///
+    /// Requires: no lock is held.
+    pub(super) fn allows_step(&self) -> bool {
+        let used = self.used();
+        if used > self.next_rest.get() {
+            std::thread::sleep(REST);
+            self.next_rest.set(self.used() + WORK);
+        }
+        used <= self.length
+    }
+}
