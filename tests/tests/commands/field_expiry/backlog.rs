@@ -94,6 +94,42 @@ fn commands_hide_expired_fields_and_remove_only_those_that_they_write() {
 }
 
 #[test]
+fn sort_stores_the_same_on_a_replica_and_in_the_aof_if_fields_have_expired() {
+    let (master, replica) = (start(&["appendonly yes"]), start(&[]));
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(&master);
+    master.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    expect(&master, &[("HSET h stays 1", "1"), ("HSET g f1 2 f2 2", "2"), ("RPUSH list g h", "2")]);
+    add_expired_fields(&mut master.client(), "h", 100);
+    expect(
+        &master,
+        &[("SORT list BY *->f1 STORE by", "2"), ("SORT list BY nosort GET *->f2 STORE got", "2")],
+    );
+    let stored = [("LRANGE by 0 -1", "h g"), ("LRANGE got 0 -1", "2")];
+    expect(&master, &stored);
+    wait_for_same_data(&master, &replica);
+    master.ok(&["DEBUG", "LOADAOF"]);
+    expect(&master, &stored);
+}
+
+#[test]
+fn a_backlog_that_outlasts_a_tick_is_removed_here_and_on_the_replica() {
+    // A cycle has half a millisecond in a tick.
+    let (master, replica) = (start(&["hz 500"]), start(&[]));
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(&master);
+    let writes =
+        "redis.call('SET', n, 1, 'PX', 5) redis.call('HSETEX', 'h' .. n, 'PX', 5, 'FIELDS', 1, 'f', 1)";
+    repeat(&mut master.client(), 10_000, writes);
+    wait_until("all is removed", SOON, || {
+        [master.info("expired_keys"), master.info("expired_subkeys")] == ["10000", "10000"]
+    });
+    assert!(master.info_number("expired_time_cap_reached_count") > 0);
+    wait_for_same_data(&master, &replica);
+    expect(&replica, &[("DBSIZE", "0")]);
+}
+
+#[test]
 fn the_cycle_removes_as_many_fields_as_have_expired() {
     // A fixed number of fields for each tick would not be enough.
     let node = start(&["hz 2", "server-identity valkey"]);
