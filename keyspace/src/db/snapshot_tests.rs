@@ -166,13 +166,13 @@ fn flush_and_swap_while_a_snapshot_runs() {
         if steps < 2_000 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }));
     keyspace.swap(0, 1);
-    keyspace.db(1).unwrap().take_all();
+    keyspace.db(0).unwrap().take_all();
     assert!(keyspace.walk_snapshot(id, || ControlFlow::Continue(())));
     assert!(collector.held.lock().len() < expected.len(), "FLUSHDB leaves large slots to the snapshot");
     collector.save_flushed_slots();
     assert!(*collector.held.lock() == expected);
     assert_eq!(collector.bookkeeping_bytes.load(Relaxed), 0);
-    assert_eq!(keyspace.db(1).unwrap().len(), 0);
+    assert_eq!(keyspace.db(0).unwrap().len(), 0);
 }
 
 #[test]

@@ -281,7 +281,7 @@ mod queues {
         let mut queue = Queue::default();
         push(&mut queue, &[b"set", b"k", b"v"]);
         queue.clear();
-        assert!(queue.is_empty() && queue.memory_bytes() > 0);
+        assert!(queue.is_empty() && queue.memory_bytes() == 0);
         push(&mut queue, &[b"get", b"other"]);
         assert_eq!(commands(&queue), [[b"get".to_vec(), b"other".to_vec()]]);
     }
