@@ -79,7 +79,13 @@ fn the_writes_that_a_replica_has_not_read_do_not_count_for_eviction() {
             counted_bytes() - before < 1 << 20
         });
     }
-    assert!(master.info_number("mem_not_counted_for_evict") > 30 << 20);
+    // The buffers of the sockets can take tens of megabytes first.
+    let value = "v".repeat(1 << 20);
+    wait_until("the log is long", SOON, || {
+        client.ok(&["SET", "key", &value]);
+        master.info_number("mem_not_counted_for_evict") > 30 << 20
+    });
+    assert!(counted_bytes() - before < 4 << 20);
 }
 
 #[test]

@@ -166,14 +166,15 @@ fn at_its_limit_a_snapshot_makes_writes_wait_and_is_completed() {
 #[test]
 fn a_snapshot_that_stands_still_at_its_limit_is_given_up() {
     let server = start("noeviction");
-    server.ok(&["DEBUG", "POPULATE", "4000", "key", "10000"]);
+    // More than the buffers of the sockets can take.
+    server.ok(&["DEBUG", "POPULATE", "8000", "key", "10000"]);
     server.ok(&["CONFIG", "SET", "snapshot-buffer-limit", "2mb"]);
     wait_for(&server, "snapshot_buffer_limit", &(2 * MB).to_string());
     let mut replica = server.client();
     replica.ok(&["REPLCONF", "capa", "eof"]);
     assert!(replica.psync("?", "-1").starts_with("FULLRESYNC"));
     let mut client = server.client();
-    (0..4000).for_each(|key| client.ok(&["SET", &format!("key:{key}"), "other"]));
+    (0..8000).for_each(|key| client.ok(&["SET", &format!("key:{key}"), "other"]));
     wait_for(&server, "connected_slaves", "0");
     wait_for(&server, "mem_snapshot_buffer", "0");
     assert!(server.log().contains("Giving up the snapshot"), "{}", server.log());

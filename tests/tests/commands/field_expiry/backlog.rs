@@ -165,5 +165,7 @@ fn a_writable_replica_expires_its_own_fields_and_keys() {
     repeat(&mut replica.client(), 10_000, "redis.call('SET', n, 1, 'PX', 5)");
     replica.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "1"]);
     wait_until("the replica has removed them", SOON, || replica.info("slave_expires_tracked_keys") == "0");
-    assert_eq!([replica.info("expired_keys"), replica.info("expired_subkeys")], ["10000", "1000"]);
+    wait_until("it has counted them", SOON, || {
+        [replica.info("expired_keys"), replica.info("expired_subkeys")] == ["10000", "1000"]
+    });
 }
