@@ -132,9 +132,9 @@ impl Keyspace {
         }
     }
 
-    /// Returns the memory of the blocks that commands have copied from such a string. `None` if the slot is locked.
+    /// Returns the memory of the blocks that commands have copied from such a string. `None` if the slot stays locked.
     pub fn copied_string_bytes(&self, db: usize, slot: Slot, key: &[u8]) -> Option<usize> {
-        let guard = self.db(db)?.try_lock(slot)?;
+        let guard = self.db(db)?.try_lock_for(slot, Duration::from_micros(200))?;
         Some(match guard.get(key).and_then(Entry::object_arc).map(Deref::deref) {
             Some(Object::Patched(string)) => string.copied_bytes(),
             _ => 0,

@@ -67,7 +67,7 @@ impl PatchedString {
     /// Returns the memory of the changed blocks, without those that have made the string longer.
     pub(crate) fn copied_bytes(&self) -> usize {
         /// With the reference count, and the place in the map.
-        const BLOCK_MEMORY_BYTES: usize = BLOCK + 32;
+        const BLOCK_MEMORY_BYTES: usize = BLOCK + 48;
         let added = self.len.div_ceil(BLOCK) - self.base_bytes().len().div_ceil(BLOCK);
         self.changed.len().saturating_sub(added) * BLOCK_MEMORY_BYTES
     }

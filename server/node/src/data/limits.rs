@@ -22,9 +22,12 @@ impl MemoryLimits {
         self.ceiling_bytes.store(plan.ceiling_bytes.unwrap_or(0), Relaxed);
         self.snapshot_bytes.store(plan.snapshot_limit_bytes.unwrap_or(0), Relaxed);
         self.link_bytes.store(plan.link_limit_bytes.unwrap_or(0), Relaxed);
+        if let Some(exceeds) = plan.exceeds_maxmemory {
+            self.set_exceeds_maxmemory(exceeds);
+        }
     }
 
-    pub fn set_exceeds_maxmemory(&self, exceeds: bool) {
+    pub(super) fn set_exceeds_maxmemory(&self, exceeds: bool) {
         // A store would remove the value from the caches of other cores.
         if self.exceeds_maxmemory.load(Relaxed) != exceeds {
             self.exceeds_maxmemory.store(exceeds, Relaxed);

@@ -106,11 +106,14 @@ impl Snapshots {
         self.running.lock().as_ref().is_some_and(|(_, collector)| collector.is_closed())
     }
 
-    /// Updates the memory that the running snapshot keeps of large values.
-    pub fn measure(&self) {
+    /// Updates the memory that the running snapshot keeps of large values. Returns how much has counted for `maxmemory` when
+    /// this began. A later figure would include the parts that commands have copied meanwhile.
+    pub fn measure(&self) -> u64 {
         let (guessed_bytes, running) = (UNMEASURED.bytes(), self.running.lock().clone());
-        running.inspect(|(_, collector)| collector.measure(self.data.keyspace()));
+        let counted_bytes = crate::os::memory::used_bytes().saturating_sub(self.data.work_bytes());
+        let added_bytes = running.map_or(0, |(_, collector)| collector.measure(self.data.keyspace()));
         UNMEASURED.add(-(guessed_bytes as i64));
+        counted_bytes.saturating_add_signed(-added_bytes)
     }
 
     /// Makes the running snapshot fail, and frees its queue, even if the `snapshot` thread waits for a disk or a replica.

@@ -66,6 +66,8 @@ pub struct Sample {
     pub lag_bytes: u64,
     /// What only the running snapshot needs. `None` if there is none.
     pub snapshot_bytes: Option<u64>,
+    /// What has counted for `maxmemory` when the snapshot was measured. `None` if it was not measured for this sample.
+    pub measured_bytes: Option<u64>,
     /// The snapshot has freed its queue, and ends when its thread has stopped waiting.
     pub is_snapshot_given_up: bool,
     pub pass: PassState,
@@ -137,8 +139,8 @@ pub struct Plan {
     pub ceiling_bytes: Option<u64>,
     /// The log must say that keys are evicted for the ceiling.
     pub warns_of_ceiling: bool,
-    /// The dataset is beyond `maxmemory`, even without what the snapshot keeps of large values.
-    pub exceeds_maxmemory: bool,
+    /// The dataset is beyond `maxmemory`, even without what the snapshot keeps of large values. `None` if this is not known.
+    pub exceeds_maxmemory: Option<bool>,
     /// Keys must be evicted, even if no command arrives.
     pub evicts_while_idle: bool,
     /// Writes wait while the snapshot keeps more.
@@ -247,9 +249,11 @@ impl Policy {
             may_evict && (pressure > Pressure::Low || !(1..=bytes).contains(&settings.maxmemory_bytes))
         });
         let exceeds_ceiling = plan.ceiling_bytes.is_some_and(|bytes| bytes <= counted_bytes);
-        plan.exceeds_maxmemory = (1..counted_bytes).contains(&settings.maxmemory_bytes);
+        plan.exceeds_maxmemory = sample
+            .measured_bytes
+            .map(|bytes| (1..bytes.min(counted_bytes)).contains(&settings.maxmemory_bytes));
         // Commands may have taken the excess for the snapshot's.
-        let is_overdue = plan.exceeds_maxmemory && may_evict && sample.snapshot_bytes.is_some();
+        let is_overdue = plan.exceeds_maxmemory == Some(true) && may_evict && sample.snapshot_bytes.is_some();
         plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished || is_overdue;
         if exceeds_ceiling
             && self.warned_at_ms.is_none_or(|at_ms| sample.now_ms - at_ms > WARNING_INTERVAL_MS)

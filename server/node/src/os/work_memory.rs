@@ -55,6 +55,10 @@ pub struct Charge {
 }
 
 impl Charge {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub fn add(&mut self, bytes: usize) {
         self.set(self.bytes + bytes);
     }

@@ -84,18 +84,15 @@ impl MemoryMonitor<'_> {
             (self.server.data.changes(), self.server.data.loading().get() != Loading::No);
         self.is_written = std::mem::replace(&mut self.changes, changes) != changes || is_loading;
         self.read_limits_if_due();
-        let is_measured = self.measure_snapshot_if_due();
-        let mut sample = self.sample(settings);
+        let measured_bytes = self.measure_snapshot_if_due();
+        let mut sample = Sample { measured_bytes, ..self.sample(settings) };
         let plan = loop {
             match policy.decide(&sample, settings) {
                 Decision::Purge => memory::purge(),
                 Decision::Plan(plan) => break plan,
             }
-            sample = Sample { is_purged: true, ..self.sample(settings) };
+            sample = Sample { is_purged: true, measured_bytes, ..self.sample(settings) };
         };
-        if is_measured {
-            self.server.data.limits().set_exceeds_maxmemory(plan.exceeds_maxmemory);
-        }
         self.carry_out(&plan, settings)
     }
 
@@ -114,6 +111,7 @@ impl MemoryMonitor<'_> {
             bus_bytes: BUS.bytes(),
             lag_bytes,
             snapshot_bytes: disk.snapshots.is_running().then(|| SNAPSHOT.bytes()),
+            measured_bytes: None,
             is_snapshot_given_up: disk.snapshots.is_given_up(),
             pass: self.pass,
             is_written: self.is_written,
@@ -199,15 +197,12 @@ impl MemoryMonitor<'_> {
         rest.max(if progress == Progress::Blocked { BLOCKED_DELAY } else { MIN_REST })
     }
 
-    /// Returns whether the memory of the snapshot is up to date.
-    fn measure_snapshot_if_due(&mut self) -> bool {
-        let began = clock::monotonic();
-        if began < self.measure_at {
-            return false;
-        }
-        self.server.disk.snapshots.measure();
+    /// Returns [`Sample::measured_bytes`].
+    fn measure_snapshot_if_due(&mut self) -> Option<u64> {
+        let began = Some(clock::monotonic()).filter(|&now| now >= self.measure_at)?;
+        let measured_bytes = self.server.disk.snapshots.measure();
         self.measure_at = began + (began.elapsed() * MEASURING_REST_FACTOR).min(IDLE_READING_INTERVAL);
-        true
+        Some(measured_bytes)
     }
 
     /// Reads the control groups again, if they have not been read for a while.

@@ -119,19 +119,18 @@ impl LargeValue {
         shared.set(self.whole_bytes.saturating_sub(unshared_bytes));
     }
 
-    /// Updates the charges. Returns whether enough is shared to measure again.
-    fn measure(&self, keyspace: &Keyspace) -> bool {
+    /// Updates the charges. Returns whether enough is shared to measure again, or `None` if it cannot be measured now.
+    fn measure(&self, keyspace: &Keyspace) -> Option<bool> {
         let unshared_bytes = if self.object.is_unique() {
-            Some(self.object.unshared_bytes())
+            self.object.unshared_bytes()
         } else if PatchedString::applies_to(&self.object) {
-            keyspace.copied_string_bytes(self.db, self.slot, &self.key)
+            keyspace.copied_string_bytes(self.db, self.slot, &self.key)?
         } else {
-            Some(0)
+            0
         };
-        let Some(unshared_bytes) = unshared_bytes else { return true };
         let is_shared = !self.object.is_unique() || unshared_bytes < self.whole_bytes - self.whole_bytes / 32;
         self.charge(if is_shared { unshared_bytes } else { unshared_bytes.max(self.whole_bytes) });
-        is_shared
+        Some(is_shared)
     }
 }
 
@@ -165,16 +164,26 @@ impl Collector {
         self.queue.lock().is_none()
     }
 
-    /// Finds out how much of its flushed slots and large values only the snapshot still needs.
-    pub fn measure(&self, keyspace: &Keyspace) {
+    /// Finds out how much of its flushed slots and large values only the snapshot still needs. Returns what this has added to
+    /// [`SNAPSHOT`], and what a value that it could not measure may add.
+    pub fn measure(&self, keyspace: &Keyspace) -> i64 {
+        let mut added_bytes = 0;
         let unmeasured = std::mem::take(&mut *self.unmeasured.lock());
         for flushed in unmeasured.iter().filter_map(Weak::upgrade) {
             let (slot, charge) = &mut *flushed.lock();
             charge.set(slot.unshared_bytes() + size_of::<Flushed>());
+            added_bytes += charge.bytes() as i64;
         }
         let mut values = std::mem::take(&mut *self.shared.lock());
-        values.retain(|value| value.upgrade().is_some_and(|value| value.measure(keyspace)));
+        values.retain(|value| {
+            let Some(value) = value.upgrade() else { return false };
+            let own_bytes = || value.charges.lock().0.bytes() as i64;
+            let (before_bytes, is_shared) = (own_bytes(), value.measure(keyspace));
+            added_bytes += is_shared.map_or(value.whole_bytes as i64, |_| own_bytes()) - before_bytes;
+            is_shared.unwrap_or(true)
+        });
         self.shared.lock().append(&mut values);
+        added_bytes
     }
 
     /// Writes all keys of the queue to `writer`. Calls `pause` before each entry, and regularly while it encodes a
