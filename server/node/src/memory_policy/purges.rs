@@ -41,7 +41,10 @@ impl Purges {
         if std::mem::replace(&mut self.was_purging, is_purging) || is_purging {
             // The purge may have missed what was freed after it began.
             let (used_before, free_before) = self.before_purge;
-            self.fixed_bytes = resident_bytes.saturating_sub(used_bytes.max(used_before)).min(free_before);
+            let left_bytes = resident_bytes.saturating_sub(used_bytes.max(used_before)).min(free_before);
+            // So may the old blocks of a long string that has grown meanwhile.
+            let has_grown = used_bytes > used_before + MIN_BYTES.max(used_bytes / MIN_FRACTION);
+            self.fixed_bytes = if has_grown { 0 } else { left_bytes };
             self.large_since_ms = None;
             return false;
         }
@@ -78,6 +81,13 @@ mod tests {
             assert!(!is_due(used_mb, resident_mb, false) && is_due(used_mb, resident_mb, false));
             assert_eq!([(); 3].map(|()| is_due(2, 102, false)), [false, false, true]);
         }
+    }
+
+    #[test]
+    fn the_old_blocks_of_a_string_that_grows_during_a_purge_are_returned() {
+        let mut is_due = purges();
+        assert!(!is_due(40, 120, false) && is_due(40, 120, false));
+        assert_eq!([(); 3].map(|()| is_due(80, 160, false)), [false, false, true]);
     }
 
     #[test]
