@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from data import MB
+from data import MB, STRING
+from events import Deletion
 from scenario import Scenario
 from trial import Outcome
 
@@ -81,4 +82,18 @@ class Accepted:
     manual: str
 
 
-ACCEPTED: list[Accepted] = []
+def _has_long_strings(scenario: Scenario) -> bool:
+    return scenario.data.type is STRING and scenario.data.layout.has_few_keys
+
+
+def _recreates_long_strings(scenario: Scenario) -> bool:
+    return _has_long_strings(scenario) and scenario.has(Deletion)
+
+
+LONG_STRINGS = "docs/memory.md#long-strings"
+ACCEPTED = [
+    Accepted("memory at the start", _has_long_strings, LONG_STRINGS),
+    Accepted("peak memory", _has_long_strings, LONG_STRINGS),
+    Accepted("additional memory", _recreates_long_strings, LONG_STRINGS),
+    Accepted("CPU time", _recreates_long_strings, LONG_STRINGS),
+]
