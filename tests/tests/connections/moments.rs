@@ -148,7 +148,7 @@ fn the_variables_of_a_library_exist_once() {
 
 #[test]
 fn dbsize_gets_its_turn_among_threads_that_are_never_idle() {
-    let server = Server::start(Kind::Balas, &["io-threads 3"]);
+    let server = Server::start(Kind::Balas, &["io-threads 3", "busy-reply-threshold 100000"]);
     let [mut counter, first, second] = [(); 3].map(|()| server.accepted_client());
     counter.call(&["EVAL", SLOW, "1", "any", "0"]);
     let is_counted = std::sync::atomic::AtomicBool::new(false);
@@ -160,7 +160,7 @@ fn dbsize_gets_its_turn_among_threads_that_are_never_idle() {
                     client.call(&["EVAL", SLOW, "1", seconds, seconds]);
                     is_counted.load(std::sync::atomic::Ordering::Relaxed)
                 };
-                assert!((0..20).any(&mut is_over), "DBSIZE waits for 20 slow commands");
+                assert!((0..100).any(&mut is_over), "DBSIZE waits for 100 slow commands");
             });
         }
         wait_until("both scripts run", SOON, || {

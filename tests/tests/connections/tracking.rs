@@ -94,7 +94,8 @@ fn the_table_keeps_its_limit_and_loses_closed_connections() {
     track(&mut client, "");
     let keys = (0..3000).map(|n| format!("key:{n}"));
     assert_eq!(client.ask(&["EXISTS".to_owned()].into_iter().chain(keys).collect::<Vec<_>>()), "0");
-    assert_eq!(server.info_number("tracking_total_keys"), 100);
+    // The cron may remove a key at the same time.
+    assert!((99..=100).contains(&server.info_number("tracking_total_keys")));
     (0..2900).for_each(|_| assert_eq!(client.receive().kind(), '>'));
 
     let mut staying = server.client();
