@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from clients import Workers
 from data import MB, STRING
 from events import Deletion
 from scenario import Scenario
@@ -96,4 +97,5 @@ ACCEPTED = [
     Accepted("peak memory", _has_long_strings, LONG_STRINGS),
     Accepted("additional memory", _recreates_long_strings, LONG_STRINGS),
     Accepted("CPU time", _recreates_long_strings, LONG_STRINGS),
+    Accepted("keys evicted", lambda s: s.has(Workers), "docs/internals/testing.md#comparison-under-pressure"),
 ]
