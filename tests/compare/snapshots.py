@@ -24,13 +24,13 @@ class Snapshot(Part):
         return not scenario.has(Snapshot)
 
 
-def _key_save_delay(stage: Stage) -> int:
+def _key_save_delay(stage: Stage, keys: int) -> int:
     """Returns the `rdb-key-save-delay` with which a snapshot takes the same time on each server.
 
     Balas adds the delays up. A stock server sleeps after each key, which takes longer than a short delay. With a
     negative value, it sleeps once in so many keys.
     """
-    micros = 1e6 * SLOW_SHARE * stage.seconds / stage.data.layout.keys
+    micros = 1e6 * SLOW_SHARE * stage.seconds / max(1, keys)
     if stage.server.program.is_balas:
         return round(micros)
     if micros > SLEEP_OVERHEAD_MICROS + 1:
@@ -56,14 +56,17 @@ class FileSnapshot(Snapshot):
 
     def prepare(self, stage: Stage) -> Action:
         admin = stage.connect()
-        if self.is_disk_slow:
-            admin.call("CONFIG", "SET", "rdb-key-save-delay", _key_save_delay(stage))
 
         def has_ended() -> bool:
             info = admin.info("persistence")
             return all(info[field] == "0" for field in self.IN_PROGRESS)
 
         def save() -> None:
+            if self.is_disk_slow:
+                # Other events add keys after this one is prepared.
+                admin.call(
+                    "CONFIG", "SET", "rdb-key-save-delay", _key_save_delay(stage, int(admin.info("keyspace")["keys"]))
+                )
             admin.call(self.COMMAND)
             stage.wait_until(f"{self.COMMAND} has ended", has_ended)
             if admin.info("persistence")[self.STATUS] != "ok":
