@@ -296,8 +296,11 @@ impl Entry {
         if let Some(object) = self.patched_mut()
             && let Object::Patched(string) = object
         {
+            let before = string.changed_blocks();
             let result = string.edit(range, edit);
-            if let Some(whole) = string.settle(SETTLED_PER_CHANGE) {
+            // More than this change has added. Otherwise, long changes would keep the string twice for ever.
+            let count = SETTLED_PER_CHANGE + 4 * (string.changed_blocks() - before);
+            if let Some(whole) = string.settle(count) {
                 *object = Object::Str(whole);
             }
             return Some(result);

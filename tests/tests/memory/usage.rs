@@ -151,3 +151,15 @@ fn another_thread_frees_a_large_value_that_a_command_replaces() {
         });
     }
 }
+
+/// The write log refers to the first value for a while.
+#[test]
+fn a_string_that_grows_in_long_pieces_is_stored_once() {
+    let server = Server::start(Kind::Balas, &["appendonly yes", "auto-aof-rewrite-percentage 0"]);
+    let (mut client, piece) = (server.client(), "v".repeat(1_100_000));
+    client.ok(&["SET", "key", &piece]);
+    wait_until("the string is long", SOON, || {
+        client.call(&["APPEND", "key", &piece]).as_i64() > Some(40 << 20)
+    });
+    wait_until("it takes its own size", SOON, || server.info_number("used_memory") < 60 << 20);
+}
