@@ -125,11 +125,13 @@ fn a_full_sync_that_stands_still_is_given_up_and_the_keys_stay() {
 #[test]
 fn without_maxmemory_keys_are_evicted_for_the_limit() {
     let Some(group) = Group::new("unlimited") else { return };
+    // The last tenth of the limit must hold what a client writes between two samples of the policy.
+    group.limit(2 * LIMIT_BYTES).expect("a new limit");
     let server = group.start("", &[LRU]);
     assert!(server.log().contains("WARNING: maxmemory is not set"), "{}", server.log());
-    for value_bytes in [400, 3000, 200_000] {
-        fill(&server, value_bytes, || ());
-        assert!(server.info_number("used_memory") > LIMIT_BYTES * 2 / 3);
+    for value_bytes in [700, 3000, 200_000] {
+        [value_bytes, value_bytes + 1].into_iter().for_each(|bytes| fill(&server, bytes, || ()));
+        assert!(server.info_number("used_memory") > 2 * LIMIT_BYTES * 2 / 3);
     }
 }
 
