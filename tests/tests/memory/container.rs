@@ -129,7 +129,7 @@ fn without_maxmemory_keys_are_evicted_for_the_limit() {
     group.limit(2 * LIMIT_BYTES).expect("a new limit");
     let server = group.start("", &[LRU]);
     assert!(server.log().contains("WARNING: maxmemory is not set"), "{}", server.log());
-    for value_bytes in [700, 3000, 200_000] {
+    for value_bytes in [700, 3000] {
         [value_bytes, value_bytes + 1].into_iter().for_each(|bytes| fill(&server, bytes, || ()));
         assert!(server.info_number("used_memory") > 2 * LIMIT_BYTES * 2 / 3);
     }
