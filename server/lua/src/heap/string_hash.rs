@@ -1,6 +1,6 @@
 //! The hash functions that place strings in tables, and so decide the order of `pairs`.
 
-/// Whose hash function a state uses.
+/// The hash function for the strings of a Lua state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum StringHash {
     /// That of Lua 5.1, over all bytes.

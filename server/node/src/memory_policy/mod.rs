@@ -66,7 +66,7 @@ pub struct Sample {
     pub lag_bytes: u64,
     /// What only the running snapshot needs. `None` if there is none.
     pub snapshot_bytes: Option<u64>,
-    /// What has counted for `maxmemory` when the snapshot was measured. `None` if it was not measured for this sample.
+    /// The memory that counted for `maxmemory` when the snapshot was measured. `None` without a new measurement.
     pub measured_bytes: Option<u64>,
     /// The snapshot has freed its queue, and ends when its thread has stopped waiting.
     pub is_snapshot_given_up: bool,
