@@ -348,8 +348,10 @@ impl Machine {
     /// Sends the proposal to the voters and replicas that have not confirmed it.
     fn send_proposal(&mut self, cx: &mut Cx<'_>) {
         let Some(Proposal { stamp, open_since_ms, .. }) = self.saved_proposal() else { return };
-        let repeat_ms =
-            open_since_ms.map_or(REPEAT_MS, |ms| (cx.steady_ms - ms).clamp(URGENT_REPEAT_MS, REPEAT_MS));
+        let repeat_ms = |sent_ms: i64| {
+            open_since_ms
+                .map_or(REPEAT_MS, |since_ms| (sent_ms - since_ms).clamp(URGENT_REPEAT_MS, REPEAT_MS))
+        };
         let is_due = |(idx, node): &(NodeIdx, &Node)| {
             let peer = &node.in_sync;
             // While the quorum is missing, answers are wanted again for whom they back.
@@ -358,7 +360,7 @@ impl Machine {
                 && (node.is_voter() || node.master == Some(self.me))
                 && peer
                     .proposed
-                    .is_none_or(|(sent, at_ms)| sent != stamp || cx.steady_ms - at_ms >= repeat_ms)
+                    .is_none_or(|(sent, at_ms)| sent != stamp || cx.steady_ms - at_ms >= repeat_ms(at_ms))
                 && self.answered_links(*idx).next().is_some()
         };
         let due: Vec<NodeIdx> = self.nodes.iter().filter(is_due).map(|(idx, _)| idx).collect();

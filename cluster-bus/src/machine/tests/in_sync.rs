@@ -16,19 +16,40 @@ fn with_member() -> Cluster {
 impl Cluster {
     /// Ticks, with servers that save at once, and an idle replication link from node 0 to node 3.
     fn serve(&mut self, ticks: usize) {
-        for _ in 0..ticks {
-            self.tick(1);
-            let master_link = MasterLink::Up { last_interaction_ms: self.now_ms };
-            let linked = ReplicationFacts { master_link, provenance: Provenance::Copy, ..Default::default() };
-            let round = Round { now_ms: self.now_ms, ..Round::default() };
-            let acked = [(self.machines[3].my_id(), 0)];
-            self.call(0, |m, cx| m.review_replicas(cx, round, &acked));
-            for at in 0..self.machines.len() {
-                let facts = if self.machines[at].is_master() { ReplicationFacts::default() } else { linked };
-                self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
-                self.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
-            }
+        (0..ticks).for_each(|_| self.serve_once(true));
+    }
+
+    fn serve_once(&mut self, is_linked: bool) {
+        self.tick(1);
+        let master_link = match is_linked {
+            true => MasterLink::Up { last_interaction_ms: self.now_ms },
+            false => MasterLink::Never,
+        };
+        let of_replica = ReplicationFacts { master_link, provenance: Provenance::Copy, ..Default::default() };
+        let round = Round { now_ms: self.now_ms, ..Round::default() };
+        let acked = is_linked.then_some((self.machines[3].my_id(), 0));
+        self.call(0, |m, cx| m.review_replicas(cx, round, acked.as_slice()));
+        for at in 0..self.machines.len() {
+            let facts = if self.machines[at].is_master() { ReplicationFacts::default() } else { of_replica };
+            self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
+            self.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
         }
+    }
+
+    /// Lets node 0 drop node 3, whose replication link is gone. The new set is sent after a save of 10 ms.
+    fn drop_member(&mut self) {
+        self.tick(2);
+        let round = Round { now_ms: self.now_ms, ..Round::default() };
+        self.call(0, |m, cx| m.review_replicas(cx, round, &[]));
+        assert!(self.logged(0, "leaves the in-sync set"));
+        self.now_ms += 10;
+        self.call(0, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
+    }
+
+    /// Takes a node away. The others are not told.
+    fn stop(&mut self, gone: usize) {
+        self.absent.push(gone);
+        self.links.retain(|(a, b)| a.0 != gone && b.0 != gone);
     }
 }
 
@@ -62,4 +83,20 @@ fn a_pledge_ends_if_its_candidate_has_won_in_an_earlier_epoch() {
     cluster.machines[0].current_epoch = pledge.epoch;
     cluster.serve(10);
     assert_eq!(cluster.machines[1].in_sync.pledges, []);
+}
+
+#[test]
+fn a_proposal_is_repeated_soon() {
+    let mut cluster = with_member();
+    cluster.stop(2);
+    cluster.stop(3);
+    let master = &cluster.machines[0];
+    let (shard, epoch) = (master.me().shard, master.current_epoch.next());
+    let pledge = Pledge { shard, candidate: cluster.machines[3].my_id(), epoch };
+    cluster.machines[1].in_sync.pledges.push(pledge);
+    cluster.drop_member();
+    assert_eq!(cluster.machines[0].commit_rule().unwrap().awaited, [pledge.candidate]);
+    cluster.machines[1].in_sync.pledges.clear();
+    (0..2).for_each(|_| cluster.serve_once(false));
+    assert_eq!(cluster.machines[0].commit_rule().unwrap().awaited, []);
 }
