@@ -182,7 +182,7 @@ impl Machine {
             return None;
         }
         let is_member = self.is_electable_member();
-        if is_member == Some(true) && self.misses_only_master(cx) {
+        if is_member == Some(true) && self.misses_only_master() {
             return Some((idx, Cause::Silent));
         }
         if self.nodes[idx].is_failed() && is_member != Some(false) {

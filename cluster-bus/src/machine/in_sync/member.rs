@@ -24,6 +24,8 @@ pub(super) struct Watch {
     /// Until when the silence is counted. `None` before the first echo.
     counted_ms: Option<i64>,
     silent_ms: i64,
+    /// When the silence began, as Unix time.
+    began_unix_ms: i64,
     /// The newest beat, with the run ID of its sender.
     beat: Option<(Option<u64>, u32)>,
     /// This replica is intact when it has reached this offset.
@@ -64,6 +66,9 @@ impl Machine {
     pub(super) fn watch_master(&mut self, cx: &mut Cx<'_>) {
         let Some(master) = self.me().master.filter(|_| self.my_set().is_some()) else { return };
         let watch = &mut self.in_sync.watch;
+        if watch.counted_ms.is_none() {
+            watch.began_unix_ms = cx.now_ms;
+        }
         let before_ms = watch.silent_ms;
         watch.silent_ms +=
             watch.counted_ms.replace(cx.steady_ms).map_or(0, |ms| (cx.steady_ms - ms).min(STEP_MAX_MS));
@@ -77,16 +82,15 @@ impl Machine {
     }
 
     /// Returns the Unix time after which a message shows that the silence of the master is not the fault of this replica.
-    fn silence_began_ms(&self, cx: &Cx<'_>) -> i64 {
-        cx.now_ms - self.in_sync.watch.silent_ms + LATE_MS
+    fn silence_began_ms(&self) -> i64 {
+        self.in_sync.watch.began_unix_ms + LATE_MS
     }
 
     fn ping_quiet_voters(&mut self, cx: &mut Cx<'_>) {
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
-            let is_due = node.is_voter()
-                && node.ping_sent_ms == 0
-                && node.data_received_ms <= self.silence_began_ms(cx);
+            let is_due =
+                node.is_voter() && node.ping_sent_ms == 0 && node.data_received_ms <= self.silence_began_ms();
             if let Some(link) = self.link_to(idx).filter(|_| is_due) {
                 self.send_heartbeat(cx, link, Heartbeat::Ping);
             }
@@ -95,8 +99,8 @@ impl Machine {
 
     /// Whether the master is silent, and the voters are not. The pledges to a candidate that hears no votes would keep its
     /// master from dropping it.
-    pub(crate) fn misses_only_master(&self, cx: &Cx<'_>) -> bool {
-        self.master_silent_ms().is_some() && self.hears_voters_after(self.silence_began_ms(cx))
+    pub(crate) fn misses_only_master(&self) -> bool {
+        self.master_silent_ms().is_some() && self.hears_voters_after(self.silence_began_ms())
     }
 
     /// Uses both links, because published messages can delay either.
@@ -132,7 +136,7 @@ impl Machine {
         watch.beat = Some((run, sent_ms));
         // A master that has restarted without all writes is as good as silent, until this replica has accepted its data.
         if log_end.is_some() || matches!(self.replication.master_link, MasterLink::Up { .. }) {
-            (watch.counted_ms, watch.silent_ms) = (Some(cx.steady_ms), 0);
+            (watch.counted_ms, watch.silent_ms, watch.began_unix_ms) = (Some(cx.steady_ms), 0, cx.now_ms);
         }
         watch.catches_up_at = watch.catches_up_at.or(log_end);
         self.check_caught_up();

@@ -86,6 +86,26 @@ fn a_pledge_ends_if_its_candidate_has_won_in_an_earlier_epoch() {
 }
 
 #[test]
+fn a_candidate_does_not_give_up_between_two_ticks() {
+    let mut cluster = with_member();
+    cluster.stop(0);
+    let last_beat_ms = cluster.now_ms;
+    cluster.deaf = Some(3);
+    cluster.serve(8);
+    for voter in [1, 2] {
+        let id = cluster.machines[voter].my_id();
+        let nodes = &mut cluster.machines[3].nodes;
+        let idx = nodes.find(&id).unwrap();
+        nodes[idx].data_received_ms = last_beat_ms + 210;
+    }
+    cluster.serve(1);
+    assert!(cluster.machines[3].election.is_candidate());
+    cluster.now_ms += 50;
+    cluster.call(3, |m, cx| m.advance_election(cx));
+    assert!(cluster.machines[3].election.is_candidate());
+}
+
+#[test]
 fn a_proposal_is_repeated_soon() {
     let mut cluster = with_member();
     cluster.stop(2);
