@@ -154,7 +154,7 @@ impl Machine {
         } else if age_ms > timeout_ms {
             self.log_obstacle(cx, master, Obstacle::Expired);
             if !std::mem::take(&mut self.election.attempts).is_empty() && self.is_synchronous() {
-                self.broadcast_pong(cx, Audience::Everybody);
+                self.announce_withdrawal(cx);
             }
         } else if let Some(epoch) = won {
             self.win_election(cx, epoch);
@@ -224,8 +224,14 @@ impl Machine {
         let was_candidate = self.election.is_candidate();
         self.election.forget();
         if was_candidate {
-            self.broadcast_pong(cx, Audience::Everybody);
+            self.announce_withdrawal(cx);
         }
+    }
+
+    /// Tells all nodes that this replica is no candidate. Voters with a pledge also hear it on the link of the election.
+    fn announce_withdrawal(&mut self, cx: &mut Cx<'_>) {
+        self.broadcast_pong(cx, Audience::Everybody);
+        self.send_set_to_voters(cx);
     }
 
     /// Whether this replica's data is recent enough for a failover (`cluster-replica-validity-factor`). One node

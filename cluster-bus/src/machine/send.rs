@@ -146,11 +146,13 @@ impl Machine {
 
     /// Sends a message to all connected nodes.
     fn broadcast(&mut self, cx: &mut Cx<'_>, message_type: MessageType, frame: &Arc<[u8]>) {
+        let is_in_sync_election = message_type == MessageType::AuthRequest && self.is_synchronous();
         for idx in self.nodes.indices() {
             if self.nodes[idx].has(NodeFlags::MYSELF.with(NodeFlags::HANDSHAKE)) {
                 continue;
             }
-            if let Some(link) = self.link_to(idx) {
+            if let Some(link) = if is_in_sync_election { self.election_link(idx) } else { self.link_to(idx) }
+            {
                 self.post(cx, link, message_type, frame.clone());
             }
         }
@@ -187,7 +189,8 @@ impl Machine {
     }
 
     fn send_to(&mut self, cx: &mut Cx<'_>, to: NodeIdx, body: Body<'_>) {
-        let Some(link) = self.any_link(to) else { return };
+        let link = if body == Body::AuthAck { self.election_link(to) } else { self.any_link(to) };
+        let Some(link) = link else { return };
         let message_type = body.message_type();
         let frame = self.frame(body, self.usual_flags());
         self.post(cx, link, message_type, frame);

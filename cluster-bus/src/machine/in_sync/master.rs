@@ -345,7 +345,7 @@ impl Machine {
         self.in_sync.term.as_ref()?.proposal.filter(|proposal| proposal.changes <= self.in_sync.saved_changes)
     }
 
-    /// Sends the proposal to the voters and replicas that have not confirmed it.
+    /// Sends the proposal to the voters and replicas that have not confirmed it, on both links.
     fn send_proposal(&mut self, cx: &mut Cx<'_>) {
         let Some(Proposal { stamp, open_since_ms, .. }) = self.saved_proposal() else { return };
         let repeat_ms = |sent_ms: i64| {
@@ -366,9 +366,8 @@ impl Machine {
         let due: Vec<NodeIdx> = self.nodes.iter().filter(is_due).map(|(idx, _)| idx).collect();
         for idx in due {
             let Some(set) = self.in_sync.sets.get(&self.me().shard).cloned() else { return };
-            let before = self.nodes[idx].in_sync.proposed.replace((stamp, cx.steady_ms));
-            let is_repeated = before.is_some_and(|(sent, _)| sent == stamp);
-            for link in self.answered_links(idx).take(if is_repeated { 2 } else { 1 }) {
+            self.nodes[idx].in_sync.proposed = Some((stamp, cx.steady_ms));
+            for link in self.answered_links(idx) {
                 self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![Extension::Proposal(set.clone())]);
             }
         }

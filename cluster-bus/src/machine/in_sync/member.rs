@@ -74,8 +74,6 @@ impl Machine {
             watch.counted_ms.replace(cx.steady_ms).map_or(0, |ms| (cx.steady_ms - ms).min(STEP_MAX_MS));
         if (before_ms..watch.silent_ms).contains(&EXCHANGE_AFTER_MS) {
             self.broadcast_pong(cx, Audience::MyShard);
-        }
-        if self.in_sync.watch.silent_ms > EXCHANGE_AFTER_MS {
             self.ping_quiet_voters(cx);
         }
         self.send_echo(cx, master);
@@ -86,13 +84,15 @@ impl Machine {
         self.in_sync.watch.began_unix_ms + LATE_MS
     }
 
+    /// Uses both links, so that the replies also show which of them works.
     fn ping_quiet_voters(&mut self, cx: &mut Cx<'_>) {
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
-            let is_due =
-                node.is_voter() && node.ping_sent_ms == 0 && node.data_received_ms <= self.silence_began_ms();
-            if let Some(link) = self.link_to(idx).filter(|_| is_due) {
-                self.send_heartbeat(cx, link, Heartbeat::Ping);
+            if node.is_voter() && node.data_received_ms <= self.silence_began_ms() {
+                let outgoing = self.link_to(idx).filter(|_| node.ping_sent_ms == 0);
+                for link in outgoing.into_iter().chain(node.inbound) {
+                    self.send_heartbeat(cx, link, Heartbeat::Ping);
+                }
             }
         }
     }

@@ -216,9 +216,23 @@ impl Machine {
         }
     }
 
-    /// Sends a node a PONG with these extensions, on the link that votes use.
+    /// Returns the link for a vote or its request, and for the sets that must arrive before these.
+    ///
+    /// That is the one on which the node was heard last. The other one may be broken, which can go unnoticed for more than the
+    /// node timeout.
+    pub(crate) fn election_link(&self, idx: NodeIdx) -> Option<LinkId> {
+        let node = &self.nodes[idx];
+        if self.in_sync.sets.is_empty() || node.in_sync.knows_sets != Some(true) {
+            return self.any_link(idx);
+        }
+        let heard_ms = |link: &LinkId| self.links.get(*link).map(|link| link.received_ms);
+        node.inbound.into_iter().chain(self.link_to(idx)).max_by_key(heard_ms)
+    }
+
+    /// Sends a node a PONG with these extensions.
     fn send_about_sets(&mut self, cx: &mut Cx<'_>, to: NodeIdx, extensions: Vec<Extension<'static>>) {
-        if let Some(link) = self.any_link(to).filter(|_| self.nodes[to].in_sync.knows_sets == Some(true)) {
+        if let Some(link) = self.election_link(to).filter(|_| self.nodes[to].in_sync.knows_sets == Some(true))
+        {
             self.send_heartbeat_with(cx, link, Heartbeat::Pong, extensions);
         }
     }
@@ -230,7 +244,7 @@ impl Machine {
         }
     }
 
-    /// Sends the voters the set of this candidate's shard. They may have missed it.
+    /// Sends the voters the set of this replica's shard, which they may have missed, and so whether it is a candidate.
     pub(crate) fn send_set_to_voters(&mut self, cx: &mut Cx<'_>) {
         for idx in self.nodes.indices() {
             if self.nodes[idx].is_voter() {

@@ -86,6 +86,19 @@ fn a_pledge_ends_if_its_candidate_has_won_in_an_earlier_epoch() {
 }
 
 #[test]
+fn a_member_is_elected_in_time_although_one_link_to_each_voter_is_dead() {
+    for dead in [[(3, 1), (3, 2)], [(1, 3), (2, 3)]] {
+        let mut cluster = with_member();
+        cluster.machines.iter_mut().for_each(|machine| machine.config.node_timeout_ms = 15_000);
+        cluster.links.retain(|((opener, _), (other, _))| !dead.contains(&(*opener, *other)));
+        cluster.stop(0);
+        cluster.serve(11);
+        let rule = cluster.machines[3].commit_rule();
+        assert_eq!(rule, Some(&CommitRule { awaited: Vec::new(), is_stored: true }), "{dead:?}");
+    }
+}
+
+#[test]
 fn a_candidate_does_not_give_up_between_two_ticks() {
     let mut cluster = with_member();
     cluster.stop(0);
