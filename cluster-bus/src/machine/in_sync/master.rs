@@ -27,6 +27,8 @@ const URGENT_REPEAT_MS: i64 = 200;
 const REPEAT_MS: i64 = 2000;
 /// False failovers are forgotten after this time in which the master has always had its lease.
 const CALM_MS: i64 = 15_000;
+/// A running replica that has not connected to its restarted master in this time cannot continue with the data of that.
+const ACCEPT_MS: i64 = 2000;
 
 /// When a synchronous master may send a reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -52,6 +54,8 @@ pub(super) struct Term {
     has_changed: bool,
     /// No member has more data. That makes this master intact only when its set is stored.
     is_best_left: bool,
+    /// Since when the only intact witness of this master in doubt is no member.
+    outsider_since_ms: Option<i64>,
     /// The replicas of the last set that is stored. `None` before the first one.
     pub stored: Option<Vec<NodeId>>,
     false_failovers: u8,
@@ -164,6 +168,29 @@ impl Machine {
             self.in_sync.is_intact = is_confirmed;
             self.in_sync.term.iter_mut().for_each(|term| term.is_best_left = true);
             self.todo.update_state = true;
+        } else {
+            self.list_only_intact_witness(cx);
+        }
+    }
+
+    /// Makes a dropped replica a member again if no other witness is intact, so that it can be elected. Otherwise, one that
+    /// needs a full sync would be spared for ever.
+    ///
+    /// The witnesses include all replicas of the last stored set. So it is one of these, or that set has no intact member.
+    fn list_only_intact_witness(&mut self, cx: &Cx<'_>) {
+        let may_be_intact: Vec<NodeIdx> =
+            self.witnesses().filter(|idx| self.says_intact(*idx) != Some(false)).collect();
+        let outsider = match may_be_intact[..] {
+            [idx] if self.says_intact(idx) == Some(true) && !self.is_intact_member(idx) => Some(idx),
+            _ => None,
+        };
+        let members = self.my_set().map(|set| set.members.clone());
+        let Some(term) = &mut self.in_sync.term else { return };
+        term.outsider_since_ms = outsider.and(term.outsider_since_ms.or(Some(cx.steady_ms)));
+        let is_due = term.outsider_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= ACCEPT_MS);
+        if let Some((idx, mut members)) = outsider.zip(members).filter(|_| is_due) {
+            members.push(self.nodes[idx].id);
+            self.propose(cx, members);
         }
     }
 
@@ -249,7 +276,9 @@ impl Machine {
         if self.in_sync.has_started && !self.is_in_doubt() {
             self.leave_shared_shard(cx);
             self.propose_if_due(cx);
-            self.send_proposal(cx);
+        }
+        self.send_proposal(cx);
+        if !self.is_in_doubt() {
             self.count_answers(cx);
         }
         let Some(term) = &self.in_sync.term else {
@@ -288,6 +317,7 @@ impl Machine {
             proposal: None,
             has_changed: true,
             is_best_left,
+            outsider_since_ms: None,
             stored: None,
             false_failovers: self.my_set().map_or(0, |set| set.false_failovers),
             suspect: predecessor.map(|old| (old, cx.steady_ms + 2 * self.patience_ms())),
@@ -320,23 +350,26 @@ impl Machine {
             let has_old_epoch = proposal.open_since_ms.is_some() && proposal.stamp.epoch != epoch;
             known == Some((proposal.stamp, self.config.is_synchronous)) && !has_old_epoch
         };
-        let last = known.map_or(Stamp::default(), |(stamp, _)| stamp);
-        if !term.has_changed && term.proposal.is_some_and(is_current) {
-            return;
+        if std::mem::take(&mut term.has_changed) || !term.proposal.is_some_and(is_current) {
+            let members = [id].into_iter().chain(term.roster.listed().copied());
+            let members = members.filter(|_| self.config.is_synchronous).collect();
+            self.propose(cx, members);
         }
+    }
+
+    /// Makes a new set, unless a successor has proposed one.
+    fn propose(&mut self, cx: &Cx<'_>, members: Vec<NodeId>) {
+        let (shard, epoch) = (self.me().shard, self.me().config_epoch);
+        let last = self.in_sync.sets.get(&shard).map_or(Stamp::default(), |set| set.stamp);
+        let Some(term) = &mut self.in_sync.term else { return };
         if last.epoch > epoch {
-            // A successor has proposed that set.
             term.proposal = None;
             return;
         }
         let stamp = Stamp { epoch, version: last.version.saturating_add(1) };
-        let members =
-            [id].into_iter().chain(term.roster.listed().copied()).filter(|_| self.config.is_synchronous);
-        let set =
-            InSyncSet { shard, stamp, false_failovers: term.false_failovers, members: members.collect() };
         let open_since_ms = term.proposal.and_then(|old| old.open_since_ms).or(Some(cx.steady_ms));
-        (term.proposal, term.has_changed) =
-            (Some(Proposal { stamp, changes: self.in_sync.changes + 1, open_since_ms }), false);
+        term.proposal = Some(Proposal { stamp, changes: self.in_sync.changes + 1, open_since_ms });
+        let set = InSyncSet { shard, stamp, false_failovers: term.false_failovers, members };
         self.adopt_set(&set);
     }
 

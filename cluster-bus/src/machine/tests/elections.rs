@@ -18,7 +18,7 @@ impl Cluster {
     }
 
     /// Takes a node away. The others see its links end with `event`.
-    fn remove(&mut self, gone: usize, event: fn(LinkId) -> Event<'static>) {
+    pub(super) fn remove(&mut self, gone: usize, event: fn(LinkId) -> Event<'static>) {
         self.absent.push(gone);
         let links: Vec<_> = self.links.extract_if(.., |(a, b)| a.0 == gone || b.0 == gone).collect();
         for (at, link) in links.into_iter().flat_map(|(a, b)| [a, b]) {

@@ -133,3 +133,20 @@ fn a_proposal_is_repeated_soon() {
     (0..2).for_each(|_| cluster.serve_once(false));
     assert_eq!(cluster.machines[0].commit_rule().unwrap().awaited, []);
 }
+
+/// Its data is no prefix of the master's, so it never connects.
+#[test]
+fn a_dropped_replica_replaces_its_restarted_master_if_no_other_is_intact() {
+    let mut cluster = with_member();
+    cluster.drop_member();
+    let conf = cluster.machines[0].nodes_conf();
+    assert_eq!(conf.leaving_members, [cluster.machines[3].my_id()]);
+    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.absent.clear();
+    cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    (0..15).for_each(|_| cluster.serve_once(false));
+    assert!(cluster.machines[0].is_in_doubt(), "the replica has time to accept the data of the master");
+    assert_eq!(cluster.machines[3].in_sync_view(0).status, InSyncStatus::Outside);
+    (0..15).for_each(|_| cluster.serve_once(false));
+    assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());
+}
