@@ -109,8 +109,8 @@ pub struct Roster<Id> {
     awaited: Vec<Awaited<Id>>,
     /// Recently dropped replicas: how often, and when last.
     drops: Vec<(Id, u32, i64)>,
-    /// See [`Roster::holders`].
-    holders: Vec<Id>,
+    /// Dropped replicas that have all acknowledged writes, because writes have been refused since.
+    still_complete: Vec<Id>,
     last: Option<Round>,
 }
 
@@ -167,7 +167,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
     /// Begins with replicas that have all acknowledged writes.
     pub fn new(members: impl IntoIterator<Item = Id>) -> Roster<Id> {
         let awaited = members.into_iter().map(|id| Awaited::new(id, State::Listed)).collect();
-        Roster { awaited, drops: Vec::new(), holders: Vec::new(), last: None }
+        Roster { awaited, drops: Vec::new(), still_complete: Vec::new(), last: None }
     }
 
     /// Returns the replicas whose acknowledgements a reply needs.
@@ -185,9 +185,11 @@ impl<Id: Clone + PartialEq> Roster<Id> {
         self.awaited.iter().filter(|replica| replica.is_electable).map(|replica| &replica.id)
     }
 
-    /// Returns the dropped replicas that have all acknowledged writes, because writes have been refused since.
-    pub fn holders(&self) -> impl Iterator<Item = &Id> {
-        self.holders.iter()
+    /// Returns the replicas that are not in the newest set, but may be in the stored one, or have the only other copy
+    /// of acknowledged writes.
+    pub fn leaving(&self) -> impl Iterator<Item = &Id> {
+        let complete = self.still_complete.iter().filter(|id| self.electable().all(|other| other != *id));
+        self.electable().chain(complete).filter(|id| self.listed().all(|listed| listed != *id))
     }
 
     /// Waits for a replica that may be elected although it is not listed.
@@ -244,7 +246,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
                 staying += 1;
             }
         }
-        self.forget_holders();
+        self.forget_complete();
         changes
     }
 
@@ -256,8 +258,8 @@ impl<Id: Clone + PartialEq> Roster<Id> {
     /// Ends the wait for the dropped replicas. Requires: the set of the last change is stored.
     pub fn set_stored(&mut self, now_ms: i64) {
         for replica in self.awaited.extract_if(.., |replica| replica.is_dropped()) {
-            if replica.is_electable && !self.holders.contains(&replica.id) {
-                self.holders.push(replica.id.clone());
+            if replica.is_electable && !self.still_complete.contains(&replica.id) {
+                self.still_complete.push(replica.id.clone());
             }
             if replica.state != State::Dropped(DropReason::Ineligible) {
                 let earlier: u32 =
@@ -266,12 +268,13 @@ impl<Id: Clone + PartialEq> Roster<Id> {
             }
         }
         self.awaited.iter_mut().for_each(|replica| replica.has_returned = false);
-        self.forget_holders();
+        self.forget_complete();
     }
 
-    fn forget_holders(&mut self) {
+    /// With enough members, writes go on without the dropped replicas.
+    fn forget_complete(&mut self) {
         if self.listed().count() >= self.last.map_or(0, |round| round.min_replicas) {
-            self.holders.clear();
+            self.still_complete.clear();
         }
     }
 }

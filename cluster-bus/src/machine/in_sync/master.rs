@@ -47,12 +47,12 @@ pub(super) struct Echo {
     is_leaving: bool,
 }
 
-/// The time of this process as the master of a synchronous shard.
-pub(super) struct Term {
+/// What this process keeps while it is the master of a synchronous shard.
+pub(super) struct MasterState {
     pub roster: Roster<NodeId>,
     pub proposal: Option<Proposal>,
     has_changed: bool,
-    /// No member has more data. That makes this master intact only when its set is stored.
+    /// No witness has more data. That makes this master intact only when its set is stored.
     is_best_left: bool,
     /// Since when the only intact witness of this master in doubt is no member.
     outsider_since_ms: Option<i64>,
@@ -93,15 +93,15 @@ impl Machine {
         if self.is_in_doubt() {
             self.resolve_doubt(cx, acked);
         }
-        if self.in_sync.term.is_some() && !self.is_in_doubt() {
+        if self.in_sync.as_master.is_some() && !self.is_in_doubt() {
             let peers: Vec<Peer<NodeId>> =
                 self.nodes.indices().into_iter().filter_map(|idx| self.peer(cx, idx, acked)).collect();
-            let changes = self.in_sync.term.as_mut().map(|term| term.roster.review(round, &peers));
+            let changes = self.in_sync.as_master.as_mut().map(|master| master.roster.review(round, &peers));
             for (id, change) in changes.unwrap_or_default() {
                 let label = self.nodes.find(&id).map_or_else(|| id.to_string(), |idx| self.label(idx));
                 let level = if change == RosterChange::Listed { LogLevel::Notice } else { LogLevel::Warning };
                 log(cx, level, change.describe(&label));
-                self.in_sync.term.iter_mut().for_each(|term| term.has_changed = true);
+                self.in_sync.as_master.iter_mut().for_each(|master| master.has_changed = true);
             }
         }
         self.finish_call(cx, start);
@@ -111,7 +111,7 @@ impl Machine {
     fn peer(&mut self, cx: &Cx<'_>, idx: NodeIdx, acked: &[(NodeId, u64)]) -> Option<Peer<NodeId>> {
         let has_answered = std::mem::take(&mut self.nodes[idx].in_sync.has_answered);
         let node = &self.nodes[idx];
-        let is_awaited = self.in_sync.term.as_ref()?.roster.awaited().any(|id| *id == node.id);
+        let is_awaited = self.in_sync.as_master.as_ref()?.roster.awaited().any(|id| *id == node.id);
         let (state, echo) = (&node.in_sync, self.echo_of(idx));
         let acked_offset = acked.iter().find(|(id, _)| *id == node.id).map(|(_, offset)| *offset);
         (is_awaited || node.master == Some(self.me)).then(|| Peer {
@@ -144,17 +144,18 @@ impl Machine {
 
     /// Whether this master has restarted, and a member may have acknowledged writes that it lacks.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.in_sync.term.as_ref().is_some_and(|term| !term.is_best_left) && !self.in_sync.is_intact
+        self.in_sync.as_master.as_ref().is_some_and(|master| !master.is_best_left) && !self.in_sync.is_intact
     }
 
-    /// Returns the members that can still come back with their data.
+    /// Returns the replicas that this master in doubt waits for: members and leaving ones that can come back with their data.
     pub(super) fn witnesses(&self) -> impl Iterator<Item = NodeIdx> {
-        let members = self.in_sync.term.iter().flat_map(|term| term.roster.awaited());
+        let awaited = self.in_sync.as_master.iter().flat_map(|master| master.roster.awaited());
         let may_have_data = |node: &Node| !node.has(NodeFlags::NOADDR) && node.shard == self.me().shard;
-        members.filter_map(|id| self.nodes.find(id)).filter(move |idx| may_have_data(&self.nodes[*idx]))
+        awaited.filter_map(|id| self.nodes.find(id)).filter(move |idx| may_have_data(&self.nodes[*idx]))
     }
 
-    /// A member that has more data does not connect. So this master has all that is left if an intact one does, or all do.
+    /// A witness that has more data does not connect. So this master has all that is left if an intact member does, or all
+    /// witnesses do.
     fn resolve_doubt(&mut self, cx: &mut Cx<'_>, acked: &[(NodeId, u64)]) {
         let has_accepted = |idx: NodeIdx| acked.iter().any(|(id, _)| *id == self.nodes[idx].id);
         let is_confirmed = self.witnesses().any(|idx| has_accepted(idx) && self.is_intact_member(idx));
@@ -166,7 +167,7 @@ impl Machine {
                 log(cx, LogLevel::Warning, text.to_owned());
             }
             self.in_sync.is_intact = is_confirmed;
-            self.in_sync.term.iter_mut().for_each(|term| term.is_best_left = true);
+            self.in_sync.as_master.iter_mut().for_each(|master| master.is_best_left = true);
             self.todo.update_state = true;
         } else {
             self.list_only_intact_witness(cx);
@@ -185,9 +186,9 @@ impl Machine {
             _ => None,
         };
         let members = self.my_set().map(|set| set.members.clone());
-        let Some(term) = &mut self.in_sync.term else { return };
-        term.outsider_since_ms = outsider.and(term.outsider_since_ms.or(Some(cx.steady_ms)));
-        let is_due = term.outsider_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= ACCEPT_MS);
+        let Some(master) = &mut self.in_sync.as_master else { return };
+        master.outsider_since_ms = outsider.and(master.outsider_since_ms.or(Some(cx.steady_ms)));
+        let is_due = master.outsider_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= ACCEPT_MS);
         if let Some((idx, mut members)) = outsider.zip(members).filter(|_| is_due) {
             members.push(self.nodes[idx].id);
             self.propose(cx, members);
@@ -205,7 +206,7 @@ impl Machine {
     /// Whether a full sync could destroy the only copy of acknowledged writes. Such a replica is elected instead.
     pub fn must_spare(&self, replica: &NodeId) -> bool {
         let may_be_intact = |idx| self.says_intact(idx) != Some(false);
-        self.in_sync.term.is_some()
+        self.in_sync.as_master.is_some()
             && !self.in_sync.is_intact
             && self.nodes.find(replica).is_some_and(may_be_intact)
     }
@@ -220,8 +221,10 @@ impl Machine {
             return self.is_intact_member(replica) || self.witnesses().all(is_no_better);
         }
         let node = &self.nodes[replica];
-        if let Some(term) = self.in_sync.term.as_mut().filter(|_| node.in_sync.knows_sets == Some(true)) {
-            term.roster.admit(node.id);
+        if let Some(master) =
+            self.in_sync.as_master.as_mut().filter(|_| node.in_sync.knows_sets == Some(true))
+        {
+            master.roster.admit(node.id);
         }
         true
     }
@@ -253,25 +256,25 @@ impl Machine {
             for link in self.answered_links(sender) {
                 self.send_short(cx, link, ShortMessage::Beat { sent_ms: now_ms, log_end });
             }
-            if self.in_sync.term.is_none() {
+            if self.in_sync.as_master.is_none() {
                 // It has missed that the shard is asynchronous.
                 self.send_set(cx, sender, self.me);
             }
         }
-        if let Some(term) = &mut self.in_sync.term
-            && let Some((old, until_ms)) = term.suspect.take_if(|(old, _)| old.id == id)
+        if let Some(master) = &mut self.in_sync.as_master
+            && let Some((old, until_ms)) = master.suspect.take_if(|(old, _)| old.id == id)
             && old.silent_run == run
             && cx.steady_ms < until_ms
         {
-            (term.false_failovers, term.has_changed) = (term.false_failovers.saturating_add(1), true);
+            (master.false_failovers, master.has_changed) = (master.false_failovers.saturating_add(1), true);
         }
     }
 
-    /// Begins, continues or ends the term of this master.
-    pub(super) fn advance_term(&mut self, cx: &mut Cx<'_>) {
+    /// Makes the shard of this master synchronous or asynchronous, has its set stored, and updates the commit rule.
+    pub(super) fn advance_as_master(&mut self, cx: &mut Cx<'_>) {
         let is_wanted = self.config.is_synchronous || self.my_set().is_some();
-        if self.in_sync.term.is_none() && is_wanted {
-            self.begin_term(cx);
+        if self.in_sync.as_master.is_none() && is_wanted {
+            self.begin_as_master(cx);
         }
         if self.in_sync.has_started && !self.is_in_doubt() {
             self.leave_shared_shard(cx);
@@ -281,18 +284,18 @@ impl Machine {
         if !self.is_in_doubt() {
             self.count_answers(cx);
         }
-        let Some(term) = &self.in_sync.term else {
+        let Some(master) = &self.in_sync.as_master else {
             (self.in_sync.rule, self.in_sync.serves_until_ms) = (None, None);
             return;
         };
         let lease_of = |id| self.nodes.find(id).and_then(|idx| self.nodes[idx].in_sync.lease_until_ms);
-        let lease_ms = term.roster.electable().map(|id| lease_of(id).unwrap_or(i64::MIN)).min();
-        self.in_sync.serves_until_ms = if term.stored.is_some() { lease_ms } else { Some(i64::MIN) };
-        let awaited = term.roster.awaited().copied().collect();
-        self.in_sync.rule = Some(CommitRule { awaited, is_stored: term.stored.is_some() });
+        let lease_ms = master.roster.electable().map(|id| lease_of(id).unwrap_or(i64::MIN)).min();
+        self.in_sync.serves_until_ms = if master.stored.is_some() { lease_ms } else { Some(i64::MIN) };
+        let awaited = master.roster.awaited().copied().collect();
+        self.in_sync.rule = Some(CommitRule { awaited, is_stored: master.stored.is_some() });
     }
 
-    fn begin_term(&mut self, cx: &Cx<'_>) {
+    fn begin_as_master(&mut self, cx: &Cx<'_>) {
         let predecessor = self.in_sync.watch.predecessor.take();
         let has_stopped = |id: &NodeId| {
             let promised_ms = self.nodes.find(id).and_then(|idx| self.nodes[idx].in_sync.promised_until_ms);
@@ -312,7 +315,7 @@ impl Machine {
             let peer = &mut self.nodes[idx].in_sync;
             (peer.echo, peer.stored) = (None, None);
         }
-        self.in_sync.term = Some(Term {
+        self.in_sync.as_master = Some(MasterState {
             roster,
             proposal: None,
             has_changed: true,
@@ -331,7 +334,7 @@ impl Machine {
         let is_successor = |(_, node): (NodeIdx, &Node)| {
             node.config_epoch > me.config_epoch && node.shard == me.shard && node.is_voter()
         };
-        if self.in_sync.term.is_some() && me.is_voter() && self.nodes.iter().any(is_successor) {
+        if self.in_sync.as_master.is_some() && me.is_voter() && self.nodes.iter().any(is_successor) {
             self.set_shard(self.me, ShardId::random(cx.rng));
         }
     }
@@ -340,18 +343,18 @@ impl Machine {
         let (id, shard, epoch) = (self.me().id, self.me().shard, self.me().config_epoch);
         let known = self.in_sync.sets.get(&shard).map(|set| (set.stamp, !set.members.is_empty()));
         let has_lease = cx.steady_ms < self.serves_until_ms();
-        let Some(term) = &mut self.in_sync.term else { return };
+        let Some(master) = &mut self.in_sync.as_master else { return };
         if !has_lease {
-            term.calm_since_ms = cx.steady_ms;
-        } else if term.false_failovers > 0 && cx.steady_ms - term.calm_since_ms > CALM_MS {
-            (term.false_failovers, term.has_changed) = (0, true);
+            master.calm_since_ms = cx.steady_ms;
+        } else if master.false_failovers > 0 && cx.steady_ms - master.calm_since_ms > CALM_MS {
+            (master.false_failovers, master.has_changed) = (0, true);
         }
         let is_current = |proposal: Proposal| {
             let has_old_epoch = proposal.open_since_ms.is_some() && proposal.stamp.epoch != epoch;
             known == Some((proposal.stamp, self.config.is_synchronous)) && !has_old_epoch
         };
-        if std::mem::take(&mut term.has_changed) || !term.proposal.is_some_and(is_current) {
-            let members = [id].into_iter().chain(term.roster.listed().copied());
+        if std::mem::take(&mut master.has_changed) || !master.proposal.is_some_and(is_current) {
+            let members = [id].into_iter().chain(master.roster.listed().copied());
             let members = members.filter(|_| self.config.is_synchronous).collect();
             self.propose(cx, members);
         }
@@ -361,21 +364,25 @@ impl Machine {
     fn propose(&mut self, cx: &Cx<'_>, members: Vec<NodeId>) {
         let (shard, epoch) = (self.me().shard, self.me().config_epoch);
         let last = self.in_sync.sets.get(&shard).map_or(Stamp::default(), |set| set.stamp);
-        let Some(term) = &mut self.in_sync.term else { return };
+        let Some(master) = &mut self.in_sync.as_master else { return };
         if last.epoch > epoch {
-            term.proposal = None;
+            master.proposal = None;
             return;
         }
         let stamp = Stamp { epoch, version: last.version.saturating_add(1) };
-        let open_since_ms = term.proposal.and_then(|old| old.open_since_ms).or(Some(cx.steady_ms));
-        term.proposal = Some(Proposal { stamp, changes: self.in_sync.changes + 1, open_since_ms });
-        let set = InSyncSet { shard, stamp, false_failovers: term.false_failovers, members };
+        let open_since_ms = master.proposal.and_then(|old| old.open_since_ms).or(Some(cx.steady_ms));
+        master.proposal = Some(Proposal { stamp, changes: self.in_sync.changes + 1, open_since_ms });
+        let set = InSyncSet { shard, stamp, false_failovers: master.false_failovers, members };
         self.adopt_set(&set);
     }
 
     /// Returns the newest proposal if it is in nodes.conf. Otherwise, the next process could use its stamp again.
     fn saved_proposal(&self) -> Option<Proposal> {
-        self.in_sync.term.as_ref()?.proposal.filter(|proposal| proposal.changes <= self.in_sync.saved_changes)
+        self.in_sync
+            .as_master
+            .as_ref()?
+            .proposal
+            .filter(|proposal| proposal.changes <= self.in_sync.saved_changes)
     }
 
     /// Sends the proposal to the voters and replicas that have not confirmed it, on both links.
@@ -427,29 +434,24 @@ impl Machine {
         {
             return;
         }
-        let Some(term) = &mut self.in_sync.term else { return };
-        term.proposal = Some(Proposal { open_since_ms: None, ..proposal });
-        term.stored = Some(term.roster.listed().copied().collect());
-        term.roster.set_stored(cx.steady_ms);
+        let Some(master) = &mut self.in_sync.as_master else { return };
+        master.proposal = Some(Proposal { open_since_ms: None, ..proposal });
+        master.stored = Some(master.roster.listed().copied().collect());
+        master.roster.set_stored(cx.steady_ms);
         self.in_sync.is_intact = true;
         // For the replicas that have left.
         self.todo.save();
         if !self.config.is_synchronous {
-            self.in_sync.term = None;
+            self.in_sync.as_master = None;
             notice(cx, "This shard is asynchronous: replies do not wait for replicas, and a failover can lose writes.".to_owned());
         }
     }
 
-    /// Returns the replicas that are not in the newest set, but may be in the stored one, or have the only other copy
-    /// of acknowledged writes.
+    /// Returns [`Roster::leaving`] for nodes.conf.
     pub(crate) fn leaving_members(&self) -> Vec<NodeId> {
-        let Some(Term { roster, .. }) = &self.in_sync.term else { return self.in_sync.were_leaving.clone() };
-        let holders = roster.holders().filter(|id| roster.electable().all(|other| other != *id));
-        roster
-            .electable()
-            .chain(holders)
-            .filter(|id| roster.listed().all(|listed| listed != *id))
-            .copied()
-            .collect()
+        match &self.in_sync.as_master {
+            Some(master) => master.roster.leaving().copied().collect(),
+            None => self.in_sync.were_leaving.clone(),
+        }
     }
 }

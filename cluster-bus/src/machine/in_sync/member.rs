@@ -108,7 +108,7 @@ impl Machine {
         if self.nodes[master].in_sync.knows_sets != Some(true) || !self.in_sync.has_started {
             return;
         }
-        let (is_intact, is_leaving) = (self.has_all_acknowledged(), self.handover.is_leaving());
+        let (is_intact, is_leaving) = (self.is_intact_replica(), self.handover.is_leaving());
         for link in self.answered_links(master) {
             // The time of another process means nothing to this one.
             let run = self.links.get(link).and_then(|link| link.peer_run);
@@ -155,8 +155,8 @@ impl Machine {
         self.in_sync.is_intact |= watch.catches_up_at.is_some_and(|offset| facts.repl_offset >= offset);
     }
 
-    /// Whether the dataset of this replica has all committed writes for as long as it is a member.
-    fn has_all_acknowledged(&self) -> bool {
+    /// Whether this replica is intact, and nothing else keeps it from being promoted with its dataset.
+    fn is_intact_replica(&self) -> bool {
         let facts = &self.replication;
         self.in_sync.is_intact
             && facts.provenance != Provenance::Foreign
@@ -166,7 +166,7 @@ impl Machine {
 
     /// Returns whether this replica may be elected, or `None` if its shard is asynchronous.
     pub(crate) fn is_electable_member(&self) -> Option<bool> {
-        self.my_set().map(|set| set.members.contains(&self.me().id) && self.has_all_acknowledged())
+        self.my_set().map(|set| set.members.contains(&self.me().id) && self.is_intact_replica())
     }
 
     pub(crate) fn set_stamp(&self) -> Option<Stamp> {

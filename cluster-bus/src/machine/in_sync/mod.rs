@@ -21,7 +21,7 @@ use super::send::Audience;
 use super::{Cx, LinkId, Machine};
 use crate::id::{NodeId, ShardId};
 use crate::in_sync::{InSyncSet, Pledge, Stamp};
-use master::Term;
+use master::MasterState;
 use member::Watch;
 use std::collections::BTreeMap;
 
@@ -38,12 +38,12 @@ pub(crate) struct InSync {
     saved_changes: u64,
     /// The server has loaded its files.
     has_started: bool,
-    /// This node has all committed writes for as long as it is a member.
+    /// This node has lost nothing that it has acknowledged, or has caught up since.
     is_intact: bool,
     /// Replicas that the last process was dropping. The voters may still take them for members.
     pub were_leaving: Vec<NodeId>,
     /// `None` unless this node is the master of a synchronous shard.
-    term: Option<Term>,
+    as_master: Option<MasterState>,
     watch: Watch,
     rule: Option<CommitRule>,
     /// `None` for no limit.
@@ -89,7 +89,7 @@ impl Machine {
 
     /// Whether the shard of this node is synchronous.
     pub fn is_synchronous(&self) -> bool {
-        self.in_sync.term.is_some() || self.my_set().is_some()
+        self.in_sync.as_master.is_some() || self.my_set().is_some()
     }
 
     /// Whether the dataset has all writes that this node has acknowledged in its synchronous shard.
@@ -131,10 +131,10 @@ impl Machine {
     /// Does what follows from the last event. Called at the end of each call.
     pub(crate) fn advance_in_sync(&mut self, cx: &mut Cx<'_>) {
         if self.me().is_master() {
-            return self.advance_term(cx);
+            return self.advance_as_master(cx);
         }
         // The rule stays until the server has changed its role, too.
-        if self.in_sync.term.take().is_some() {
+        if self.in_sync.as_master.take().is_some() {
             self.in_sync.serves_until_ms = Some(i64::MIN);
             self.broadcast_pong(cx, Audience::Everybody);
         }

@@ -11,10 +11,10 @@ use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::wire::{Extension, Header, Heartbeat};
 
-/// The last answer of a voter.
+/// The masters that a voter backs in its last answer, with their epochs.
 #[derive(Clone, Debug)]
 pub(super) struct Backing {
-    /// Its configuration epoch. The answer does not count for a later time as a master.
+    /// The configuration epoch of the voter. The answer does not count for a later time as a master.
     epoch: Epoch,
     masters: Vec<(NodeId, Epoch)>,
 }

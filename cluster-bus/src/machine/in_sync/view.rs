@@ -34,13 +34,13 @@ pub struct InSyncView {
 impl Machine {
     pub fn in_sync_view(&self, steady_ms: i64) -> InSyncView {
         let warning = self.in_sync_warning(steady_ms);
-        if let Some(term) = &self.in_sync.term {
+        if let Some(master) = &self.in_sync.as_master {
             let status = if steady_ms < self.serves_until_ms() {
                 InSyncStatus::Serving
             } else {
                 InSyncStatus::Waiting
             };
-            return InSyncView { status, replicas: term.stored.clone().unwrap_or_default(), warning };
+            return InSyncView { status, replicas: master.stored.clone().unwrap_or_default(), warning };
         }
         let Some(set) = self.my_set() else { return InSyncView::default() };
         let status = if self.is_electable_member() == Some(true) {
@@ -52,7 +52,7 @@ impl Machine {
     }
 
     fn in_sync_warning(&self, steady_ms: i64) -> Option<String> {
-        let Some(term) = &self.in_sync.term else {
+        let Some(master) = &self.in_sync.as_master else {
             let has_failed = self.me().master.is_some_and(|idx| self.nodes[idx].is_failed());
             let waits = (has_failed || self.master_silent_ms().is_some()) && self.in_sync.has_started;
             return (waits && self.is_electable_member() == Some(false)).then(|| {
@@ -68,7 +68,7 @@ impl Machine {
                  loss, run on it: CLUSTER FORGET {id}"
             ));
         }
-        if term
+        if master
             .proposal
             .and_then(|proposal| proposal.open_since_ms)
             .is_some_and(|ms| steady_ms - ms > SLOW_STORE_MS)
