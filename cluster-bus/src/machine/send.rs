@@ -11,6 +11,8 @@ use crate::wire::{
 use protocol::link::Endpoints;
 use std::sync::Arc;
 
+const USUAL_FLAGS: MessageFlags = MessageFlags { paused: false, force_ack: false, ext_data: true };
+
 /// The receivers of a PONG that answers no PING.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
@@ -53,13 +55,11 @@ impl Machine {
         }
     }
 
-    /// Returns the message flags. PAUSED is set only when all writes have ended.
-    fn usual_flags(&self) -> MessageFlags {
-        MessageFlags {
-            paused: self.me().is_master() && self.manual.writes_paused(),
-            force_ack: false,
-            ext_data: true,
-        }
+    /// Returns the flags of a heartbeat. PAUSED is set when all writes have ended, and only for the replica of the manual
+    /// failover. Another one would take it for the answer to a request that this master has refused.
+    fn heartbeat_flags(&self, peer: Option<NodeIdx>) -> MessageFlags {
+        let is_for_successor = peer.is_some() && peer == self.failover_replica();
+        MessageFlags { paused: is_for_successor && self.manual.writes_paused(), ..USUAL_FLAGS }
     }
 
     fn frame(&self, body: Body<'_>, message_flags: MessageFlags) -> Arc<[u8]> {
@@ -99,7 +99,8 @@ impl Machine {
         extensions.extend(more);
         let body = Body::Heartbeat { kind, gossip, extensions };
         let message_type = body.message_type();
-        let frame = Message { header: self.header(self.usual_flags(), endpoints), body }.encode_shared();
+        let frame =
+            Message { header: self.header(self.heartbeat_flags(peer), endpoints), body }.encode_shared();
         self.post(cx, link, message_type, frame);
     }
 
@@ -159,13 +160,13 @@ impl Machine {
     }
 
     pub(super) fn broadcast_fail(&mut self, cx: &mut Cx<'_>, failing: NodeIdx) {
-        let frame = self.frame(Body::Fail { node: self.nodes[failing].id }, self.usual_flags());
+        let frame = self.frame(Body::Fail { node: self.nodes[failing].id }, USUAL_FLAGS);
         self.broadcast(cx, MessageType::Fail, &frame);
     }
 
     /// Requests votes for this replica. Only masters with slots answer.
     pub(super) fn broadcast_auth_request(&mut self, cx: &mut Cx<'_>) {
-        let flags = MessageFlags { force_ack: self.manual.can_start(), ..self.usual_flags() };
+        let flags = MessageFlags { force_ack: self.manual.can_start(), ..USUAL_FLAGS };
         let frame = self.frame(Body::AuthRequest, flags);
         self.broadcast(cx, MessageType::AuthRequest, &frame);
     }
@@ -192,7 +193,7 @@ impl Machine {
         let link = if body == Body::AuthAck { self.election_link(to) } else { self.any_link(to) };
         let Some(link) = link else { return };
         let message_type = body.message_type();
-        let frame = self.frame(body, self.usual_flags());
+        let frame = self.frame(body, USUAL_FLAGS);
         self.post(cx, link, message_type, frame);
     }
 
@@ -200,7 +201,7 @@ impl Machine {
     pub fn publish(&mut self, cx: &mut Cx<'_>, channel: &[u8], message: &[u8], sharded: bool) {
         let body = Body::Publish { channel, message, sharded };
         let message_type = body.message_type();
-        let frame = self.frame(body, self.usual_flags());
+        let frame = self.frame(body, USUAL_FLAGS);
         if !sharded {
             return self.broadcast(cx, message_type, &frame);
         }

@@ -150,3 +150,17 @@ fn a_dropped_replica_replaces_its_restarted_master_if_no_other_is_intact() {
     (0..15).for_each(|_| cluster.serve_once(false));
     assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());
 }
+
+#[test]
+fn only_the_admitted_replica_is_told_of_the_pause_for_a_manual_failover() {
+    let mut cluster = Cluster::connected(5, 3);
+    (3..5).for_each(|at| cluster.replica_of(at, 0));
+    cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
+    cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 500 }));
+    cluster.deaf = Some(0);
+    cluster.call(4, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
+    cluster.deaf = None;
+    cluster.tick(15);
+    let is_told = |at| cluster.logged(at, "Received replication offset for paused master");
+    assert_eq!((is_told(3), is_told(4)), (true, false));
+}
