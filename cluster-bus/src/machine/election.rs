@@ -147,6 +147,12 @@ impl Machine {
             && self.election.attempts.last().is_some_and(|attempt| attempt.voters.len() >= quorum)
         {
             // The voters disagree about each other, because another election is under way.
+            if self.yields_to_other_shard() {
+                let starts_ms = cx.now_ms + MEMBER_PAUSE_MS;
+                self.election =
+                    Election { starts_ms, attempts: Vec::new(), ..std::mem::take(&mut self.election) };
+                return self.announce_withdrawal(cx);
+            }
             self.retry_election(cx);
         }
         if age_ms < 0 {

@@ -141,6 +141,12 @@ impl Machine {
         mine.iter().filter(|idx| is_backed_by_all(idx)).count()
     }
 
+    /// Whether a shard with a smaller ID has a candidate, too. If most shards have one, no quorum of voters is backed until
+    /// some of them withdraw.
+    pub(crate) fn yields_to_other_shard(&self) -> bool {
+        self.in_sync.pledges.iter().any(|pledge| pledge.shard < self.me().shard)
+    }
+
     /// Returns whether a replica is a member, or `None` if the shard of `master` is asynchronous.
     pub(crate) fn membership(&self, master: NodeIdx, replica: NodeIdx) -> Option<bool> {
         let set = [master, replica].iter().find_map(|idx| self.in_sync.sets.get(&self.nodes[*idx].shard))?;

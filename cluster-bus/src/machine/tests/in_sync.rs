@@ -164,3 +164,21 @@ fn only_the_admitted_replica_is_told_of_the_pause_for_a_manual_failover() {
     let is_told = |at| cluster.logged(at, "Received replication offset for paused master");
     assert_eq!((is_told(3), is_told(4)), (true, false));
 }
+
+#[test]
+fn the_candidates_of_all_shards_win_one_after_the_other() {
+    let mut cluster = Cluster::connected(6, 3);
+    (0..3).for_each(|master| cluster.replica_of(master + 3, master));
+    cluster.machines.iter_mut().for_each(|machine| machine.config.is_synchronous = true);
+    cluster.serve(10);
+    // The requests arrive at the same time.
+    let pledge_to =
+        |m: &Machine| Pledge { shard: m.me().shard, candidate: m.my_id(), epoch: m.current_epoch.next() };
+    let pledges: Vec<Pledge> = cluster.machines[3..].iter().map(pledge_to).collect();
+    cluster.machines[..3].iter_mut().for_each(|voter| voter.in_sync.pledges.clone_from(&pledges));
+    for at in 3..6 {
+        cluster.call(at, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
+    }
+    cluster.serve(18);
+    assert!(cluster.machines[3..].iter().all(Machine::is_master));
+}
