@@ -57,6 +57,11 @@ id_type! {
     ShardId
 }
 
+id_type! {
+    /// The name of an atomic slot migration, which is the same on both sides.
+    MigrationId
+}
+
 /// A version number of the cluster: `currentEpoch` for elections, or `configEpoch` for claims of slots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Epoch(pub u64);

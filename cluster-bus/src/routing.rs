@@ -2,6 +2,7 @@
 
 use crate::for_clients::ForClients;
 use crate::id::{Address, Epoch, NodeId};
+use crate::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,6 +38,14 @@ pub struct RoutingTable {
     pub migrating: BTreeMap<Slot, u16>,
     /// The slots that this node is importing, with the index of the source.
     pub importing: BTreeMap<Slot, u16>,
+    /// The slots of atomic migrations that this shard does not own. Clients must not see their keys.
+    pub hidden: SlotSet,
+    /// The slots that this master is handing over. Commands for them wait.
+    pub held: SlotSet,
+    /// Like `held`, if the target has failed. Commands for them fail.
+    pub stranded: SlotSet,
+    /// None of the slots is migrating, importing, held or stranded.
+    pub(crate) is_settled: bool,
     /// The cluster state is ok.
     pub state_ok: bool,
     /// This node may accept writes only until [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
@@ -84,10 +93,10 @@ impl RoutingTable {
         owner != NO_OWNER && (owner == self.me || Some(owner) == self.myself().master)
     }
 
-    /// Returns whether this node is migrating and importing no slot.
+    /// Returns whether this node is migrating, importing and handing over no slot.
     #[inline]
     pub fn is_settled(&self) -> bool {
-        self.migrating.is_empty() && self.importing.is_empty()
+        self.is_settled
     }
 
     /// Returns whether this node is migrating or importing the slot, so that some of its keys may be on another node.

@@ -89,14 +89,43 @@ impl SlotSet {
         }
         ranges
     }
+
+    /// Returns the ranges as text, such as `0-5 9-9`.
+    pub fn text(&self, separator: &str) -> String {
+        let ranges = self.ranges().into_iter().map(|range| format!("{}-{}", range.start(), range.end()));
+        ranges.collect::<Vec<_>>().join(separator)
+    }
+
+    /// Reads what [`SlotSet::text`] returns for a set that is not empty.
+    pub fn parse(text: &str, separator: char) -> Option<SlotSet> {
+        SlotSet::of_ranges(text.split(separator).map(|range| {
+            let (first, last) = range.split_once('-')?;
+            first.parse().ok().zip(last.parse().ok())
+        }))
+    }
+
+    /// Returns `None` unless each item is the first and the last slot of a range behind the one before it.
+    pub(crate) fn of_ranges(ranges: impl Iterator<Item = Option<(u16, u16)>>) -> Option<SlotSet> {
+        let (mut set, mut from) = (SlotSet::default(), 0);
+        for range in ranges {
+            let (first, last) = range.filter(|&(first, last)| from <= first && first <= last)?;
+            from = Slot::new(last)?.get() + 1;
+            set.extend((first..=last).filter_map(Slot::new));
+        }
+        Some(set)
+    }
+}
+
+impl Extend<Slot> for SlotSet {
+    fn extend<I: IntoIterator<Item = Slot>>(&mut self, slots: I) {
+        slots.into_iter().for_each(|slot| _ = self.insert(slot));
+    }
 }
 
 impl FromIterator<Slot> for SlotSet {
     fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> SlotSet {
         let mut set = SlotSet::default();
-        for slot in slots {
-            set.insert(slot);
-        }
+        set.extend(slots);
         set
     }
 }

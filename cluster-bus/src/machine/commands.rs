@@ -112,6 +112,7 @@ impl Machine {
         self.become_master(cx);
         cx.out.push(Action::FlushData);
         self.master_open_slots.clear();
+        self.transfers.clear();
         // Otherwise, the nodes would take it for a former master of its old shard.
         self.me_mut().shard = ShardId::random(cx.rng);
     }
@@ -180,6 +181,7 @@ impl Machine {
     /// CLUSTER SETSLOT … MIGRATING.
     pub fn set_slot_migrating(&mut self, cx: &mut Cx<'_>, slot: Slot, id: &[u8]) -> Result<(), CommandError> {
         self.require_master()?;
+        self.require_no_transfer(slot)?;
         if self.slots.owner(slot) != Some(self.me) {
             return Err(CommandError::NotOwner(slot));
         }
@@ -193,6 +195,7 @@ impl Machine {
     /// CLUSTER SETSLOT … IMPORTING.
     pub fn set_slot_importing(&mut self, cx: &mut Cx<'_>, slot: Slot, id: &[u8]) -> Result<(), CommandError> {
         self.require_master()?;
+        self.require_no_transfer(slot)?;
         if self.slots.owner(slot) == Some(self.me) {
             return Err(CommandError::AlreadyOwner(slot));
         }
@@ -205,6 +208,7 @@ impl Machine {
     /// CLUSTER SETSLOT … STABLE.
     pub fn set_slot_stable(&mut self, cx: &mut Cx<'_>, slot: Slot) -> Result<(), CommandError> {
         self.require_master()?;
+        self.require_no_transfer(slot)?;
         self.slots.importing.remove(&slot);
         self.slots.migrating.remove(&slot);
         self.slots_changed(cx);
@@ -223,6 +227,7 @@ impl Machine {
         keys: usize,
     ) -> Result<(), CommandError> {
         self.require_master()?;
+        self.require_no_transfer(slot)?;
         let owner = self.lookup(id).ok_or_else(|| CommandError::UnknownNode { id: lossy(id) })?;
         if self.nodes[owner].is_replica() {
             return Err(CommandError::TargetNotMaster);
@@ -256,8 +261,7 @@ impl Machine {
     /// Tells all nodes that this one owns a slot that it was importing.
     pub(super) fn end_import(&mut self, cx: &mut Cx<'_>, slot: Slot) {
         self.slots.importing.remove(&slot);
-        let until_ms = cx.now_ms + IMPORT_PROTECTION_TIMEOUTS * self.config.node_timeout_ms;
-        self.slots.imported.insert(slot, Imported { until_ms, reclaims_left: IMPORT_RECLAIMS });
+        self.defend(cx, slot);
         if self.bump_without_consensus(cx) {
             notice(cx, format!("configEpoch updated after importing slot {slot}"));
         }
@@ -265,6 +269,12 @@ impl Machine {
         // If this is its first slot, this master has no lease yet.
         self.renew_lease(cx);
         self.todo.save_and_update();
+    }
+
+    /// Keeps a slot for a while if its former owner claims it with a greater epoch.
+    pub(super) fn defend(&mut self, cx: &Cx<'_>, slot: Slot) {
+        let until_ms = cx.now_ms + IMPORT_PROTECTION_TIMEOUTS * self.config.node_timeout_ms;
+        self.slots.imported.insert(slot, Imported { until_ms, reclaims_left: IMPORT_RECLAIMS });
     }
 
     fn require_master(&self) -> Result<(), CommandError> {
@@ -320,6 +330,7 @@ impl Machine {
             self.leave_shard(cx);
         }
         self.slots.clear_migrations();
+        self.transfers = Default::default();
         self.reset_manual_failover(cx);
         self.election.forget();
         for slot in Slot::all() {
@@ -363,6 +374,7 @@ impl Machine {
         let start = cx.out.len();
         for &slot in slots_with_keys {
             match self.slots.owner(slot) {
+                _ if self.transfers.of_slot(slot).is_some() => continue,
                 Some(owner) if owner == self.me || self.slots.importing.contains_key(&slot) => continue,
                 Some(owner) => {
                     notice(

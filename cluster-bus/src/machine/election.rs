@@ -183,7 +183,8 @@ impl Machine {
             return Some((idx, Cause::Manual));
         }
         // Only an operator replaces a master that has no keys to serve.
-        let is_needed = self.nodes[idx].is_voter() || !self.master_open_slots.is_empty();
+        let is_needed =
+            self.nodes[idx].is_voter() || !self.master_open_slots.is_empty() || self.transfers.has_prepared();
         if !self.may_take_over() || !is_needed {
             return None;
         }
@@ -412,6 +413,7 @@ impl Machine {
         self.become_master(cx);
         self.move_slots(old, self.me);
         self.inherit_open_slots(cx);
+        self.inherit_transfers(cx);
         self.election.forget();
         self.update_state(cx);
         self.todo.save_and_update();

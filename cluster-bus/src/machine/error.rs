@@ -4,7 +4,7 @@ use crate::id::Epoch;
 use protocol::Slot;
 use std::fmt;
 
-/// The error of a CLUSTER subcommand. `Display` returns the text of Redis without `ERR `.
+/// The error of a CLUSTER subcommand. `Display` returns the text of Redis or Valkey without `ERR `.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandError {
     InvalidAddress { ip: String, port: i64 },
@@ -31,6 +31,19 @@ pub enum CommandError {
     OthersKnown,
     EpochAlreadySet,
     ResetWithKeys,
+    AlreadyExporting(Slot),
+    UnknownTarget { id: String },
+    MigrationOnReplica,
+    ManualImport,
+    ManualExport,
+    NotServedHere,
+    TargetIsMyself,
+    UnknownSource,
+    SourceIsMyself,
+    AlreadyImporting,
+    OwnerDiffers,
+    ExportInProgress,
+    ImportInProgress,
 }
 
 impl fmt::Display for CommandError {
@@ -72,6 +85,25 @@ impl fmt::Display for CommandError {
                 "The user can assign a config epoch only when the node does not know any other node.",
             ),
             CommandError::EpochAlreadySet => f.write_str("Node config epoch is already non-zero"),
+            CommandError::AlreadyExporting(slot) => write!(f, "I am already migrating slot {slot}."),
+            CommandError::UnknownTarget { id } => write!(f, "Unknown node name: {id}"),
+            CommandError::MigrationOnReplica => {
+                f.write_str("Slot migration can only be used on primary nodes.")
+            }
+            CommandError::ManualImport => f.write_str("Slots are being manually imported"),
+            CommandError::ManualExport => f.write_str("Slots are being manually migrated"),
+            CommandError::NotServedHere => f.write_str("Slots are not served by this node."),
+            CommandError::TargetIsMyself => f.write_str("Target node can not be this node."),
+            CommandError::UnknownSource => f.write_str("Target node does not know the source node"),
+            CommandError::SourceIsMyself => f.write_str("Source node is target node itself"),
+            CommandError::AlreadyImporting => {
+                f.write_str("Slot is already being imported on the target by a different migration")
+            }
+            CommandError::OwnerDiffers => {
+                f.write_str("Target node does not agree about current slot ownership")
+            }
+            CommandError::ExportInProgress => f.write_str("Slot export in progress."),
+            CommandError::ImportInProgress => f.write_str("Slot import in progress."),
             CommandError::ResetWithKeys => {
                 f.write_str("CLUSTER RESET can't be called with master nodes containing keys")
             }

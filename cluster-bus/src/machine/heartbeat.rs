@@ -51,6 +51,7 @@ impl Machine {
             self.process_shard(sender, extensions);
             self.process_slots(cx, sender, header);
             self.process_open_slots(link, sender, extensions);
+            self.process_transfers(cx, link, sender, header, extensions);
             self.resolve_epoch_collision(cx, sender, header);
             self.follow_grandmaster(cx);
             self.follow_successor_without_slots(cx, sender);

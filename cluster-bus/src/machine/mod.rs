@@ -55,6 +55,7 @@ mod stats;
 #[cfg(test)]
 mod tests;
 mod tick;
+mod transfers;
 mod views;
 mod vote;
 
@@ -82,6 +83,7 @@ use process_end::SyncEvidence;
 use slot_table::SlotTable;
 use state::ClusterState;
 use std::collections::BTreeMap;
+use transfers::Transfers;
 use vote::Votes;
 
 /// The state machine of one node on the cluster bus.
@@ -104,6 +106,7 @@ pub struct Machine {
     handover: Handover,
     discovery: Discovery,
     master_open_slots: MasterOpenSlots,
+    transfers: Transfers,
     sync: SyncEvidence,
     in_sync: InSync,
     /// The master of this replica is of the same shard as the last one.
@@ -231,6 +234,7 @@ impl Machine {
         self.announce_pfail(cx);
         self.follow_master(cx);
         self.advance_in_sync(cx);
+        self.advance_transfers(cx);
         if self.todo.routing {
             self.follow_successors();
         }

@@ -65,6 +65,8 @@ pub(crate) struct Node {
     pub supported_extensions: SupportedExtensions,
     /// Its messages have [`BalasFields`](crate::wire::BalasFields).
     pub is_balas: bool,
+    /// It takes part in atomic slot migrations as Balas does.
+    pub knows_transfers: bool,
     /// It is Valkey 8 or later.
     pub is_valkey: bool,
     pub process: MasterProcess,
@@ -109,6 +111,7 @@ impl Node {
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
             is_balas: false,
+            knows_transfers: false,
             is_valkey: false,
             process: MasterProcess::default(),
             lease: Lease::default(),
@@ -130,6 +133,7 @@ impl Node {
         }
         self.is_balas = header.balas.is_some();
         self.in_sync.knows_sets = Some(header.balas.is_some_and(|fields| fields.knows_sets));
+        self.knows_transfers = header.balas.is_some_and(|fields| fields.knows_transfers);
         self.is_valkey = header.flags.any(NodeFlags::VALKEY);
     }
 

@@ -56,6 +56,8 @@ impl Machine {
         machine.current_epoch = machine.max_epoch();
         machine.restore_promises(cx, &conf.open_votes);
         machine.restore_sets(cx, conf);
+        machine.transfers.discarded.clone_from(&conf.discarded_slots);
+        machine.restore_transfers(cx, &conf.transfers);
         machine.state.is_restarted_master = machine.me().is_voter();
         machine.state.size = machine.count_masters().0;
         machine.pfail_nodes = machine.nodes.iter().filter(|(_, node)| node.is_pfail()).count();
@@ -83,6 +85,7 @@ impl Machine {
             handover: Default::default(),
             discovery: Default::default(),
             master_open_slots: Default::default(),
+            transfers: Default::default(),
             sync: Default::default(),
             in_sync: Default::default(),
             follows_successor: false,
@@ -192,6 +195,8 @@ impl Machine {
             in_sync_sets: self.in_sync.sets.values().cloned().collect(),
             pledges: self.in_sync.pledges.iter().copied().filter(|_| !self.in_sync.sets.is_empty()).collect(),
             leaving_members: self.leaving_members(),
+            transfers: self.transfers().cloned().collect(),
+            discarded_slots: self.transfers.discarded.clone(),
             saw_vars: true,
         }
     }

@@ -52,7 +52,8 @@ impl Machine {
         let shard = self.nodes[master].shard;
         self.set_shard(idx, shard);
         self.todo.save_and_update();
-        self.todo.open_slots |= master == self.me && self.slots.has_open();
+        self.todo.open_slots |=
+            master == self.me && (self.slots.has_open() || self.transfers().next().is_some());
     }
 
     /// Makes this node a replica of `master`. Requires: this node has no slots.
@@ -93,6 +94,9 @@ impl Machine {
         self.forget_watch(self.follows_successor);
         self.handover.forget_master();
         self.master_open_slots.clear();
+        if !self.follows_successor {
+            self.transfers = Default::default();
+        }
     }
 
     /// Tells the server from where to replicate, if the master or its address has changed.

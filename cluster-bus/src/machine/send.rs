@@ -45,6 +45,7 @@ impl Machine {
                 is_candidate: self.election.is_candidate(),
                 is_early: matches!(self.election.cause, Some(Cause::Ended { .. })),
                 knows_sets: true,
+                knows_transfers: true,
                 is_rescuer: self.replication.master_lost_data
                     && self.replication.provenance != Provenance::Restored,
             }),
@@ -95,6 +96,7 @@ impl Machine {
         let gossip = self.pick_gossip(cx);
         let mut extensions = self.extensions_for(peer, cx.now_ms);
         extensions.extend(peer.into_iter().flat_map(|peer| self.open_slots_for(link, peer)));
+        extensions.extend(peer.into_iter().flat_map(|peer| self.transfers_for(link, peer)));
         extensions.extend(self.extensions_for_clients(link));
         extensions.extend(more);
         let body = Body::Heartbeat { kind, gossip, extensions };

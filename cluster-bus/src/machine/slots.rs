@@ -18,6 +18,9 @@ impl Machine {
         }
         self.slots.set_owner(slot, Some(owner));
         self.nodes[owner].slots.insert(slot);
+        if !self.transfers.discarded.is_empty() && self.my_shard_master() == Some(owner) {
+            self.transfers.discarded.remove(slot);
+        }
         // As in Redis: replicas can migrate to a master with its first slot, unless no master has replicas.
         if self.nodes[owner].slots.len() == 1 && self.masters_have_replicas() {
             self.nodes[owner].flags.insert(NodeFlags::MIGRATE_TO);
@@ -122,12 +125,15 @@ impl Machine {
                 continue;
             }
             was_migrating |= self.slots.migrating.get(&slot) == Some(&claimer);
+            // The migration deletes the keys of such a slot.
+            let is_offered = self.transfers.has_offered(slot) && self.nodes[claimer].shard != self.me().shard;
+            was_migrating |= is_offered;
             if owner == Some(self.me) {
                 if self.keep_imported_slot(cx, slot, claimer) {
                     reclaims = true;
                     continue;
                 }
-                lost_by_me.push(slot);
+                lost_by_me.extend(Some(slot).filter(|_| !is_offered));
             }
             taken_from_shard += usize::from(owner.is_some() && owner == shard_master);
             self.unassign(slot);
@@ -146,10 +152,12 @@ impl Machine {
             || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
         if is_emptied && (self.config.allow_replica_migration || is_successor) {
             self.become_replica_of_new_owner(cx, claimer);
-        } else if !lost_by_me.is_empty() {
-            if is_emptied {
-                self.log_last_slot_gone(cx, claimer);
-            }
+            return;
+        }
+        if is_emptied && self.me().is_master() {
+            self.log_last_slot_gone(cx, claimer);
+        }
+        if !lost_by_me.is_empty() {
             cx.out.push(Action::DeleteSlotKeys { slots: lost_by_me });
         }
     }

@@ -295,12 +295,22 @@ impl Machine {
             let open = self.shown_open_slots(direction).into_iter();
             open.filter_map(|(slot, idx)| Some((slot, *position.get(&idx)?))).collect()
         };
+        let (migrating, importing): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            (moves(Direction::Migrating), moves(Direction::Importing));
+        let (held, stranded) = (self.held_slots(false), self.held_slots(true));
         RoutingTable {
+            is_settled: migrating.is_empty()
+                && importing.is_empty()
+                && held.is_empty()
+                && stranded.is_empty(),
+            hidden: self.hidden_slots(),
+            held,
+            stranded,
             owners,
             nodes: nodes.collect(),
             me: position[&self.me],
-            migrating: moves(Direction::Migrating),
-            importing: moves(Direction::Importing),
+            migrating,
+            importing,
             state_ok: self.state.ok,
             needs_lease: self.needs_lease(),
             current_epoch: self.current_epoch,

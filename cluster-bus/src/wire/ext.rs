@@ -6,8 +6,10 @@
 
 use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
-use crate::id::{Epoch, ID_LEN, NodeId, ShardId};
+use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
 use crate::in_sync::{InSyncSet, Pledge, Stamp};
+use crate::slot_set::SlotSet;
+use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
 
 const HEAD_LEN: usize = 8;
@@ -27,6 +29,8 @@ const PROPOSAL: u16 = 0xba52;
 const KNOWN_SET: u16 = 0xba53;
 const PLEDGE: u16 = 0xba54;
 const ANSWER: u16 = 0xba55;
+const TRANSFER: u16 = 0xba56;
+const HANDOVER: u16 = 0xba57;
 
 const STAMP_LEN: usize = 16;
 
@@ -69,6 +73,10 @@ pub enum Extension<'a> {
     Pledge(Pledge),
     /// The proposal that the sender has stored, unless this accompanies a vote, and the masters that it backs, with their epochs.
     Answer { stored: Option<Stamp>, backs: Vec<(NodeId, Epoch)> },
+    /// An atomic migration of the shard, from its master to a replica or back.
+    Transfer(Transfer),
+    /// The stage of an atomic migration, for the master of its other side.
+    Handover(Transfer),
     /// An unknown extension. It is not encoded.
     Unknown { extension_type: u16 },
 }
@@ -131,6 +139,8 @@ impl<'a> Extension<'a> {
                     .map(|at| Ok((id_at(inside, at)?, Epoch(u64_at(inside, at + ID_LEN)?))))
                     .collect::<Result<_, WireError>>()?,
             },
+            TRANSFER => Extension::Transfer(transfer_of(payload).ok_or(bad)?),
+            HANDOVER => Extension::Handover(transfer_of(payload).ok_or(bad)?),
             _ => Extension::Unknown { extension_type },
         };
         Ok((extension, end))
@@ -175,6 +185,8 @@ impl<'a> Extension<'a> {
                     .collect();
                 encode_one(ANSWER, &[&stamp_bytes(stored.unwrap_or_default()), &backs], out);
             }
+            Extension::Transfer(transfer) => encode_transfer(TRANSFER, transfer, out),
+            Extension::Handover(transfer) => encode_transfer(HANDOVER, transfer, out),
             Extension::Unknown { .. } => {}
         }
     }
@@ -211,6 +223,29 @@ fn encode_set(extension_type: u16, set: &InSyncSet, out: &mut Vec<u8>) {
     let members: Vec<u8> = set.members.iter().flat_map(|id| *id.as_bytes()).collect();
     let count = u64::from(set.false_failovers).to_be_bytes();
     encode_one(extension_type, &[set.shard.as_bytes(), &stamp_bytes(set.stamp), &count, &members], out);
+}
+
+fn transfer_of(payload: &[u8]) -> Option<Transfer> {
+    let (ids, rest) = payload.split_at_checked(2 * ID_LEN)?;
+    let range = |nth: usize| u16_at(rest, 4 + 4 * nth).ok().zip(u16_at(rest, 6 + 4 * nth).ok());
+    Some(Transfer {
+        name: MigrationId::parse(&ids[..ID_LEN])?,
+        peer: NodeId::parse(&ids[ID_LEN..])?,
+        stage: Stage::from_number(*rest.first()?)?,
+        has_stock_peer: *rest.get(1)? != 0,
+        slots: SlotSet::of_ranges((0..usize::from(u16_at(rest, 2).ok()?)).map(range))
+            .filter(|slots| !slots.is_empty())?,
+    })
+}
+
+fn encode_transfer(extension_type: u16, transfer: &Transfer, out: &mut Vec<u8>) {
+    let ranges = transfer.slots.ranges();
+    let numbers = [ranges.len() as u16]
+        .into_iter()
+        .chain(ranges.iter().flat_map(|range| [*range.start(), *range.end()]));
+    let numbers: Vec<u8> = numbers.flat_map(u16::to_be_bytes).collect();
+    let head = [transfer.stage as u8, u8::from(transfer.has_stock_peer)];
+    encode_one(extension_type, &[transfer.name.as_bytes(), transfer.peer.as_bytes(), &head, &numbers], out);
 }
 
 fn encode_one(extension_type: u16, parts: &[&[u8]], out: &mut Vec<u8>) {

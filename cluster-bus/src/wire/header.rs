@@ -82,6 +82,8 @@ pub struct BalasFields {
     pub is_early: bool,
     /// It understands in-sync sets, echoes and beats.
     pub knows_sets: bool,
+    /// It understands the extensions about atomic slot migrations.
+    pub knows_transfers: bool,
     /// It refuses its master, which has lost writes in a restart.
     pub is_rescuer: bool,
 }
@@ -91,6 +93,7 @@ impl BalasFields {
     const EARLY: u8 = 2;
     const KNOWS_SETS: u8 = 4;
     const RESCUER: u8 = 8;
+    const KNOWS_TRANSFERS: u8 = 16;
 
     fn decode(frame: &[u8]) -> Result<Option<BalasFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
@@ -100,6 +103,7 @@ impl BalasFields {
             is_candidate: election & Self::CANDIDATE != 0,
             is_early: election & Self::EARLY != 0,
             knows_sets: election & Self::KNOWS_SETS != 0,
+            knows_transfers: election & Self::KNOWS_TRANSFERS != 0,
             is_rescuer: election & Self::RESCUER != 0,
         };
         Ok((u16_at(frame, BALAS)? == HAS_BALAS_FIELDS).then_some(fields))
@@ -109,6 +113,7 @@ impl BalasFields {
         u8::from(self.is_candidate) * Self::CANDIDATE
             + u8::from(self.is_early) * Self::EARLY
             + u8::from(self.knows_sets) * Self::KNOWS_SETS
+            + u8::from(self.knows_transfers) * Self::KNOWS_TRANSFERS
             + u8::from(self.is_rescuer) * Self::RESCUER
     }
 }

@@ -1,0 +1,157 @@
+//! The steps of a migration that the server takes.
+
+use super::Entry;
+use crate::id::{MigrationId, NodeId};
+use crate::machine::{CommandError, Cx, Machine};
+use crate::slot_set::SlotSet;
+use crate::transfer::{Stage, Transfer};
+use protocol::Slot;
+
+impl Machine {
+    /// Checks that this node can take part in a migration.
+    pub fn check_migrations(&self) -> Result<(), CommandError> {
+        match () {
+            () if !self.me().is_master() => Err(CommandError::MigrationOnReplica),
+            () if !self.slots.importing.is_empty() => Err(CommandError::ManualImport),
+            () if !self.slots.migrating.is_empty() => Err(CommandError::ManualExport),
+            () => Ok(()),
+        }
+    }
+
+    /// Checks that this master can send slots to another one.
+    pub fn check_export(&self, slots: &SlotSet, target: &NodeId) -> Result<(), CommandError> {
+        self.check_migrations()?;
+        if slots.iter().any(|slot| self.slots.owner(slot) != Some(self.me)) {
+            return Err(CommandError::NotServedHere);
+        }
+        if let Some(slot) = slots.iter().find(|slot| self.transfers.of_slot(*slot).is_some()) {
+            return Err(CommandError::AlreadyExporting(slot));
+        }
+        match self.nodes.find(target) {
+            None => Err(CommandError::UnknownTarget { id: target.to_string() }),
+            Some(idx) if idx == self.me => Err(CommandError::TargetIsMyself),
+            Some(idx) if !self.nodes[idx].is_master() => Err(CommandError::TargetNotMaster),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Checks that this master can receive slots from another one.
+    pub fn check_import(&self, slots: &SlotSet, source: &NodeId) -> Result<(), CommandError> {
+        self.check_migrations()?;
+        match self.nodes.find(source) {
+            None => Err(CommandError::UnknownSource),
+            Some(idx) if idx == self.me => Err(CommandError::SourceIsMyself),
+            _ if slots.iter().any(|slot| self.transfers.of_slot(slot).is_some()) => {
+                Err(CommandError::AlreadyImporting)
+            }
+            idx if slots.iter().any(|slot| self.slots.owner(slot) != idx) => Err(CommandError::OwnerDiffers),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Refuses CLUSTER SETSLOT for a slot of a migration.
+    pub(crate) fn require_no_transfer(&self, slot: Slot) -> Result<(), CommandError> {
+        match self.transfers.of_slot(slot).map(|transfer| transfer.stage.is_of_source()) {
+            Some(true) => Err(CommandError::ExportInProgress),
+            Some(false) => Err(CommandError::ImportInProgress),
+            None => Ok(()),
+        }
+    }
+
+    /// Records a new migration, whose stage is `Exporting` or `Importing`.
+    pub fn begin_transfer(&mut self, cx: &mut Cx<'_>, transfer: Transfer) -> Result<(), CommandError> {
+        if self.transfers.position(&transfer.name).is_some() {
+            return Err(CommandError::AlreadyImporting);
+        }
+        if transfer.stage.is_of_source() {
+            self.check_export(&transfer.slots, &transfer.peer)?;
+            transfer.slots.iter().for_each(|slot| _ = self.slots.imported.remove(&slot));
+        } else {
+            self.check_import(&transfer.slots, &transfer.peer)?;
+            // The files must not have keys of a migration that nodes.conf does not know.
+            self.todo.save_and_sync();
+        }
+        let start = cx.out.len();
+        self.transfers.entries.push(Entry::new(transfer, cx.steady_ms));
+        (self.transfers.has_changed, self.todo.routing) = (true, true);
+        self.finish_call(cx, start);
+        Ok(())
+    }
+
+    /// Tells the shard that the slots of an export will be released soon.
+    pub fn offer_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
+        self.change_transfer(cx, name, &[Stage::Exporting], |machine, cx, at| {
+            machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
+            machine.set_stage(cx, at, Stage::Offered);
+        })
+    }
+
+    /// Makes commands for the offered slots wait, from the next routing table on. Requires: the shard knows the offer.
+    pub fn hold_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
+        self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
+            (machine.transfers.entries[at].is_held, machine.todo.routing) = (true, true);
+        })
+    }
+
+    /// Must be called before the grant is sent. Returns false if it must not be.
+    pub fn grant_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
+        self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
+            let transfer = &mut machine.transfers.entries[at].transfer;
+            if transfer.has_stock_peer {
+                transfer.stage = Stage::Released;
+            }
+        })
+    }
+
+    /// Requires: the grant has arrived, and the replicas have all writes before it.
+    pub fn prepare_import(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
+        self.change_transfer(cx, name, &[Stage::Importing], |machine, cx, at| {
+            machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
+            machine.set_stage(cx, at, Stage::Prepared);
+        })
+    }
+
+    /// Makes a migration fail. Returns false if that is too late.
+    pub fn give_up_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
+        let stages = [Stage::Exporting, Stage::Offered, Stage::Importing, Stage::Prepared];
+        self.change_transfer(cx, name, &stages, |machine, cx, at| {
+            let is_source = machine.transfers.entries[at].transfer.stage.is_of_source();
+            machine.set_stage(cx, at, if is_source { Stage::Withdrawn } else { Stage::Abandoned });
+        })
+    }
+
+    /// Records that the connection of an export has ended, so that a stock target will not get a grant any more.
+    pub fn note_disconnected(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
+        self.change_transfer(cx, name, &[Stage::Released], |machine, cx, at| {
+            machine.transfers.entries[at].disconnected_ms.get_or_insert(cx.steady_ms);
+        });
+    }
+
+    /// Forgets a migration. Requires: the shard knows its last stage, and this node has no keys of slots that it does not own.
+    pub fn end_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
+        let stages = [Stage::Left, Stage::Withdrawn, Stage::Taken, Stage::Abandoned];
+        self.change_transfer(cx, name, &stages, |machine, _, at| {
+            machine.transfers.entries.remove(at);
+            machine.transfers.has_changed = true;
+            machine.todo.save_and_update();
+        });
+    }
+
+    /// Calls `change` with the position of a migration, if this is its master and it is at one of the stages.
+    fn change_transfer(
+        &mut self,
+        cx: &mut Cx<'_>,
+        name: &MigrationId,
+        stages: &[Stage],
+        change: impl FnOnce(&mut Machine, &mut Cx<'_>, usize),
+    ) -> bool {
+        let is_due = |at: &usize| {
+            self.me().is_master() && stages.contains(&self.transfers.entries[*at].transfer.stage)
+        };
+        let Some(at) = self.transfers.position(name).filter(is_due) else { return false };
+        let start = cx.out.len();
+        change(self, cx, at);
+        self.finish_call(cx, start);
+        true
+    }
+}

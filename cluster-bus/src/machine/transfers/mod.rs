@@ -1,0 +1,240 @@
+//! Atomic slot migration: who owns the slots. The server moves their keys. `docs/internals/slot-migration.md` has the
+//! argument.
+//!
+//! ```text
+//!  replicas          source                           target             replicas
+//!     │◀─ Offered ─────│ holds the slots                 │                   │
+//!     │                │ ╌╌╌ last writes, grant ╌╌╌╌╌╌╌▶ │──── Prepared ────▶│
+//!     │                │◀────────── Prepared ────────────│                   │
+//!     │                │─────────── Released ───────────▶│ takes a new epoch │
+//!     │◀─ Left ────────│◀────────── claim ───────────────│──── Taken ───────▶│
+//! ```
+//!
+//! **Invariant:** the target takes slots only when the source has released them, and the source serves them again only when
+//! the target has refused them. Before either side commits itself, its replicas and its nodes.conf know that it may.
+
+mod commands;
+mod peer;
+mod shard;
+
+use super::node::NodeIdx;
+use super::{Cx, Machine, notice};
+use crate::id::{MigrationId, NodeId};
+use crate::slot_set::SlotSet;
+use crate::transfer::{Stage, Transfer};
+use protocol::Slot;
+
+/// The migrations of this node's shard.
+#[derive(Default)]
+pub(crate) struct Transfers {
+    entries: Vec<Entry>,
+    /// The slots whose keys were deleted after a migration. Older files can still contain them.
+    pub discarded: SlotSet,
+    /// The replicas must be told of a change.
+    has_changed: bool,
+}
+
+/// A migration, with what only this process knows about it. Times are from the steady clock.
+struct Entry {
+    transfer: Transfer,
+    since_ms: i64,
+    /// The replicas that have confirmed the stage.
+    confirmed: Vec<NodeId>,
+    /// The stage is known to the shard.
+    is_known: bool,
+    /// Commands for the slots wait.
+    is_held: bool,
+    /// Since when there has been no connection to the other side.
+    disconnected_ms: Option<i64>,
+    /// When the other side was last told of the stage.
+    told_ms: Option<i64>,
+}
+
+impl Entry {
+    fn new(transfer: Transfer, since_ms: i64) -> Entry {
+        Entry {
+            transfer,
+            since_ms,
+            confirmed: Vec::new(),
+            is_known: false,
+            is_held: false,
+            disconnected_ms: None,
+            told_ms: None,
+        }
+    }
+}
+
+impl Transfers {
+    pub fn iter(&self) -> impl Iterator<Item = &Transfer> {
+        self.entries.iter().map(|entry| &entry.transfer)
+    }
+
+    fn position(&self, name: &MigrationId) -> Option<usize> {
+        self.iter().position(|transfer| transfer.name == *name)
+    }
+
+    /// Returns the migration that has a slot.
+    pub fn of_slot(&self, slot: Slot) -> Option<&Transfer> {
+        self.iter().find(|transfer| transfer.slots.contains(slot))
+    }
+
+    /// Whether the target of a migration may take this slot.
+    pub fn has_offered(&self, slot: Slot) -> bool {
+        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Offered | Stage::Released))
+    }
+
+    pub fn has_prepared(&self) -> bool {
+        self.iter().any(|transfer| transfer.stage == Stage::Prepared)
+    }
+
+    pub fn clear(&mut self) {
+        self.entries.clear();
+    }
+}
+
+impl Machine {
+    /// Returns the migrations of this node's shard that have not ended.
+    pub fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+        self.transfers.iter()
+    }
+
+    /// Returns the stage of a migration, and whether the replicas that can be elected know it.
+    pub fn stage_of(&self, name: &MigrationId) -> Option<(Stage, bool)> {
+        let entry = &self.transfers.entries[self.transfers.position(name)?];
+        Some((entry.transfer.stage, entry.is_known))
+    }
+
+    /// Whether the shard of a node owns all these slots.
+    pub fn shard_owns(&self, id: &NodeId, slots: &SlotSet) -> bool {
+        self.nodes.find(id).is_some_and(|idx| slots.iter().all(|slot| self.is_in_shard_of(slot, idx)))
+    }
+
+    /// Returns the slots of other masters that have been here in a migration. Keys in them are outdated.
+    pub fn discarded_slots(&self) -> impl Iterator<Item = Slot> {
+        self.transfers.discarded.iter().filter(|slot| {
+            self.slots.owner(*slot).is_some_and(|owner| owner != self.me)
+                && !self.slots.importing.contains_key(slot)
+                && self.transfers.of_slot(*slot).is_none()
+        })
+    }
+
+    /// Returns the slots whose keys clients must not see.
+    pub(super) fn hidden_slots(&self) -> SlotSet {
+        let slots = self.transfers().flat_map(|transfer| transfer.slots.iter());
+        slots.filter(|slot| self.slots.owner(*slot) != self.my_shard_master()).collect()
+    }
+
+    /// Returns the slots that this master must not serve. `has_failed` selects those whose target has the FAIL flag.
+    pub(super) fn held_slots(&self, has_failed: bool) -> SlotSet {
+        let is_selected = |entry: &&Entry| {
+            entry.is_held
+                && self.peer_of(&entry.transfer).is_some_and(|idx| self.nodes[idx].is_failed()) == has_failed
+        };
+        let slots =
+            self.transfers.entries.iter().filter(is_selected).flat_map(|entry| entry.transfer.slots.iter());
+        slots.filter(|slot| self.slots.owner(*slot) == Some(self.me)).collect()
+    }
+
+    fn is_in_shard_of(&self, slot: Slot, idx: NodeIdx) -> bool {
+        self.slots.owner(slot).is_some_and(|owner| self.nodes[owner].shard == self.nodes[idx].shard)
+    }
+
+    /// Returns the present master of the other side.
+    fn peer_of(&self, transfer: &Transfer) -> Option<NodeIdx> {
+        self.nodes.find(&transfer.peer).map(|idx| self.successor(idx))
+    }
+
+    /// Whether no other node can be the master of this shard now.
+    fn speaks_for_shard(&self, cx: &Cx<'_>) -> bool {
+        self.me().is_master()
+            && !self.replication.is_starting
+            && !self.is_in_doubt()
+            && cx.steady_ms < self.serves_until_ms()
+            && (!self.needs_lease() || cx.steady_ms < self.writes_until_ms)
+            && self.count_masters().1 >= self.quorum()
+    }
+
+    fn set_stage(&mut self, cx: &Cx<'_>, at: usize, stage: Stage) {
+        let entry = &mut self.transfers.entries[at];
+        (entry.transfer.stage, entry.since_ms, entry.told_ms) = (stage, cx.steady_ms, None);
+        (entry.confirmed, entry.is_known) = (Vec::new(), false);
+        if matches!(stage, Stage::Left | Stage::Abandoned) {
+            self.transfers.discarded.extend(entry.transfer.slots.iter());
+        }
+        self.transfers.has_changed = true;
+        self.todo.routing = true;
+        self.todo.save = true;
+        // A restart must not undo these.
+        self.todo.fsync |=
+            matches!(stage, Stage::Offered | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
+    }
+
+    /// Does what follows from the last event. Called at the end of each call.
+    pub(super) fn advance_transfers(&mut self, cx: &mut Cx<'_>) {
+        if self.me().is_replica() {
+            return;
+        }
+        for at in 0..self.transfers.entries.len() {
+            if self.todo.routing {
+                self.follow_owners(cx, at);
+            }
+            self.check_known(cx, at);
+            self.advance_with_peer(cx, at);
+        }
+        if std::mem::take(&mut self.transfers.has_changed) {
+            self.announce_open_slots(cx);
+        }
+    }
+
+    /// Follows the other side through a failover, and ends a migration whose slots have moved or whose peer is forgotten.
+    fn follow_owners(&mut self, cx: &mut Cx<'_>, at: usize) {
+        let transfer = &self.transfers.entries[at].transfer;
+        let peer = self.peer_of(transfer).filter(|peer| *peer != self.me);
+        let count =
+            |is_owner: &dyn Fn(Slot) -> bool| transfer.slots.iter().filter(|slot| is_owner(*slot)).count();
+        let mine = count(&|slot| self.slots.owner(slot) == Some(self.me));
+        let theirs = peer.map_or(0, |peer| count(&|slot| self.is_in_shard_of(slot, peer)));
+        let (all, is_gone) = (transfer.slots.len(), peer.is_none());
+        let next = match transfer.stage {
+            Stage::Offered if mine < all => Some(Stage::Left),
+            Stage::Released if mine == 0 || theirs > 0 => Some(Stage::Left),
+            Stage::Exporting if mine < all => Some(Stage::Withdrawn),
+            Stage::Exporting | Stage::Offered | Stage::Released if is_gone => Some(Stage::Withdrawn),
+            Stage::Prepared if mine == all => Some(Stage::Taken),
+            Stage::Importing | Stage::Prepared if is_gone => Some(Stage::Abandoned),
+            Stage::Importing if theirs < all => Some(Stage::Abandoned),
+            _ => None,
+        };
+        if let Some(peer) = peer {
+            self.transfers.entries[at].transfer.peer = self.nodes[peer].id;
+        }
+        next.into_iter().for_each(|stage| self.set_stage(cx, at, stage));
+    }
+
+    /// Becomes the owner of the slots of an import.
+    fn take_slots(&mut self, cx: &mut Cx<'_>, at: usize) {
+        let Transfer { name, slots, .. } = self.transfers.entries[at].transfer.clone();
+        for slot in slots.iter() {
+            self.unassign(slot);
+            self.assign(slot, self.me);
+        }
+        self.set_stage(cx, at, Stage::Taken);
+        self.claim(cx, &slots);
+        notice(
+            cx,
+            format!("Took over the slots of migration {name}, with configEpoch {}", self.current_epoch),
+        );
+    }
+
+    /// Tells all nodes with a new epoch that this one owns these slots, and defends them against older messages.
+    fn claim(&mut self, cx: &mut Cx<'_>, slots: &SlotSet) {
+        slots.iter().for_each(|slot| self.defend(cx, slot));
+        self.current_epoch = self.max_epoch().next();
+        self.me_mut().config_epoch = self.current_epoch;
+        self.todo.save_and_sync();
+        self.todo.save_and_update();
+        self.broadcast_pong(cx, super::send::Audience::Everybody);
+        // If these are its first slots, this master has no lease yet.
+        self.renew_lease(cx);
+    }
+}

@@ -1,0 +1,145 @@
+//! The hand-over between the two masters. Each repeats its stage until the other one answers, so the same messages decide
+//! after a restart or a failover.
+
+use crate::machine::node::NodeIdx;
+use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
+use crate::slot_set::bitmap_has;
+use crate::transfer::{Stage, Transfer};
+use crate::wire::{Extension, Header, Heartbeat};
+
+/// A stage is repeated after this time without an answer.
+const REPEAT_MS: i64 = 200;
+/// In this time, a stock server notices that the connection of a migration has ended.
+const CLOSE_ARRIVES_MS: i64 = 500;
+
+impl Machine {
+    pub(super) fn advance_with_peer(&mut self, cx: &mut Cx<'_>, at: usize) {
+        let entry = &self.transfers.entries[at];
+        let (stage, is_disconnected) = (entry.transfer.stage, entry.disconnected_ms.is_some());
+        let is_open = stage == Stage::Released || stage == Stage::Prepared && entry.is_known;
+        let Some(peer) = self.peer_of(&entry.transfer).filter(|_| is_open) else { return };
+        let is_due = entry.told_ms.is_none_or(|told_ms| cx.steady_ms - told_ms >= REPEAT_MS);
+        match (entry.transfer.has_stock_peer, stage, is_disconnected) {
+            (true, Stage::Prepared, false) if self.speaks_for_shard(cx) => self.take_slots(cx, at),
+            (true, Stage::Released, true) if self.nodes[peer].is_failed() => self.take_back(cx, at),
+            (true, _, false) => {}
+            (has_stock_peer, ..) if is_due => {
+                let transfer = entry.transfer.clone();
+                self.transfers.entries[at].told_ms = Some(cx.steady_ms);
+                for link in self.answered_links(peer) {
+                    match has_stock_peer {
+                        // The claims in its reply show what it has done.
+                        true if link.is_incoming() || self.nodes[peer].ping_sent_ms != 0 => {}
+                        true => self.send_heartbeat(cx, link, Heartbeat::Ping),
+                        false => self.send_stage(cx, link, &transfer, stage),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &Transfer, stage: Stage) {
+        let extension = Extension::Handover(Transfer { stage, ..transfer.clone() });
+        self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![extension]);
+    }
+
+    /// Serves slots again that a stock target has been granted, but has not claimed.
+    fn take_back(&mut self, cx: &mut Cx<'_>, at: usize) {
+        if self.speaks_for_shard(cx) {
+            let Transfer { name, slots, .. } = self.transfers.entries[at].transfer.clone();
+            log(
+                cx,
+                LogLevel::Warning,
+                format!("The target of migration {name} has not claimed the slots. Keeping them."),
+            );
+            self.set_stage(cx, at, Stage::Withdrawn);
+            self.claim(cx, &slots);
+        }
+    }
+
+    /// Processes a heartbeat of another master, whose claims have been applied.
+    pub(super) fn hear_peer(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: LinkId,
+        sender: NodeIdx,
+        header: &Header<'_>,
+        extensions: &[Extension<'_>],
+    ) {
+        if !self.me().is_master() || !self.nodes[sender].is_master() || self.successor(sender) != sender {
+            return;
+        }
+        for at in 0..self.transfers.entries.len() {
+            self.hear_stock_peer(cx, at, sender, header);
+        }
+        for extension in extensions {
+            let Extension::Handover(theirs) = extension else { continue };
+            let is_pair = |at: &usize| self.peer_of(&self.transfers.entries[*at].transfer) == Some(sender);
+            let at = self.transfers.position(&theirs.name);
+            if at.is_none_or(|at| is_pair(&at))
+                && let Some(answer) = self.answer_stage(cx, at, sender, theirs)
+            {
+                self.send_stage(cx, link, theirs, answer);
+            }
+        }
+    }
+
+    /// Acts on the stage of the other side. `at` is the position of this side, if this node has it. Returns the answer.
+    fn answer_stage(
+        &mut self,
+        cx: &mut Cx<'_>,
+        at: Option<usize>,
+        sender: NodeIdx,
+        theirs: &Transfer,
+    ) -> Option<Stage> {
+        let own = at.map(|at| (at, &self.transfers.entries[at]));
+        let own = own.map(|(at, entry)| (at, entry.transfer.stage, entry.is_known, entry.is_held));
+        let are_senders = theirs.slots.iter().all(|slot| self.is_in_shard_of(slot, sender));
+        match (theirs.stage, own) {
+            (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
+            (Stage::Withdrawn, Some((at, Stage::Prepared, ..)))
+            | (Stage::Released, Some((at, Stage::Importing, ..))) => {
+                self.set_stage(cx, at, Stage::Abandoned);
+            }
+            _ if !self.speaks_for_shard(cx) => {}
+            (Stage::Prepared, Some((at, Stage::Offered | Stage::Released, _, true))) => {
+                // The shard and nodes.conf need not know this: they take an offer for a release.
+                let entry = &mut self.transfers.entries[at];
+                (entry.transfer.stage, entry.told_ms) = (Stage::Released, Some(cx.steady_ms));
+                return Some(Stage::Released);
+            }
+            (Stage::Prepared, None | Some((_, Stage::Left | Stage::Withdrawn, true, _))) => {
+                // The predecessor of the sender may have taken them.
+                return Some(if are_senders { Stage::Released } else { Stage::Withdrawn });
+            }
+            (Stage::Released, Some((at, Stage::Prepared, ..))) => self.take_slots(cx, at),
+            (Stage::Released, None | Some((_, Stage::Abandoned, true, _))) if are_senders => {
+                return Some(Stage::Abandoned);
+            }
+            (Stage::Released, None | Some((_, Stage::Taken, ..))) => return Some(Stage::Taken),
+            _ => {}
+        }
+        None
+    }
+
+    /// Decides by the claims of a stock server whose connection has ended.
+    fn hear_stock_peer(&mut self, cx: &mut Cx<'_>, at: usize, sender: NodeIdx, header: &Header<'_>) {
+        let entry = &self.transfers.entries[at];
+        let is_recent =
+            entry.disconnected_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= CLOSE_ARRIVES_MS);
+        if !is_recent || !entry.transfer.has_stock_peer || self.peer_of(&entry.transfer) != Some(sender) {
+            return;
+        }
+        let claims = entry.transfer.slots.iter().any(|slot| bitmap_has(header.slots, slot));
+        let is_free = |slot| self.is_in_shard_of(slot, sender) || self.is_in_shard_of(slot, self.me);
+        match entry.transfer.stage {
+            Stage::Released if !claims => self.take_back(cx, at),
+            Stage::Prepared if claims || !entry.transfer.slots.iter().all(is_free) => {
+                self.set_stage(cx, at, Stage::Abandoned)
+            }
+            Stage::Prepared if self.speaks_for_shard(cx) => self.take_slots(cx, at),
+            _ => {}
+        }
+    }
+}

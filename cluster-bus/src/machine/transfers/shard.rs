@@ -1,0 +1,136 @@
+//! Migrations survive restarts and failovers. A master sends them with each heartbeat on its link to a replica, which
+//! saves them and sends them back.
+
+use super::Entry;
+use crate::flags::NodeFlags;
+use crate::machine::node::NodeIdx;
+use crate::machine::{Cx, LinkId, Machine};
+use crate::transfer::{Stage, Transfer};
+use crate::wire::{Extension, Header, Heartbeat};
+
+/// An asynchronous master waits at most this long for a replica to confirm a stage.
+const CONFIRMATION_MS: i64 = 1000;
+
+impl Machine {
+    /// Returns the migrations for a heartbeat to a node.
+    pub(crate) fn transfers_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
+        let node = &self.nodes[peer];
+        let is_told = !link.is_incoming() && node.master == Some(self.me) || self.me().master == Some(peer);
+        self.transfers()
+            .filter(|_| is_told && node.knows_transfers)
+            .cloned()
+            .map(Extension::Transfer)
+            .collect()
+    }
+
+    pub(crate) fn process_transfers(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: LinkId,
+        sender: NodeIdx,
+        header: &Header<'_>,
+        extensions: &[Extension<'_>],
+    ) {
+        let told = extensions.iter().filter_map(|extension| match extension {
+            Extension::Transfer(transfer) => Some(transfer),
+            _ => None,
+        });
+        if self.me().master == Some(sender) && link.is_incoming() && self.nodes[sender].is_master() {
+            self.copy_transfers(cx, link, sender, told.cloned().collect());
+        } else if self.nodes[sender].master == Some(self.me) {
+            let id = self.nodes[sender].id;
+            for theirs in told {
+                let same = self.transfers.entries.iter_mut().find(|entry| entry.transfer == *theirs);
+                same.filter(|entry| !entry.confirmed.contains(&id))
+                    .into_iter()
+                    .for_each(|entry| entry.confirmed.push(id));
+            }
+        } else {
+            self.hear_peer(cx, link, sender, header, extensions);
+        }
+    }
+
+    /// Replaces the migrations of this replica by those of its master, and confirms them.
+    fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<Transfer>) {
+        if !self.nodes[master].is_balas {
+            // It does not tell which slots it imports key by key.
+            self.transfers.discarded = Default::default();
+        }
+        if self.transfers().eq(&told) {
+            return;
+        }
+        for transfer in &told {
+            let is_new = !self.transfers().any(|known| known == transfer);
+            self.todo.fsync |=
+                is_new && matches!(transfer.stage, Stage::Offered | Stage::Withdrawn | Stage::Prepared);
+            if let (Stage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
+                // The claim of the target may come later. If this node is promoted meanwhile, it must not get the slots.
+                for slot in transfer.slots.iter() {
+                    if self.slots.owner(slot) == Some(master) && self.slots.is_unclaimed(slot) {
+                        self.unassign(slot);
+                        self.assign(slot, target);
+                    }
+                }
+            }
+            if matches!(transfer.stage, Stage::Left | Stage::Abandoned) {
+                self.transfers.discarded.extend(transfer.slots.iter());
+            }
+        }
+        self.transfers.entries =
+            told.into_iter().map(|transfer| Entry::new(transfer, cx.steady_ms)).collect();
+        self.todo.save_and_update();
+        self.send_heartbeat(cx, link, Heartbeat::Pong);
+    }
+
+    /// Finds out whether the replicas that can be elected know the stage of a migration.
+    pub(super) fn check_known(&mut self, cx: &Cx<'_>, at: usize) {
+        let entry = &self.transfers.entries[at];
+        if entry.is_known {
+            return;
+        }
+        let lacks =
+            |idx: NodeIdx| self.nodes[idx].knows_transfers && !entry.confirmed.contains(&self.nodes[idx].id);
+        let is_known = match self.commit_rule() {
+            Some(rule) => {
+                rule.is_stored && !rule.awaited.iter().filter_map(|id| self.nodes.find(id)).any(lacks)
+            }
+            None if cx.steady_ms - entry.since_ms >= CONFIRMATION_MS => true,
+            None => {
+                !self.me().replicas.iter().any(|idx| lacks(*idx) && !self.nodes[*idx].has(NodeFlags::FAILING))
+            }
+        };
+        let entry = &mut self.transfers.entries[at];
+        entry.is_known = is_known;
+        if is_known && entry.transfer.stage == Stage::Withdrawn {
+            self.todo.routing |= std::mem::take(&mut entry.is_held);
+        }
+    }
+
+    /// Takes over the migrations in nodes.conf.
+    pub(crate) fn restore_transfers(&mut self, cx: &Cx<'_>, saved: &[Transfer]) {
+        self.transfers.entries =
+            saved.iter().map(|transfer| Entry::new(transfer.clone(), cx.steady_ms)).collect();
+        if self.me().is_master() {
+            // The files may lack imported keys, and the source still has them.
+            let prepared =
+                self.transfers.entries.iter_mut().filter(|entry| entry.transfer.stage == Stage::Prepared);
+            prepared.for_each(|entry| entry.transfer.stage = Stage::Importing);
+            self.inherit_transfers(cx);
+        }
+    }
+
+    /// Continues the migrations of the process that this one replaces. Their connections have ended with it.
+    pub(crate) fn inherit_transfers(&mut self, cx: &Cx<'_>) {
+        for at in 0..self.transfers.entries.len() {
+            let entry = &mut self.transfers.entries[at];
+            let stage = match entry.transfer.stage {
+                Stage::Exporting => Stage::Withdrawn,
+                Stage::Offered => Stage::Released,
+                Stage::Importing => Stage::Abandoned,
+                stage => stage,
+            };
+            (entry.is_held, entry.disconnected_ms) = (stage == Stage::Released, Some(cx.steady_ms));
+            self.set_stage(cx, at, stage);
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! What a shard remembers of an atomic slot migration. `docs/internals/slot-migration.md` has the protocol.
+
+use crate::id::{MigrationId, NodeId};
+use crate::slot_set::SlotSet;
+use std::fmt;
+
+/// How far a migration has come on one side. No stage is reached twice.
+///
+/// ```text
+///  source   Exporting ─▶ Offered ─▶ Released ─▶ Left
+///               ╰───────────┴──────────┴──────▶ Withdrawn
+///  target   Importing ─▶ Prepared ─▶ Taken
+///               ╰───────────┴──────▶ Abandoned
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stage {
+    Exporting,
+    /// The source may release the slots at any moment. Its successor must assume that it has.
+    Offered,
+    /// The target may take the slots. Only its refusal gives them back.
+    Released,
+    /// The slots have another owner, and their keys must be deleted.
+    Left,
+    /// The source keeps the slots.
+    Withdrawn,
+    Importing,
+    /// The target's shard has all keys and writes, and takes the slots if they are released.
+    Prepared,
+    Taken,
+    /// The target never takes the slots, and their keys must be deleted.
+    Abandoned,
+}
+
+impl Stage {
+    /// The position is the number in messages, and the word is that in nodes.conf.
+    const ALL: [(Stage, &'static str); 9] = [
+        (Stage::Exporting, "exporting"),
+        (Stage::Offered, "offered"),
+        (Stage::Released, "released"),
+        (Stage::Left, "left"),
+        (Stage::Withdrawn, "withdrawn"),
+        (Stage::Importing, "importing"),
+        (Stage::Prepared, "prepared"),
+        (Stage::Taken, "taken"),
+        (Stage::Abandoned, "abandoned"),
+    ];
+
+    pub fn is_of_source(self) -> bool {
+        (self as u8) < Stage::Importing as u8
+    }
+
+    pub(crate) fn from_number(number: u8) -> Option<Stage> {
+        Stage::ALL.get(usize::from(number)).map(|(stage, _)| *stage)
+    }
+}
+
+/// One side of an atomic slot migration.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Transfer {
+    pub name: MigrationId,
+    pub stage: Stage,
+    /// The master of the other side.
+    pub peer: NodeId,
+    /// The other side hands slots over as Valkey does: the grant is final, and the bus says nothing about it.
+    pub has_stock_peer: bool,
+    pub slots: SlotSet,
+}
+
+impl Transfer {
+    /// Reads what [`Display`](fmt::Display) writes: `name:stage:peer:balas:0-5,10-10`.
+    pub fn parse(text: &str) -> Option<Transfer> {
+        let [name, stage, peer, kind, slots] = text.split(':').collect::<Vec<_>>()[..] else { return None };
+        Some(Transfer {
+            name: MigrationId::parse(name.as_bytes())?,
+            stage: Stage::ALL.iter().find(|(_, word)| *word == stage)?.0,
+            peer: NodeId::parse(peer.as_bytes())?,
+            has_stock_peer: kind == "stock",
+            slots: SlotSet::parse(slots, ',')?,
+        })
+    }
+}
+
+impl fmt::Display for Transfer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (stage, kind) =
+            (Stage::ALL[self.stage as usize].1, if self.has_stock_peer { "stock" } else { "balas" });
+        write!(f, "{}:{stage}:{}:{kind}:{}", self.name, self.peer, self.slots.text(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_stage_is_read_as_it_was_written() {
+        let rng = &mut fastrand::Rng::with_seed(1);
+        for (number, (stage, _)) in Stage::ALL.into_iter().enumerate() {
+            let (name, peer, slots) =
+                (MigrationId::random(rng), NodeId::random(rng), SlotSet::parse("0-5,9-9", ','));
+            let transfer =
+                Transfer { name, stage, peer, has_stock_peer: number % 2 == 0, slots: slots.unwrap() };
+            assert_eq!(Transfer::parse(&transfer.to_string()), Some(transfer));
+            assert_eq!(Stage::from_number(stage as u8), Some(stage));
+        }
+    }
+}
