@@ -5,7 +5,7 @@
 //! keys, needs only two short loops.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use protocol::slot::{SLOT_COUNT, Slot};
 
@@ -100,6 +100,103 @@ impl Census {
     }
 }
 
+/// The slots whose keys belong to another node: they are neither listed, counted, expired nor evicted.
+pub(crate) struct Hidden {
+    is_any: AtomicBool,
+    /// A bit for each slot.
+    words: [AtomicU64; SLOT_COUNT / 64],
+}
+
+impl Default for Hidden {
+    fn default() -> Hidden {
+        Hidden { is_any: AtomicBool::new(false), words: [const { AtomicU64::new(0) }; SLOT_COUNT / 64] }
+    }
+}
+
+impl Hidden {
+    pub fn set(&self, slots: impl Iterator<Item = Slot>) {
+        let mut words = [0_u64; SLOT_COUNT / 64];
+        slots.for_each(|slot| words[slot.index() / 64] |= 1 << (slot.index() % 64));
+        self.words.iter().zip(words).for_each(|(known, word)| known.store(word, Relaxed));
+        self.is_any.store(words.iter().any(|word| *word != 0), Relaxed);
+    }
+
+    #[inline]
+    fn is_any(&self) -> bool {
+        self.is_any.load(Relaxed)
+    }
+
+    #[inline]
+    pub fn contains(&self, slot: Slot) -> bool {
+        self.is_any() && self.words[slot.index() / 64].load(Relaxed) & 1 << (slot.index() % 64) != 0
+    }
+
+    fn count_in_group(&self, group: usize) -> usize {
+        let words = &self.words[group * GROUP / 64..(group + 1) * GROUP / 64];
+        words.iter().map(|word| word.load(Relaxed).count_ones() as usize).sum()
+    }
+}
+
+/// A [`Census`] without the hidden slots. Its methods are those of the census.
+#[derive(Clone, Copy)]
+pub struct Visible<'a> {
+    pub(crate) census: &'a Census,
+    pub(crate) hidden: &'a Hidden,
+}
+
+impl Visible<'_> {
+    #[inline]
+    pub fn total(self) -> usize {
+        if self.hidden.is_any() {
+            (0..GROUPS).map(|group| self.in_group(group)).sum()
+        } else {
+            self.census.total()
+        }
+    }
+
+    pub fn next(self, mut from: usize) -> Option<Slot> {
+        loop {
+            match self.census.next(from)? {
+                slot if self.hidden.contains(slot) => from = slot.index() + 1,
+                slot => return Some(slot),
+            }
+        }
+    }
+
+    pub fn pick(self, rng: &mut fastrand::Rng) -> Option<Slot> {
+        Some(self.total() as u64)
+            .filter(|total| *total > 0)
+            .and_then(|total| self.slot_of_key(rng.u64(..total)))
+    }
+
+    #[inline]
+    pub fn slot_of_key(self, before: u64) -> Option<Slot> {
+        if self.hidden.is_any() { self.find_key(before as usize) } else { self.census.slot_of_key(before) }
+    }
+
+    #[cold]
+    fn find_key(self, mut before: usize) -> Option<Slot> {
+        let mut is_here = |count: usize| before.checked_sub(count).map(|left| before = left).is_none();
+        let group = (0..GROUPS).find(|group| is_here(self.in_group(*group)));
+        group
+            .and_then(|group| self.slots_of(group).find(|slot| is_here(self.census.count(*slot))))
+            .or_else(|| self.next(0))
+    }
+
+    fn slots_of(self, group: usize) -> impl Iterator<Item = Slot> {
+        let slots = (group * GROUP..(group + 1) * GROUP).filter_map(|index| Slot::new(index as u16));
+        slots.filter(move |slot| !self.hidden.contains(*slot))
+    }
+
+    fn in_group(self, group: usize) -> usize {
+        match (self.census.groups[group].load(Relaxed) as usize, self.hidden.count_in_group(group)) {
+            (0, _) | (_, GROUP) => 0,
+            (total, 0) => total,
+            _ => self.slots_of(group).map(|slot| self.census.count(slot)).sum(),
+        }
+    }
+}
+
 /// For each slot, the earliest expiry of a field. A time is exact while the slot is locked.
 pub(crate) struct FirstExpiries {
     /// Allocated for groups that have had such fields. `i64::MAX` stands for none.
@@ -166,6 +263,15 @@ mod tests {
             from = slot.index() + 1;
         }
         assert_eq!(found, [0, 128, 16_383]);
+    }
+
+    #[test]
+    fn hidden_slots_are_neither_counted_nor_found() {
+        let (census, hidden) = (census(&[(3, 2), (4, 5), (130, 7), (16_000, 1)]), Hidden::default());
+        hidden.set([4].into_iter().chain(128..256).filter_map(Slot::new));
+        let visible = Visible { census: &census, hidden: &hidden };
+        assert_eq!((visible.total(), visible.next(4).map(Slot::get)), (3, Some(16_000)));
+        assert_eq!([0, 1, 2].map(|before| visible.slot_of_key(before).unwrap().get()), [3, 3, 16_000]);
     }
 
     #[test]

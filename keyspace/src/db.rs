@@ -18,7 +18,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::slot::{SLOT_COUNT, Slot};
 
-use crate::census::{Census, Counts, FirstExpiries, GROUP, GROUPS, new_counts};
+use crate::census::{Census, Counts, FirstExpiries, GROUP, GROUPS, Hidden, Visible, new_counts};
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
 use crate::entry::Entry;
@@ -37,6 +37,7 @@ const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
 pub struct Keyspace {
     dbs: Box<[Db]>,
     pub(crate) snapshots: Arc<Snapshots>,
+    hidden: Arc<Hidden>,
 }
 
 /// One numbered database.
@@ -46,6 +47,7 @@ pub struct Db {
     groups: [OnceLock<Box<Group>>; GROUPS],
     censuses: OnceLock<Box<Censuses>>,
     reserves: Arc<Reserves>,
+    hidden: Arc<Hidden>,
     snapshots: Arc<Snapshots>,
 }
 
@@ -112,14 +114,26 @@ impl Keyspace {
             groups: Reserve::new(GROUPS, new_group),
             counts: Reserve::new(GROUPS * CENSUSES, new_counts),
         });
+        let hidden = Arc::new(Hidden::default());
         let db = |index| Db {
+            hidden: hidden.clone(),
             index,
             groups: [const { OnceLock::new() }; GROUPS],
             censuses: OnceLock::new(),
             reserves: reserves.clone(),
             snapshots: snapshots.clone(),
         };
-        Keyspace { dbs: (0..databases).map(db).collect(), snapshots: snapshots.clone() }
+        Keyspace {
+            dbs: (0..databases).map(db).collect(),
+            snapshots: snapshots.clone(),
+            hidden: hidden.clone(),
+        }
+    }
+
+    /// Sets the slots whose keys belong to another node. SCAN, RANDOMKEY, expiry and eviction leave them out, but snapshots
+    /// and FLUSHDB do not.
+    pub fn hide(&self, slots: impl Iterator<Item = Slot>) {
+        self.hidden.set(slots);
     }
 
     /// Returns `None` if there is no such database.
@@ -206,9 +220,9 @@ impl Db {
         self.len() == 0
     }
 
-    /// Returns the number of keys with an expiry.
+    /// Returns the number of keys with an expiry that clients can see.
     pub fn expires(&self) -> usize {
-        self.expires_census().map_or(0, Census::total)
+        self.visible_expires().map_or(0, Visible::total)
     }
 
     /// Returns the number of keys in a slot. Does not lock it.
@@ -227,6 +241,32 @@ impl Db {
         self.censuses.get().map(|censuses| &censuses.expires)
     }
 
+    /// Like [`Db::keys_census`], without the [hidden](Keyspace::hide) slots.
+    #[inline]
+    pub fn visible_keys(&self) -> Option<Visible<'_>> {
+        self.keys_census().map(|census| Visible { census, hidden: &self.hidden })
+    }
+
+    /// Like [`Db::expires_census`], without the [hidden](Keyspace::hide) slots.
+    #[inline]
+    pub fn visible_expires(&self) -> Option<Visible<'_>> {
+        self.expires_census().map(|census| Visible { census, hidden: &self.hidden })
+    }
+
+    /// Whether a slot may have keys, or clients that watch or cache some.
+    pub fn is_used(&self, slot: Slot) -> bool {
+        self.used_cell(slot).is_some()
+    }
+
+    pub fn is_hidden(&self, slot: Slot) -> bool {
+        self.hidden.contains(slot)
+    }
+
+    /// Returns the number of keys that clients can see.
+    pub fn visible_len(&self) -> usize {
+        self.visible_keys().map_or(0, Visible::total)
+    }
+
     /// Returns the number of hashes with expiring fields.
     pub fn timed(&self) -> usize {
         self.timed_census().map_or(0, Census::total)
@@ -240,7 +280,9 @@ impl Db {
     /// Returns the slots with expired fields, each with its earliest expiry. Does not lock them.
     pub(crate) fn slots_with_overdue_fields(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
         let censuses = self.censuses.get().filter(|censuses| censuses.timed.total() > 0);
-        censuses.into_iter().flat_map(move |censuses| censuses.first_field_expiries.before(now_ms))
+        let overdue =
+            censuses.into_iter().flat_map(move |censuses| censuses.first_field_expiries.before(now_ms));
+        overdue.filter(|(_, slot)| !self.hidden.contains(*slot))
     }
 
     /// Whether there may be an [extended stream](crate::types::stream::StreamValue::is_extended).
@@ -368,14 +410,17 @@ impl Db {
     /// Visits the keys of one bucket, for SCAN. Returns the next cursor, or 0 at the end. Cursors are less
     /// than 2^62. The guarantees are those of [`Table::scan`].
     pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Slot, &Entry)) -> u64 {
-        let Some(census) = self.keys_census() else { return 0 };
+        let Some(census) = self.visible_keys() else { return 0 };
         let (mut slot, mut position) = ((cursor % SLOT_COUNT as u64) as usize, cursor >> SLOT_BITS);
         if position == 0 {
             let Some(next) = census.next(slot) else { return 0 };
             slot = next.index();
         }
         let slot = Slot::new(slot as u16).expect("14 bits");
-        position = self.lock(slot).scan(position, |entry| visit(slot, entry));
+        position = match self.hidden.contains(slot) {
+            true => 0,
+            false => self.lock(slot).scan(position, |entry| visit(slot, entry)),
+        };
         if position != 0 {
             return position << SLOT_BITS | slot.get() as u64;
         }
@@ -385,7 +430,7 @@ impl Db {
     /// Calls `visit` with a random key, for RANDOMKEY. Returns `None` if there is none.
     pub fn random<R>(&self, rng: &mut fastrand::Rng, visit: impl FnOnce(Slot, &Entry) -> R) -> Option<R> {
         const TRIES: usize = 16;
-        let census = self.keys_census()?;
+        let census = self.visible_keys()?;
         // Another thread may empty the slot meanwhile, so there are several attempts.
         for _ in 0..TRIES {
             let slot = census.pick(rng)?;

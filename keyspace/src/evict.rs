@@ -8,7 +8,7 @@ use std::str::FromStr;
 use protocol::slot::Slot;
 
 use crate::access::{LfuKnobs, lfu_counter, lru_idle_ms};
-use crate::census::Census;
+use crate::census::Visible;
 use crate::db::{Db, Keyspace};
 use crate::entry::Entry;
 use crate::table::Item;
@@ -237,7 +237,7 @@ impl Victim {
 
     fn exists(&self, keyspace: &Keyspace, policy: Policy) -> bool {
         let Some(db) = keyspace.db(self.db) else { return false };
-        let Some(guard) = db.try_lock(self.slot) else { return false };
+        let Some(guard) = db.try_lock(self.slot).filter(|_| !db.is_hidden(self.slot)) else { return false };
         let is_allowed = |entry: &Entry| !policy.is_volatile() || entry.expire_at_ms().is_some();
         guard.get(&self.key).is_some_and(is_allowed)
     }
@@ -258,10 +258,10 @@ impl<'a> Population<'a> {
     }
 
     /// Returns the databases that were used, with their numbers of keys.
-    fn censuses(&self) -> impl Iterator<Item = (&'a Db, &'a Census)> {
+    fn censuses(&self) -> impl Iterator<Item = (&'a Db, Visible<'a>)> {
         let is_volatile = self.is_volatile;
         self.keyspace.dbs().iter().filter_map(move |db| {
-            let census = if is_volatile { db.expires_census() } else { db.keys_census() };
+            let census = if is_volatile { db.visible_expires() } else { db.visible_keys() };
             census.map(|census| (db, census))
         })
     }

@@ -89,7 +89,7 @@ impl ExpireCycle {
         entries: usize,
         on_expired: impl FnMut(&mut SlotGuard<'_>, &[u8]),
     ) -> Option<Step> {
-        let slot = db.expires_census()?.pick(&mut self.rng)?;
+        let slot = db.visible_expires()?.pick(&mut self.rng)?;
         let mut position = Position { slot: slot.index(), cursor: self.rng.u64(..) };
         Some(position.visit(db.try_lock_for(slot, PATIENCE)?, now_ms, entries, on_expired))
     }
@@ -136,7 +136,7 @@ impl Position {
 
     /// Locks the current slot, or the next one with expiring keys. Also returns whether a new round began.
     fn next_slot<'k>(&mut self, db: &'k Db) -> Option<(SlotGuard<'k>, bool)> {
-        let census = db.expires_census()?;
+        let census = db.visible_expires()?;
         for is_new_lap in [false, true] {
             while let Some(slot) = census.next(self.slot) {
                 if slot.index() != self.slot {

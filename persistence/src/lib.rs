@@ -9,6 +9,7 @@ pub mod storage;
 pub mod aof;
 pub mod rdb;
 pub mod rebuild;
+pub mod migration;
 pub mod check;
 
 pub use rdb::{Dialect, Feature, Features, Fork};

@@ -55,6 +55,8 @@ pub enum Replaced {
 struct Extras {
     side: Option<Box<SideTables>>,
     slow_save: Option<Box<SlowSave>>,
+    /// The same for a snapshot of this slot alone.
+    own_save: Option<Box<SlowSave>>,
     /// For each hash with expiring fields, the earliest expiry.
     timed: Deadlines,
     /// The keys of [extended streams](StreamValue::is_extended). Can contain other keys.
@@ -63,7 +65,11 @@ struct Extras {
 
 impl Extras {
     fn is_empty(&self) -> bool {
-        self.side.is_none() && self.slow_save.is_none() && self.timed.is_empty() && self.streams.is_empty()
+        self.side.is_none()
+            && self.slow_save.is_none()
+            && self.own_save.is_none()
+            && self.timed.is_empty()
+            && self.streams.is_empty()
     }
 }
 
@@ -397,26 +403,40 @@ impl SlotData {
         is_done
     }
 
+    pub(crate) fn start_own_save(&mut self, save: SlowSave) {
+        self.extras.get_or_insert_default().own_save = Some(Box::new(save));
+    }
+
+    /// Like [`SlotData::step_slow_save`], for the snapshot of this slot alone.
+    pub(crate) fn step_own_save(&mut self, portion: Portion) -> bool {
+        let Some(extras) = &mut self.extras else { return true };
+        extras.own_save.take_if(|save| save.step(&self.table, portion));
+        let is_done = extras.own_save.is_none();
+        self.trim();
+        is_done
+    }
+
     fn finish_slow_save(&mut self) {
         self.step_slow_save(EVERYTHING);
+        self.step_own_save(EVERYTHING);
     }
 
     /// Must be called before each change, insertion or deletion of a key.
     #[inline]
     fn before_change(&mut self, hash: u64, key: &[u8], change: Change) {
-        if self.extras.as_ref().is_some_and(|extras| extras.slow_save.is_some()) {
+        if self.extras.as_ref().is_some_and(|extras| extras.slow_save.is_some() || extras.own_save.is_some())
+        {
             self.save_before_change(hash, key, change);
         }
     }
 
     #[cold]
     fn save_before_change(&mut self, hash: u64, key: &[u8], change: Change) {
-        if let Some(extras) = &mut self.extras
-            && let Some(save) = &mut extras.slow_save
-            && save.before_change(&self.table, hash, key, change)
-        {
-            self.take_slow_save();
+        let Some(extras) = &mut self.extras else { return };
+        for save in [&mut extras.slow_save, &mut extras.own_save] {
+            save.take_if(|save| save.before_change(&self.table, hash, key, change));
         }
+        self.trim();
     }
 }
 

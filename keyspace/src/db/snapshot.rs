@@ -13,10 +13,13 @@
 //! the cursor are saved. A command that changes a key after the cursor saves this key first, and the walk skips it later.
 //! It also saves a few more keys, if they are small. The order does not depend on the number of buckets, so the table can
 //! grow and shrink meanwhile.
+//!
+//! A migration takes a snapshot of one slot after the other, in the same way and independently of this one.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use protocol::slot::Slot;
@@ -163,6 +166,44 @@ impl Keyspace {
         }
         let mut guard = db.lock_write(slot);
         guard.step_slow_save(WALK_STEP)
+    }
+}
+
+/// Snapshots of one slot, in all databases. A slot can have one at a time.
+impl Keyspace {
+    /// Begins such a snapshot. Calls `at_moment` while no command can change the slot. Returns `None` if it stays locked.
+    ///
+    /// Requires: no other thread has exclusive access.
+    pub fn begin_slot_snapshot<R>(
+        &self,
+        slot: Slot,
+        saver: &Arc<dyn SlotSaver>,
+        at_moment: impl FnOnce() -> R,
+    ) -> Option<R> {
+        const PATIENCE: Duration = Duration::from_millis(1);
+        let used = || self.dbs().iter().filter(|db| db.used_cell(slot).is_some());
+        let guards: Vec<_> = used().map(|db| db.try_lock_for(slot, PATIENCE)).collect::<Option<_>>()?;
+        let moment = at_moment();
+        // A command may have begun to use another database meanwhile.
+        if used().count() != guards.len() {
+            return None;
+        }
+        for mut guard in guards.into_iter().filter(|guard| !guard.is_empty()) {
+            let save = SlowSave::new(saver, guard.db_index(), slot);
+            guard.start_own_save(save);
+        }
+        Some(moment)
+    }
+
+    /// Saves some keys of the slot. Returns true if all are saved, or the saver has been dropped.
+    pub fn step_slot_snapshot(&self, slot: Slot) -> bool {
+        let mut used = self.dbs().iter().filter(|db| db.used_cell(slot).is_some());
+        used.all(|db| {
+            let mut guard = db.lock(slot);
+            let is_done = guard.step_own_save(WALK_STEP);
+            guard.unlock_fairly();
+            is_done
+        })
     }
 }
 

@@ -56,6 +56,10 @@ impl Readers {
         clients
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.by_key.iter().map(Item::key)
+    }
+
     pub fn random_key(&self, rng: &mut fastrand::Rng) -> Option<&[u8]> {
         self.by_key.random(rng).map(Item::key)
     }

@@ -5,6 +5,9 @@ use crate::pieces::Pieces;
 /// The maximum number of elements in one command, as in Redis.
 const ELEMENTS_MAX: usize = 64;
 
+/// A command gets no further element when it has this many bytes.
+const BYTES_MAX: usize = 256 * 1024;
+
 type Text = Vec<u8>;
 
 pub fn select_db(out: &mut Vec<u8>, db: u64) {
@@ -24,7 +27,7 @@ pub(crate) fn batches<const N: usize>(
     items: impl Iterator<Item = [Text; N]>,
 ) {
     let mut words: Vec<Text> = Vec::new();
-    let mut count = 0;
+    let (mut count, mut bytes) = (0, 0);
     let finish_batch = |words: &mut Vec<Text>, out: &mut Pieces<'_, '_>| {
         let all: Vec<&[u8]> = [name, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect();
         command(out, &all);
@@ -32,11 +35,12 @@ pub(crate) fn batches<const N: usize>(
         words.clear();
     };
     for item in items {
+        bytes += item.iter().map(Vec::len).sum::<usize>();
         words.extend(item);
         count += 1;
-        if count == ELEMENTS_MAX {
+        if count == ELEMENTS_MAX || bytes >= BYTES_MAX {
             finish_batch(&mut words, out);
-            count = 0;
+            (count, bytes) = (0, 0);
         }
     }
     if count > 0 {
@@ -45,10 +49,5 @@ pub(crate) fn batches<const N: usize>(
 }
 
 pub(crate) fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
-    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
-        out.extend_from_slice(b"\r\n");
-    }
+    protocol::reply::write_command(out, words.iter().copied());
 }

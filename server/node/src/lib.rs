@@ -36,13 +36,14 @@ pub mod script;
 pub mod disk;
 pub mod replication;
 pub mod cluster;
+pub mod migration;
 pub mod stall;
 pub mod in_sync;
 pub mod sentinel;
 pub mod server;
 
 /// The newest version of Redis whose core commands are all here. From 8.4 on, `redis-cli` would move slots with CLUSTER
-/// MIGRATION, which Balas does not have.
+/// MIGRATION, which works only between Balas nodes.
 pub const REDIS_VERSION: &str = "8.2.3";
 /// The version under `server-identity valkey`.
 pub const VALKEY_VERSION: &str = "9.1.0";

@@ -10,6 +10,7 @@ use crate::cluster::Cluster;
 use crate::config::{Config, Settings};
 use crate::data::Dataset;
 use crate::disk::Disk;
+use crate::migration::Migrations;
 use crate::os::http_listeners::HttpListeners;
 use crate::os::listen::Listeners;
 use crate::os::shutdown::Shutdown;
@@ -43,6 +44,8 @@ pub struct Server {
     pub replication: Arc<Replication>,
     /// `None` unless `cluster-enabled`.
     pub cluster: Option<Arc<Cluster>>,
+    /// Likewise.
+    pub migrations: Option<Arc<Migrations>>,
     pub stalls: Stalls,
     /// `None` unless the process is a Sentinel.
     pub sentinel: Option<Arc<Sentinel>>,
@@ -65,7 +68,9 @@ impl Server {
         let mut server = Server::standalone(Arc::new(config), tls, acl, random::hex(40), MAX_IO_THREADS);
         server.stats.track_times(settings.latency_tracking);
         if settings.cluster_enabled {
-            server.cluster = Some(Arc::new(Cluster::open(&settings, server.replication.clone())?));
+            let cluster = Arc::new(Cluster::open(&settings, server.replication.clone())?);
+            server.migrations = Some(Arc::new(Migrations::new(server.disk.clone(), cluster.clone())));
+            server.cluster = Some(cluster);
             server.stalls = Stalls::new(server.data.clone(), server.disk.clone(), server.cluster.clone());
         }
         let Server { config, data, acl, tls, .. } = &server;
@@ -121,6 +126,7 @@ impl Server {
             scripts,
             disk,
             cluster: None,
+            migrations: None,
             sentinel: None,
             shutdown: Default::default(),
             run_id,

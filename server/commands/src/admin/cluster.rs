@@ -4,6 +4,7 @@ pub mod arguments;
 mod keys;
 mod machine;
 mod members;
+pub(super) mod migrations;
 mod scan;
 mod slot_stats;
 mod slots;
@@ -43,10 +44,29 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     row::cluster("syncslots", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE), super::slot_sync::syncslots)
         .since("8.4.0")
         .internal()
-        .summary("Tells a replica about an atomic slot migration of its master.")
+        .summary("Carries the messages of an atomic slot migration between nodes.")
         .complexity("O(1)")
         .syntax("message...")
         .tips(&[Tip::NondeterministicOutput]),
+    row::cluster("migrateslots", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::migrateslots)
+        .since("9.0.0")
+        .summary("Moves slots of this node to other masters, each range in one step.")
+        .complexity("O(N) where N is the total number of slots in the ranges.")
+        .syntax("migration{SLOTSRANGE=range{start-slot:integer end-slot:integer}... NODE=node-id}..."),
+    row::cluster("getslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | CHANGES_NOTHING), migrations::getslotmigrations)
+        .since("9.0.0")
+        .summary("Lists the running and the last atomic slot migrations.")
+        .complexity("O(N) where N is the number of listed migrations.")
+        .tips(&[Tip::NondeterministicOutput]),
+    row::cluster("cancelslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::cancelslotmigrations)
+        .since("9.0.0")
+        .summary("Cancels the atomic slot migrations of which this node is the source.")
+        .complexity("O(N) where N is the number of running migrations."),
+    row::cluster("migration", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE), migrations::migration)
+        .since("8.4.0")
+        .summary("Begins, cancels or lists atomic slot migrations.")
+        .complexity("O(N) where N is the total number of slots in the ranges.")
+        .syntax("subcommand(IMPORT=import{start-slot:integer end-slot:integer}...|CANCEL=cancel(ID=task-id|ALL)|STATUS=status(ID=task-id|ALL))"),
     row::cluster("myshardid", 2, flags!(STALE), views::myshardid)
         .since("7.2.0")
         .summary("Tells the id of this node's shard.")

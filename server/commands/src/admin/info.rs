@@ -3,7 +3,7 @@
 mod text;
 
 use crate::exec::Cx;
-use crate::figures::{Reader, Source, clients, cluster, commands, keyspace, memory, persistence};
+use crate::figures::{Reader, Source, clients, cluster, commands, keyspace, memory, migration, persistence};
 use crate::figures::{history, replication, sentinel, server, stats, tls, users};
 use node::client::SessionFlags;
 use protocol::ReplyError;
@@ -49,6 +49,7 @@ const SECTIONS: &[Section] = &[
     section(&["errorstats"], Shown::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
     section(&["latencystats"], Shown::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
     section(&["cluster"], Shown::ByDefault, "Cluster", |text, source| text.show([cluster::Cluster::read(source)])),
+    section(&["migration"], Shown::ByDefault, "Migration", |text, source| text.show(migration::Migration::of(source))),
     section(&["bus"], Shown::WithAll, "Bus", |text, source| text.show([cluster::Bus::read(source)])),
     section(&["tls"], Shown::WithAll, "TLS", |text, source| text.show([tls::Tls::read(source)])),
     section(&["keyspace"], Shown::ByDefault, "Keyspace", |text, source| text.show([keyspace::Keyspace::read(source)])),
@@ -89,7 +90,10 @@ pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> R
     let mut text = Text::default();
     let exists = |section: &&Section| match cx.server.sentinel {
         Some(_) => OF_SENTINEL.contains(&section.names[0]),
-        None => section.names[0] != "sentinel",
+        None => {
+            section.names[0] != "sentinel"
+                && (section.names[0] != "migration" || cx.server.migrations.is_some())
+        }
     };
     for section in SECTIONS.iter().filter(exists).filter(is_shown) {
         text.title(section.title);

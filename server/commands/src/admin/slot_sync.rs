@@ -7,16 +7,11 @@ use protocol::Slot;
 use protocol::number::parse_u64;
 use std::collections::BTreeSet;
 
-/// CLUSTER SYNCSLOTS: records when an import begins and ends. The keys arrive in ordinary commands, and the other
+/// CLUSTER SYNCSLOTS. From the master, it records when an import begins and ends. The keys arrive in ordinary commands, and the other
 /// messages concern only the two masters.
 pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.session.must_obey() {
-        return Err(match cx.settings.cluster_enabled {
-            true => ReplyError::fixed(
-                "ERR Atomic slot migration is not supported. Use CLUSTER SETSLOT and MIGRATE.",
-            ),
-            false => ReplyError::CLUSTER_DISABLED,
-        });
+        return super::cluster::migrations::syncslots(cx, args);
     }
     let words: Vec<&[u8]> = args.rest().collect();
     let is = |name: &str| words.first().is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));

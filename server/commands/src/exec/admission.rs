@@ -3,7 +3,7 @@
 use super::checks::{self, Checked};
 use super::commit::shows_data;
 use super::refusal::{close_http, is_http};
-use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
+use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess, queue, route};
 use node::client::holds::PauseScope;
 use node::client::{Gate, Session, SessionFlags};
 use node::command::places::Target;
@@ -92,6 +92,7 @@ pub(super) fn admit(
             {
                 return Break(Outcome::Postponed);
             }
+            Err(error) if error.as_bytes() == route::HELD.as_bytes() => return Break(Outcome::SlotHeld),
             Err(error) => {
                 replies.show_keys |= found.shows_keys();
                 if matches!(error.code(), b"ASK" | b"TRYAGAIN") {

@@ -32,6 +32,8 @@ bitflags::bitflags! {
         const LOADING = 1 << 6;
         /// A slow script is running, and this batch cannot wait for it.
         const BUSY = 1 << 7;
+        /// This master is handing slots over.
+        const HOLDS_SLOTS = 1 << 8;
     }
 }
 
@@ -84,6 +86,9 @@ impl Batch {
         );
         conditions.set(Conditions::READ_ONLY, is_replica && settings.replica_read_only);
         conditions.set(Conditions::LOADING, loading != Loading::No);
+        let routing = server.cluster.as_ref().map(|cluster| cluster.routing());
+        conditions
+            .set(Conditions::HOLDS_SLOTS, routing.as_ref().is_some_and(|routing| !routing.held.is_empty()));
         let mut sees_expired = SessionFlags::MASTER | SessionFlags::AOF_REPLAY;
         sees_expired.set(SessionFlags::IMPORT_SOURCE, settings.import_mode && !is_replica);
         let mut batch = Batch {
@@ -91,7 +96,7 @@ impl Batch {
             run_calls: super::timer::run_calls(&settings, &server.stats),
             has_snapshot: server.data.keyspace().is_snapshot_running(),
             access: AccessClock::new(&settings, now_ms),
-            routing: server.cluster.as_ref().map(|cluster| cluster.routing()),
+            routing,
             role_is_replica: is_replica,
             loading,
             conditions,

@@ -3,6 +3,7 @@
 //! Checks look at the flags of a command, never at its name. Each has a trigger, without which it does not run. Most
 //! commands meet no trigger, and skip the whole list with one test that is derived from it.
 
+use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, Refusal, Writer};
 use crate::exec::{Batch, Conditions, queue, rights};
 use node::acl::{Context, check};
@@ -115,6 +116,7 @@ checks! {
 
 checks! {
     fn check_after_routing, const AFTER_ROUTING;
+    check_unnamed_keys if server_is(Conditions::HOLDS_SLOTS);
     not_redirected if session_differs_in(SessionFlags::FOLLOWS_REDIRECTS);
     enough_memory if server_is(Conditions::MEMORY_LIMIT);
     disk_healthy if server_is(Conditions::DISK_FAILED);

@@ -80,6 +80,8 @@ pub enum Outcome {
     Postponed,
     /// The command must be called again when the node can serve. It has not changed anything.
     Stalled,
+    /// The command must be called again when its slot has been handed over, or is kept. It has not changed anything.
+    SlotHeld,
 }
 
 /// Runs the commands of one thread.
@@ -215,7 +217,8 @@ impl Executor {
         self.timer.before(command, &self.stats);
         let writes = may_write(command);
         // The log of a replica contains only its master's stream.
-        let logged = batch.logged && !session.must_obey() && !batch.role_is_replica;
+        let is_own = !session.must_obey() || session.is(SessionFlags::IMPORT);
+        let logged = batch.logged && is_own && !batch.role_is_replica;
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
         let db = session.db;

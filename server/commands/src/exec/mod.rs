@@ -17,6 +17,7 @@ mod commit;
 mod dispatch;
 mod ending;
 pub mod handlers;
+pub mod import;
 mod monitor;
 pub mod obeyed;
 mod queue;

@@ -13,6 +13,9 @@ use node::os::clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, ReplyError, Slot};
 
+/// The slot is being handed over. A command waits instead of getting this error, unless it has begun.
+pub const HELD: ReplyError = ReplyError::fixed("TRYAGAIN The slot is being handed over");
+
 /// Returns whether a key exists on this node.
 type KeyExists<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
 
@@ -86,6 +89,12 @@ fn decide(
     if !routing.state_ok {
         served_when_down(c)?;
     }
+    if routing.held.contains(slot) {
+        return Err(HELD);
+    }
+    if routing.stranded.contains(slot) {
+        return Err(ReplyError::CLUSTER_DOWN_UNBOUND);
+    }
     let reads_here =
         (c.session.is(SessionFlags::READONLY) || names_shard_channels(c)) && !c.does(Flags::WRITE);
     let is_served = routing.is_mine(slot) || reads_here && routing.is_in_my_shard(slot);
@@ -117,6 +126,17 @@ fn decide(
         return Ok(());
     }
     Err(redirect(c, owner, |host, port| ReplyError::moved(slot, host, port)))
+}
+
+/// While slots are held, a command that can change keys without naming them waits too.
+pub fn check_unnamed_keys(c: &Checked<'_>) -> Result<(), ReplyError> {
+    let mut reaches_any = false;
+    each_command(c, |command, argv, _| {
+        let mut has_keys = false;
+        let _ = command.spec.each_key(argv, |_, _| has_keys = true);
+        reaches_any |= !has_keys && command.spec.flags.intersects(Flags::WRITE | Flags::RUNS_SCRIPT);
+    });
+    if reaches_any { Err(HELD) } else { Ok(()) }
 }
 
 /// Whether the command, or one in the transaction that it runs, is routed by a shard channel.

@@ -13,7 +13,7 @@ figures! {
         let first = if source.reader == Reader::Http { all.len().min(EMPTY_DATABASES_MAX) } else { 0 };
     } {
         /// The databases with keys.
-        databases: Vec<Database> = all.iter().filter(|db| !db.is_empty()).map(|db| Database::read(source, db)).collect()
+        databases: Vec<Database> = all.iter().filter(|db| db.visible_len() > 0).map(|db| Database::read(source, db)).collect()
             => unbounded();
         #[serde(skip)]
         empty_databases: Vec<EmptyDatabase> = (0..first)
@@ -26,7 +26,7 @@ figures! {
     pub struct Database(source: &Source<'_>, table: &Db) {
         db: String = format!("db{}", table.index()) => label("db").names_line("");
         /// Keys in a database.
-        keys: usize = table.len() => gauge("redis_db_keys");
+        keys: usize = table.visible_len() => gauge("redis_db_keys");
         /// Keys with an expiry.
         expires: usize = table.expires() => gauge("redis_db_keys_expiring");
         /// An estimate of the average time that keys with an expiry have left.

@@ -21,6 +21,7 @@ pub mod commands;
 pub mod history;
 pub mod keyspace;
 pub mod memory;
+pub mod migration;
 pub mod persistence;
 pub mod replication;
 pub mod sentinel;
@@ -76,6 +77,7 @@ figures! {
         commandlog: commands::Logs = commands::Logs::read(source);
         cluster: Option<cluster::Cluster> = has_data.then(|| cluster::Cluster::read(source));
         bus: Option<cluster::Bus> = has_data.then(|| cluster::Bus::read(source));
+        migration: Option<migration::Migration> = migration::Migration::of(source);
         tls: tls::Tls = tls::Tls::read(source);
         keyspace: Option<keyspace::Keyspace> = has_data.then(|| keyspace::Keyspace::read(source));
         sentinel: Option<sentinel::Sentinel> = sentinel::Sentinel::of(source);

@@ -14,7 +14,7 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (start, mut count) = (cx.reply.out.len(), 0);
     let rules = cx.keys.rules;
     let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
-    let mut next = db.keys_census().and_then(|census| census.next(0));
+    let mut next = db.visible_keys().and_then(|census| census.next(0));
     while let Some(slot) = next {
         db.lock(slot).iter().for_each(|entry| {
             let hidden = !rules.ignores_expiry && entry.is_expired(rules.now_ms);
@@ -23,7 +23,7 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
                 count += 1;
             }
         });
-        next = db.keys_census().and_then(|census| census.next(slot.index() + 1));
+        next = db.visible_keys().and_then(|census| census.next(slot.index() + 1));
     }
     cx.reply.insert_at(start, |reply| reply.array(count));
     Ok(())

@@ -75,7 +75,7 @@ pub fn start(
         server.mailboxes.post(thread, Mail::unblock(client, reply));
     });
     spawned.map_err(|_| NO_RESOURCES)?;
-    cx.wait = Some(Wait::Debugged);
+    cx.wait = Some(Wait::HandedOver);
     Ok(())
 }
 

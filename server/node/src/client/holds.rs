@@ -4,7 +4,7 @@ use super::Mailboxes;
 use crate::os::clock;
 use crossbeam_utils::atomic::AtomicCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed};
 
 /// The end of a hold that lasts until it is released.
 pub const UNTIL_RELEASED: i64 = i64::MAX;
@@ -40,6 +40,8 @@ pub struct Holds {
     /// A bit for each owner that has a hold. Without one, commands need not read the clock.
     owners: AtomicU8,
     by_owner: [Hold; HoldOwner::ALL.len()],
+    /// The number of changes of the slots that are held for migrations. The routing table has these slots.
+    slot_changes: AtomicU64,
     mailboxes: Arc<Mailboxes>,
 }
 
@@ -83,7 +85,22 @@ impl Hold {
 
 impl Holds {
     pub fn new(mailboxes: Arc<Mailboxes>) -> Holds {
-        Holds { owners: AtomicU8::new(0), by_owner: Default::default(), mailboxes }
+        Holds {
+            owners: AtomicU8::new(0),
+            by_owner: Default::default(),
+            slot_changes: AtomicU64::new(0),
+            mailboxes,
+        }
+    }
+
+    pub fn slot_changes(&self) -> u64 {
+        self.slot_changes.load(Relaxed)
+    }
+
+    /// Lets the commands that wait for held slots try again.
+    pub fn note_slot_change(&self) {
+        self.slot_changes.fetch_add(1, Relaxed);
+        self.mailboxes.wake_all();
     }
 
     /// Begins a hold. If the owner has one, it can only become longer and stricter.

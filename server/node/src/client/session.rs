@@ -33,6 +33,8 @@ bitflags::bitflags! {
         const MONITOR = 1 << 11;
         /// The commands come from the AOF, not from a client.
         const AOF_REPLAY = 1 << 12;
+        /// With `AOF_REPLAY`: they come from the source of a slot migration, so they are logged.
+        const IMPORT = 1 << 30;
         const UNIX_SOCKET = 1 << 13;
         /// The client is subscribed to a channel or pattern.
         const SUBSCRIBED = 1 << 14;
@@ -134,6 +136,8 @@ pub enum Request {
     Ack { offset: u64, on_disk: Option<u64>, safe: u64 },
     /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,
+    /// Gets another handle for the socket. The client must wait with [`Wait::HandedOver`](super::wait::Wait::HandedOver).
+    ShareSocket(Box<dyn FnOnce(super::Socket) + Send + Sync>),
     /// Handles REPLCONF GETACK of the master, which gets a reply.
     AckMaster,
     /// The client has another user from now on.

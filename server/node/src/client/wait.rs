@@ -34,8 +34,11 @@ pub enum Wait {
     Delayed,
     /// The client has sent a wrong password, and gets the reply later.
     LoginFailed,
-    /// Another thread runs the client's script in the debugger, reads from its socket, and sends the last reply.
-    Debugged,
+    /// Another thread uses the client's socket until the connection ends: the script debugger, or the import of slots.
+    HandedOver,
+    /// The slot of the command is being handed over. The command runs as if it had just arrived when the held slots have changed
+    /// more often than this.
+    SlotHeld { changes: u64 },
     /// A wait for replicas has been ended with an error, which is in the mailbox. Nothing else can end it any more.
     Answered,
 }
@@ -63,6 +66,7 @@ impl Wait {
                 | Wait::Snapshot { .. }
                 | Wait::Unpaused
                 | Wait::Stalled
+                | Wait::SlotHeld { .. }
                 | Wait::Exclusive
                 | Wait::Answered
         )
@@ -70,12 +74,20 @@ impl Wait {
 
     /// Whether a command has begun, and ends with the wait. The other waits are between commands.
     pub fn is_inside_command(&self) -> bool {
-        !matches!(self, Wait::Unpaused | Wait::Stalled | Wait::Exclusive | Wait::Delayed | Wait::LoginFailed)
+        !matches!(
+            self,
+            Wait::Unpaused
+                | Wait::Stalled
+                | Wait::SlotHeld { .. }
+                | Wait::Exclusive
+                | Wait::Delayed
+                | Wait::LoginFailed
+        )
     }
 
     /// Whether nothing is read from the client's socket meanwhile.
     pub fn stops_reading(&self) -> bool {
-        matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Debugged)
+        matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::HandedOver)
     }
 }
 

@@ -87,6 +87,7 @@ pub struct Cluster {
     bus_port: u16,
     /// The files that the server has started with are still being loaded.
     is_starting: AtomicBool,
+    has_transfers: AtomicBool,
 }
 
 struct Core {
@@ -124,6 +125,7 @@ impl Cluster {
             data: replication.data.clone(),
             replication,
             routing: ArcSwap::from_pointee(machine.routing()),
+            has_transfers: AtomicBool::new(machine.transfers().count() > 0),
             core: PartMutex::new(Core {
                 machine,
                 rng,
@@ -142,6 +144,7 @@ impl Cluster {
             bus_port,
             is_starting: AtomicBool::new(true),
         };
+        cluster.data.keyspace().hide(cluster.routing().hidden.iter());
         cluster.refresh_routing(cluster.data.gate().enter_exclusive().proof());
         {
             let mut core = cluster.core.lock();
@@ -154,6 +157,11 @@ impl Cluster {
 
     pub fn routing(&self) -> Arc<Routing> {
         self.routing.load_full()
+    }
+
+    /// Whether the shard has atomic migrations. Does not wait for the state machine.
+    pub(crate) fn has_transfers(&self) -> bool {
+        self.has_transfers.load(Ordering::Relaxed)
     }
 
     /// Returns the memory of the links to other nodes.
@@ -189,6 +197,7 @@ impl Cluster {
         let (now_ms, steady_ms) = (clock::stable_wall_ms(), clock::steady_ms());
         let result = f(machine, &mut BusCx { now_ms, steady_ms, rng, out: &mut actions });
         self.data.holds().defer(HoldOwner::Lease, machine.writes_until_ms());
+        self.has_transfers.store(machine.transfers().next().is_some(), Ordering::Relaxed);
         self.follow_commit_rule(core);
         self.perform(core, actions);
         result
@@ -215,6 +224,12 @@ impl Cluster {
         }
         let before = self.routing.load();
         self.data.stats().reset_slots(|slot| before.is_in_my_shard(slot) != table.is_in_my_shard(slot));
+        if before.hidden != table.hidden {
+            self.data.keyspace().hide(table.hidden.iter());
+        }
+        if before.held != table.held {
+            self.data.holds().note_slot_change();
+        }
         self.routing.store(Arc::new(table));
     }
 
@@ -233,19 +248,28 @@ impl Cluster {
         });
     }
 
-    /// Ends the [atomic migrations](crate::data::imports) of the stock master that this node replaces. Returns the slots
-    /// that it has not got, whose keys must be deleted.
+    /// Ends the [atomic migrations](crate::data::imports) of a stock master that this node replaces. Returns the slots of
+    /// other masters whose keys are left from an atomic migration, and must be deleted.
     fn abandon_imports(&self) -> Vec<protocol::Slot> {
-        let slots = self.data.imports().take_slots();
+        let mut slots = self.data.imports().take_slots();
+        self.view(|machine| {
+            // The keys of a restored backup are the only copy.
+            slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
+            slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
+        });
+        slots.retain(|slot| self.data.keys_in_slot(*slot) > 0);
         if slots.is_empty() {
             return Vec::new();
         }
         let routing = self.view(|machine| machine.routing());
-        let slots: Vec<_> = slots.into_iter().filter(|&slot| !routing.is_mine(slot)).collect();
+        slots.retain(|slot| !routing.is_mine(*slot));
         if !slots.is_empty() {
-            log::notice(&format!("Deleting the keys of {} slots whose import was not finished", slots.len()));
+            log::notice(&format!(
+                "Deleting the keys of {} slots that are left from a migration",
+                slots.len()
+            ));
         }
-        slots
+        slots.into_iter().collect()
     }
 
     /// Lets this node take part as a master, because its data is loaded.

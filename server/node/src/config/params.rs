@@ -255,7 +255,7 @@ table! {
     // Directives of Valkey 8 to 9.1 without effect.
     Param::int("active-defrag-cycle-us", 500, 0..=100_000) => defrag_cycle_micros: u64;
     Param::int("cluster-message-gossip-perc", 10, 1..=100).hidden();
-    Param::int("cluster-slot-migration-log-max-len", 1000, 0..=i64::MAX);
+    Param::int("cluster-slot-migration-log-max-len", 1000, 0..=i64::MAX) => slot_migration_log_max_len: usize;
     Param::custom("slot-migration-max-failover-repl-bytes", "0", custom::memory_or_unlimited);
     Param::bool("dual-channel-replication-enabled", false);
     Param::int("prefetch-batch-max-size", 16, 0..=128);

@@ -20,6 +20,8 @@ pub(super) enum Change<'k> {
     Key(&'k [u8], ChangeKind),
     /// All keys are about to leave the slot.
     Emptying,
+    /// The slot belongs to another node. That also concerns the clients that know a key to be missing.
+    Leaving,
     /// The slot has got its keys from a snapshot or another database. Those that have expired by `now_ms` do not count.
     /// Caches lose nothing here: they have lost all keys at the `Emptying` before it.
     Filled {
@@ -56,6 +58,13 @@ impl Dataset {
                 self.watches.touch(side, key);
                 if !side.blocked.get(key).is_empty() {
                     effects.note_ready(db, key);
+                }
+            }
+            Change::Leaving => {
+                let Some(side) = slot.side() else { return };
+                side.watched.iter().for_each(|(key, _)| self.watches.touch(side, key));
+                for key in side.tracked.keys().map(Box::<[u8]>::from).collect::<Vec<_>>() {
+                    self.tracking.changed(slot, &key, false, &mut effects.tracked);
                 }
             }
             Change::Emptying | Change::Filled { .. } => {

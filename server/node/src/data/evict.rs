@@ -90,6 +90,16 @@ pub struct Eviction {
     exceeded_since: AtomicI64,
     /// Microseconds over the limit before `exceeded_since`.
     exceeded_micros: AtomicU64,
+    reprieves: AtomicU64,
+}
+
+/// While this exists, no key is evicted and no write is refused: a migration frees its own keys if memory is short.
+pub struct Reprieve<'e>(&'e Eviction);
+
+impl Drop for Reprieve<'_> {
+    fn drop(&mut self) {
+        self.0.reprieves.fetch_sub(1, Relaxed);
+    }
 }
 
 impl Eviction {
@@ -104,7 +114,13 @@ impl Eviction {
             is_unfinished: AtomicBool::new(false),
             exceeded_since: AtomicI64::new(0),
             exceeded_micros: AtomicU64::new(0),
+            reprieves: AtomicU64::new(0),
         }
+    }
+
+    pub fn reprieve(&self) -> Reprieve<'_> {
+        self.reprieves.fetch_add(1, Relaxed);
+        Reprieve(self)
     }
 
     /// Returns whether keys must be evicted even if no command arrives: `maxmemory` was lowered, or the time of a
@@ -172,7 +188,10 @@ enum EvictResult {
 /// Whether keys may be evicted. If not, commands are not refused for lack of memory either.
 fn may_evict(data: &Dataset, settings: &Settings) -> bool {
     let leaves_it_to_master = data.history.is_replica() && settings.replica_ignore_maxmemory;
-    !leaves_it_to_master && !data.loading.is_alone() && !data.are_writes_paused()
+    !leaves_it_to_master
+        && !data.loading.is_alone()
+        && !data.are_writes_paused()
+        && data.eviction.reprieves.load(Relaxed) == 0
 }
 
 /// Whether memory is over the limit, and the policy allows no eviction.

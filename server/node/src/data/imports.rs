@@ -1,6 +1,6 @@
 //! The atomic migrations with which a stock master is importing slots.
 //!
-//! Balas takes no part in them, but as a replica it receives the keys of slots that its master does not own yet. If the
+//! As its replica, this node receives the keys of slots that its master does not own yet. If the
 //! migration fails, the master deletes them. If this node becomes the master before that, it must do so itself:
 //! otherwise old values would come back with a later migration.
 

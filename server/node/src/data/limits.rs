@@ -70,6 +70,15 @@ impl Dataset {
         memory::used_bytes().saturating_sub(self.work_bytes() + UNMEASURED.bytes())
     }
 
+    /// Whether so many more bytes would exceed `maxmemory` or the container's ceiling.
+    pub fn lacks_room_for(&self, bytes: u64) -> bool {
+        (1..self.certainly_counted_bytes() + bytes).contains(&self.config.settings().maxmemory_bytes)
+            || self
+                .limits
+                .ceiling_bytes()
+                .is_some_and(|ceiling_bytes| self.counted_bytes() + bytes > ceiling_bytes)
+    }
+
     /// Returns the memory that certainly counts for `maxmemory`.
     pub(super) fn certainly_counted_bytes(&self) -> u64 {
         let unknown_bytes = match self.limits.exceeds_maxmemory.load(Relaxed) {

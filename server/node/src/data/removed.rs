@@ -8,7 +8,7 @@ use super::lazyfree::{self, deletion};
 use super::tracking::Invalidations;
 use crate::config::{Classes, Settings};
 use keyspace::table::Item;
-use keyspace::{Db, SlotGuard};
+use keyspace::{Db, Entry, SlotGuard};
 use protocol::Slot;
 
 /// The reason why the server removed a key.
@@ -36,6 +36,22 @@ impl RemovalReason {
             RemovalReason::Evicted => settings.lazyfree_eviction,
             RemovalReason::Moved => settings.lazyfree_server_del,
         }
+    }
+}
+
+/// The position of a deletion of all keys of a slot, in steps.
+pub struct SlotDeletion {
+    pub slot: Slot,
+    db: usize,
+    cursor: u64,
+}
+
+impl SlotDeletion {
+    /// A step removes about this many keys.
+    const STEP_KEYS: usize = 256;
+
+    pub fn new(slot: Slot) -> SlotDeletion {
+        SlotDeletion { slot, db: 0, cursor: 0 }
     }
 }
 
@@ -186,6 +202,47 @@ impl Dataset {
             effects.append_to(&self.log);
         }
         self.publish_effects(&guard, &mut effects);
+    }
+
+    /// Like [`Dataset::delete_slot`], for one step. The caller frees `garbage` when it holds no lock. Returns true at the end.
+    pub fn delete_some(&self, deletion: &mut SlotDeletion, garbage: &mut Vec<Entry>) -> bool {
+        let Some(db) = self.keyspace.dbs()[deletion.db..].iter().find(|db| db.is_used(deletion.slot)) else {
+            return true;
+        };
+        let (mut guard, mut effects, start) =
+            (db.lock_write(deletion.slot), Effects::default(), garbage.len());
+        effects.begin(self.logs_own_writes());
+        if deletion.cursor == 0 {
+            self.record_change(&mut guard, Change::Leaving, &mut effects);
+        }
+        if guard.len() <= SlotDeletion::STEP_KEYS {
+            garbage.extend(guard.take().drain());
+        } else {
+            let mut keys: Vec<Box<[u8]>> = Vec::new();
+            loop {
+                deletion.cursor = guard.scan(deletion.cursor, |entry| keys.push(entry.key().into()));
+                if deletion.cursor == 0 || keys.len() >= SlotDeletion::STEP_KEYS {
+                    break;
+                }
+            }
+            garbage.extend(keys.iter().filter_map(|key| guard.remove(key)));
+        }
+        deletion.db = db.index();
+        if guard.is_empty() {
+            (deletion.db, deletion.cursor) = (db.index() + 1, 0);
+        }
+        let keys = || garbage[start..].iter().map(Entry::key);
+        if self.is_observed(&guard) {
+            keys().for_each(|key| {
+                self.record_change(&mut guard, Change::Key(key, ChangeKind::Removed), &mut effects)
+            });
+        }
+        if effects.logged && garbage.len() > start {
+            effects
+                .also(db.index(), &[lazyfree::deletion(true)].into_iter().chain(keys()).collect::<Vec<_>>());
+        }
+        self.publish_effects(&guard, &mut effects);
+        false
     }
 
     /// Whether this node logs its own changes. The log of a replica contains only the stream of its master.

@@ -18,11 +18,13 @@ mod format;
 mod load;
 mod pace;
 mod progress;
+mod slots;
 mod writer;
 
 pub use format::{Purpose, Recipient, SnapshotFormat};
 pub use load::{DatasetLoader, Loaded, Staged};
 pub use progress::Progress;
+pub use slots::SlotSnapshots;
 
 use crate::client::Exclusive;
 use crate::config::Settings;
@@ -60,8 +62,8 @@ pub struct Snapshots {
     /// True when the process is ending. After that, no RDB file may be created or renamed. A thread holds the lock
     /// while it creates or renames one.
     ended: Mutex<bool>,
-    /// The snapshot that runs beside commands.
-    running: Mutex<Option<(SnapshotId, Arc<Collector>)>>,
+    /// The snapshots that run beside commands: at most one of the dataset, which has an ID, and those of migrations.
+    running: Mutex<Vec<(Option<SnapshotId>, Arc<Collector>)>>,
     /// A job is running.
     busy: AtomicBool,
     is_writing_alone: AtomicBool,
@@ -100,12 +102,13 @@ impl Snapshots {
 
     /// Whether a snapshot runs beside commands.
     pub fn is_running(&self) -> bool {
-        self.running.lock().is_some()
+        !self.running.lock().is_empty()
     }
 
     /// Whether the running snapshot fails, because of [`Snapshots::give_up`].
     pub fn is_given_up(&self) -> bool {
-        self.running.lock().as_ref().is_some_and(|(_, collector)| collector.is_closed())
+        let running = self.running.lock();
+        !running.is_empty() && running.iter().all(|(_, collector)| collector.is_closed())
     }
 
     /// Updates the memory that the running snapshot keeps of large values. Returns how much has counted for `maxmemory` when
@@ -113,7 +116,8 @@ impl Snapshots {
     pub fn measure(&self) -> u64 {
         let (guessed_bytes, running) = (UNMEASURED.bytes(), self.running.lock().clone());
         let counted_bytes = crate::os::memory::used_bytes().saturating_sub(self.data.work_bytes());
-        let added_bytes = running.map_or(0, |(_, collector)| collector.measure(self.data.keyspace()));
+        let added_bytes =
+            running.iter().map(|(_, collector)| collector.measure(self.data.keyspace())).sum::<i64>();
         UNMEASURED.add(-(guessed_bytes as i64));
         counted_bytes.saturating_add_signed(-added_bytes)
     }
@@ -121,7 +125,9 @@ impl Snapshots {
     /// Makes the running snapshot fail, and frees its queue, even if the `snapshot` thread waits for a disk or a replica.
     pub fn give_up(&self, limit_bytes: u64) {
         let running = self.running.lock().clone();
-        let Some((id, collector)) = running.filter(|(_, collector)| !collector.is_closed()) else { return };
+        let Some((id, collector)) = running.into_iter().find(|(_, collector)| !collector.is_closed()) else {
+            return;
+        };
         log::warning(&format!(
             "Giving up the snapshot: it keeps {} bytes of changed and deleted keys, and there is room for {limit_bytes} \
              (snapshot_buffer_limit in INFO).",
@@ -129,7 +135,11 @@ impl Snapshots {
         ));
         // In this order, so that the snapshot cannot be completed without the keys that the walk has not saved.
         collector.close();
-        self.data.keyspace().end_snapshot(id);
+        id.into_iter().for_each(|id| self.data.keyspace().end_snapshot(id));
+    }
+
+    fn note_ended(&self, collector: &Arc<Collector>) {
+        self.running.lock().retain(|(_, other)| !Arc::ptr_eq(other, collector));
     }
 
     /// Whether commands wait for a snapshot, as during SAVE.
@@ -212,7 +222,7 @@ impl Snapshots {
         // From now on, commands save a slot before they change it.
         let id = self.data.keyspace().begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
-        *self.running.lock() = Some((id, moment.collector.clone()));
+        self.running.lock().push((Some(id), moment.collector.clone()));
         self.taken.fetch_add(1, Ordering::Relaxed);
         self.data.stats().count_snapshot(paused_at.elapsed());
         drop(exclusive);
@@ -222,7 +232,7 @@ impl Snapshots {
         };
         let result = create(begun).and_then(|out| self.write(&moment, &walk, out));
         self.data.keyspace().end_snapshot(id);
-        *self.running.lock() = None;
+        self.note_ended(&moment.collector);
         moment.collector.close();
         if result.is_err() || matches!(walk, Walk::None) {
             self.data.keyspace().tidy_after_snapshot();

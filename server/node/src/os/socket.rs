@@ -26,6 +26,19 @@ impl Socket {
         Socket::Tls(stream, Arc::new(Mutex::new(session)))
     }
 
+    /// Makes a socket that does not block of a connection that this node has opened.
+    pub fn of_stream(stream: transport::Stream) -> io::Result<Socket> {
+        let (stream, session) = stream.into_parts();
+        stream.set_read_timeout(None)?;
+        stream.set_write_timeout(None)?;
+        stream.set_nonblocking(true)?;
+        let stream = TcpStream::from_std(stream);
+        Ok(match session {
+            None => Socket::Tcp(stream),
+            Some(session) => Socket::tls(stream, *session),
+        })
+    }
+
     pub fn source(&mut self) -> &mut dyn Source {
         match self {
             Socket::Tcp(stream) | Socket::Tls(stream, _) => stream,

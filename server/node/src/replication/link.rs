@@ -357,16 +357,9 @@ impl LinkAttempt<'_> {
         let replication = self.replication;
         let Master { host, port, .. } = &self.master;
         leftover.extend_from_slice(wire.buffer());
-        let (stream, session) = wire.into_inner().into_stream().into_parts();
-        stream.set_read_timeout(None)?;
-        stream.set_write_timeout(None)?;
-        let local = stream.local_addr()?.to_string();
-        stream.set_nonblocking(true)?;
-        let stream = mio::net::TcpStream::from_std(stream);
-        let socket = match session {
-            None => Socket::Tcp(stream),
-            Some(session) => Socket::tls(stream, *session),
-        };
+        let stream = wire.into_inner().into_stream();
+        let local = stream.socket().local_addr()?.to_string();
+        let socket = Socket::of_stream(stream)?;
         let id = replication.data.mailboxes().next_client_id();
         let mut session = Session::new(id, format!("{host}:{port}"), local, clock::now_ms());
         session.flags = SessionFlags::MASTER | SessionFlags::AUTHENTICATED;

@@ -82,8 +82,11 @@ impl Replication {
                 self.data.mailboxes().post_all(|| Mail::LogMoved);
             }
             // Not about replication.
-            Request::Debug | Request::UserChanged | Request::SendStrings(_) | Request::LoginFailed { .. } => {
-            }
+            Request::Debug
+            | Request::ShareSocket(_)
+            | Request::UserChanged
+            | Request::SendStrings(_)
+            | Request::LoginFailed { .. } => {}
             Request::AckMaster => {
                 if let Some(master) = &mut conn.master {
                     master.reply_wanted = true;

@@ -287,11 +287,11 @@ impl IoThread {
         if let Some(waiter) = waiter {
             worker.executor.record_unblocked(&turn.batch, &waiter, replies.bytes.len());
         }
-        replies.show_keys = matches!(wait, Wait::Keys | Wait::Debugged);
+        replies.show_keys = matches!(wait, Wait::Keys | Wait::HandedOver);
         if wait.is_inside_command() {
             end_command(session, &mut replies.bytes, 0);
         }
-        if matches!(wait, Wait::Debugged) {
+        if matches!(wait, Wait::HandedOver) {
             // The closed connection tells the client that the session has ended.
             session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
         }
@@ -381,8 +381,9 @@ impl IoThread {
         let _ = self.poll.registry().deregister(conn.socket.source());
         turn.state().release(conn.token, conn.session.id);
         server.data.forget_waiter(&mut conn.session);
-        if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::Debugged)) {
-            // The debugger has another handle for the socket, and must end too.
+        if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::HandedOver))
+        {
+            // The other thread has another handle for the socket, and must end too.
             conn.socket.shutdown();
         }
         server.stats.connected.fetch_sub(1, Ordering::Relaxed);

@@ -173,9 +173,10 @@ pub fn write_reply(
         Wait::LoginFailed => out.extend_from_slice(&waiting.late_reply),
         Wait::Unpaused
         | Wait::Stalled
+        | Wait::SlotHeld { .. }
         | Wait::Exclusive
         | Wait::Delayed
-        | Wait::Debugged
+        | Wait::HandedOver
         | Wait::Answered => {}
     }
 }
@@ -213,6 +214,7 @@ impl<'s> WaitCheck<'s> {
                 server.disk.snapshots.taken() > *taken || !server.disk.saves.saving.load(Relaxed)
             }
             Wait::Unpaused => !server.data.are_writes_paused(),
+            Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
             Wait::Stalled => {
                 server.stalls.service() == Service::Normal && server.data.paused() != PauseScope::Keys
             }
@@ -220,7 +222,7 @@ impl<'s> WaitCheck<'s> {
             | Wait::Exclusive
             | Wait::Delayed
             | Wait::LoginFailed
-            | Wait::Debugged
+            | Wait::HandedOver
             | Wait::Answered => false,
         }
     }

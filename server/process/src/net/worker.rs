@@ -339,6 +339,9 @@ impl Worker {
         match outcome {
             Outcome::Postponed => conn.start_waiting(Wait::Unpaused),
             Outcome::Stalled => conn.start_waiting(Wait::Stalled),
+            Outcome::SlotHeld => {
+                conn.start_waiting(Wait::SlotHeld { changes: turn.server.data.holds().slot_changes() })
+            }
             Outcome::Wait(wait) => conn.start_waiting(wait),
             Outcome::NeedsFirstThread => {
                 self.leaving.push(conn.session.id);
@@ -349,7 +352,10 @@ impl Worker {
                 debug_assert!(false, "a command gets no reply")
             }
         }
-        !matches!(outcome, Outcome::Postponed | Outcome::Stalled | Outcome::NeedsFirstThread)
+        !matches!(
+            outcome,
+            Outcome::Postponed | Outcome::Stalled | Outcome::SlotHeld | Outcome::NeedsFirstThread
+        )
     }
 
     /// Runs a command that needs exclusive access. Also finishes it with exclusive access: the log of a
@@ -435,6 +441,10 @@ impl Worker {
             Some(Request::UserChanged) => self.meter.work_for(&conn.session),
             Some(Request::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),
             Some(Request::Debug) => debug_scripts(conn),
+            Some(Request::ShareSocket(take)) => match conn.socket.duplicate() {
+                Ok(socket) => take(socket),
+                Err(_) => conn.close_asap = true,
+            },
             Some(request) => {
                 if request.is_sync() {
                     // From now on, other threads write to the socket, too.

@@ -52,6 +52,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.replication.watched().inspect(|watched| watched.cron(is_serving()));
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
+        server.migrations.iter().for_each(|migrations| migrations.cron());
         if now_ms / 1000 != second {
             second = now_ms / 1000;
             server.mailboxes.post_all(|| Mail::Sweep);

@@ -3,7 +3,7 @@
 use super::arguments::slot;
 use super::machine::{refused, reply_ok, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
-use cluster_bus::{ReplicaKinds, SlotChange};
+use cluster_bus::{CommandError, ReplicaKinds, SlotChange, SlotSet};
 use node::client::wait::Wait;
 use node::config::Identity;
 use node::threads::write_log::Audience;
@@ -30,6 +30,15 @@ fn parse_slot_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<Slot>, Repl
         slots.extend((start.get()..=end.get()).filter_map(Slot::new));
     }
     Ok(slots)
+}
+
+/// Like [`parse_slot_ranges`], but refuses a slot that is named twice.
+pub(super) fn parse_distinct_ranges(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<SlotSet, ReplyError> {
+    let mut slots = SlotSet::default();
+    match parse_slot_ranges(cx, args)?.into_iter().find(|slot| !slots.insert(*slot)) {
+        Some(twice) => Err(refused(CommandError::SlotRepeated(twice))),
+        None => Ok(slots),
+    }
 }
 
 pub(super) fn addslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

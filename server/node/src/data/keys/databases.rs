@@ -55,6 +55,6 @@ impl Keys<'_> {
     /// Returns the number of keys in the current database, including changes of the running transaction.
     pub fn count(&mut self) -> usize {
         self.guards.each_mut(SlotGuard::update_census);
-        database(self.data, self.db).len()
+        database(self.data, self.db).visible_len()
     }
 }

@@ -177,6 +177,24 @@ impl Aof {
         self.write_bell.ring();
     }
 
+    /// Waits until the file has the log up to its present end, and optionally syncs it. Does nothing without an AOF.
+    pub fn catch_up(&self, must_sync: bool) -> io::Result<()> {
+        let end = self.data.log().end();
+        while self
+            .core
+            .lock()
+            .as_ref()
+            .is_some_and(|core| core.written_offset < end.min(self.data.log().end()))
+        {
+            if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
+                return Err(io::Error::other(WRITE_FAILED));
+            }
+            self.write_bell.ring();
+            std::thread::sleep(Duration::from_micros(200));
+        }
+        if must_sync { self.sync_beside(false) } else { Ok(()) }
+    }
+
     /// Runs one iteration of the `aof` thread.
     fn step(&self) -> Step {
         let syncs_itself = self.data.config().settings().appendfsync == AppendFsync::Always;

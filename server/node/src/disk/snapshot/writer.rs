@@ -6,7 +6,7 @@ use keyspace::{Entry, ValueRef};
 use persistence::aof::commands;
 use persistence::pieces::Pieces;
 use persistence::rdb::{Dialect, EncodeOptions, Encoder, SavedBy, Writer};
-use persistence::rebuild;
+use persistence::{migration, rebuild};
 use std::io::{self, Write};
 
 /// Encodes keys, on any thread.
@@ -15,6 +15,8 @@ pub enum KeyEncoder {
     Rdb(Encoder),
     /// The commands that create the keys.
     Commands,
+    /// The same, for the target of a slot migration.
+    Migration,
 }
 
 impl KeyEncoder {
@@ -28,6 +30,7 @@ impl KeyEncoder {
         match self {
             KeyEncoder::Rdb(encoder) => encoder.entry(out, entry),
             KeyEncoder::Commands => rebuild::entry(out, entry),
+            KeyEncoder::Migration => migration::entry(out, entry),
         }
     }
 
@@ -44,6 +47,7 @@ impl KeyEncoder {
         match self {
             KeyEncoder::Rdb(encoder) => encoder.parts_in_pieces(out, key, expire_at_ms, access, value),
             KeyEncoder::Commands => rebuild::parts_in_pieces(out, key, expire_at_ms, value),
+            KeyEncoder::Migration => migration::parts_in_pieces(out, key, expire_at_ms, value),
         }
     }
 }
@@ -61,7 +65,7 @@ impl<W: Write> SnapshotWriter<W> {
     pub fn new(encoder: KeyEncoder, out: W, dialect: Dialect, sum: bool) -> io::Result<SnapshotWriter<W>> {
         match encoder {
             KeyEncoder::Rdb(_) => Writer::new(out, dialect, sum).map(SnapshotWriter::Rdb),
-            KeyEncoder::Commands => Ok(SnapshotWriter::Commands(out)),
+            KeyEncoder::Commands | KeyEncoder::Migration => Ok(SnapshotWriter::Commands(out)),
         }
     }
 

@@ -1,0 +1,59 @@
+//! Encodes a key as the commands of an atomic slot migration, which Balas and Valkey 9 can apply. No command takes long.
+
+use keyspace::table::Item;
+use keyspace::{Entry, Object, ValueRef};
+
+use crate::aof::commands::command;
+use crate::pieces::Pieces;
+use crate::rdb::{Dialect, Features, Fork, dump_as};
+use crate::rebuild;
+
+/// A longer string is sent in pieces of this size.
+const STRING_PIECE_BYTES: usize = 256 * 1024;
+
+/// Appends the command that creates a key with a small value.
+pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
+    let (key, value) = (entry.key(), entry.value());
+    // Both commands refuse earlier times.
+    let at_ms = entry.expire_at_ms().map(|at_ms| at_ms.max(1).to_string());
+    let mut set = |bytes: &[u8]| match &at_ms {
+        Some(at_ms) => command(out, &[b"SET", key, bytes, b"PXAT", at_ms.as_bytes()]),
+        None => command(out, &[b"SET", key, bytes]),
+    };
+    match (&value, value.object()) {
+        (ValueRef::Int(n), _) => set(n.to_string().as_bytes()),
+        (ValueRef::Bytes(bytes), _) => set(bytes),
+        (_, Some(Object::String(string))) => set(&string.to_bytes()),
+        _ => {
+            let dialect = Dialect::Redis72.or_newer(Features::of(&value), Fork::Valkey);
+            let payload = dump_as(value, dialect, false);
+            command(
+                out,
+                &[
+                    b"RESTORE",
+                    key,
+                    at_ms.as_deref().unwrap_or("0").as_bytes(),
+                    &payload,
+                    b"REPLACE",
+                    b"ABSTTL",
+                ],
+            );
+        }
+    }
+}
+
+/// Like [`entry`], for a large value whose slot is no longer locked.
+pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
+    let bytes = match value.object() {
+        Some(object @ Object::String(string)) if object.len() > STRING_PIECE_BYTES => string.to_bytes(),
+        _ => return rebuild::parts_in_pieces(out, key, expire_at_ms, value),
+    };
+    // The last piece is sent first, so that the string is allocated once.
+    for (index, piece) in bytes.chunks(STRING_PIECE_BYTES).enumerate().rev() {
+        command(out, &[b"SETRANGE", key, (index * STRING_PIECE_BYTES).to_string().as_bytes(), piece]);
+        out.pass_on();
+    }
+    if let Some(at_ms) = expire_at_ms {
+        command(out, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+    }
+}

@@ -1,0 +1,83 @@
+//! Runs the commands that the source of an atomic slot migration sends.
+
+use super::obeyed::errors_in;
+use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
+use node::client::conn::ExclusiveAccess;
+use node::client::{Mail, Session, SessionFlags};
+use node::config::Settings;
+use node::migration::{Applied, Applier};
+use node::os::clock;
+use node::server::Server;
+use protocol::{Argv, Slot};
+use std::sync::Arc;
+
+/// Closes the connection of the source when it is dropped.
+pub struct Importer {
+    executor: Executor,
+    batch: Batch,
+    session: Session,
+    replies: Replies,
+}
+
+impl Importer {
+    /// `client` is the session of the source's connection.
+    pub fn new(server: Arc<Server>, client: &Session) -> Importer {
+        let mut session = Session::new(client.id, client.peer.clone(), client.local.clone(), clock::now_ms());
+        session.flags = SessionFlags::AOF_REPLAY | SessionFlags::IMPORT | SessionFlags::AUTHENTICATED;
+        session.thread = client.thread;
+        let batch = Batch::begin(&server);
+        Importer {
+            executor: Executor::new(server, node::os::random::seed()),
+            batch,
+            session,
+            replies: Replies::default(),
+        }
+    }
+}
+
+impl Applier for Importer {
+    fn begin_batch(&mut self) {
+        self.batch = Batch::begin(&self.executor.server);
+        // For subscribers, these keys do not change.
+        if self.batch.settings.notify != Default::default() {
+            self.batch.settings =
+                Arc::new(Settings { notify: Default::default(), ..Settings::clone(&self.batch.settings) });
+        }
+        self.executor.start_batch();
+    }
+
+    fn apply(
+        &mut self,
+        argv: Argv<'_>,
+        slot: Option<Slot>,
+        exclusive: Option<&mut dyn ExclusiveAccess>,
+    ) -> Applied {
+        self.replies.bytes.clear();
+        let (invocation, access) =
+            (Invocation { argv, slot, large: None }, SpecialAccess { exclusive, busy_server: None });
+        match self.executor.execute(
+            &mut self.batch,
+            &mut self.session,
+            &invocation,
+            access,
+            &mut self.replies,
+        ) {
+            Outcome::Done => errors_in(&self.replies.bytes)
+                .next()
+                .map_or(Applied::Done, |error| Applied::Failed(error.to_vec())),
+            Outcome::NeedsExclusive => Applied::NeedsExclusive,
+            _ => Applied::Failed(b"it cannot run at once".to_vec()),
+        }
+    }
+
+    fn end_batch(&mut self) {
+        self.executor.end_batch();
+    }
+}
+
+impl Drop for Importer {
+    fn drop(&mut self) {
+        let client = self.session.id;
+        self.executor.server.mailboxes.post_all(|| Mail::Kill { client });
+    }
+}

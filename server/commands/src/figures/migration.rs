@@ -1,0 +1,45 @@
+//! The section Migration: atomic slot migrations.
+
+use super::Source;
+use node::migration::{Job, Migrations};
+use std::sync::atomic::Ordering::Relaxed;
+
+figures! {
+    pub struct Migration(source: &Source<'_>, migrations: &Migrations) with {
+        let (running, totals) = (migrations.running(), &migrations.totals);
+    } {
+        /// Atomic slot migrations in which this node is the source or the target.
+        slot_migrations_running: usize = running.len() => gauge("balas_slot_migrations_running");
+        /// Atomic slot migrations that have moved their slots.
+        slot_migrations_succeeded: u64 = totals.succeeded.load(Relaxed) => counter("balas_slot_migrations_succeeded_total");
+        /// Atomic slot migrations that have failed or were cancelled.
+        slot_migrations_failed: u64 = totals.failed.load(Relaxed) => counter("balas_slot_migrations_failed_total");
+        /// Bytes that atomic slot migrations have sent and received.
+        slot_migration_bytes: u64 = totals.bytes.load(Relaxed) => counter("balas_slot_migration_bytes_total");
+        /// How long commands for the slots of the last export have waited.
+        slot_migration_last_hold_us: u64 = totals.last_hold_micros.load(Relaxed)
+            => gauge("balas_slot_migration_last_hold_seconds").divided_by(1e6);
+        jobs: Vec<Running> = running.iter().enumerate().map(|(index, job)| Running::read(source, index, job)).collect();
+    }
+
+    pub struct Running(source: &Source<'_>, index: usize, job: &Job) {
+        #[serde(skip)]
+        number: usize = index => plain().names_line("slot_migration");
+        name: String = job.name.to_string();
+        operation: &'static str = job.operation.name();
+        peer: String = job.peer().to_string();
+        state: &'static str = job.status().state.name();
+        slots: usize = job.slots.len();
+        keys: u64 = job.keys.load(Relaxed);
+        keys_total: u64 = job.keys_total.load(Relaxed);
+        bytes: u64 = job.bytes.load(Relaxed);
+        elapsed_ms: i64 = (source.now_ms - job.created_ms).max(0);
+    }
+}
+
+impl Migration {
+    /// Returns `None` outside a cluster.
+    pub fn of(source: &Source<'_>) -> Option<Migration> {
+        source.server.migrations.as_ref().map(|migrations| Migration::read(source, migrations))
+    }
+}

@@ -1,0 +1,73 @@
+//! Snapshots of single slots, for a migration. Each has an offset of its own, and needs no exclusive access. So they neither
+//! wait for a snapshot of the dataset, nor make one wait.
+
+use super::collector::Collector;
+use super::pace::{SaveDelay, Throttle};
+use super::writer::{KeyEncoder, SnapshotWriter};
+use super::{Progress, Snapshots};
+use keyspace::SlotSaver;
+use protocol::Slot;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+/// Takes snapshots of one slot after the other, on the thread that has created it.
+pub struct SlotSnapshots<'s> {
+    snapshots: &'s Snapshots,
+    collector: Arc<Collector>,
+    throttle: Throttle,
+    delay: SaveDelay,
+}
+
+impl Snapshots {
+    pub fn of_slots(&self) -> SlotSnapshots<'_> {
+        let collector = Collector::new(KeyEncoder::Migration, Arc::default());
+        self.running.lock().push((None, collector.clone()));
+        SlotSnapshots {
+            snapshots: self,
+            collector,
+            throttle: Throttle::new(self.data.gate().threads()),
+            delay: SaveDelay::default(),
+        }
+    }
+}
+
+impl SlotSnapshots<'_> {
+    pub fn progress(&self) -> &Progress {
+        &self.collector.progress
+    }
+
+    /// Begins the snapshot of a slot, and returns its offset in the write log. Returns `None` if the slot stays locked.
+    pub fn begin(&self, slot: Slot) -> Option<u64> {
+        let (data, saver): (_, Arc<dyn SlotSaver>) = (&self.snapshots.data, self.collector.clone());
+        let _no_exclusive = data.gate().enter_background();
+        data.keyspace().begin_slot_snapshot(slot, &saver, || data.log().end())
+    }
+
+    /// Writes the commands that create the keys of that slot. `db` is the database that is selected in `out`.
+    pub fn write(
+        &mut self,
+        slot: Slot,
+        out: impl Write,
+        db: &mut Option<usize>,
+        is_wanted: impl Fn() -> bool,
+    ) -> io::Result<()> {
+        let (data, mut writer) = (&self.snapshots.data, SnapshotWriter::Commands(out));
+        loop {
+            let is_complete = data.keyspace().step_slot_snapshot(slot);
+            if !self.delay.wait(data.config(), &self.collector.progress, &is_wanted) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            self.collector.drain(data.keyspace(), &mut writer, db, || self.throttle.pause_if_due())?;
+            if is_complete {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl Drop for SlotSnapshots<'_> {
+    fn drop(&mut self) {
+        self.collector.close();
+        self.snapshots.note_ended(&self.collector);
+    }
+}

@@ -1,0 +1,247 @@
+//! Atomic slot migration: moves the keys of slots to another master, with the messages of Valkey. The state machine of the
+//! bus decides who owns the slots. `docs/internals/slot-migration.md` describes both.
+//!
+//! Each migration is a [`Job`] with a thread of its own, so no IO thread encodes, applies or deletes its keys.
+
+mod ending;
+mod export;
+mod import;
+mod job;
+mod link;
+mod readers;
+mod request;
+mod stream;
+
+pub use import::{Applied, Applier};
+pub use job::{Job, Operation, State, Status};
+
+use crate::cluster::Cluster;
+use crate::data::Dataset;
+use crate::disk::Disk;
+use crate::os::socket::Socket;
+use crate::stats::ThreadStats;
+use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
+use job::Failure;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The migrations of this node.
+pub struct Migrations {
+    data: Arc<Dataset>,
+    disk: Arc<Disk>,
+    cluster: Arc<Cluster>,
+    /// The newest first. Locked before the state machine.
+    jobs: Mutex<VecDeque<Arc<Job>>>,
+    /// The statistics of the threads that have ended, for the next ones.
+    idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
+    pub totals: Totals,
+}
+
+#[derive(Default)]
+pub struct Totals {
+    pub succeeded: AtomicU64,
+    pub failed: AtomicU64,
+    /// Sent and received.
+    pub bytes: AtomicU64,
+    /// How long commands for the slots of the last export have waited.
+    pub last_hold_micros: AtomicU64,
+}
+
+/// What the thread of a job works with.
+struct Task<'a> {
+    migrations: &'a Migrations,
+    data: &'a Dataset,
+    cluster: &'a Cluster,
+    job: &'a Job,
+    stats: Arc<ThreadStats>,
+}
+
+impl Migrations {
+    pub fn new(disk: Arc<Disk>, cluster: Arc<Cluster>) -> Migrations {
+        let data = cluster.data.clone();
+        Migrations {
+            data,
+            disk,
+            cluster,
+            jobs: Mutex::default(),
+            idle_stats: Mutex::default(),
+            totals: Totals::default(),
+        }
+    }
+
+    /// Returns the running migrations and the last ones that have ended, the newest first.
+    pub fn jobs(&self) -> Vec<Arc<Job>> {
+        self.jobs.lock().iter().cloned().collect()
+    }
+
+    pub fn running(&self) -> Vec<Arc<Job>> {
+        self.jobs.lock().iter().filter(|job| job.is_running()).cloned().collect()
+    }
+
+    /// Returns a name for a new migration.
+    pub fn new_name() -> MigrationId {
+        MigrationId::random(&mut fastrand::Rng::with_seed(crate::os::random::seed()))
+    }
+
+    /// Begins to send slots to another master. `ranges` is the text by which the job shows them.
+    pub fn export(
+        self: &Arc<Self>,
+        name: MigrationId,
+        (slots, ranges): (SlotSet, String),
+        target: NodeId,
+    ) -> Result<(), CommandError> {
+        let job = Job::new(name, Operation::Export, (slots, ranges), (self.own_id(), target));
+        let mut jobs = self.jobs.lock();
+        self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(Stage::Exporting)))?;
+        self.start(&mut jobs, job, |task| task.export());
+        Ok(())
+    }
+
+    /// Asks another master to send slots to this one.
+    pub fn request(self: &Arc<Self>, slots: SlotSet, source: NodeId) -> MigrationId {
+        let (name, ranges) = (Migrations::new_name(), slots.text(" "));
+        let job = Job::new(name, Operation::Import, (slots, ranges), (source, self.own_id()));
+        self.start(&mut self.jobs.lock(), job, |task| task.request());
+        name
+    }
+
+    /// Checks that an import can begin, at once or when this node has deleted the keys of an earlier migration.
+    pub fn check_import(&self, slots: &SlotSet, source: &NodeId) -> Result<(), CommandError> {
+        self.cluster.view(|machine| {
+            let is_ending = |transfer: &Transfer| {
+                matches!(transfer.stage, Stage::Left | Stage::Abandoned | Stage::Withdrawn | Stage::Taken)
+            };
+            let overlaps = |transfer: &&Transfer| slots.iter().any(|slot| transfer.slots.contains(slot));
+            match machine.check_import(slots, source) {
+                Err(CommandError::AlreadyImporting)
+                    if machine.transfers().filter(overlaps).all(is_ending) =>
+                {
+                    Ok(())
+                }
+                result => result,
+            }
+        })
+    }
+
+    /// Receives slots on the connection of a client, which has not got the reply to ESTABLISH yet. The applier is dropped
+    /// when the connection must be closed.
+    pub fn import(
+        self: &Arc<Self>,
+        (name, source): (MigrationId, NodeId),
+        slots: (SlotSet, String),
+        socket: Socket,
+        applier: Box<dyn Applier + Send>,
+    ) {
+        let mut jobs = self.jobs.lock();
+        let job = Job::new(name, Operation::Import, slots, (source, self.own_id()));
+        job.set_state(State::WaitingForAck);
+        // The job that has asked for these slots ends.
+        if let Some(at) =
+            jobs.iter().position(|other| other.name == name && other.status().state == State::Connecting)
+        {
+            jobs.remove(at).into_iter().for_each(|request| request.hand_over_to(&job));
+        }
+        self.start(&mut jobs, job, move |task| task.import(socket, applier));
+    }
+
+    /// Ends a job. Returns false if it has ended, or if its slots are being handed over.
+    pub fn cancel(&self, job: &Job) -> bool {
+        self.stop(job, Failure::Cancelled)
+    }
+
+    /// Must be called when a database is emptied.
+    pub fn note_flush(&self) {
+        self.running().iter().for_each(|job| _ = self.stop(job, Failure::Flushed));
+    }
+
+    fn stop(&self, job: &Job, why: Failure) -> bool {
+        job.is_running()
+            && self.cluster.with(|machine, cx| {
+                let is_stopped =
+                    machine.stage_of(&job.name).is_none() || machine.give_up_transfer(cx, &job.name);
+                if is_stopped {
+                    job.fail(why);
+                }
+                is_stopped
+            })
+    }
+
+    /// Starts jobs for the migrations that this master has taken over from another process, and forgets old jobs.
+    pub fn cron(self: &Arc<Self>) {
+        let mut jobs = self.jobs.lock();
+        let most = self.data.config().settings().slot_migration_log_max_len;
+        while jobs.len() > most
+            && let Some(oldest) = jobs.iter().rposition(|job| !job.is_running())
+        {
+            jobs.remove(oldest);
+        }
+        if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
+            return;
+        }
+        let mut inherited: Vec<Transfer> =
+            self.cluster.view(|machine| machine.transfers().cloned().collect());
+        inherited.retain(|transfer| !jobs.iter().any(|job| job.name == transfer.name && job.is_running()));
+        for Transfer { name, stage, peer, slots, .. } in inherited {
+            let (operation, nodes) = match stage.is_of_source() {
+                true => (Operation::Export, (self.own_id(), peer)),
+                false => (Operation::Import, (peer, self.own_id())),
+            };
+            let ranges = slots.text(" ");
+            let job = Job::new(name, operation, (slots, ranges), nodes);
+            job.set_state(State::FailoverGranted);
+            self.start(&mut jobs, job, |task| {
+                task.job.fail(Failure::Inherited);
+                task.conclude();
+            });
+        }
+    }
+
+    fn start(
+        self: &Arc<Self>,
+        jobs: &mut VecDeque<Arc<Job>>,
+        job: Job,
+        work: impl FnOnce(&Task<'_>) + Send + 'static,
+    ) {
+        let job = Arc::new(job);
+        jobs.push_front(job.clone());
+        let (migrations, own) = (self.clone(), job.clone());
+        let spawned = std::thread::Builder::new().name("migration".into()).spawn(move || {
+            let (data, cluster) = (&*migrations.data, &*migrations.cluster);
+            let stats = migrations.idle_stats.lock().pop().unwrap_or_else(|| data.stats().thread());
+            let task = Task { migrations: &migrations, data, cluster, job: &own, stats };
+            work(&task);
+            migrations.idle_stats.lock().push(task.stats);
+        });
+        if let Err(error) = spawned {
+            // The next cron ends what the state machine has begun.
+            self.stop(&job, Failure::Other(format!("Unable to start a thread: {error}")));
+            job.end(false);
+            self.totals.failed.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn own_id(&self) -> NodeId {
+        self.cluster.routing().myself().id
+    }
+}
+
+impl Task<'_> {
+    /// Returns the stage of the migration, and whether the shard knows it. `None` if this node has become a replica.
+    fn stage(&self) -> Option<(Stage, bool)> {
+        self.cluster.view(|machine| machine.stage_of(&self.job.name)).filter(|_| !self.data.is_replica())
+    }
+
+    /// Fails if the migration cannot succeed any more.
+    fn check(&self) -> Result<(), Failure> {
+        match (self.job.failure(), self.stage(), self.job.operation) {
+            (Some(failure), ..) => Err(failure),
+            (_, None, _) => Err(Failure::Demoted),
+            (_, Some((Stage::Withdrawn | Stage::Left, _)), _) => Err(Failure::SlotsLost),
+            (_, Some((Stage::Abandoned, _)), _) => Err(Failure::SourceLostSlots),
+            _ => Ok(()),
+        }
+    }
+}
