@@ -18,6 +18,11 @@ pub enum Error {
     /// Keys exist on both sides of a migration, with different values.
     #[error("{} keys have different values on {from} and {to}", keys.len())]
     Conflict { from: Address, to: Address, keys: Vec<Vec<u8>> },
+    /// An atomic migration has ended without a change. `witness` is the node that gives the reason.
+    #[error(
+        "the migration from {from} to {to} has failed, and its slots have not moved. {witness} says: {reason}"
+    )]
+    Migration { from: Address, to: Address, witness: Address, reason: String },
     #[error("port {0} is taken by another process")]
     PortTaken(u16),
     /// `output` is the output and the log of the process since its start.

@@ -39,6 +39,7 @@ mod problems;
 mod prompt;
 mod table;
 mod node;
+mod migration;
 mod plan;
 pub mod survey;
 mod operations;

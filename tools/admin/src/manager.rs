@@ -55,10 +55,11 @@ const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "fix", arity: 1..=ANY, run: fix::run, usage: &[SEED, "search-multiple-owners", "fix-with-unreachable-masters"] },
     Subcommand { name: "reshard", arity: 1..=ANY, run: slots::reshard, usage: &[
         SEED, "from <arg>", "to <arg>", "slots <arg>", "yes", "timeout <arg>", "pipeline <arg>", "replace",
+        "key-by-key",
     ] },
     Subcommand { name: "rebalance", arity: 1..=ANY, run: slots::rebalance, usage: &[
         SEED, "weight <node1=w1...nodeN=wN>", "use-empty-masters", "timeout <arg>", "simulate", "pipeline <arg>",
-        "threshold <arg>", "replace",
+        "threshold <arg>", "replace", "key-by-key",
     ] },
     Subcommand { name: "add-node", arity: 2..=2, run: members::add, usage: &[
         "new_host:new_port existing_host:existing_port", "slave", "master-id <arg>",

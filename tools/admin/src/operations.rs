@@ -2,11 +2,15 @@
 //!
 //! Nothing is stored outside the cluster, so every operation can begin in the state that another one has left.
 
+mod atomic;
+mod batches;
 pub mod cluster;
 pub mod creator;
 pub mod event;
+mod functions;
 pub mod job;
 pub mod keys;
+pub mod load;
 pub mod membership;
 pub mod mover;
 pub mod repairer;

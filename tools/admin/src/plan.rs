@@ -1,6 +1,7 @@
 //! Plans a new cluster: which nodes become masters, their slots, and their replicas. The submodules plan changes to
 //! an existing cluster. Plans are values: nothing here talks to a node.
 
+pub mod load;
 pub mod repair;
 pub mod transfers;
 

@@ -16,7 +16,8 @@ impl Info {
     /// have such replies.
     pub fn from_pairs(reply: &Value) -> Info {
         let pairs = reply.items().chunks_exact(2);
-        Info(pairs.map(|pair| (pair[0].text(), pair[1].text())).collect())
+        let text = |value: &Value| value.integer().map_or_else(|| value.text(), |number| number.to_string());
+        Info(pairs.map(|pair| (pair[0].text(), text(&pair[1]))).collect())
     }
 
     /// Returns the value of a field, or an empty string if the field does not exist.
@@ -57,6 +58,8 @@ mod tests {
         let texts = ["ip", "::1", "port", "6379", "odd"].map(|text| Value::Bulk(text.into()));
         let info = Info::from_pairs(&Value::Array(texts.to_vec()));
         assert_eq!((info.text("ip"), info.number("port"), info.text("odd")), ("::1", Some(6379), ""));
+        let pair = Value::Array(vec![Value::Bulk("time".into()), Value::Integer(7)]);
+        assert_eq!(Info::from_pairs(&pair).number("time"), Some(7));
         assert_eq!(Info::from_pairs(&Value::Null).text("ip"), "");
     }
 

@@ -36,7 +36,7 @@ impl SlotRange {
     }
 
     /// Parses `5` or `0-5460`. Returns `None` if the range is invalid.
-    fn parse(text: &str) -> Option<SlotRange> {
+    pub fn parse(text: &str) -> Option<SlotRange> {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         let range = SlotRange { first: first.parse().ok()?, last: last.parse().ok()? };
         (range.first <= range.last && usize::from(range.last) < SLOT_COUNT).then_some(range)

@@ -1,7 +1,7 @@
 //! The arguments of the commands that change a running cluster.
 
 use super::Login;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
 
 #[derive(Subcommand)]
@@ -10,7 +10,7 @@ pub enum ResizeCommand {
     AddNode(AddNode),
     /// Moves the slots and replicas of a node to other masters, and removes it from the cluster
     RemoveNode(RemoveNode),
-    /// Moves slots until all masters have equal shares
+    /// Moves slots until all masters have equal shares of the slots, keys, memory or CPU time
     Rebalance(Rebalance),
     /// Finishes interrupted migrations, gives every slot an owner, and moves stray keys to their owner
     Fix(Fix),
@@ -56,8 +56,24 @@ pub struct Rebalance {
     /// Give a master WEIGHT shares instead of one. NODE is its address, or the beginning of its ID
     #[arg(long, value_name = "NODE=WEIGHT", value_parser = weight)]
     pub weight: Vec<(String, f32)>,
+    /// What the masters get equal shares of
+    #[arg(long, value_enum, default_value_t)]
+    pub by: Measure,
+    /// How long `--by cpu` watches the masters
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub measure_for: u64,
     #[command(flatten)]
     pub change: Change,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Measure {
+    #[default]
+    Slots,
+    Keys,
+    Memory,
+    /// Needs `cluster-slot-stats-enabled`
+    Cpu,
 }
 
 #[derive(Args)]
@@ -77,6 +93,9 @@ pub struct Change {
     /// Show the plan, and change nothing
     #[arg(long)]
     pub dry_run: bool,
+    /// Move slots key by key, even between nodes that can migrate them atomically
+    #[arg(long)]
+    pub key_by_key: bool,
     #[command(flatten)]
     pub login: Login,
 }

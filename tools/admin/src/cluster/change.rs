@@ -1,6 +1,7 @@
 //! What `add-node`, `remove-node`, `rebalance` and `fix` have in common: they wait until the cluster is steady, finish
 //! what an earlier command has left open, show their plan, and carry it out with a progress bar.
 
+use super::progress::Bar;
 use crate::args::resize::Change;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
@@ -11,10 +12,9 @@ use crate::operations::keys::KeyOptions;
 use crate::operations::mover::Mover;
 use crate::operations::{repairer, steady};
 use crate::plan::repair::Repair;
-use crate::plan::transfers;
+use crate::plan::transfers::{self, Transfer};
+use client::Address;
 use client::topology::{Node, SlotRange};
-use client::{Address, printable};
-use indicatif::{ProgressBar, ProgressStyle};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 
@@ -30,6 +30,7 @@ pub struct Changer<'a> {
     /// The ID of a node that is being removed. Migrations to it are undone instead of finished.
     pub leaving: Option<String>,
     pub interrupt: &'a Interrupt,
+    options: KeyOptions,
 }
 
 impl<'a> Changer<'a> {
@@ -39,6 +40,7 @@ impl<'a> Changer<'a> {
             is_dry_run: args.dry_run,
             leaving: None,
             interrupt,
+            options: KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() },
         })
     }
 
@@ -122,22 +124,24 @@ impl<'a> Changer<'a> {
 
     /// Moves slots until each of the masters has its share.
     pub fn reach_shares(&mut self, masters: &[usize], shares: &[usize]) -> Result<(), Error> {
-        let plan = transfers::reach(&self.cluster.slots_of(masters), shares);
-        for transfer in &plan {
+        self.carry_out(masters, &transfers::reach(&self.cluster.slots_of(masters), shares))
+    }
+
+    /// Prints the transfers that were planned for `masters`, moves their slots, and waits until all nodes agree.
+    pub fn carry_out(&mut self, masters: &[usize], plan: &[Transfer]) -> Result<(), Error> {
+        for transfer in plan {
             let address = |master: usize| &self.cluster.node(masters[master]).address;
             let (source, target) = (address(transfer.source), address(transfer.target));
             print_line!("Move {} from {source} to {target}.", slots_text(&transfer.slots));
         }
+        if self.is_dry_run || plan.is_empty() {
+            return Ok(());
+        }
         let goals: Vec<Goal> =
             plan.iter().map(|transfer| Goal::of(&self.cluster, masters, transfer)).collect();
-        if !self.is_dry_run && !goals.is_empty() {
-            let count = goals.iter().map(|goal| goal.slots.len()).sum();
-            self.with_progress(count, |cluster, mover| {
-                goals.iter().try_for_each(|goal| job::reach(cluster, goal, mover))
-            })?;
-            self.wait(steady::disagreement)?;
-        }
-        Ok(())
+        let count = goals.iter().map(|goal| goal.slots.len()).sum();
+        self.with_progress(count, |cluster, mover| job::reach(cluster, &goals, mover))?;
+        self.wait(steady::disagreement)
     }
 
     /// Runs `work` with a progress bar on stderr, if that is a terminal.
@@ -146,35 +150,18 @@ impl<'a> Changer<'a> {
         slots: usize,
         work: impl FnOnce(&mut Cluster, &mut Mover<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let style = ProgressStyle::with_template("{bar:40} {pos}/{len} slots, {msg} keys, {eta} left");
-        let bar = ProgressBar::new(slots as u64)
-            .with_style(style.expect("the template is valid"))
-            .with_message("0");
-        let mut keys = 0;
-        let mut observer = |event: Event<'_>| match event {
-            Event::SlotMoved { .. } => bar.inc(1),
-            Event::KeysMoved(count) => {
-                keys += count;
-                bar.set_message(keys.to_string());
-            }
-            Event::KeysExist { .. } | Event::Replacing => {}
-            Event::Discarded { key, node } => {
-                bar.suspend(|| {
-                    print_line!(
-                        "Dropping the copy of '{}' on {node}: clients see another value.",
-                        printable(key)
-                    )
-                });
-            }
-            Event::Recovering(error) => bar.suspend(|| print_line!("Waiting: {error}")),
-        };
+        let mut bar = Bar::new(slots as u64);
+        let observer = &mut |event: Event<'_>| bar.observe(event);
         let result = work(
             &mut self.cluster,
-            &mut Mover { options: KeyOptions::default(), interrupt: self.interrupt, observer: &mut observer },
+            &mut Mover { options: self.options, interrupt: self.interrupt, observer },
         );
-        bar.finish_and_clear();
+        let keys = bar.finish();
         match result {
             Ok(()) => print_line!("Done with {slots} slots and {keys} keys."),
+            Err(Error::Migration { .. }) => {
+                print_line!("Remove the cause and run the same command again, or add --key-by-key.")
+            }
             Err(_) => print_line!("Run the same command again to continue."),
         }
         result

@@ -7,6 +7,8 @@ mod counter;
 mod create;
 mod dashboard;
 mod failover;
+mod progress;
+mod rebalance;
 mod report;
 mod resize;
 mod run;

@@ -1,8 +1,8 @@
-//! `add-node`, `remove-node`, `rebalance` and `fix`. Each plans from the state of the cluster, and skips the steps that
-//! are done. So running it again continues it.
+//! `add-node`, `remove-node` and `fix`. Like `rebalance`, each plans from the state of the cluster, and skips the steps
+//! that are done. So running it again continues it.
 
 use super::change::Changer;
-use crate::args::resize::{AddNode, Fix, Rebalance, RemoveNode, ResizeCommand};
+use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
@@ -17,7 +17,7 @@ pub fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
     match command {
         ResizeCommand::AddNode(args) => add_node(&args, interrupt),
         ResizeCommand::RemoveNode(args) => remove_node(&args, interrupt),
-        ResizeCommand::Rebalance(args) => rebalance(&args, interrupt),
+        ResizeCommand::Rebalance(args) => super::rebalance::run(&args, interrupt),
         ResizeCommand::Fix(args) => fix(&args, interrupt),
     }
 }
@@ -145,6 +145,9 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
             print_line!("Make {replica} a replica of {master}.");
         })?;
         if let Some(removed) = cluster.find(&node.id) {
+            if !node.slots.is_empty() {
+                membership::wait_for_clients_to_leave(&mut cluster.members[removed], interrupt)?;
+            }
             membership::reset(&mut cluster.members[removed], interrupt)?;
         }
     }
@@ -182,32 +185,6 @@ fn finish_removal(changer: &Changer<'_>, name: &str) -> Result<(), Error> {
     }
     print_line!("{name} does not belong to the cluster.");
     Ok(())
-}
-
-fn rebalance(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.seed, &args.change, interrupt)?;
-    let ids = args.weight.iter().map(|(name, weight)| Ok((changer.require(name)?.id.clone(), *weight)));
-    let given: Vec<(String, f32)> = ids.collect::<Result<_, Error>>()?;
-    changer.prepare()?;
-    let masters = changer.cluster.masters();
-    let weights: Vec<f32> =
-        masters.iter().map(|&master| weight_of(&changer.cluster, master, &given)).collect();
-    if weights.iter().all(|&weight| weight == 0.0) {
-        return Err(Error::Usage("at least one master needs a weight above 0".into()));
-    }
-    let shares = transfers::even_shares(&changer.cluster.slots_of(&masters), &weights);
-    changer.reach_shares(&masters, &shares)?;
-    changer.conclude("Each master has its share of the slots.");
-    Ok(())
-}
-
-/// The weight of a replica counts for its master, which may have replaced it. But a replica with weight 0 may be a
-/// master that has given its last slot away, and follows the new owner.
-fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
-    let applies = |(id, weight): &&(String, f32)| {
-        cluster.node(master).id == *id || (*weight > 0.0 && cluster.successor(id) == Some(master))
-    };
-    given.iter().rfind(applies).map_or(1.0, |(_, weight)| *weight)
 }
 
 fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {

@@ -106,7 +106,9 @@ impl Console {
     /// Prints the events that look the same in all subcommands.
     pub fn notice(self, event: &Event<'_>) {
         match event {
-            Event::SlotMoved { .. } | Event::KeysMoved(_) => {}
+            Event::Begins { .. } | Event::SlotMoved { .. } | Event::KeysMoved(_) => {}
+            // `redis-cli` has no such lines, so they stay out of the output that scripts parse.
+            Event::Notice(text) => print_error!("*** {text}"),
             Event::KeysExist { compares } => {
                 self.warn("\n*** Target key exists");
                 if *compares {

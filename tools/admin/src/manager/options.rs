@@ -64,6 +64,8 @@ impl Options {
                 self.keys.keys_per_command = number::<std::num::NonZeroUsize>(name, &text()?)?.get()
             }
             "replace" => self.keys.on_conflict = OnConflict::Replace,
+            "key-by-key" => self.keys.is_forced = true,
+            "use-atomic-slot-migration" => self.keys.is_forced = false,
             "weight" if !self.weights.is_empty() => {
                 return Err(Failure::usage(
                     "WARNING: you cannot use --cluster-weight more than once.\nYou can set more weights by adding \

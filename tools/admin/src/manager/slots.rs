@@ -54,7 +54,8 @@ pub fn reshard(session: &Session) -> Outcome {
     }
     let goals: Vec<Goal> = plan.iter().map(|transfer| Goal::of(cluster, &members, transfer)).collect();
     with_mover(session, cluster, print_move, |cluster, mover| {
-        let reached = goals.iter().try_for_each(|goal| job::reach(cluster, goal, mover));
+        // One goal after the other, so that the lines have the order of the plan.
+        let reached = goals.chunks(1).try_for_each(|goal| job::reach(cluster, goal, mover));
         reached.map_err(|error| move_failed(console, "clusterManagerMoveSlot failed", error))
     })
 }
@@ -194,7 +195,7 @@ fn run_steps(session: &Session, cluster: &mut Cluster, steps: &[(String, Goal)])
         |cluster, mover| {
             steps.iter().try_for_each(|(heading, goal)| {
                 print_line!("{heading}");
-                let reached = job::reach(cluster, goal, mover);
+                let reached = job::reach(cluster, std::slice::from_ref(goal), mover);
                 print_line!("");
                 reached.map_err(|error| move_failed(console, "*** clusterManagerMoveSlot", error))
             })

@@ -1,6 +1,7 @@
 //! A running cluster: a connection to each node, and what each node says.
 
 use crate::error::Error;
+use crate::migration::Entry;
 use crate::survey::{InSync, Scope, Survey};
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
@@ -51,6 +52,11 @@ impl Member {
     pub fn in_sync(&mut self) -> InSync {
         let reply = self.client.call(&["INFO", "replication"]);
         reply.map(|reply| InSync::of(&Info::parse(&reply.text()))).unwrap_or_default()
+    }
+
+    /// Returns the running and the recent atomic migrations. A node that cannot migrate atomically replies with an error.
+    pub fn migrations(&mut self) -> Result<Vec<Entry>, Error> {
+        Ok(Entry::parse_all(&self.request(&["CLUSTER", "GETSLOTMIGRATIONS"])?))
     }
 
     /// Sends commands without waiting for each reply. Error replies are [`Value::Error`].
@@ -218,6 +224,11 @@ impl Cluster {
     /// Returns the members, and then the absent nodes.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.members.iter().map(|member| &member.node).chain(self.absent.iter().map(|absent| &absent.node))
+    }
+
+    /// Requires: the members are different.
+    pub fn pair(&mut self, source: usize, target: usize) -> [&mut Member; 2] {
+        self.members.get_disjoint_mut([source, target]).expect("source and target are different members")
     }
 
     pub fn node(&self, member: usize) -> &Node {

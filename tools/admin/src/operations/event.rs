@@ -4,6 +4,12 @@ use crate::error::Error;
 use client::Address;
 
 pub enum Event<'a> {
+    /// `keys` keys are about to move in one way, and `later_keys` afterwards in another. Keys that have been sent for
+    /// slots which have not moved are among them.
+    Begins {
+        keys: u64,
+        later_keys: u64,
+    },
     /// A slot has a new owner, which has got `keys` keys.
     SlotMoved {
         slot: u16,
@@ -12,6 +18,8 @@ pub enum Event<'a> {
         target: &'a Address,
     },
     KeysMoved(usize),
+    /// A sentence for the user, about something that does not stop the operation.
+    Notice(String),
     /// Keys exist on both sides of a migration. If `compares`, their values are compared next.
     KeysExist {
         compares: bool,

@@ -2,13 +2,13 @@
 
 use super::cluster::Cluster;
 use super::event::Event;
-use super::keys::OnConflict;
-use super::mover::Mover;
+use super::keys::{self, OnConflict};
+use super::mover::{Move, Mover};
 use super::{repairer, steady};
 use crate::clock::pause;
 use crate::error::Error;
 use crate::plan::transfers::Transfer;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of attempts in a row that may fail. After a restart, a master refuses keys for up to 5 s.
 const ATTEMPTS_MAX: u64 = 8;
@@ -55,13 +55,14 @@ pub fn persist(
     }
 }
 
-/// Moves the slots of a goal, and reports each of them once.
-pub fn reach(cluster: &mut Cluster, goal: &Goal, mover: &mut Mover<'_>) -> Result<(), Error> {
-    let mut left: BTreeSet<u16> = goal.slots.iter().copied().collect();
+/// Moves the slots of the goals, and reports each of them once.
+pub fn reach(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Result<(), Error> {
+    let slots: Vec<u16> = goals.iter().flat_map(|goal| &goal.slots).copied().collect();
+    let mut left: BTreeSet<u16> = slots.iter().copied().collect();
     let mut is_first = true;
     persist(cluster, mover, |cluster, mover, failures| {
         if !std::mem::take(&mut is_first) {
-            repair(cluster, &goal.slots, mover)?;
+            repair(cluster, &slots, mover)?;
         }
         let mut observer = |event: Event<'_>| {
             if let Event::SlotMoved { slot, .. } = event {
@@ -74,7 +75,7 @@ pub fn reach(cluster: &mut Cluster, goal: &Goal, mover: &mut Mover<'_>) -> Resul
         };
         advance(
             cluster,
-            goal,
+            goals,
             &mut Mover { options: mover.options, interrupt: mover.interrupt, observer: &mut observer },
         )
     })
@@ -101,34 +102,41 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut Mover<'_>) -> Result
     steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)
 }
 
-/// Moves the slots that the target does not own.
-fn advance(cluster: &mut Cluster, goal: &Goal, mover: &mut Mover<'_>) -> Result<(), Error> {
-    let Some(target) = cluster.successor(&goal.target) else {
-        return Err(match cluster.nodes().find(|node| node.id == goal.target) {
-            Some(node) => Error::refused(&node.address, "does not answer as the target of the slots"),
-            None => Error::Unhealthy(format!(
-                "the cluster has forgotten node {}, which may have keys",
-                goal.target
-            )),
-        });
-    };
+/// Moves the slots that their targets do not own.
+fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Result<(), Error> {
     let claims = cluster.claims();
-    for slots in goal.slots.chunk_by(|&a, &b| claims[usize::from(a)] == claims[usize::from(b)]) {
+    let mut pairs: BTreeMap<(usize, usize), Vec<u16>> = BTreeMap::new();
+    for goal in goals {
+        let target = target_of(cluster, goal)?;
         let address = &cluster.node(target).address;
-        match claims[usize::from(slots[0])] {
-            Some(source) if source != target => mover.transfer(cluster, source, target, slots)?,
-            Some(_) => {
-                for &slot in slots {
-                    (mover.observer)(Event::SlotMoved { slot, keys: 0, source: address, target: address });
+        for &slot in &goal.slots {
+            match claims[usize::from(slot)] {
+                Some(source) if source != target => pairs.entry((source, target)).or_default().push(slot),
+                Some(_) => {
+                    (mover.observer)(Event::SlotMoved { slot, keys: 0, source: address, target: address })
                 }
-            }
-            None => {
-                return Err(Error::refused(
-                    address,
-                    format!("cannot get slot {}, which has no owner", slots[0]),
-                ));
+                None => {
+                    return Err(Error::refused(
+                        address,
+                        format!("cannot get slot {slot}, which has no owner"),
+                    ));
+                }
             }
         }
     }
-    Ok(())
+    let mut moves = Vec::new();
+    for ((source, target), mut slots) in pairs {
+        slots.sort_unstable();
+        moves.push(Move { source, target, keys: keys::count(&mut cluster.members[source], &slots)?, slots });
+    }
+    mover.move_all(cluster, moves)
+}
+
+fn target_of(cluster: &Cluster, goal: &Goal) -> Result<usize, Error> {
+    cluster.successor(&goal.target).ok_or_else(|| match cluster.nodes().find(|node| node.id == goal.target) {
+        Some(node) => Error::refused(&node.address, "does not answer as the target of the slots"),
+        None => {
+            Error::Unhealthy(format!("the cluster has forgotten node {}, which may have keys", goal.target))
+        }
+    })
 }

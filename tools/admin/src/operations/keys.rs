@@ -38,11 +38,18 @@ pub struct KeyOptions {
     /// The maximum number of keys in one MIGRATE.
     pub keys_per_command: usize,
     pub on_conflict: OnConflict,
+    /// Slots move key by key even between nodes that have atomic migration.
+    pub is_forced: bool,
 }
 
 impl Default for KeyOptions {
     fn default() -> KeyOptions {
-        KeyOptions { timeout_ms: 60_000, keys_per_command: 500, on_conflict: OnConflict::KeepOwners }
+        KeyOptions {
+            timeout_ms: 60_000,
+            keys_per_command: 500,
+            on_conflict: OnConflict::KeepOwners,
+            is_forced: false,
+        }
     }
 }
 
@@ -78,13 +85,13 @@ pub fn total(member: &mut Member) -> Result<i64, Error> {
 }
 
 /// Returns the databases that have keys. With `cluster-databases`, a cluster can have several.
-fn databases(member: &mut Member) -> Result<Vec<u32>, Error> {
+pub fn databases(member: &mut Member) -> Result<Vec<u32>, Error> {
     let info = Info::parse(&member.request(&["INFO", "keyspace"])?.text());
     Ok(info.numbered("db").map(|(db, _)| db).collect())
 }
 
 /// Runs `work` with a database selected.
-fn in_database<T>(
+pub fn in_database<T>(
     member: &mut Member,
     db: u32,
     work: impl FnOnce(&mut Member) -> Result<T, Error>,
@@ -98,7 +105,7 @@ fn in_database<T>(
     result
 }
 
-fn count_in(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+pub fn count_in(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
     let replies = member.for_slots("COUNTKEYSINSLOT", slots, &[])?;
     let counts: Option<Vec<u64>> = replies.iter().map(|reply| reply.integer()?.try_into().ok()).collect();
     counts.ok_or_else(|| Error::refused(&member.node.address, "does not count its keys"))
@@ -106,8 +113,14 @@ fn count_in(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
 
 /// Returns the number of keys in each slot, in all databases.
 pub fn count(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+    let databases = databases(member)?;
+    count_in_databases(member, &databases, slots)
+}
+
+/// Returns the number of keys in each slot, in some databases.
+pub fn count_in_databases(member: &mut Member, databases: &[u32], slots: &[u16]) -> Result<Vec<u64>, Error> {
     let mut counts = vec![0u64; slots.len()];
-    for db in databases(member)? {
+    for &db in databases {
         let more = in_database(member, db, |member| count_in(member, slots))?;
         counts.iter_mut().zip(more).for_each(|(count, more)| *count = count.saturating_add(more));
     }
@@ -153,8 +166,7 @@ impl KeyMover {
         moved: &mut [u64],
         Mover { interrupt, observer, .. }: &mut Mover<'_>,
     ) -> Result<(), Error> {
-        let members = cluster.members.get_disjoint_mut([self.source, self.target]);
-        let [source, target] = members.expect("source and target are different members");
+        let [source, target] = cluster.pair(self.source, self.target);
         for db in databases(source)? {
             in_database(source, db, |source| {
                 if db != 0 && count_in(source, slots)?.iter().any(|count| *count > 0) {

@@ -17,6 +17,9 @@ const MEET_AGAIN_MS: u64 = 2000;
 const POLL_MS: u64 = 10;
 /// The time for a replica to load the dataset of its new master, during which it refuses CLUSTER commands.
 const LOADING_TIMEOUT_MS: u64 = 600_000;
+/// A node that has redirected no client for this time has no busy clients left.
+const QUIET_MS: u64 = 500;
+const LEAVE_TIMEOUT_MS: u64 = 10_000;
 
 /// Returns what a node has that a new node must not have.
 pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
@@ -175,6 +178,25 @@ fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
             );
             return Err(Error::refused(&master.node.address, reason));
         }
+    }
+    Ok(())
+}
+
+/// Waits for a moment while a node that has given its slots away still redirects clients. After its reset, they would
+/// get CLUSTERDOWN instead.
+pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
+    let (watch, mut quiet, mut redirects) = (Stopwatch::start(), Stopwatch::start(), String::new());
+    while quiet.elapsed_ms() < QUIET_MS && watch.elapsed_ms() < LEAVE_TIMEOUT_MS {
+        let info = member.client.info()?;
+        // This connection counts as a client, and so does that of a replica's master.
+        let own = 1 + u64::from(info.text("master_link_status") == "up");
+        if info.number("connected_clients").is_none_or(|clients| clients <= own) {
+            break;
+        }
+        if info.text("errorstat_MOVED") != redirects {
+            (quiet, redirects) = (Stopwatch::start(), info.text("errorstat_MOVED").to_owned());
+        }
+        pause(QUIET_MS / 10, interrupt)?;
     }
     Ok(())
 }

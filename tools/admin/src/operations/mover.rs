@@ -1,83 +1,71 @@
-//! Moves slots from one master to another, in batches.
-//!
-//! ```text
-//!  IMPORTING ──▶ MIGRATING ──▶ keys ──▶ NODE ──▶ the target's replicas know ──▶ NODE ──▶ NODE
-//!  target        source                 target                                  source   other masters
-//! ```
-//!
-//! Each step is done for all slots of a batch before the next one begins. So each slot goes through the same states as
-//! with `redis-cli`, but nodes save nodes.conf once per step instead of once per slot.
+//! Moves slots between masters: [atomically](super::atomic) where both nodes can, and otherwise
+//! [key by key](super::batches).
 
-use super::cluster::{Cluster, Member};
+use super::cluster::Cluster;
 use super::event::{Event, Observer};
-use super::keys::{self, KeyMover, KeyOptions};
-use crate::clock::{Stopwatch, pause, wait_for};
+use super::keys::KeyOptions;
+use super::{atomic, functions};
+use crate::clock::wait_for;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
-use client::topology::Direction;
 
-const BATCH_SLOTS_MAX: usize = 128;
-/// Commands with several keys can fail while their slot is open, so a batch must end soon. A larger slot is a batch.
-const BATCH_KEYS_MAX: u64 = 5000;
-const GOSSIP_TIMEOUT_MS: u64 = 30_000;
-/// A replica that needs longer to hear of new slots is not waited for again.
-const REPLICA_TIMEOUT_MS: u64 = 1000;
+pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
+
+/// The slots that go from one member to another.
+pub struct Move {
+    pub source: usize,
+    pub target: usize,
+    /// In ascending order.
+    pub slots: Vec<u16>,
+    /// The number of keys in each slot, before the move.
+    pub keys: Vec<u64>,
+}
+
+impl Move {
+    pub fn key_count(&self) -> u64 {
+        self.keys.iter().copied().fold(0, u64::saturating_add)
+    }
+}
 
 pub struct Mover<'a> {
     pub options: KeyOptions,
-    /// The first signal stops the mover after the batch, and the second one after the round of keys.
     pub interrupt: &'a Interrupt,
     pub observer: Observer<'a>,
 }
 
 impl Mover<'_> {
-    pub fn transfer(
-        &mut self,
-        cluster: &mut Cluster,
-        source: usize,
-        target: usize,
-        mut slots: &[u16],
-    ) -> Result<(), Error> {
-        self.wait_acquainted(cluster, source, target)?;
-        let (source_id, target_id) = (cluster.node(source).id.clone(), cluster.node(target).id.clone());
-        let mut key_mover = KeyMover::new(cluster, source, target, self.options);
-        let mut replicas = cluster.replicas_of(&target_id);
-        if slots.len() > 1 {
-            [source, target].into_iter().for_each(|member| cluster.members[member].open_lanes(&cluster.auth));
-        }
-        while !slots.is_empty() {
-            self.interrupt.check()?;
-            let batch;
-            (batch, slots) = slots.split_at(batch_len(&mut cluster.members[source], slots)?);
-            cluster.members[target].set_slots(batch, &["IMPORTING", &source_id])?;
-            cluster.members[source].set_slots(batch, &["MIGRATING", &target_id])?;
-            let mut moved = vec![0; batch.len()];
-            let drained = key_mover.drain(cluster, batch, &mut moved, self);
-            if !matches!(drained, Ok(()) | Err(Error::Conflict { .. })) {
-                return drained;
-            }
-            // After a conflict, the slots that are empty still move.
-            let left = keys_left(&mut cluster.members[source], batch, &target_id)?;
-            let empty = batch.iter().zip(moved).zip(left).filter(|(_, left)| *left == 0);
-            let (empty, moved): (Vec<u16>, Vec<u64>) = empty.map(|((&slot, keys), _)| (slot, keys)).unzip();
-            self.hand_over(cluster, source, target, &empty, &mut replicas)?;
-            let (from, to) = (&cluster.node(source).address, &cluster.node(target).address);
-            for (&slot, keys) in empty.iter().zip(moved) {
-                (self.observer)(Event::SlotMoved { slot, keys, source: from, target: to });
-            }
-            drained?;
-            if empty.len() < batch.len() {
-                return Err(Error::refused(from, "has new keys in a migrating slot"));
+    pub fn move_all(&mut self, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
+        let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
+        for step in moves {
+            functions::copy_missing(cluster, step.source, step.target, self.observer)?;
+            if !self.options.is_forced && atomic::is_available(cluster, &step, self.observer)? {
+                at_once.push(step);
+            } else {
+                by_key.push(step);
             }
         }
-        Ok(())
+        let keys = |moves: &[Move]| moves.iter().map(Move::key_count).fold(0, u64::saturating_add);
+        if !at_once.is_empty() {
+            (self.observer)(Event::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
+            by_key.extend(atomic::run(cluster, at_once, self)?);
+        }
+        if !by_key.is_empty() {
+            (self.observer)(Event::Begins { keys: keys(&by_key), later_keys: 0 });
+        }
+        by_key
+            .iter()
+            .try_for_each(|step| self.move_key_by_key(cluster, step.source, step.target, &step.slots))
     }
 
     /// Waits until the nodes know each other as masters, and the target knows the config epoch of the source. Otherwise
     /// the target could claim the slots with too low an epoch, lose them again, and delete their keys.
-    fn wait_acquainted(&self, cluster: &mut Cluster, source: usize, target: usize) -> Result<(), Error> {
-        let members = cluster.members.get_disjoint_mut([source, target]);
-        let [source, target] = members.expect("source and target are different members");
+    pub(super) fn wait_acquainted(
+        &self,
+        cluster: &mut Cluster,
+        source: usize,
+        target: usize,
+    ) -> Result<(), Error> {
+        let [source, target] = cluster.pair(source, target);
         let condition =
             format!("{} and {} to be ready for a migration", source.node.address, target.node.address);
         wait_for(&condition, GOSSIP_TIMEOUT_MS, self.interrupt, || {
@@ -94,90 +82,4 @@ impl Mover<'_> {
             Ok((is_ready && knows_epoch && source.knows_master(&target.node.id)).then_some(()))
         })
     }
-
-    /// Makes the target the owner of slots that have no keys on the source.
-    fn hand_over(
-        &self,
-        cluster: &mut Cluster,
-        source: usize,
-        target: usize,
-        slots: &[u16],
-        replicas: &mut Vec<usize>,
-    ) -> Result<(), Error> {
-        let Some(&last) = slots.last() else { return Ok(()) };
-        let id = cluster.node(target).id.clone();
-        cluster.members[target].set_slots(slots, &["NODE", &id])?;
-        // If the target fails before a replica knows of its new slots, only the source can still give them an owner.
-        replicas.retain(|&replica| learns_of_owner(&mut cluster.members[replica], last, &id));
-        cluster.members[target].request(&["PING"])?;
-        let member = &mut cluster.members[source];
-        if let Err(error) = member.set_slots(slots, &["NODE", &id]) {
-            // A master that has lost its last slot becomes a replica, and refuses the command in one of several ways.
-            let is_replica =
-                |member: &mut Member| member.client.info().is_ok_and(|info| info.text("role") != "master");
-            if !is_replica(member) && member.set_slots(slots, &["NODE", &id]).is_err() && !is_replica(member)
-            {
-                return Err(error);
-            }
-        }
-        for other in cluster.masters().into_iter().filter(|&other| other != source && other != target) {
-            let member = &mut cluster.members[other];
-            // This only saves clients a redirect: gossip tells the node, too.
-            match member.refresh() {
-                Ok(()) if member.node.is_master() => {
-                    let owners = member.view.owners();
-                    let is_unknown = |slot: &u16| owners[usize::from(*slot)] != Some(id.as_str());
-                    let unknown: Vec<u16> = slots.iter().copied().filter(is_unknown).collect();
-                    drop(member.set_slots(&unknown, &["NODE", &id]));
-                }
-                Ok(()) => {}
-                Err(error) if error.is_reply() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Returns how many of the slots form the next batch.
-fn batch_len(source: &mut Member, slots: &[u16]) -> Result<usize, Error> {
-    let mut sum = 0u64;
-    let fits = |count: &u64| {
-        sum = sum.saturating_add(*count);
-        sum <= BATCH_KEYS_MAX
-    };
-    Ok(keys::count(source, &slots[..slots.len().min(BATCH_SLOTS_MAX)])?
-        .into_iter()
-        .take_while(fits)
-        .count()
-        .max(1))
-}
-
-/// Counts the keys in each slot, and then checks that the source still migrates the slots. If it has become a replica,
-/// its keys say nothing about those of its master.
-fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<u64>, Error> {
-    let counts = keys::count(source, slots)?;
-    source.refresh()?;
-    let node = &source.node;
-    let migrates = |slot: &u16| {
-        let mut open = node.open_slots.iter().filter(|open| open.direction == Direction::Migrating);
-        node.owns(*slot) && open.any(|open| open.slot == *slot && open.peer == target_id)
-    };
-    if node.is_master() && slots.iter().all(migrates) {
-        Ok(counts)
-    } else {
-        Err(Error::refused(&node.address, "has stopped migrating its slots"))
-    }
-}
-
-/// Waits until a node knows the owner of a slot. Returns false if that takes too long.
-fn learns_of_owner(member: &mut Member, slot: u16, id: &str) -> bool {
-    let watch = Stopwatch::start();
-    while member.refresh().is_ok() && watch.elapsed_ms() < REPLICA_TIMEOUT_MS {
-        if member.view.by_id(id).is_some_and(|owner| owner.owns(slot)) {
-            return true;
-        }
-        drop(pause(1, &Interrupt::default()));
-    }
-    false
 }

@@ -101,7 +101,7 @@ pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Move
         adopt(cluster, plan.owner, slots)?;
     }
     match plan.finish_to {
-        Some(target) => mover.transfer(cluster, plan.owner, target, slots)?,
+        Some(target) => mover.move_key_by_key(cluster, plan.owner, target, slots)?,
         // This also closes the slots on replicas of Valkey.
         None => cluster.members[plan.owner].set_slots(slots, &["STABLE"])?,
     }

@@ -1,10 +1,11 @@
-//! Waits until failovers and gossip have ended, so that the state of the cluster can be trusted.
+//! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
 
 use super::cluster::{Cluster, Member};
 use super::keys;
 use crate::clock::wait_until_solved;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
+use crate::migration::Entry;
 use crate::survey::InSyncStatus;
 use client::topology::Direction;
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
         .or_else(|| role_in_dispute(cluster))
         .or_else(|| slot_in_dispute(cluster))
         .or_else(|| waiting_master(cluster))
+        .or_else(|| atomic_migration(cluster))
 }
 
 /// Like [`obstacle`], but all members must also agree about all slots.
@@ -77,6 +79,15 @@ fn waiting_master(cluster: &mut Cluster) -> Option<String> {
         let in_sync = Some(master.in_sync()).filter(|in_sync| in_sync.status == InSyncStatus::Waiting)?;
         let reason = in_sync.warning.map(|warning| format!(": {warning}")).unwrap_or_default();
         Some(format!("{} serves no keys{reason}", master.node.address))
+    })
+}
+
+/// Describes a running atomic migration. Its slots are about to change their owner, and its target counts their keys.
+fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
+    cluster.members.iter_mut().filter(|member| member.node.is_master()).find_map(|master| {
+        let entry = master.migrations().ok()?.into_iter().find(Entry::is_running)?;
+        let verb = if entry.is_export { "exports" } else { "imports" };
+        Some(format!("{} {verb} {} slots ({})", master.node.address, entry.slot_count(), entry.state))
     })
 }
 

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 pub struct Transfer {
     pub source: usize,
     pub target: usize,
+    /// In ascending order.
     pub slots: Vec<u16>,
 }
 
@@ -147,6 +148,17 @@ pub fn reach(masters: &[Vec<u16>], shares: &[usize]) -> Vec<Transfer> {
         }
     }
     transfers
+}
+
+/// Returns the slots of each master after the transfers.
+pub fn apply(masters: &[Vec<u16>], transfers: &[Transfer]) -> Vec<Vec<u16>> {
+    let mut masters = masters.to_vec();
+    for Transfer { source, target, slots } in transfers {
+        masters[*source].retain(|slot| slots.binary_search(slot).is_err());
+        masters[*target].extend(slots);
+    }
+    masters.iter_mut().for_each(|slots| slots.sort_unstable());
+    masters
 }
 
 #[cfg(test)]

@@ -17,9 +17,9 @@ const PASSWORD_WARNING: &str =
 /// The names after `--cluster-` of the options without a value.
 #[rustfmt::skip]
 const CLUSTER_FLAGS: &[&str] = &[
-    "copy", "fix-with-unreachable-masters", "fix-with-unreachable-primaries", "from-askpass", "only-masters",
-    "only-primaries", "only-replicas", "replace", "replica", "search-multiple-owners", "simulate", "slave",
-    "use-empty-masters", "use-empty-primaries", "yes",
+    "copy", "fix-with-unreachable-masters", "fix-with-unreachable-primaries", "from-askpass", "key-by-key",
+    "only-masters", "only-primaries", "only-replicas", "replace", "replica", "search-multiple-owners", "simulate",
+    "slave", "use-atomic-slot-migration", "use-empty-masters", "use-empty-primaries", "yes",
 ];
 
 /// The names after `--cluster-` of the options with one value.

@@ -1,0 +1,188 @@
+//! The progress bar of the commands that move slots, and its estimate of the remaining time.
+
+use crate::clock::Stopwatch;
+use crate::operations::event::Event;
+use client::printable;
+use indicatif::{ProgressBar, ProgressStyle};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// A speed that was measured for a shorter time gives no estimate.
+const MEASURED_MS_MIN: u64 = 1000;
+/// The speed is that of this last time.
+const WINDOW_MS: u64 = 30_000;
+/// After this time without progress, there is no estimate.
+const STALLED_MS: u64 = 3000;
+/// The least time between two samples of the speed, and between two updates of the text.
+const UPDATE_MS: u64 = 100;
+
+/// Measures a speed.
+#[derive(Default)]
+struct Speed {
+    /// Times, and how much was done by then. The time before the first progress is no part of the speed.
+    samples: VecDeque<(u64, u64)>,
+}
+
+impl Speed {
+    fn record(&mut self, now_ms: u64, done: u64) {
+        if self.samples.back().is_none_or(|&(at_ms, before)| done > before && now_ms >= at_ms + UPDATE_MS) {
+            self.samples.push_back((now_ms, done));
+        }
+        while self.samples.get(1).is_some_and(|(at_ms, _)| at_ms + WINDOW_MS <= now_ms) {
+            self.samples.pop_front();
+        }
+    }
+
+    fn left_ms(&self, now_ms: u64, total: u64) -> Option<u64> {
+        let (&(first_ms, first), &(last_ms, last)) = self.samples.front().zip(self.samples.back())?;
+        let is_known = last_ms - first_ms >= MEASURED_MS_MIN && now_ms - last_ms < STALLED_MS && last < total;
+        is_known.then(|| ((total - last) as f64 * (last_ms - first_ms) as f64 / (last - first) as f64) as u64)
+    }
+}
+
+/// Counts slots and keys.
+#[derive(Default)]
+struct Progress {
+    slots: u64,
+    slots_total: u64,
+    keys: u64,
+    /// Unknown during a repair.
+    keys_total: Option<u64>,
+    /// The keys of the slots that have moved.
+    settled_keys: u64,
+    /// Some keys will move in another way, whose speed is unknown.
+    has_later_keys: bool,
+    speed: Speed,
+}
+
+impl Progress {
+    fn count(&mut self, event: &Event<'_>, now_ms: u64) {
+        match *event {
+            Event::Begins { keys, later_keys } => {
+                self.keys = self.settled_keys;
+                self.keys_total = Some(self.keys.saturating_add(keys).saturating_add(later_keys));
+                (self.has_later_keys, self.speed) = (later_keys > 0, Speed::default());
+                return;
+            }
+            Event::SlotMoved { keys, .. } => {
+                self.slots += 1;
+                self.settled_keys = self.settled_keys.saturating_add(keys);
+            }
+            Event::KeysMoved(count @ 1..) => self.keys = self.keys.saturating_add(count as u64),
+            _ => return,
+        }
+        self.speed.record(now_ms, self.work().0);
+    }
+
+    /// Returns how much is done, and of how much. Slots differ in size, so they count only if there are no keys.
+    fn work(&self) -> (u64, u64) {
+        match self.keys_total {
+            Some(total @ 1..) => (self.keys.min(total), total),
+            _ => (self.slots, self.slots_total),
+        }
+    }
+
+    fn text(&self, now_ms: u64) -> String {
+        let total = self.keys_total.map(|total| format!("/{}", total.max(self.keys))).unwrap_or_default();
+        let text = format!("{}/{} slots, {}{total} keys", self.slots, self.slots_total, self.keys);
+        let left_ms = self.speed.left_ms(now_ms, self.work().1);
+        match left_ms
+            .filter(|_| self.keys_total.is_some() && !self.has_later_keys)
+            .map(|ms| ms.div_ceil(1000))
+        {
+            None => text,
+            Some(seconds @ ..120) => format!("{text}, {seconds} s left"),
+            Some(seconds) => format!("{text}, {} min left", seconds.div_ceil(60)),
+        }
+    }
+}
+
+/// Shows the events of a mover. The bar is on stderr, if that is a terminal.
+pub struct Bar {
+    bar: ProgressBar,
+    progress: Progress,
+    watch: Stopwatch,
+    update_due_ms: u64,
+}
+
+impl Bar {
+    pub fn new(slots: u64) -> Bar {
+        let style = ProgressStyle::with_template("{bar:24} {msg}").expect("the template is valid");
+        let bar = ProgressBar::new(slots).with_style(style);
+        if !bar.is_hidden() {
+            bar.enable_steady_tick(Duration::from_millis(UPDATE_MS));
+        }
+        let progress = Progress { slots_total: slots, ..Progress::default() };
+        Bar { bar, progress, watch: Stopwatch::start(), update_due_ms: 0 }
+    }
+
+    pub fn observe(&mut self, event: Event<'_>) {
+        let now_ms = self.watch.elapsed_ms();
+        self.progress.count(&event, now_ms);
+        let line = match event {
+            Event::Notice(text) => Some(text),
+            Event::Discarded { key, node } => Some(format!(
+                "Dropping the copy of '{}' on {node}: clients see another value.",
+                printable(key)
+            )),
+            Event::Recovering(error) => {
+                self.progress.speed = Speed::default();
+                Some(format!("Waiting: {error}"))
+            }
+            _ => None,
+        };
+        if line.is_some() || now_ms >= self.update_due_ms {
+            self.update_due_ms = now_ms + UPDATE_MS;
+            let (done, total) = self.progress.work();
+            self.bar.update(|state| {
+                state.set_len(total);
+                state.set_pos(done);
+            });
+            self.bar.set_message(self.progress.text(now_ms));
+        }
+        if let Some(line) = line {
+            self.bar.suspend(|| print_line!("{line}"));
+        }
+    }
+
+    /// Removes the bar, and returns the number of keys that have moved.
+    pub fn finish(self) -> u64 {
+        self.bar.finish_and_clear();
+        self.progress.keys
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the progress of 300,000 keys, of which 1,000 move every 100 ms from 5 s on, until `until_ms`.
+    fn moving(later_keys: u64, until_ms: u64) -> Progress {
+        let mut progress = Progress { slots_total: 4096, ..Progress::default() };
+        progress.count(&Event::Begins { keys: 300_000, later_keys }, 0);
+        (5000..=until_ms).step_by(100).for_each(|now_ms| progress.count(&Event::KeysMoved(1000), now_ms));
+        progress
+    }
+
+    #[test]
+    fn the_estimate_follows_the_speed_of_the_keys() {
+        assert_eq!(moving(0, 6000).text(6000), "0/4096 slots, 11000/300000 keys, 29 s left");
+        assert_eq!(moving(0, 33_900).text(33_900), "0/4096 slots, 290000/300000 keys, 1 s left");
+    }
+
+    #[test]
+    fn without_a_measured_speed_there_is_no_estimate() {
+        assert_eq!(moving(0, 5900).text(5900), "0/4096 slots, 10000/300000 keys");
+        assert_eq!(moving(0, 6000).text(9000), "0/4096 slots, 11000/300000 keys");
+        assert_eq!(moving(7, 6000).text(6000), "0/4096 slots, 11000/300007 keys");
+    }
+
+    #[test]
+    fn the_keys_of_a_failed_migration_count_once() {
+        let mut progress = moving(0, 6000);
+        let address = &client::Address::local(1);
+        progress.count(&Event::SlotMoved { slot: 0, keys: 500, source: address, target: address }, 6000);
+        progress.count(&Event::Begins { keys: 299_500, later_keys: 0 }, 6100);
+        assert_eq!(progress.text(6100), "1/4096 slots, 500/300000 keys");
+    }
+}

@@ -1,0 +1,127 @@
+//! `rebalance`: gives the masters equal shares of the slots, or of a load.
+
+use super::change::Changer;
+use crate::args::resize::{Measure, Rebalance};
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::operations::cluster::Cluster;
+use crate::operations::load as measured;
+use crate::plan::load;
+use crate::plan::transfers::{self, Transfer};
+use crate::table::{self, Align, Table};
+
+/// The load of each slot.
+struct Loads {
+    /// Such as `keys`.
+    name: &'static str,
+    by_slot: Vec<u64>,
+    format: fn(u64) -> String,
+    /// The part of its share by which a master may differ from it.
+    tolerance: f64,
+}
+
+pub fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
+    let changer = &mut Changer::connect(&args.seed, &args.change, interrupt)?;
+    let ids = args.weight.iter().map(|(name, weight)| Ok((changer.require(name)?.id.clone(), *weight)));
+    let given: Vec<(String, f32)> = ids.collect::<Result<_, Error>>()?;
+    changer.prepare()?;
+    let cluster = &mut changer.cluster;
+    let masters = cluster.masters();
+    let weights: Vec<f32> = masters.iter().map(|&master| weight_of(cluster, master, &given)).collect();
+    if weights.iter().all(|&weight| weight == 0.0) {
+        return Err(Error::Usage("at least one master needs a weight above 0".into()));
+    }
+    let (slots, loads) = (cluster.slots_of(&masters), measure(cluster, args, interrupt)?);
+    let plan = match &loads {
+        Some(loads) => load::even_out(&slots, &loads.by_slot, &weights, loads.tolerance),
+        None => {
+            let transfers = transfers::reach(&slots, &transfers::even_shares(&slots, &weights));
+            load::Plan { transfers, too_heavy: Vec::new(), is_even: true }
+        }
+    };
+    print_line!("{}", comparison(cluster, &masters, &plan.transfers, loads.as_ref()));
+    if let Some(Loads { name, by_slot, format, .. }) = &loads {
+        for &(slot, owner) in &plan.too_heavy {
+            let (load, owner) = (format(by_slot[usize::from(slot)]), &cluster.node(masters[owner]).address);
+            print_line!(
+                "Slot {slot} alone exceeds the share of {owner} ({name}: {load}). A slot cannot be divided."
+            );
+        }
+    }
+    let emptied = masters
+        .iter()
+        .zip(weights)
+        .filter(|(master, weight)| *weight == 0.0 && !cluster.node(**master).slots.is_empty());
+    let emptied: Vec<String> = emptied.map(|(&master, _)| cluster.node(master).id.clone()).collect();
+    changer.carry_out(&masters, &plan.transfers)?;
+    for node in changer.cluster.nodes().filter(|node| emptied.contains(&node.id) && !node.is_master()) {
+        print_line!("{} has given away its last slot, and has become a replica.", node.address);
+    }
+    let name = loads.map_or("slots", |loads| loads.name);
+    if plan.is_even {
+        changer.conclude(format_args!("Each master has its share of the {name}."));
+    } else {
+        changer.conclude(format_args!("The shares of the {name} are uneven, because some slots are large."));
+    }
+    Ok(())
+}
+
+/// The weight of a replica counts for its master, which may have replaced it. But a replica with weight 0 may be a
+/// master that has given its last slot away, and follows the new owner.
+fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
+    let applies = |(id, weight): &&(String, f32)| {
+        cluster.node(master).id == *id || (*weight > 0.0 && cluster.successor(id) == Some(master))
+    };
+    given.iter().rfind(applies).map_or(1.0, |(_, weight)| *weight)
+}
+
+/// Returns `None` if only the number of slots matters.
+fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Result<Option<Loads>, Error> {
+    Ok(Some(match args.by {
+        Measure::Slots => return Ok(None),
+        Measure::Keys => Loads {
+            name: "keys",
+            by_slot: measured::keys(cluster)?,
+            format: |keys| keys.to_string(),
+            tolerance: 0.02,
+        },
+        Measure::Memory => {
+            let by_slot = measured::memory_bytes(cluster, interrupt, |address| {
+                let samples = measured::SAMPLES_PER_SLOT;
+                print_line!(
+                    "{address} does not report the memory of its slots: estimating it from {samples} keys of each."
+                );
+            })?;
+            Loads { name: "memory", by_slot, format: table::bytes, tolerance: 0.02 }
+        }
+        Measure::Cpu => {
+            let meter = measured::CpuMeter::start(cluster)?;
+            print_line!("Measuring the CPU time of each slot for {} s.", args.measure_for);
+            let by_slot = meter.nanos_per_s(cluster, args.measure_for * 1000, interrupt)?;
+            // The figures vary from one measurement to the next.
+            Loads {
+                name: "CPU time",
+                by_slot,
+                format: |nanos| format!("{:.2} %", nanos as f64 / 1e7),
+                tolerance: 0.05,
+            }
+        }
+    }))
+}
+
+/// Returns a table with the slots and the load of each master, before and after the transfers.
+fn comparison(cluster: &Cluster, masters: &[usize], plan: &[Transfer], loads: Option<&Loads>) -> Table {
+    let mut columns = vec![("master", Align::Left), ("slots", Align::Right), ("after", Align::Right)];
+    columns.extend(loads.iter().flat_map(|loads| [(loads.name, Align::Right), ("after", Align::Right)]));
+    let mut table = Table::new(&columns);
+    let before = cluster.slots_of(masters);
+    for ((&master, before), after) in masters.iter().zip(&before).zip(&transfers::apply(&before, plan)) {
+        let mut cells =
+            vec![cluster.node(master).address.to_string(), before.len().to_string(), after.len().to_string()];
+        if let Some(loads) = loads {
+            cells.extend([before, after].map(|slots| (loads.format)(load::sum(slots, &loads.by_slot))));
+        }
+        table.row(cells);
+    }
+    table
+}

@@ -1,0 +1,94 @@
+//! What nodes say about their atomic slot migrations.
+
+use client::topology::SlotRange;
+use client::{Info, Value, attribute, printable};
+
+/// The state in which the source has given up the slots, and neither node serves them.
+pub const GRANTED: &str = "failover-granted";
+
+/// An entry of CLUSTER GETSLOTMIGRATIONS. Both nodes list a migration under the same name. Its texts have no control
+/// characters.
+#[derive(Clone, Default, Debug)]
+pub struct Entry {
+    pub name: String,
+    pub is_export: bool,
+    /// The ID of the other node. Empty on a replica.
+    pub peer: String,
+    pub slots: Vec<SlotRange>,
+    pub state: String,
+    /// Why the migration has failed.
+    pub message: String,
+    /// When the state has last changed, by the clock of the node.
+    pub updated_unix_s: Option<u64>,
+}
+
+impl Entry {
+    pub fn parse_all(reply: &Value) -> Vec<Entry> {
+        reply.items().iter().map(|entry| Entry::parse(&Info::from_pairs(entry))).collect()
+    }
+
+    fn parse(fields: &Info) -> Entry {
+        let text = |name| printable(fields.text(name).trim());
+        let is_export = fields.text("operation") == "EXPORT";
+        Entry {
+            name: text("name"),
+            is_export,
+            peer: text(if is_export { "target_node" } else { "source_node" }),
+            slots: fields.text("slot_ranges").split(' ').filter_map(SlotRange::parse).collect(),
+            state: text("state"),
+            message: text("message"),
+            updated_unix_s: fields.number("last_update_time"),
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        !matches!(self.state.as_str(), "success" | "failed" | "cancelled")
+    }
+
+    /// Whether the source holds back commands for the slots, until the target has taken them.
+    pub fn is_handing_over(&self) -> bool {
+        matches!(self.state.as_str(), "failover-paused" | GRANTED)
+    }
+
+    pub fn slot_count(&self) -> usize {
+        self.slots.iter().map(|range| range.len()).sum()
+    }
+}
+
+/// A line `slot_migrationN` of INFO. Only Balas has these, one for each running migration.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Progress {
+    pub name: String,
+    pub is_export: bool,
+    pub peer: String,
+    pub state: String,
+    pub slots: usize,
+    /// The keys that have been sent, or have arrived.
+    pub keys: u64,
+    /// The target does not know it.
+    pub keys_total: Option<u64>,
+    pub bytes: u64,
+    pub elapsed_ms: u64,
+}
+
+impl Progress {
+    pub fn parse_all(info: &Info) -> Vec<Progress> {
+        info.numbered("slot_migration").map(|(_, line)| Progress::parse(line)).collect()
+    }
+
+    fn parse(line: &str) -> Progress {
+        let text = |name| printable(attribute(line, ',', name).unwrap_or_default());
+        let number = |name| text(name).parse::<u64>().unwrap_or(0);
+        Progress {
+            name: text("name"),
+            is_export: text("operation") == "export",
+            peer: text("peer"),
+            state: text("state"),
+            slots: number("slots") as usize,
+            keys: number("keys"),
+            keys_total: Some(number("keys_total")).filter(|&total| total > 0),
+            bytes: number("bytes"),
+            elapsed_ms: number("elapsed_ms"),
+        }
+    }
+}
