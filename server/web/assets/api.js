@@ -46,6 +46,16 @@
  * @property {SlotRange[]} slots
  * @property {ServerNode[]} nodes The master comes first, if it is known.
  *
+ * @typedef {object} Migration A running atomic migration. Only Balas reports keys and bytes.
+ * @property {string} source
+ * @property {string} target
+ * @property {number} slots
+ * @property {string} state
+ * @property {number | null} keys
+ * @property {number | null} keys_total
+ * @property {number | null} keys_per_s
+ * @property {number | null} bytes_per_s
+ *
  * @typedef {object} SlowCommand
  * @property {string} node
  * @property {number} unix_s
@@ -68,6 +78,7 @@
  * @property {"unknown" | "standalone" | "cluster" | "sentinel"} kind
  * @property {Shard[]} shards
  * @property {ServerNode[]} sentinels
+ * @property {Migration[]} migrations
  * @property {Record<"ops_per_s" | "keys" | "memory_bytes" | "clients", number> & {hit_rate: number | null, is_partial: boolean}} totals
  * @property {{severity: "critical" | "warning" | "note", text: string}[]} problems The most severe come first.
  * @property {{unix_ms: number, text: string}[]} events The latest come first.

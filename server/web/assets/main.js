@@ -7,6 +7,7 @@ import { byId } from "./dom.js";
 import { FailoverDialog } from "./failover.js";
 import { clock } from "./format.js";
 import { showAccount, showLogin } from "./login.js";
+import { showMigrations } from "./migrations.js";
 import { showEvents, showNotice, showProblems } from "./status.js";
 import { createTables } from "./tables.js";
 
@@ -66,6 +67,7 @@ class Page {
     this.#showView();
     showProblems(overview);
     showDiagram(overview, account.may_fail_over);
+    showMigrations(overview);
     showEvents(overview);
     this.#charts.update(overview);
     this.#failover.update(overview);

@@ -73,6 +73,22 @@ async function withoutPasswordThereIsNoLogin() {
   assert.ok(!(await page.locator("#charts-note").innerText()).includes(at(nodes[1])), "another node has a history");
 }
 
+/** A real migration ends too soon to be seen, so one is added to the replies of the node. */
+async function aMigrationIsShownWhileItRuns() {
+  const figures = { keys: 1500, keys_total: 2000, keys_per_s: 500, bytes_per_s: 2048 };
+  const migration = { source: "a:1", target: "b:2", slots: 9, state: "snapshotting", ...figures };
+  await page.route("**/overview", async (route) => {
+    const overview = await (await route.fetch()).json();
+    assert.deepEqual(overview.migrations, []);
+    await route.fulfill({ json: { ...overview, migrations: [migration] } });
+  });
+  const bar = page.getByRole("progressbar", { name: "9 slots from a:1 to b:2" });
+  assert.equal(await bar.getAttribute("value"), "0.75");
+  await page.getByText("snapshotting · 1,500 of 2,000 keys · 500 keys/s · 2 KiB/s").waitFor();
+  await page.unrouteAll({ behavior: "wait" });
+  await bar.waitFor({ state: "hidden" });
+}
+
 async function aPasswordBringsTheLoginForm() {
   await onAllNodes("CONFIG", "SET", "masterauth", PASSWORD, "requirepass", PASSWORD);
   await logIn("", "wrong");
@@ -210,6 +226,7 @@ async function nothingElseHasHappened() {
 main([
   start,
   withoutPasswordThereIsNoLogin,
+  aMigrationIsShownWhileItRuns,
   aPasswordBringsTheLoginForm,
   aUserSeesOnlyWhatItsRulesAllow,
   namesStayText,

@@ -22,6 +22,8 @@ fn lines(args: &Top, overview: &Overview) -> Vec<String> {
             format!("{} {}", summary::label(problem.severity).0, format::visible(&problem.text))
         }));
     }
+    let migrations = overview.migrations.iter().map(summary::migration);
+    lines.extend(migrations.map(|text| format!("{} {text}", summary::MIGRATION_LABEL)));
     lines.push(String::new());
     let table = views::table(args.view, overview, Medium::Plain);
     lines.extend(table.notes.iter().map(|note| format::visible(note)));

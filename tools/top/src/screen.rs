@@ -3,6 +3,7 @@
 //! ```text
 //!  title, totals
 //!  problems          at most a quarter of the lines
+//!  migrations        at most a sixth of the lines
 //!  names of the views
 //!  table, notes
 //!  changes, charts   below the nodes, if there is room
@@ -85,6 +86,7 @@ pub fn draw(app: &mut App, buffer: &mut Buffer, has_colours: bool) {
     let spacer = || (screen.height >= ROOMY_LINES).then(Line::default);
     let mut lines = vec![title(app, width), totals(&app.overview, width)];
     lines.extend(problems(&app.overview, width, usize::from(screen.height / 4).max(1)));
+    lines.extend(migrations(&app.overview, width, usize::from(screen.height / 6).max(1)));
     lines.extend(spacer());
     lines.push(tabs(app.view, width));
     let body = Rect { height: screen.height.saturating_sub(1), ..screen };
@@ -165,6 +167,17 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
         lines.push(format!("and {} more in view 7", serious.len() - shown).into());
     }
     lines
+}
+
+fn migrations(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>> {
+    let (all, label) = (&overview.migrations, summary::MIGRATION_LABEL);
+    let shown = if all.len() > most { most - 1 } else { all.len() };
+    let more = (shown < all.len()).then(|| format!("{} migrations, which --once lists", all.len()));
+    let line = |text: String| {
+        let text = format::cut(&text, width.saturating_sub(label.len() + 1));
+        Line::from(vec![label.cyan().bold(), format!(" {text}").into()])
+    };
+    all[..shown].iter().map(summary::migration).chain(more).map(line).collect()
 }
 
 fn tabs(current: View, width: usize) -> Line<'static> {
@@ -296,7 +309,7 @@ fn draw_popup(popup: &Popup, buffer: &mut Buffer) {
 mod tests {
     use super::*;
     use admin::survey::{
-        Event, Figures, InSync, InSyncStatus, Kind, Node, Problem, Role, Shard, SlotRange, State,
+        Event, Figures, InSync, InSyncStatus, Kind, Migration, Node, Problem, Role, Shard, SlotRange, State,
     };
     use ratatui::crossterm::event::KeyCode;
 
@@ -355,6 +368,25 @@ mod tests {
         let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
         let words = |line: &String| line.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(lines.iter().any(|line| words(line).contains("replicated 42")), "{lines:#?}");
+    }
+
+    #[test]
+    fn migrations_show_their_progress_and_speed() {
+        let migration = Migration {
+            source: "a:1".into(),
+            target: "b:2".into(),
+            slots: 9,
+            state: "snapshotting".into(),
+            keys: Some(6),
+            keys_total: Some(10),
+            keys_per_s: Some(387e3),
+            bytes_per_s: Some(2048.0),
+            hand_over_s: None,
+        };
+        let overview = Overview { migrations: vec![migration; 5], ..overview(1) };
+        let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
+        assert_eq!(lines[3], "MOVING 60.0%, 387k keys/s, 2.0K/s, 9 slots from a:1 to b:2, snapshotting");
+        assert_eq!(lines[6], "MOVING 5 migrations, which --once lists");
     }
 
     #[test]

@@ -24,6 +24,7 @@ const FILES: &[(&str, &str)] = embedded![
     "icon.svg",
     "login.js",
     "main.js",
+    "migrations.js",
     "shards.js",
     "status.js",
     "style.css",

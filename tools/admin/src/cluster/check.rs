@@ -2,18 +2,32 @@
 
 use super::report::Report;
 use crate::args::Inspect;
-use crate::clock::{POLL_MS, wait_until_solved};
+use crate::clock::{POLL_MS, pause, wait_until_solved};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::problems;
 use crate::survey::rules::cluster as rules;
-use crate::survey::{Scope, Survey};
+use crate::survey::{Migration, Scope, Survey};
+use crate::table;
 use client::topology::Node;
 use client::{Address, Auth};
 use protocol::SLOT_COUNT;
 
+/// The time in which all nodes hear of the new owner of slots.
+const HAND_OVER_MS: u64 = 300;
+
 pub fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
+}
+
+/// Like [`survey`], but asks again if it finds problems during a migration, at whose end the views differ for a moment.
+pub fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
+    let first = survey(seed, auth)?;
+    if first.migrations().is_empty() || rules::problems(&first).is_empty() {
+        return Ok(first);
+    }
+    pause(HAND_OVER_MS, &Interrupt::default())?;
+    survey(seed, auth)
 }
 
 /// Waits until the nodes belong to one healthy cluster, and each has a link to all others.
@@ -78,8 +92,23 @@ pub fn print_warnings(survey: &Survey) {
     }
 }
 
+/// Prints a line for each running atomic migration.
+pub fn print_migrations(survey: &Survey) {
+    for migration in survey.migrations() {
+        let Migration { source, target, slots, state, .. } = &migration;
+        let mut parts = vec![state.clone()];
+        parts.extend(migration.keys.map(|keys| match migration.keys_total {
+            Some(total) => format!("{keys} of {total} keys"),
+            None => format!("{keys} keys"),
+        }));
+        parts.extend(migration.keys_per_s.map(|speed| format!("{speed:.0} keys/s")));
+        parts.extend(migration.bytes_per_s.map(|speed| format!("{}/s", table::bytes(speed as u64))));
+        print_line!("Moving {slots} slots from {source} to {target}: {}", parts.join(", "));
+    }
+}
+
 pub fn run(args: &Inspect) -> Result<(), Error> {
-    let survey = survey(&args.seed.node, &args.seed.login.auth()?)?;
+    let survey = survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     let (view, warning) = (survey.view(), rules::warning(&survey));
     if args.json {
         return Report::of(&survey, warning).print();
@@ -89,6 +118,7 @@ pub fn run(args: &Inspect) -> Result<(), Error> {
     print_line!(
         "{nodes} nodes: {masters} masters, {replicas} replicas; {covered} of {SLOT_COUNT} slots covered"
     );
+    print_migrations(&survey);
     let result = report(&rules::problems(&survey));
     print_warnings(&survey);
     if result.is_ok() {

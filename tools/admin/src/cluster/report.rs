@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::problems;
-use crate::survey::{InSync, Role, Survey, rules};
+use crate::survey::{InSync, Migration, Role, Survey, rules};
 use client::topology::Node;
 use serde::Serialize;
 
@@ -12,6 +12,7 @@ pub struct Report {
     healthy: bool,
     slots_covered: usize,
     nodes: Vec<NodeReport>,
+    migrations: Vec<Migration>,
     problems: Vec<String>,
     /// They do not make the cluster unhealthy.
     warnings: Vec<String>,
@@ -45,6 +46,7 @@ impl Report {
             healthy: problems.is_empty(),
             slots_covered: survey.view().covered(),
             nodes: survey.view().members().map(|node| NodeReport::of(node, survey)).collect(),
+            migrations: survey.migrations(),
             problems,
             warnings: rules::cluster::in_sync_warnings(survey).into_iter().chain(warnings).collect(),
         }

@@ -11,7 +11,7 @@ use client::topology::Node;
 use protocol::SLOT_COUNT;
 
 pub fn run(args: &Inspect) -> Result<(), Error> {
-    let survey = check::survey(&args.seed.node, &args.seed.login.auth()?)?;
+    let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     if args.json {
         return Report::of(&survey, None).print();
     }
@@ -19,6 +19,7 @@ pub fn run(args: &Inspect) -> Result<(), Error> {
     let problems = rules::cluster::problems(&survey);
     let state = if problems.is_empty() { "ok" } else { "not well" };
     print_line!("State {state}, {} of {SLOT_COUNT} slots covered.", survey.view().covered());
+    check::print_migrations(&survey);
     let result = check::report(&problems);
     check::print_warnings(&survey);
     result

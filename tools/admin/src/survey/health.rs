@@ -5,8 +5,8 @@ use super::layout::{Layout, Member};
 use super::overview::{Figures, Kind, Node, Overview, Role, Shard, State, Totals};
 use super::probe::{SAME_POLL_MS, Sample};
 use super::rates::hit_rate;
-use super::rules;
 use super::target::Targets;
+use super::{migrations, rules};
 use crate::table;
 use client::{Info, printable};
 
@@ -16,6 +16,7 @@ pub fn overview(layout: &mut Layout, targets: &Targets, now_ms: u64) -> Overview
         kind: layout.kind,
         shards: layout.shards.iter().map(|found| shard(found, targets, now_ms)).collect(),
         sentinels: layout.sentinels.iter().map(|member| node(member, targets, now_ms)).collect(),
+        migrations: migrations::running(layout, targets),
         ..Overview::default()
     };
     overview.totals = totals(&overview);

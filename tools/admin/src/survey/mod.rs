@@ -7,6 +7,7 @@
 //!    │                   └──▶ inspect      the parts that are collected on request
 //!    ├──▶ target                           the last answer of each address, or why there is none
 //!    ├──▶ layout                           shards and roles, and so the addresses to ask
+//!    ├──▶ migrations                       the running atomic migrations
 //!    ├──▶ rules                            problems
 //!    └──▶ health, merge, events ──▶ Overview
 //! ```
@@ -25,6 +26,7 @@ mod probe;
 mod pool;
 mod target;
 mod layout;
+mod migrations;
 pub(crate) mod rules;
 mod health;
 mod merge;
@@ -48,7 +50,9 @@ pub use in_sync::{InSync, InSyncStatus, ReplicationMode};
 pub use inspect::KEY_TRACKING_S;
 pub(crate) use layout::sentinel::SentinelGroup;
 pub use link::REPLY_LIMIT;
-pub use overview::{Event, Figures, Kind, Node, Overview, Problem, Role, Severity, Shard, State, Totals};
+pub use overview::{
+    Event, Figures, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
+};
 pub(crate) use probe::Scope;
 
 /// The time for a node to accept a connection or to reply to a live survey.

@@ -3,7 +3,7 @@
 use super::layout::sentinel::{SentinelGroup, no_sentinel};
 use super::probe::{Sample, Scope};
 use super::target::answer;
-use super::{Logins, Request, Survey};
+use super::{Logins, Migration, Request, Survey, migrations};
 use crate::error::Error;
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Info};
@@ -53,6 +53,10 @@ impl Survey {
         self.view_at(&node.address)?;
         let sample: &Sample = answer(&self.targets, &node.address)?;
         sample.error.clone().map_or(Ok(sample), |error| Err(error.at(&node.address).into()))
+    }
+
+    pub(crate) fn migrations(&self) -> Vec<Migration> {
+        migrations::running(&self.layout, &self.targets)
     }
 
     pub(crate) fn info(&self, node: &Node) -> Option<&Info> {

@@ -18,6 +18,7 @@ pub struct Overview {
     pub problems: Vec<Problem>,
     /// The changes that this survey has seen. The latest comes first.
     pub events: Vec<Event>,
+    pub migrations: Vec<Migration>,
     pub totals: Totals,
     /// The most frequent come first. This and the following parts exist if [`Request`](super::Request) asks for them.
     pub commands: Option<Part<CommandRow>>,
@@ -210,6 +211,30 @@ pub enum Severity {
     Warning,
     /// A setting that may be intended, or the reason why a figure is missing.
     Note,
+}
+
+/// A running atomic migration. Only Balas reports keys and bytes. The speeds are those since its start.
+#[derive(Clone, Default, PartialEq, Debug, Serialize)]
+pub struct Migration {
+    /// `HOST:PORT`
+    pub source: String,
+    pub target: String,
+    pub slots: usize,
+    /// As in CLUSTER GETSLOTMIGRATIONS.
+    pub state: String,
+    pub keys: Option<u64>,
+    pub keys_total: Option<u64>,
+    pub keys_per_s: Option<f64>,
+    pub bytes_per_s: Option<f64>,
+    /// For how long the source has given up the slots, without the target serving them.
+    pub hand_over_s: Option<u64>,
+}
+
+impl Migration {
+    /// Returns the part of the keys that has been sent, from 0 to 1.
+    pub fn done(&self) -> Option<f64> {
+        Some((self.keys? as f64 / self.keys_total? as f64).min(1.0))
+    }
 }
 
 /// A change, such as a failover or a restart.

@@ -7,6 +7,7 @@ use super::overview::{Figures, Kind};
 use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History};
 use super::sentinel::SentinelAnswer;
 use crate::clock::Stopwatch;
+use crate::migration::Entry;
 use client::topology::View;
 use client::{Address, Auth, ClientError, Info, Value};
 use std::collections::BTreeMap;
@@ -64,6 +65,8 @@ pub struct Sample {
     /// CLUSTER INFO.
     pub cluster: Option<Info>,
     pub view: Option<Arc<ClusterView>>,
+    /// The running atomic migrations, if the user may ask for them.
+    pub migrations: Vec<Entry>,
     pub sentinel: Option<SentinelAnswer>,
     /// Those of [`FAILOVER_SETTINGS`] that the user may read. A live survey reads none.
     pub config: BTreeMap<&'static str, String>,
@@ -141,7 +144,23 @@ impl Probe {
             }
         }
         sample.view = self.complete_view(&nodes, &sample)?;
+        sample.migrations = self.migrations(&sample.info, scope)?;
         Ok(sample)
+    }
+
+    /// The reply has up to a thousand past migrations, so a live survey asks only if INFO shows a running one. With
+    /// Valkey, that can take a second.
+    fn migrations(&mut self, info: &Info, scope: Scope) -> Result<Vec<Entry>, ClientError> {
+        let signs = ["slot_migrations_running", "mem_cluster_slot_import", "mem_cluster_slot_export"];
+        if !signs
+            .into_iter()
+            .filter_map(|name| info.number(name))
+            .any(|sign| sign > 0 || scope != Scope::Live)
+        {
+            return Ok(Vec::new());
+        }
+        let reply = self.link.optional(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
+        Ok(reply.iter().flat_map(Entry::parse_all).filter(Entry::is_running).collect())
     }
 
     /// Asks a Sentinel, or a server that it monitors.
@@ -219,6 +238,7 @@ impl Probe {
                     sample.notes.push(format!("the cluster's state is unknown: {}", refusal.reason))
                 }
             }
+            sample.migrations = self.migrations(&sample.info, query.scope)?;
             match self.cluster_view(sample, query.view_pause_ms)? {
                 Ok(view) => sample.view = view,
                 Err(refusal) => sample.notes.push(format!("slots are unknown: {}", refusal.reason)),

@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 const INTERVAL_MIN_MS: u64 = 400;
 
 /// The commands of a survey and of replication. They would be the p99 of a node with little load.
-const MONITORING: [&str; 14] = [
+const MONITORING: [&str; 15] = [
     "info",
     "hello",
     "auth",
     "latency|histogram",
+    "cluster|getslotmigrations",
     "cluster|info",
     "cluster|nodes",
     "cluster|slot-stats",

@@ -3,7 +3,7 @@
 use super::Medium;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
-use admin::survey::{Kind, Node, Overview, ReplicationMode, Severity};
+use admin::survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 use ratatui::style::Style;
 
 /// The width of the widest label of a problem.
@@ -60,6 +60,21 @@ pub fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
         ("net/s", format::bytes(totals.net_in_bytes_per_s + totals.net_out_bytes_per_s)),
         ("clients", format::count(totals.clients as f64)),
     ]
+}
+
+pub const MIGRATION_LABEL: &str = "MOVING";
+
+/// Such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. A narrow screen cuts off the end.
+pub fn migration(migration: &Migration) -> String {
+    let Migration { source, target, slots, state, .. } = migration;
+    let keys = || migration.keys.map(|keys| format!("{} keys", format::count(keys as f64)));
+    let parts = [
+        migration.done().map(format::percent).or_else(keys),
+        migration.keys_per_s.map(|speed| format!("{} keys/s", format::count(speed))),
+        migration.bytes_per_s.map(|speed| format!("{}/s", format::bytes(speed))),
+        Some(format!("{} from {source} to {target}, {state}", format::counted(*slots, "slot"))),
+    ];
+    format::visible(&parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
 }
 
 pub fn label(severity: Severity) -> (&'static str, Style) {

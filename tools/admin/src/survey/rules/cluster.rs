@@ -1,11 +1,11 @@
 //! The problems of a cluster. `balas cluster check` lists each finding, and an overview has one sentence for each kind.
 
 use super::{bus_links, in_sync};
-use crate::survey::Survey;
 use crate::survey::layout::{Layout, listed};
 use crate::survey::overview::{Problem, Severity};
 use crate::survey::probe::{SAME_POLL_MS, Sample};
 use crate::survey::target::Targets;
+use crate::survey::{Survey, migrations};
 use client::topology::{OpenSlot, View};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeSet;
@@ -68,6 +68,7 @@ pub fn problems(survey: &Survey) -> Vec<String> {
         problems.push(format!("{} {state}, says {seed}", node.address));
     }
     problems.extend(uncovered_slots(view));
+    problems.extend(migrations::problems(&survey.layout, &survey.targets));
     problems.extend(in_sync::Findings::of(&survey.layout, &survey.targets).problems());
     problems
 }
@@ -111,6 +112,9 @@ pub fn summary(layout: &Layout, targets: &Targets) -> Vec<Problem> {
         _ => format!("{} slots are", open_slots.len()),
     };
     let mut problems = Vec::from_iter(uncovered_slots(view).map(|text| Severity::Critical.problem(text)));
+    problems.extend(
+        migrations::problems(layout, targets).into_iter().map(|text| Severity::Critical.problem(text)),
+    );
     for (severity, text, nodes) in [
         (Severity::Critical, "the cluster is down for", down),
         (Severity::Warning, "other nodes cannot reach", suspects),
