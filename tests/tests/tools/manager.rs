@@ -1,4 +1,4 @@
-//! `balas cli --cluster …`, and the commands of `balas cluster` that change a cluster.
+//! `balas cli --cluster …`, and the commands of `balas cluster` that repair a cluster.
 
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::folder::TempFolder;
@@ -11,18 +11,18 @@ use std::process::{Command, Stdio};
 /// Keys with this hash tag are in slot 0.
 const SLOT_0: &str = "{3560}";
 
-fn command(kind: Kind, line: &str) -> Command {
+pub fn command(kind: Kind, line: &str) -> Command {
     let mut command = Command::new(if kind == Kind::Balas { kind.program() } else { "redis-cli".into() });
     command.args(line.split(' ')).env_remove("TERM").env_remove("REDISCLI_AUTH").stdin(Stdio::null());
     command
 }
 
-fn balas(line: &str) -> (Option<i32>, String) {
+pub fn balas(line: &str) -> (Option<i32>, String) {
     text(command(Kind::Balas, line).output().unwrap())
 }
 
 /// Starts `count` nodes, and makes a cluster of the first `members`.
-fn create(kind: Kind, count: usize, members: usize, replicas: usize) -> (Cluster, Vec<Server>) {
+pub fn create(kind: Kind, count: usize, members: usize, replicas: usize) -> (Cluster, Vec<Server>) {
     let mut cluster = Cluster::start(&vec![kind; count], &[]);
     let spare = cluster.nodes.split_off(members);
     let addresses: Vec<String> =
@@ -62,41 +62,6 @@ fn reports_and_plans_are_those_of_redis_cli() {
 }
 
 #[test]
-fn a_master_of_balas_joins_and_leaves_under_load() {
-    join_and_leave(Kind::Balas);
-}
-
-#[test]
-fn a_master_of_redis_joins_and_leaves_under_load() {
-    if Kind::Stock.is_installed() {
-        join_and_leave(Kind::Stock);
-    }
-}
-
-fn join_and_leave(kind: Kind) {
-    let (mut cluster, spare) = create(kind, 5, 3, 0);
-    let (seed, new, replica) = (cluster.nodes[0].address(), spare[0].address(), spare[1].address());
-    let load = Load::start(cluster.ports(), "key", Acknowledged::ByReply);
-    load.wait_for_more(300);
-    assert_output(balas(&format!("cluster add-node {new} {seed} --dry-run")), 0, "Move 1365 slots");
-    assert_eq!(spare[0].view().len(), 1);
-    assert_output(balas(&format!("cluster add-node {new} {seed}")), 0, "is a master with 4096 slots");
-    assert_output(balas(&format!("cluster add-node {replica} {seed} --replica-of {new}")), 0, "is a replica");
-    let while_adding = load.stop();
-    while_adding.assert_no_failure();
-    let load = Load::start(cluster.ports(), "other", Acknowledged::ByReply);
-    assert_output(balas(&format!("cluster remove-node {new}")), 0, "has left the cluster");
-    assert_output(balas(&format!("cluster remove-node {new} {seed}")), 0, "does not belong");
-    // A client that still sends commands to the removed node gets errors, but no wrong replies.
-    let report = load.stop();
-    cluster.nodes.extend(spare.into_iter().skip(1));
-    cluster.wait_until_all_have_met();
-    cluster.wait_ok();
-    while_adding.assert_nothing_lost(&cluster);
-    report.assert_nothing_lost(&cluster);
-}
-
-#[test]
 fn reshard_continues_after_its_source_has_failed() {
     let (mut cluster, _) = create(Kind::Balas, 6, 6, 1);
     let load = Load::start(cluster.ports(), "key", Acknowledged::ByReplica);
@@ -104,7 +69,8 @@ fn reshard_continues_after_its_source_has_failed() {
     let report = load.stop();
     let (seed, from, to) = (cluster.nodes[0].address(), cluster.nodes[0].id(), cluster.nodes[1].id());
     let line = format!(
-        "cli --cluster reshard {seed} --cluster-from {from} --cluster-to {to} --cluster-slots 3000 --cluster-yes"
+        "cli --cluster reshard {seed} --cluster-from {from} --cluster-to {to} --cluster-slots 3000 --cluster-yes \
+         --cluster-key-by-key"
     );
     let mut child = command(Kind::Balas, &line).stdout(Stdio::piped()).spawn().unwrap();
     // The command cannot end before its output is read, which is more than a pipe holds.

@@ -7,6 +7,7 @@ mod cluster;
 mod local_cluster;
 mod manager;
 mod pty;
+mod resizing;
 mod sentinel;
 mod sync_replication;
 mod top;

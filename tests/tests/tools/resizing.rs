@@ -1,0 +1,190 @@
+//! `balas cluster add-node`, `remove-node` and `rebalance`: slots move atomically where they can, and key by key elsewhere.
+
+use super::benchmark::Run;
+use super::manager::{balas, command, create};
+use balas_tests::cluster::Cluster;
+use balas_tests::languages::{Language, run_script};
+use balas_tests::load::{Acknowledged, Load, Router};
+use balas_tests::output::{assert_output, text};
+use balas_tests::server::{Kind, Server, signal};
+use balas_tests::wait::{SOON, wait_until};
+use std::process::{Child, Stdio};
+use std::thread::JoinHandle;
+
+/// Returns the state of each atomic migration of a node, the newest first.
+fn migration_states(node: &Server) -> Vec<String> {
+    let entries = node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
+    let states = entries.items().iter().map(|entry| {
+        entry.items().chunks(2).find(|pair| pair[0].to_string() == "state").unwrap()[1].to_string()
+    });
+    states.collect()
+}
+
+/// redis-py and ioredis, which count until the key `stop` exists.
+struct Libraries {
+    router: Router,
+    /// Each with the key in which it counts its rounds.
+    scripts: Vec<(&'static str, JoinHandle<()>)>,
+}
+
+impl Libraries {
+    fn start(cluster: &Cluster) -> Libraries {
+        let start = |(key, language, name): (&'static str, Language, &'static str)| {
+            let (ports, thread) = (cluster.ports(), std::thread::Builder::new().name(name.into()));
+            (key, thread.spawn(move || run_script(language, name, &ports)).unwrap())
+        };
+        let scripts = [
+            ("rounds:python", Language::Python, "redis_py_resizing.py"),
+            ("rounds:node", Language::JavaScript, "ioredis_resizing.js"),
+        ];
+        Libraries { router: Router::new(cluster.ports()), scripts: scripts.map(start).into() }
+    }
+
+    fn wait_for_a_round(&mut self) {
+        for (key, script) in &self.scripts {
+            let mut rounds = || self.router.call(key, &["INCRBY", key, "0"]).as_i64().unwrap();
+            let before = rounds();
+            wait_until("a whole round of the client", SOON, || script.is_finished() || rounds() > before + 1);
+        }
+    }
+
+    fn stop(mut self) {
+        self.router.call("stop", &["SET", "stop", "1"]);
+        self.scripts.into_iter().for_each(|(_, script)| script.join().unwrap());
+    }
+}
+
+#[test]
+fn a_cluster_grows_and_shrinks_and_no_client_sees_an_error() {
+    let (cluster, spare) = create(Kind::Balas, 4, 3, 0);
+    let (seed, new) = (cluster.nodes[0].address(), spare[0].address());
+    let mut libraries = Libraries::start(&cluster);
+    let benchmark = Run::start(cluster.nodes[0].port, "--cluster -q -c 3 -n 1000000000 incr counter:{tag}");
+    libraries.wait_for_a_round();
+    assert_output(balas(&format!("cluster add-node {new} {seed}")), 0, "is a master with 4096 slots");
+    assert_eq!(migration_states(&spare[0]), ["success"; 3]);
+    libraries.wait_for_a_round();
+    wait_until("the benchmark uses the new master", SOON, || {
+        !spare[0].call(&["KEYS", "counter:*"]).items().is_empty()
+    });
+    assert_output(balas(&format!("cluster remove-node {new}")), 0, "has left the cluster");
+    cluster.nodes.iter().for_each(|node| assert_eq!(migration_states(node), ["success"; 2]));
+    libraries.router = Router::new(cluster.ports());
+    libraries.wait_for_a_round();
+    libraries.stop();
+    assert!(benchmark.errors().lines().all(|line| line.starts_with("WARNING")), "{}", benchmark.errors());
+    assert_output(balas(&format!("cluster check {seed}")), 0, "3 nodes: 3 masters");
+}
+
+#[test]
+fn a_master_of_redis_joins_and_leaves_key_by_key() {
+    if !Kind::Stock.is_installed() {
+        return;
+    }
+    let (mut cluster, _) = create(Kind::Balas, 3, 3, 0);
+    let spare = Cluster::start(&[Kind::Stock; 2], &[]).nodes;
+    let (seed, new, replica) = (cluster.nodes[0].address(), spare[0].address(), spare[1].address());
+    let load = Load::start(cluster.ports(), "key", Acknowledged::ByReply);
+    load.wait_for_more(300);
+    assert_output(balas(&format!("cluster add-node {new} {seed} --dry-run")), 0, "Move 1365 slots");
+    assert_eq!(spare[0].view().len(), 1);
+    assert_output(balas(&format!("cluster add-node {new} {seed}")), 0, "is a master with 4096 slots");
+    assert_output(balas(&format!("cluster add-node {replica} {seed} --replica-of {new}")), 0, "is a replica");
+    let while_adding = load.stop();
+    while_adding.assert_no_failure();
+    let load = Load::start(cluster.ports(), "other", Acknowledged::ByReply);
+    assert_output(balas(&format!("cluster remove-node {new}")), 0, "has left the cluster");
+    assert_output(balas(&format!("cluster remove-node {new} {seed}")), 0, "does not belong");
+    let report = load.stop();
+    cluster.nodes.extend(spare.into_iter().skip(1));
+    cluster.wait_until_all_have_met();
+    cluster.wait_ok();
+    while_adding.assert_nothing_lost(&cluster);
+    report.assert_nothing_lost(&cluster);
+}
+
+#[test]
+fn rebalance_evens_out_a_load_and_says_what_is_in_its_way() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let [source, target] = &cluster.nodes[..] else { unreachable!() };
+    let rebalance = |options: &str| balas(&format!("cluster rebalance {} {options}", source.address()));
+    // These hash tags are in the slots 0, 3300, 7365 and 3168.
+    for tag in ["3560", "b", "c", "f"] {
+        (0..5).for_each(|n| source.ok(&["SET", &format!("{{{tag}}}{n}"), "1"]));
+    }
+    source.ok(&["SET", "{b}0", &"x".repeat(100_000)]);
+    assert_output(rebalance("--by cpu"), 1, "CONFIG SET cluster-slot-stats-enabled yes");
+    assert_output(rebalance("--by memory --dry-run"), 0, "Slot 3300 alone exceeds the share");
+
+    let library = |name: &str, value: u8| {
+        format!("#!lua name={name}\nredis.register_function('{name}', function() return {value} end)")
+    };
+    for (node, name, value) in [(source, "missing", 1), (source, "other", 2), (target, "other", 3)] {
+        assert_eq!(node.ask(&["FUNCTION", "LOAD", &library(name, value)]), name);
+    }
+    source.ok(&["CONFIG", "SET", "masterauth", "wrong"]);
+    let moved = rebalance("--by keys");
+    assert_output(moved.clone(), 0, "The function library 'other' differs");
+    assert_output(moved.clone(), 0, "key by key, because they cannot move atomically");
+    assert_output(moved, 0, "Done with 2 slots and 10 keys.");
+    assert_eq!(
+        ["missing", "other"].map(|name| target.call(&["FCALL", name, "0"]).as_i64()),
+        [Some(1), Some(3)]
+    );
+
+    source.ok(&["CONFIG", "SET", "masterauth", ""]);
+    target.ok(&["CONFIG", "SET", "maxmemory", "1"]);
+    let drain = format!("--by keys --weight {}=0", source.address());
+    assert_output(rebalance(&drain), 1, "Ran out of memory");
+    assert_output(balas(&format!("cluster check {}", source.address())), 0, "healthy");
+    target.ok(&["CONFIG", "SET", "maxmemory", "0"]);
+    assert_output(rebalance(&drain), 0, "has given away its last slot, and has become a replica");
+    assert_eq!(target.call(&["DBSIZE"]).as_i64(), Some(20));
+}
+
+/// The source is Valkey, whose DEBUG keeps a migration running.
+#[test]
+fn a_running_migration_is_shown_cancelled_and_continued_after_a_failover() {
+    if !Kind::Valkey9.is_installed() {
+        return;
+    }
+    let mut cluster = Cluster::start(
+        &[Kind::Valkey9, Kind::Balas, Kind::Balas, Kind::Balas],
+        &["enable-debug-command yes"],
+    );
+    cluster.form(3);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    source.ok(&["SET", "{3560}key", "kept"]);
+    cluster.nodes[3].wait_until_in_sync(source);
+    source.ok(&["DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", "1"]);
+    let (seed, from, to) = (target.address(), source.id(), target.id());
+    let reshard = || -> Child {
+        let options = "--cluster-slots 9 --cluster-yes --cluster-use-atomic-slot-migration";
+        let line = format!("cli --cluster reshard {seed} --cluster-from {from} --cluster-to {to} {options}");
+        let child =
+            command(Kind::Balas, &line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        wait_until("the migration waits", SOON, || {
+            migration_states(source).contains(&"waiting-to-pause".into())
+        });
+        child
+    };
+    let child = reshard();
+    let shown = format!("9 slots from {} to {seed}", source.address());
+    assert_output(
+        balas(&format!("cluster check {seed}")),
+        0,
+        &format!("Moving {shown}: waiting-to-pause, 1 keys"),
+    );
+    assert_output(balas(&format!("top {seed} --once -i 0.5")), 0, &shown);
+    signal(child.id(), "INT");
+    assert_output(text(child.wait_with_output().unwrap()), 1, "interrupted");
+    assert_eq!(migration_states(source), ["cancelled"]);
+
+    let child = reshard();
+    cluster.nodes[0].kill();
+    let ended = text(child.wait_with_output().unwrap());
+    assert_output(ended.clone(), 0, "Waiting for the cluster to recover");
+    assert_output(ended, 0, &format!("Moving slot 0 from {} to {seed}: .\n", cluster.nodes[3].address()));
+    assert_eq!(cluster.nodes[1].ask(&["GET", "{3560}key"]), "kept");
+}
