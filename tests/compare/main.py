@@ -16,6 +16,7 @@ import catalog
 from comparison import Comparison, NoReference, Results
 from faults import runner, sandbox
 from measures import GROWTH
+from migrate import runner as migrate_runner
 from server import Program
 from sync import runner as sync_runner
 
@@ -49,6 +50,7 @@ def arguments() -> argparse.Namespace:
     add = parser.add_argument_group("clusters and Sentinel groups under faults").add_argument
     add("--faults", action="store_true", help="compare these with Valkey, instead of one server under pressure")
     add("--sync", action="store_true", help="check `replication-mode sync`, beside `async` and Valkey with WAIT")
+    add("--migrate", action="store_true", help="check atomic slot migration, among Balas and Valkey nodes")
     add("--jobs", type=int, help=f"scenarios side by side (default: {DEFAULT_JOBS}, with --sync {DEFAULT_SYNC_JOBS})")
     add("--only", choices=["cluster", "sentinel"], help="skip the seeds that give the other kind of deployment")
     add("--mix-with", type=Path, metavar="BINARY", help="mix each deployment with this one, such as the last release")
@@ -57,7 +59,9 @@ def arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if options.sync and (options.only or options.mix_with or options.quick or options.peer):
         parser.error("--sync takes none of --only, --mix-with, --quick and --peer")
-    options.faults |= options.sync
+    if options.migrate and (options.sync or options.only or options.mix_with or options.peer):
+        parser.error("--migrate takes none of --sync, --only, --mix-with and --peer")
+    options.faults |= options.sync or options.migrate
     of_faults = [options.jobs is not None, options.only, options.mix_with, options.logs, options.requirements]
     if any(of_faults) and not options.faults:
         parser.error("--jobs, --only, --mix-with, --logs and --requirements need --faults")
@@ -146,6 +150,8 @@ def main() -> int:
     try:
         if options.sync:
             source = sync_runner.results(options, seeds(options), TARGET)
+        elif options.migrate:
+            source = migrate_runner.results(options, seeds(options))
         else:
             source = runner.results(options, seeds(options)) if options.faults else results_under_pressure(options)
         with closing(source):

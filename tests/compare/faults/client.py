@@ -1,8 +1,9 @@
 """A connection to a host that reads one reply at a time. A server in trouble may refuse even PING."""
 
+from collections.abc import Sequence
 from contextlib import closing
 
-from connection import Connection, ServerFailure, Word, encode
+from connection import Command, Connection, ServerFailure, Word, encode
 from faults.deployment import Replication, address_of, port_of
 
 TIMEOUT_SECONDS = 3
@@ -27,6 +28,11 @@ class Client(Connection):
         """Returns the strings and numbers of the reply as a flat list. Raises `ServerFailure` for an error."""
         self.send(encode(command))
         return self._read()
+
+    def ask_all(self, commands: Sequence[Command]) -> list[list[str]]:
+        """Sends a pipeline. Raises `ServerFailure` for the first error, and the connection is then of no more use."""
+        self.send(b"".join(map(encode, commands)))
+        return [self._read() for _ in commands]
 
     def write(self, replication: Replication, *command: Word) -> list[str]:
         """As `ask`, but returns only if the write counts as acknowledged."""

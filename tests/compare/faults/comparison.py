@@ -2,9 +2,11 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from comparison import Difference, NoReference
+from faults import trial
 from faults.measures import Measure, measures
 from faults.outcome import Outcome
 from faults.sandbox import NoStart, Order, Sandboxes
@@ -23,7 +25,7 @@ class Comparison:
         """Returns the differences that each round has shown, and those that need no repetition."""
         for number in range(1, rounds + 1):
             with ThreadPoolExecutor() as pool:
-                ours, theirs = pool.map(sandboxes.run, [self.ours, self.theirs])
+                ours, theirs = pool.map(sandboxes.run, [partial(trial.run, side) for side in (self.ours, self.theirs)])
             for side, result in [("ours", ours), ("stock", theirs)]:
                 self.logs |= {Path(f"{side}-{number}", name): text for name, text in result.logs.items()}
             if isinstance(theirs, NoStart):

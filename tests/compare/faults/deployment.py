@@ -73,6 +73,7 @@ class Deployment:
     other_replicas: int = 1
     replication: Replication = Replication.ASYNC
     min_sync_replicas: int = 0
+    disk_bytes: int = 8 << 20
 
     @property
     def shards(self) -> list[Shard]:

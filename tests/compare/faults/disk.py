@@ -11,7 +11,6 @@ from pathlib import Path
 
 from faults.network import run
 
-SIZE_BYTES = 8 << 20
 HANG_MS = 2**32 - 1
 
 
@@ -23,9 +22,10 @@ def build_library() -> bytes:
 
 
 class Disk:
-    def __init__(self, mount_point: Path, library: Path) -> None:
+    def __init__(self, mount_point: Path, library: Path, size_bytes: int) -> None:
+        self._size_bytes = size_bytes
         mount_point.mkdir()
-        run("mount", "-t", "tmpfs", "-o", f"size={SIZE_BYTES}", "tmpfs", str(mount_point))
+        run("mount", "-t", "tmpfs", "-o", f"size={size_bytes}", "tmpfs", str(mount_point))
         # The `dir` of the server.
         self.directory = mount_point / "dir"
         self.directory.mkdir()
@@ -58,7 +58,7 @@ class Disk:
 
     def _fill(self) -> None:
         with suppress(OSError):
-            self._filler.write_bytes(bytes(SIZE_BYTES))
+            self._filler.write_bytes(bytes(self._size_bytes))
 
     def write(self, path: Path, text: str) -> None:
         """Writes a file, also if the disk is full."""

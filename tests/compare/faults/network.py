@@ -82,7 +82,18 @@ class Network:
 
     def deliver_to_router(self, hosts: Iterable[str]) -> None:
         """Gives all packets of the hosts to the transparent sockets of this process."""
-        rules = [f"rule add iif to-{host} lookup 100" for host in hosts]
+        self._deliver(f"iif to-{host}" for host in hosts)
+
+    def deliver_links_to_router(self, links: Iterable[tuple[str, str, int]]) -> None:
+        """As `deliver_to_router`, but only the connections that a host opens to a port of another host."""
+        self._deliver(
+            f"iif to-{sender} to {address_of(receiver)} ipproto tcp {end} {port}"
+            for client, server, port in links
+            for sender, receiver, end in [(client, server, "dport"), (server, client, "sport")]
+        )
+
+    def _deliver(self, selectors: Iterable[str]) -> None:
+        rules = [f"rule add {selector} lookup 100" for selector in selectors]
         run("ip", "-batch", "-", script=["route add local default dev lo table 100", *rules])
         # The kernel itself sends no reset from an address that is not its own.
         _add_table("proxy", "input", ["socket transparent 1 accept", f"ip daddr != {ROUTER} ip protocol tcp {RESET}"])

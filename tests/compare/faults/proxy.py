@@ -2,7 +2,7 @@
 
 import socket
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
@@ -10,6 +10,9 @@ from faults.deployment import PORTS, ProxyKind, address_of, alias_of
 
 CHUNK_BYTES = 1 << 16
 CONNECT_SECONDS = 2
+
+# By the host that each is connected to. A host can also connect to itself.
+Sockets = list[tuple[str, socket.socket]]
 
 
 def _bound_socket(address: str, port: int) -> socket.socket:
@@ -24,8 +27,9 @@ def _bound_socket(address: str, port: int) -> socket.socket:
 
 @dataclass(eq=False)
 class Relay:
-    # By the host that each is connected to. A host can also connect to itself.
-    sockets: list[tuple[str, socket.socket]]
+    sockets: Sockets
+    # The port to which the first host has connected.
+    port: int
     # While this is not set, the end of one connection is not passed on to the other.
     passes_end: threading.Event = field(default_factory=threading.Event)
 
@@ -51,8 +55,10 @@ class Relay:
 
 
 class Proxy:
-    def __init__(self, kind: ProxyKind, hosts: Sequence[str]) -> None:
-        self._kind = kind
+    def __init__(
+        self, kind: ProxyKind, hosts: Sequence[str], new_relay: Callable[[Sockets, int], Relay] = Relay
+    ) -> None:
+        self._kind, self._new_relay = kind, new_relay
         self._hosts = {address_of(host): host for host in hosts}
         self._lock = threading.Lock()
         self._relays: set[Relay] = set()
@@ -91,7 +97,7 @@ class Proxy:
         keeps_port = self._kind in (ProxyKind.KEEPS_PORTS, ProxyKind.TRANSPARENT)
         address = address_of(source) if keeps_address else alias_of(source)
         with near, suppress(OSError), _bound_socket(address, source_port if keeps_port else 0) as far:
-            relay = Relay([(source, near), (target, far)])
+            relay = self._new_relay([(source, near), (target, far)], port)
             relay.passes_end.set()
             if self._is_cut(relay):
                 return

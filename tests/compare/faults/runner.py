@@ -5,19 +5,22 @@ import itertools
 import shlex
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
 from comparison import Difference, NoReference, Results
 from faults import catalog
 from faults.comparison import Comparison
 from faults.disk import build_library
 from faults.network import ToolFailure
-from faults.sandbox import Order, Sandboxes
+from faults.sandbox import Order, Result, Sandboxes
 from faults.schedule import Schedule
+
+Item = TypeVar("Item")
 
 
 @dataclass(frozen=True)
@@ -77,24 +80,33 @@ def _report(job: Job, findings: list[Difference], options: argparse.Namespace) -
     print("\n    ".join([head, *lines]), flush=True)
 
 
+def side_by_side(
+    pool: ThreadPoolExecutor, count: int, items: Iterator[Item], run: Callable[[Item], Result]
+) -> Iterator[tuple[Item, Future[Result]]]:
+    """Runs so many items at a time, and yields each when it is done. An item is taken only when it can start."""
+    running: dict[Future[Result], Item] = {}
+    while True:
+        for item in itertools.islice(items, count - len(running)):
+            running[pool.submit(run, item)] = item
+        if not running:
+            return
+        for future in wait(running, return_when=FIRST_COMPLETED).done:
+            yield running.pop(future), future
+
+
 def results(options: argparse.Namespace, seeds: Iterator[int]) -> Results:
     with ThreadPoolExecutor(options.jobs) as pool, closing(Sandboxes()) as sandboxes:
         jobs = _jobs(options, seeds)
-        running: dict[Future[list[Difference]], Job] = {}
-        while True:
-            for job in itertools.islice(jobs, options.jobs - len(running)):
-                running[pool.submit(job.comparison.run, sandboxes, options.rounds)] = job
-            if not running:
-                return
-            for future in wait(running, return_when=FIRST_COMPLETED).done:
-                job = running.pop(future)
-                try:
-                    findings = future.result()
-                except NoReference as reason:
-                    yield job.title, reason
-                except ToolFailure as failure:
-                    print(f"{job.title}: {failure}", flush=True)
-                    yield job.title, ["a defect of this program"]
-                else:
-                    _report(job, findings, options)
-                    yield job.title, [finding.measure for finding in findings]
+        for job, future in side_by_side(
+            pool, options.jobs, jobs, lambda job: job.comparison.run(sandboxes, options.rounds)
+        ):
+            try:
+                findings = future.result()
+            except NoReference as reason:
+                yield job.title, reason
+            except ToolFailure as failure:
+                print(f"{job.title}: {failure}", flush=True)
+                yield job.title, ["a defect of this program"]
+            else:
+                _report(job, findings, options)
+                yield job.title, [finding.measure for finding in findings]

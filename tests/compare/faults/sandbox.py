@@ -7,13 +7,16 @@ import subprocess
 import sys
 import tempfile
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
 from faults.network import RESET, ToolFailure, run
-from faults.outcome import Outcome
 from faults.schedule import Schedule
 from server import Program
+
+Result = TypeVar("Result")
 
 PACKAGES = {
     "unshare": "util-linux",
@@ -75,13 +78,14 @@ class Sandboxes:
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_closed = False
 
-    def run(self, order: Order) -> Outcome | NoStart:
+    def run(self, trial: Callable[[], Result]) -> Result:
+        """Calls a function in new namespaces. Requires: it and its result can be pickled."""
         with tempfile.TemporaryFile() as errors:
             with self._lock:
                 if self._is_closed:
                     raise ToolFailure("no more trials are started")
                 process = subprocess.Popen(
-                    [*UNSHARE, sys.executable, "-B", "-m", "faults.trial"],
+                    [*UNSHARE, sys.executable, "-B", "-m", "faults.first_process"],
                     cwd=Path(__file__).resolve().parents[1],
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
@@ -92,7 +96,7 @@ class Sandboxes:
             # The trial ends if its input is closed, also by the end of this process.
             with process:
                 assert process.stdin and process.stdout
-                pickle.dump(order, process.stdin)
+                pickle.dump(trial, process.stdin)
                 process.stdin.flush()
                 output = process.stdout.read()
                 code = process.wait()
@@ -101,7 +105,7 @@ class Sandboxes:
             if code:
                 errors.seek(0)
                 raise ToolFailure(f"a trial has ended with {code}:\n{errors.read().decode(errors='replace')}")
-        result: Outcome | NoStart = pickle.loads(output)
+        result: Result = pickle.loads(output)
         return result
 
     def close(self) -> None:

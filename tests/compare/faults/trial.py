@@ -1,11 +1,7 @@
-"""Runs one schedule on one set of programs. `sandbox.py` starts this as the first process of new namespaces."""
+"""Runs one schedule on one set of programs. Requires: the namespaces of `sandbox.py`."""
 
-import os
-import pickle
-import sys
 import threading
 import time
-import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -39,17 +35,15 @@ RECOVERY_TIMEOUTS = 4
 REPLICATION_SECONDS = 5
 # A synchronous shard that has lost all its members gets the help of an operator after this time, and after each step.
 OPERATOR_SECONDS = 6
-# The hosts mostly wait. With a higher priority, other work on the machine hardly delays them.
-NICENESS = -10
 
 
-def _in_thread(action: Callable[[], None]) -> threading.Thread:
+def in_thread(action: Callable[[], None]) -> threading.Thread:
     thread = threading.Thread(target=action, daemon=True)
     thread.start()
     return thread
 
 
-def _build_stage(order: Order) -> Stage:
+def build_stage(order: Order) -> Stage:
     deployment, journal, network = order.schedule.deployment, Journal(), Network()
     folder = Path("/run/hosts")
     folder.mkdir()
@@ -59,7 +53,7 @@ def _build_stage(order: Order) -> Stage:
     for name in deployment.hosts:
         network.plug(name)
         program = order.mixed_program if name in deployment.mixed_hosts else order.program
-        disk = Disk(folder / name, library)
+        disk = Disk(folder / name, library, deployment.disk_bytes)
         hosts[name] = Host(name, program.path, deployment, disk, folder / f"{name}.log", journal)
     proxy = None
     if deployment.proxy:
@@ -76,9 +70,9 @@ def _record_history(stage: Stage, shard: Shard) -> None:
     membership = stage.memberships[shard] = Membership([stage.hosts[host] for host in shard.hosts], stage.journal)
     for writer in stage.writers:
         if writer.shard == shard:
-            _in_thread(partial(membership.watch, writer.host))
+            in_thread(partial(membership.watch, writer.host))
             for client in RegisterClients(writer, stage.deployment.replication, history, stage.journal).all():
-                _in_thread(client)
+                in_thread(client)
 
 
 def _operate(stage: Stage) -> None:
@@ -145,7 +139,7 @@ def _final_data(stage: Stage, shard: Shard, master: str) -> list[tuple[int, list
         time.sleep(POLL_SECONDS)
 
 
-def _logs(stage: Stage) -> dict[str, str]:
+def logs_of(stage: Stage) -> dict[str, str]:
     logs = {host.log.name: host.log.read_text(errors="replace") for host in stage.hosts.values() if host.log.exists()}
     return logs | {"journal": str(stage.journal)}
 
@@ -166,7 +160,7 @@ def _settle(stage: Stage) -> Outcome:
         data = {shard: _final_data(stage, shard, master) for shard, master in masters.items()}
 
     if stage.deployment.replication is Replication.SYNC:
-        _in_thread(partial(_operate, stage))
+        in_thread(partial(_operate, stage))
     try:
         wait_until_passes(finish, RECOVERY_SECONDS + RECOVERY_TIMEOUTS * stage.deployment.timeout_seconds)
     except ServerFailure as failure:
@@ -184,50 +178,22 @@ def _settle(stage: Stage) -> Outcome:
         return ShardOutcome(writes, end, data.get(shard, []), losses, *flush, _operations(stage, shard), total_losses)
 
     shards = {shard.name: outcome_of(shard) for shard in stage.deployment.shards}
-    logs = _logs(stage)
+    logs = logs_of(stage)
     crashes = sum(host.crashes for host in stage.hosts.values()) + sum("panicked at" in log for log in logs.values())
     return Outcome(shards, disorder, crashes, logs)
 
 
-def _run(order: Order) -> Outcome | NoStart:
-    stage = _build_stage(order)
+def run(order: Order) -> Outcome | NoStart:
+    stage = build_stage(order)
     try:
         administration.form(stage)
     except (OSError, ServerFailure) as failure:
-        return NoStart(str(failure), _logs(stage))
+        return NoStart(str(failure), logs_of(stage))
     stage.journal.begin_schedule_in(WARM_UP_SECONDS)
     for action in [*(writer.run for writer in stage.writers), *(host.supervise for host in stage.hosts.values())]:
-        _in_thread(action)
+        in_thread(action)
     for shard in order.schedule.disturbed_shards if order.records_history else []:
         _record_history(stage, shard)
-    for thread in [_in_thread(partial(_perform, stage, *timed)) for timed in order.schedule.faults]:
+    for thread in [in_thread(partial(_perform, stage, *timed)) for timed in order.schedule.faults]:
         thread.join()
     return _settle(stage)
-
-
-def _end_with_parent() -> None:
-    os.read(sys.stdin.fileno(), 1)
-    os._exit(1)
-
-
-def _end_after_defect(defect: threading.ExceptHookArgs) -> None:
-    traceback.print_exception(defect.exc_value)
-    os._exit(1)
-
-
-def main() -> None:
-    if os.getpid() != 1:
-        sys.exit("This changes the network and the mounts, so it runs only in the namespaces of `tests/compare/run`.")
-    order = pickle.load(sys.stdin.buffer)
-    threading.excepthook = _end_after_defect
-    _in_thread(_end_with_parent)
-    with suppress(PermissionError):
-        os.nice(NICENESS)
-    pickle.dump(_run(order), sys.stdout.buffer)
-    sys.stdout.flush()
-    # The kernel then ends all other processes, and removes the namespaces.
-    os._exit(0)
-
-
-if __name__ == "__main__":
-    main()

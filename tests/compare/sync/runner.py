@@ -5,16 +5,18 @@ import itertools
 import shlex
 import time
 from collections.abc import Iterator
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from comparison import Results
+from faults import trial
 from faults.deployment import Replication
 from faults.disk import build_library
 from faults.network import ToolFailure
-from faults.runner import keep_logs
+from faults.runner import keep_logs, side_by_side
 from faults.sandbox import NoStart, Order, Sandboxes
 from faults.schedule import Schedule
 from sync import catalog, porcupine
@@ -56,7 +58,8 @@ class Runner:
     def _trial(self, report: Report, side: Replication, number: int) -> Verdict | None:
         program = self.options.stock[0] if side is Replication.WAIT else self.options.ours
         schedule = replace(report.schedule, deployment=replace(report.schedule.deployment, replication=side))
-        result = self.sandboxes.run(Order(schedule, program, program, self.disk_library, records_history=True))
+        order = Order(schedule, program, program, self.disk_library, records_history=True)
+        result = self.sandboxes.run(partial(trial.run, order))
         if isinstance(result, NoStart):
             verdict, findings, files = None, {"no start": result.reason}, result.logs
             if side is not Replication.SYNC:
@@ -117,23 +120,17 @@ def results(options: argparse.Namespace, seeds: Iterator[int], target: Path) -> 
     summary = Summary()
     with ThreadPoolExecutor(options.jobs) as pool, closing(Sandboxes()) as sandboxes:
         runner = Runner(options, sandboxes, checker, build_library())
-        running: dict[Future[Report], int] = {}
         try:
-            while True:
-                for seed in itertools.islice(seeds, options.jobs - len(running)):
-                    running[pool.submit(runner.run, seed)] = seed
-                if not running:
-                    return
-                for future in wait(running, return_when=FIRST_COMPLETED).done:
-                    title = f"seed {running.pop(future)}"
-                    try:
-                        report = future.result()
-                    except ToolFailure as failure:
-                        print(f"{title}: {failure}", flush=True)
-                        yield title, ["a defect of this program"]
-                    else:
-                        _print(report, options)
-                        summary.add(report.schedule, report.verdicts)
-                        yield title, list(report.findings)
+            for seed, future in side_by_side(pool, options.jobs, seeds, runner.run):
+                title = f"seed {seed}"
+                try:
+                    report = future.result()
+                except ToolFailure as failure:
+                    print(f"{title}: {failure}", flush=True)
+                    yield title, ["a defect of this program"]
+                else:
+                    _print(report, options)
+                    summary.add(report.schedule, report.verdicts)
+                    yield title, list(report.findings)
         finally:
             print(f"\n{summary}", flush=True)

@@ -1,0 +1,1 @@
+"""Atomic slot migration under faults, among Balas and Valkey nodes."""
