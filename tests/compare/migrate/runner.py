@@ -79,7 +79,9 @@ def _jobs(options: argparse.Namespace, seeds: Iterator[int]) -> Iterator[Job]:
     else:
         titled = ((f"seed {seed}", ["--seed", str(seed)], catalog.draw(seed)) for seed in seeds)
     for title, repeat, scenario in titled:
-        yield Job(title, repeat, scenario if options.ours.is_balas else scenario.on_valkey())
+        yield Job(
+            title, repeat, scenario if options.ours.is_balas else replace(scenario.on_valkey(), has_databases=False)
+        )
 
 
 def _print(job: Job, options: argparse.Namespace) -> None:
