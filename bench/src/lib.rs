@@ -21,6 +21,7 @@ pub mod fragmentation;
 pub mod bgsave;
 pub mod failover;
 pub mod sync;
+pub mod migration;
 pub mod lua;
 pub mod operations;
 pub mod data;

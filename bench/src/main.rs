@@ -3,7 +3,7 @@
 use balas_bench::figures::{Figure, Figures};
 use balas_bench::server::{self, Server};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
-use balas_bench::{sync, threads};
+use balas_bench::{migration, sync, threads};
 use clap::Parser;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -35,7 +35,7 @@ struct Cli {
     /// Size of values
     #[arg(long, default_value_t = 64)]
     value_bytes: u32,
-    /// Number of keys: of the speed tests [default: 100000], of --memory and --bgsave [2000000]
+    /// Number of keys: of the speed tests [default: 100000], of --memory and --bgsave [2000000], of --migration [200000 and 2000000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<u64>,
     /// Measure CPU time in cluster mode, with a password, maxmemory, the AOF and a replica
@@ -65,10 +65,13 @@ struct Cli {
     /// Measure replication-mode sync beside async, and beside SET with WAIT on the stock servers, instead of speed
     #[arg(long, requires = "balas")]
     sync: bool,
+    /// Measure the atomic migration of slots instead of speed
+    #[arg(long)]
+    migration: bool,
     /// Of --failover and --sync: cluster-node-timeout
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     node_timeout: u64,
-    /// Of --data: only what has one of these in its name
+    /// Of --data and --migration: only what has one of these in its name
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Keep the results of --deployed, --memory, --bgsave and --failover in this file, beside its other ones
@@ -147,8 +150,12 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     if args.sync {
         sync::compare(programs[0], &programs[base..], args.node_timeout, args.rounds)?;
     }
+    if args.migration {
+        migration::compare(&programs, args.keys, &args.only, args.rounds)?;
+    }
     if args.deployed
         || args.sync
+        || args.migration
         || args.memory
         || args.fragmentation
         || args.bgsave

@@ -22,11 +22,22 @@ fn threads_ns(pid: u32) -> Option<u64> {
     tasks.map(|task| of(&task.ok()?.path())).sum()
 }
 
+/// Returns the CPU time of a process, including its threads and children that have ended. The unit of the kernel is 10 ms.
+pub fn cpu_with_children_ns(pid: u32) -> Option<u64> {
+    // cutime and cstime follow utime and stime.
+    sum_of_ticks_ns(pid, 4)
+}
+
 fn ticks_ns(pid: u32) -> Option<u64> {
+    sum_of_ticks_ns(pid, 2)
+}
+
+fn sum_of_ticks_ns(pid: u32, count: usize) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields = fields_after_name(&stat)?;
     // utime and stime are fields 14 and 15, and `fields` begins with field 3.
-    let ticks: u64 = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
+    let ticks: u64 =
+        fields.get(11..11 + count)?.iter().map(|field| field.parse::<u64>().ok()).sum::<Option<_>>()?;
     Some(ticks * (1_000_000_000 / TICKS_PER_SECOND))
 }
 
@@ -46,13 +57,18 @@ pub fn peak_rss_bytes(pid: u32) -> Option<u64> {
     kib_line(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?, "VmHWM:")
 }
 
+/// Lets the peak of [`peak_rss_bytes`] begin again at the present value.
+pub fn reset_peak_rss(pid: u32) -> std::io::Result<()> {
+    fs::write(format!("/proc/{pid}/clear_refs"), "5")
+}
+
 /// Returns the resident memory of a process and its children. Shared pages count only once, so the result shows how
 /// much memory a fork needs.
 pub fn bytes_with_children(pid: u32) -> Option<u64> {
     let pss = |pid: u32| kib_line(&fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?, "Pss:");
-    // A child can end before its memory is read.
-    let children: u64 = children(pid).into_iter().filter_map(pss).sum();
-    Some(pss(pid)? + children)
+    // In this order, no page counts twice if a child starts or ends meanwhile.
+    let (children, own) = (children(pid), pss(pid)?);
+    Some(own + children.into_iter().filter_map(pss).sum::<u64>())
 }
 
 fn children(pid: u32) -> Vec<u32> {
