@@ -3,6 +3,7 @@
 mod commands;
 mod leases;
 mod links;
+mod migration;
 mod queues;
 mod restarts;
 mod slots;

@@ -4,14 +4,13 @@ use balas_tests::resp::Value;
 use balas_tests::server::{Kind, Server};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The commands of arrays, vector sets and atomic slot migration.
+/// The commands of arrays and vector sets.
 const LEFT_OUT: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
-    arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
-    cluster|migration cluster|migrateslots cluster|getslotmigrations cluster|cancelslotmigrations";
+    arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
 
-/// Commands whose documented tokens differ. CLIENT LIST names all types that it accepts, and CLUSTER SYNCSLOTS has only
-/// what a replica needs.
+/// Commands whose documented tokens differ. CLIENT LIST names all types that it accepts, and CLUSTER SYNCSLOTS documents
+/// none, because only nodes send it.
 const OTHER_WORDS: [&str; 2] = ["client|list", "cluster|syncslots"];
 
 const FIELDS: [&str; 9] = ["name", "arity", "flags", "first", "last", "step", "acl", "tips", "key specs"];

@@ -59,7 +59,7 @@ fn no_command_reaches_a_forbidden_database() {
 
 #[test]
 fn rules_for_what_balas_does_not_have_are_saved_again() {
-    const RULES: &str = "-@all +@array -arset +vadd +@json -ft.search +cluster|migrateslots";
+    const RULES: &str = "-@all +@array -arset +vadd +@json -ft.search";
     let mut server = Server::new(Kind::Balas, &["aclfile users.acl"]);
     let path = server.folder.join("users.acl");
     fs::write(&path, format!("user app on nopass ~* alldbs {RULES}\nuser one db=1 (resetdbs)\n")).unwrap();

@@ -5,9 +5,7 @@
 
 const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
-    arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
-    cluster|migration cluster|migrateslots cluster|getslotmigrations cluster|cancelslotmigrations cluster|syncslots \
-    trimslots";
+    arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
 
 /// The parts before the dot in the commands of the modules that come with Redis 8 and Valkey.
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";

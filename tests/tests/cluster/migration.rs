@@ -1,0 +1,232 @@
+//! Atomic slot migration. The keys with the tag `06S` are in slot 0, which the first master has.
+
+use balas_tests::cluster::Cluster;
+use balas_tests::dataset::{assert_same, dataset, fill};
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+fn start_moving(source: &Server, target: &Server) {
+    source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "99", "NODE", &target.id()]);
+}
+
+/// Returns a field of the newest migration of a node.
+fn newest(node: &Server, field: &str) -> String {
+    let jobs = node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
+    let words = jobs.items().first().map(|job| job.texts()).unwrap_or_default();
+    words.chunks(2).find(|pair| pair[0] == field).map_or(String::new(), |pair| pair[1].clone())
+}
+
+#[track_caller]
+fn assert_ends(node: &Server, state: &str) {
+    wait_until("the migration has ended", SOON, || {
+        ["success", "failed", "cancelled"].contains(&&*newest(node, "state"))
+    });
+    assert_eq!(newest(node, "state"), state, "{}", newest(node, "message"));
+}
+
+fn keys_of_slot_0(node: &Server) -> i64 {
+    node.call(&["CLUSTER", "COUNTKEYSINSLOT", "0"]).as_i64().unwrap_or(-1)
+}
+
+fn set_keys(node: &Server, count: usize, bytes: usize) {
+    let (mut client, value) = (node.client(), "v".repeat(bytes));
+    (0..count).for_each(|n| client.ok(&["SET", &format!("{{06S}}{n}"), &value]));
+}
+
+/// Begins a migration of 2,000 keys that takes long, and returns when some have arrived.
+fn start_moving_slowly(source: &Server, target: &Server) {
+    set_keys(source, 2000, 1000);
+    source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "5000"]);
+    start_moving(source, target);
+    wait_until("keys have arrived", SOON, || keys_of_slot_0(target) > 0);
+}
+
+fn finish_moving(source: &Server) {
+    source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
+    assert_ends(source, "success");
+}
+
+#[test]
+fn all_types_move_between_balas_and_valkey_and_reach_replicas_and_files() {
+    use Kind::{Balas, Valkey9};
+    for (from, to) in [(Balas, Balas), (Balas, Valkey9), (Valkey9, Balas)] {
+        if !from.is_installed() || !to.is_installed() {
+            continue;
+        }
+        let mut cluster =
+            Cluster::start(&[from, to, Balas, Balas], &["appendonly yes", "cluster-databases 2"]);
+        cluster.form(2);
+        let [source, target, old_replica, new_replica] = &cluster.nodes[..] else { unreachable!() };
+        let mut client = source.client();
+        fill("06S}", 3, |_, argv| client.call(argv));
+        client.ok(&["SET", "{06S}long", &"0123456789".repeat(70_000), "EX", "100000"]);
+        for line in [
+            "HSETEX {06S}h PXAT 9999999999999 FIELDS 1 a 1",
+            "XADD {06S}x 1-1 a 1",
+            "XGROUP CREATE {06S}x g 0",
+            "XREADGROUP GROUP g c STREAMS {06S}x >",
+            "SELECT 1",
+            "SET {06S}other 1",
+            "SELECT 0",
+        ] {
+            assert!(!client.call_line(line).is_error(), "{line}");
+        }
+        let before = dataset(&mut client);
+        start_moving(source, target);
+        assert_ends(source, "success");
+        assert_eq!(source.ask(&["GET", "{06S}long"]), format!("-MOVED 0 127.0.0.1:{}", target.port));
+        wait_until("the replicas follow", SOON, || {
+            keys_of_slot_0(old_replica) == 0
+                && new_replica.call(&["DBSIZE"]).as_i64() == Some(before.len() as i64)
+        });
+        assert_eq!(keys_of_slot_0(source), 0);
+        cluster.nodes[1].restart();
+        cluster.wait_ok();
+        let mut client = cluster.nodes[cluster.owner_of("{06S}")].client();
+        assert_same(&format!("{from:?} to {to:?}"), &before, &dataset(&mut client));
+        assert_eq!(client.call_line("HPEXPIRETIME {06S}h FIELDS 1 a").texts(), ["9999999999999"]);
+        assert_eq!(client.call_line("XPENDING {06S}x g").items()[0].as_i64(), Some(1));
+        client.ok(&["SELECT", "1"]);
+        assert_eq!(client.ask(&["GET", "{06S}other"]), "1");
+    }
+}
+
+#[test]
+fn clients_see_only_moved_and_keep_their_writes() {
+    let cluster = Cluster::of_six(&["replication-mode sync"]);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let moved = format!("-MOVED 0 127.0.0.1:{}", target.port);
+    let [mut blocked, mut subscriber, mut watcher, mut cache, mut writer] = [(); 5].map(|()| source.client());
+    blocked.send(&["BLPOP", "{06S}list", "0"]);
+    subscriber.call(&["SSUBSCRIBE", "{06S}news"]);
+    watcher.ok(&["WATCH", "{06S}missing"]);
+    ["HELLO 3", "CLIENT TRACKING ON", "GET {06S}missing"]
+        .into_iter()
+        .for_each(|line| drop(cache.call_line(line)));
+    start_moving_slowly(source, target);
+    assert_eq!((target.ask(&["DBSIZE"]), target.call(&["KEYS", "*"]).items().len()), ("0".to_owned(), 0));
+    assert_eq!(source.ask_line("CLUSTER SETSLOT 0 STABLE"), "-ERR Slot export in progress.");
+    let again =
+        source.ask_line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 99 100 NODE {}", cluster.nodes[2].id()));
+    assert_eq!(again, "-ERR I am already migrating slot 99.");
+    let mut count = 0;
+    while let Some(value) = writer.call(&["INCR", "{06S}count"]).as_i64() {
+        count = value;
+        if count == 100 {
+            writer.ok(&["SET", "{06S}1999", "new"]);
+            source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
+        }
+    }
+    assert_ends(source, "success");
+    assert_eq!(writer.ask(&["INCR", "{06S}count"]), moved);
+    assert_eq!(
+        target.call(&["MGET", "{06S}count", "{06S}1999"]).texts(),
+        [count.to_string(), "new".to_owned()]
+    );
+    assert_eq!((source.ask(&["DBSIZE"]), target.ask(&["DBSIZE"])), ("0".to_owned(), "2001".to_owned()));
+    assert_eq!(blocked.receive().to_string(), moved);
+    assert_eq!(subscriber.receive().texts()[0], "sunsubscribe");
+    assert_eq!(cache.receive().items()[1].texts(), ["{06S}missing"]);
+    watcher.ok(&["MULTI"]);
+    watcher.call(&["PING"]);
+    assert!(watcher.call(&["EXEC"]).items().is_empty());
+}
+
+#[test]
+fn a_migration_that_fails_leaves_the_source_as_it_was_and_no_keys_on_the_target() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let assert_undone = |state| {
+        assert_ends(source, state);
+        assert_ends(target, "failed");
+        assert_eq!((keys_of_slot_0(source), keys_of_slot_0(target)), (2000, 0));
+        source.ok(&["SET", "{06S}0", "1"]);
+    };
+    start_moving_slowly(source, target);
+    source.ok(&["CLUSTER", "CANCELSLOTMIGRATIONS"]);
+    assert_undone("cancelled");
+    start_moving_slowly(source, target);
+    target.ok(&["FLUSHALL"]);
+    assert_undone("failed");
+
+    source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
+    set_keys(source, 2000, 4000);
+    target.ok(&["SET", "a", "own"]);
+    let limit = target.info_number("used_memory") + 2_000_000;
+    target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string(), "maxmemory-policy", "allkeys-lru"]);
+    start_moving(source, target);
+    assert_undone("failed");
+    assert_eq!(newest(target, "message"), "Ran out of memory (OOM) during slot import");
+    assert_eq!((target.ask(&["GET", "a"]), target.info_number("evicted_keys")), ("own".to_owned(), 0));
+}
+
+#[test]
+fn the_successors_of_both_sides_clean_up() {
+    let mut cluster = Cluster::of_six(&[]);
+    start_moving_slowly(&cluster.nodes[0], &cluster.nodes[1]);
+    wait_until("the replica has keys", SOON, || keys_of_slot_0(&cluster.nodes[4]) > 0);
+    cluster.kill_in_view_of_all(1);
+    cluster.wait_promoted(4, SOON);
+    [0, 4].into_iter().for_each(|node| assert_ends(&cluster.nodes[node], "failed"));
+    assert_eq!(keys_of_slot_0(&cluster.nodes[4]), 0);
+
+    cluster.wait_ok();
+    start_moving_slowly(&cluster.nodes[0], &cluster.nodes[2]);
+    cluster.nodes[3].ok(&["CLUSTER", "FAILOVER"]);
+    cluster.wait_promoted(3, SOON);
+    [2, 3].into_iter().for_each(|node| assert_ends(&cluster.nodes[node], "failed"));
+    assert_eq!([2, 3].map(|node| keys_of_slot_0(&cluster.nodes[node])), [0, 2000]);
+    cluster.nodes[3].ok(&["SET", "{06S}0", "1"]);
+}
+
+#[test]
+fn a_save_from_the_time_of_a_migration_brings_back_no_keys_of_other_nodes() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    start_moving_slowly(&cluster.nodes[0], &cluster.nodes[1]);
+    let source = &mut cluster.nodes[0];
+    source.call(&["BGSAVE"]);
+    wait_until("the save runs beside the migration", SOON, || {
+        source.info_number("current_save_keys_processed") > 0
+    });
+    assert_eq!(newest(source, "state"), "snapshotting");
+    finish_moving(source);
+    wait_until("the save has ended", SOON, || source.info("rdb_bgsave_in_progress") == "0");
+    source.ok(&["CLUSTER", "SAVECONFIG"]);
+    source.kill();
+    source.restart();
+    assert_eq!((source.info_number("rdb_last_load_keys_loaded"), keys_of_slot_0(source)), (2000, 0));
+    assert_eq!(source.myself().slots, ["100-8191"]);
+}
+
+#[test]
+fn the_command_of_redis_moves_slots_and_missing_functions() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    source.call(&[
+        "FUNCTION",
+        "LOAD",
+        "#!lua name=lib\nredis.register_function('one', function() return 1 end)",
+    ]);
+    set_keys(source, 10, 10);
+    for (ranges, error) in [
+        ("5 2", "start slot number 5 is greater than end slot number 2"),
+        ("1 5 3 9", "Slot 3 specified multiple times"),
+        ("9000 9001", "this node is already the owner of the slot range"),
+        ("8191 8192", "slots belong to different source nodes"),
+    ] {
+        assert_eq!(target.ask_line(&format!("CLUSTER MIGRATION IMPORT {ranges}")), format!("-ERR {error}"));
+    }
+    let id = target.ask_line("CLUSTER MIGRATION IMPORT 10 20 0 0 21 22");
+    for (node, operation) in [(target, "import"), (source, "migrate")] {
+        let task = || node.call(&["CLUSTER", "MIGRATION", "STATUS", "ID", &id]).items()[0].texts();
+        wait_until("the task is complete", SOON, || task()[11] == "completed");
+        assert_eq!((&*task()[3], &*task()[9]), ("0-0 10-22", operation));
+    }
+    assert_eq!(
+        (target.ask_line("FCALL one 1 {06S}"), target.ask(&["DBSIZE"])),
+        ("1".to_owned(), "10".to_owned())
+    );
+}
