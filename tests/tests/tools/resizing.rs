@@ -170,6 +170,9 @@ fn a_running_migration_is_shown_cancelled_and_continued_after_a_failover() {
         child
     };
     let child = reshard();
+    wait_until("the target has counted its key", SOON, || {
+        target.ask(&["INFO", "migration"]).contains(",keys=1,")
+    });
     let shown = format!("9 slots from {} to {seed}", source.address());
     assert_output(
         balas(&format!("cluster check {seed}")),

@@ -56,8 +56,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     row::cluster("getslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | CHANGES_NOTHING), migrations::getslotmigrations)
         .since("9.0.0")
         .summary("Lists the running and the last atomic slot migrations.")
-        .complexity("O(N) where N is the number of listed migrations.")
-        .tips(&[Tip::NondeterministicOutput]),
+        .complexity("O(N) where N is the number of listed migrations."),
     row::cluster("cancelslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::cancelslotmigrations)
         .since("9.0.0")
         .summary("Cancels the atomic slot migrations of which this node is the source.")
