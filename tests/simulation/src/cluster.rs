@@ -2,6 +2,7 @@
 
 use crate::at_rest::compare_replicas;
 use crate::clients::{Clients, end_expiry};
+use crate::migration;
 use crate::plan::{Cause, Fault, MASTERS, MAX_STARTS, Promise};
 use crate::report;
 use crate::resharding::{Administrator, Views};
@@ -36,6 +37,7 @@ pub fn run(run: &Run) -> Clients {
         wait_for("the cluster does not settle", || {
             administrator.complete_all(&run.servers).or_else(fail)?;
             compare_views(&run.servers)?;
+            migration::check_ended(&run.servers)?;
             end_expiry(run);
             compare_replicas(run)
         })
@@ -47,8 +49,9 @@ pub fn run(run: &Run) -> Clients {
     }
     // A master that imports a slot takes a new epoch without the others, as in Redis. With changes of master at the same
     // time, this can be an old one.
-    let has_ordered_epochs =
-        |key: &str| run.plan.promise != Promise::Nothing || !administrator.has_moved(key);
+    let has_ordered_epochs = |key: &str| {
+        !run.plan.migrates(key) && (run.plan.promise != Promise::Nothing || !administrator.has_moved(key))
+    };
     clients.cluster_lists.check_one_writer(allowed_overlap(run), has_ordered_epochs);
     clients
 }

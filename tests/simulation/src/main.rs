@@ -5,6 +5,7 @@ mod real;
 mod report;
 mod kernel;
 mod calls;
+mod migration;
 mod plan;
 mod hosts;
 mod servers;

@@ -179,7 +179,32 @@ impl Plan {
             faults: Vec::new(),
         };
         plan.add_faults(rng);
+        if kind == Kind::Cluster && promise != NoDelays {
+            plan.add_migrations(rng);
+        }
         plan
+    }
+
+    /// Adds atomic migrations to most plans, so that other faults hit each of their steps.
+    fn add_migrations(&mut self, rng: &mut Rng) {
+        const ROUND_TRIPS: u64 = 15;
+        let takes_ms = 1 + ROUND_TRIPS * (self.tuning.latency_ns.1 + self.tuning.sync_ns.1) / MS;
+        let mut times: Vec<u64> = self.faults.iter().map(|timed| timed.at_ms).collect();
+        times.push(rng.u64(0..self.duration_ms));
+        for _ in 0..pick(rng, &[0, 2, 4, 12]) {
+            let next_ms = pick(rng, &times);
+            let at_ms = next_ms - rng.u64(0..=takes_ms.min(next_ms % self.duration_ms));
+            let (key, to) = (pick(rng, &["{a}", "{b}", "{c}"]), rng.usize(0..self.servers.len()));
+            self.faults.push(Timed { at_ms, fault: Fault::Migrate { key, to } });
+        }
+        self.faults.sort_by_key(|timed| timed.at_ms);
+    }
+
+    /// Whether the slot of this key may move atomically.
+    pub fn migrates(&self, key: &str) -> bool {
+        self.faults
+            .iter()
+            .any(|timed| matches!(timed.fault, Fault::Migrate { key: tag, .. } if key.starts_with(tag)))
     }
 
     fn add_faults(&mut self, rng: &mut Rng) {

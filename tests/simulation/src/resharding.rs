@@ -161,7 +161,7 @@ impl Views {
 }
 
 /// Whether a slot is in a range such as `0-5460` or `7000`.
-fn contains(range: &str, slot: &str) -> bool {
+pub fn contains(range: &str, slot: &str) -> bool {
     let (first, last) = range.split_once('-').unwrap_or((range, range));
     let number = |text: &str| text.parse::<u16>().ok();
     number(slot)

@@ -136,6 +136,7 @@ impl Servers {
             | Fault::Follow { .. }
             | Fault::Return { .. }
             | Fault::MoveSlot { .. } => {}
+            Fault::Migrate { key, to } => crate::migration::start(self, key, to),
             Fault::Busy { node, ms } => {
                 self.tell(node, &["DEBUG", "SLEEP", &time(ms).as_secs_f64().to_string()])
             }

@@ -6,6 +6,7 @@
 use crate::at_rest::compare_replicas;
 use crate::clients::{Clients, TAGS, end_expiry};
 use crate::cluster::{compare_views, form};
+use crate::migration;
 use crate::plan::{Fault, MASTERS};
 use crate::report::{self, note};
 use crate::run::Run;
@@ -26,7 +27,7 @@ pub fn run(run: &Run) -> Clients {
     end_expiry(run);
     wait_for("the replicas do not catch up", || compare_replicas(run));
     if run.plan.is_synchronous() {
-        clients.cluster_lists.check_one_writer(Duration::ZERO, |_| true);
+        clients.cluster_lists.check_one_writer(Duration::ZERO, |key| !run.plan.migrates(key));
     }
     clients
 }
@@ -47,6 +48,7 @@ fn disturb(servers: &Servers, fault: &Fault) {
 fn wait_until_healthy(run: &Run) {
     wait_for("the cluster does not heal", || {
         compare_views(&run.servers)?;
+        migration::check_ended(&run.servers)?;
         check_members(run)?;
         TAGS.iter().try_for_each(|tag| check_writes(run, tag))?;
         check_members(run)

@@ -34,6 +34,8 @@ pub enum Fault {
     PauseWrites { node: usize, ms: u64 },
     /// The slot of this key moves to this master.
     MoveSlot { key: &'static str, to: usize },
+    /// The slot of this key moves atomically to the shard of this server.
+    Migrate { key: &'static str, to: usize },
     /// Another command of an administrator.
     Command { node: usize, words: &'static [&'static str] },
 }
@@ -145,7 +147,10 @@ impl Fault {
         match *self {
             Fault::Clock { .. } | Fault::Evict { .. } => 0,
             Fault::Promote { .. } if kind == Kind::Group || promise == Promise::NoDelays => 10,
-            Fault::Promote { .. } | Fault::HandOver { .. } | Fault::MoveSlot { .. } => FAILOVER_MS,
+            Fault::Promote { .. }
+            | Fault::HandOver { .. }
+            | Fault::MoveSlot { .. }
+            | Fault::Migrate { .. } => FAILOVER_MS,
             Fault::Command { .. } | Fault::Follow { .. } => 50,
             Fault::Busy { ms, .. } | Fault::PauseWrites { ms, .. } => ms,
             Fault::Defect { ms, .. } => ms + REPAIR_MS,

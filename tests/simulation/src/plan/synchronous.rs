@@ -55,7 +55,7 @@ pub fn plan(seed: u64) -> Plan {
     let mut tuning = tuning(rng, Promise::Synchronous);
     tuning.packet_bytes = tuning.packet_bytes.max(1500);
     tuning.latency_ns.1 = tuning.latency_ns.1.min(5 * MS);
-    Plan {
+    let mut plan = Plan {
         seed,
         kind: Kind::Cluster,
         tuning,
@@ -67,7 +67,9 @@ pub fn plan(seed: u64) -> Plan {
         pause_us: pick(rng, &[20_000, 60_000]),
         duration_ms: ROUND_MS,
         faults,
-    }
+    };
+    plan.add_migrations(rng);
+    plan
 }
 
 fn servers(rng: &mut Rng) -> Vec<Settings> {
