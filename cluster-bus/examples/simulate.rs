@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! simulate [--seed N] [--runs N | --seconds N] [--masters N] [--replicas N] [--moves N] [--restarts N] [--faults N]
-//!          [--by-meet true|false] [--sync true|false] [--verbose true]
+//!          [--transfers N] [--by-meet true|false] [--sync true|false] [--verbose true]
 //! ```
 //!
 //! Unless the options say otherwise, half of the seeds have severe faults, and the others everyday disturbances. Each
 //! seed is also run with synchronous shards. `--sync true` runs only those, and `--sync false` only the others.
+//! With `--transfers`, slots migrate atomically in so many rounds of faults.
 
 use balas_cluster_bus::sim::{Plan, run};
 use std::process::ExitCode;
@@ -29,6 +30,7 @@ fn main() -> ExitCode {
     let seeds = seeds.take_while(|_| end.is_none_or(|end| Instant::now() < end));
     for (seed, is_synchronous) in seeds.flat_map(|seed| modes.iter().map(move |mode| (seed, *mode))) {
         let mut plan = match seed % 8 {
+            _ if count("--transfers", 0) > 0 => Plan::moving(seed, is_synchronous),
             _ if is_synchronous => Plan::synchronous(seed),
             0..4 => Plan::six_nodes(seed),
             _ => Plan::everyday(seed),
@@ -36,6 +38,7 @@ fn main() -> ExitCode {
         plan.masters = count("--masters", plan.masters);
         plan.replicas_per_master = count("--replicas", plan.replicas_per_master);
         plan.moves = count("--moves", plan.moves);
+        plan.transfers = count("--transfers", plan.transfers);
         plan.restarts = count("--restarts", plan.restarts);
         plan.faults = count("--faults", plan.faults);
         plan.by_meet = value("--by-meet").map_or(plan.by_meet, |v| v == "true");

@@ -36,6 +36,7 @@ impl World {
         if self.config.has_streams {
             self.check_shards_are_whole()?;
         }
+        self.check_migrations_have_ended()?;
         self.check_owners(&running)
     }
 

@@ -47,6 +47,8 @@ pub struct Checker {
     pub elections_won: usize,
     /// The number of acknowledged writes that synchronous shards had to keep.
     pub writes_checked: usize,
+    /// The number of atomic migrations whose target has taken the slots.
+    pub migrations_done: usize,
 }
 
 impl Checker {

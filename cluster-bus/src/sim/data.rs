@@ -1,6 +1,7 @@
 //! The servers behind the state machines: their writes and their replication.
 
 use super::net::Host;
+use super::parcels::{PARCELS, Route};
 use super::stream::Streams;
 use super::world::World;
 use crate::{MasterLink, NodeId, NodeIp, Provenance, ReplicationFacts};
@@ -36,6 +37,7 @@ pub(super) struct Server {
     pub is_lagging: bool,
     master_lost_data: bool,
     pub streams: Streams,
+    pub routes: [Route; PARCELS],
     /// The number of writes with which the files of the last process were intact.
     intact_writes: Option<usize>,
     has_written: bool,

@@ -69,7 +69,7 @@ impl World {
         self.ledgers.iter_mut().for_each(|ledger| ledger.is_void |= self.operator_changes.forced);
     }
 
-    fn is_intact(&self, host: Host) -> bool {
+    pub(super) fn is_intact(&self, host: Host) -> bool {
         self.machine(host).map_or(self.nodes[host].server.has_intact_files(), Machine::is_intact)
     }
 
@@ -84,6 +84,7 @@ impl World {
 
     /// Checks the void ledgers again, from the next write on.
     pub(super) fn renew_ledgers(&mut self) {
+        self.parcels.renew();
         for ledger in self.ledgers.iter_mut().filter(|ledger| ledger.is_void) {
             (ledger.writes, ledger.newest, ledger.is_void) = (Vec::new(), None, false);
         }

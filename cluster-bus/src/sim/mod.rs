@@ -16,12 +16,15 @@ mod agreement;
 mod data;
 mod ledger;
 mod middle;
+mod moving;
 mod net;
+mod parcels;
 mod restarts;
 mod scenario;
 mod second_faults;
 mod stream;
 mod synchronous;
+mod transfers;
 mod world;
 mod writes;
 

@@ -4,6 +4,7 @@
 use super::check::Violation;
 use super::ledger::Ledger;
 use super::middle::Which;
+use super::moving;
 use super::net::{Delays, Host, Proxy};
 use super::synchronous::{self, FAULT_MAX_MS};
 use super::world::{HostState, SYNC_MS, World, WorldConfig};
@@ -29,6 +30,12 @@ pub struct Plan {
     pub by_meet: bool,
     /// The number of slots that an operator migrates before the first fault.
     pub moves: usize,
+    /// The number of rounds of [atomic migrations](super::moving), each with up to `faults` faults. With any, the last
+    /// master begins without slots.
+    pub transfers: usize,
+    /// The source of a migration serves its slots again after a timeout, whatever its state machine says. The checkers must
+    /// notice that.
+    pub resumes_on_timer: bool,
     /// The number of [everyday disturbances](super::restarts). With any, all nodes are Balas, and links are reliable.
     pub restarts: usize,
     /// The number of times that a fault is injected or repaired.
@@ -49,6 +56,8 @@ impl Plan {
             replicas_per_master: 1,
             by_meet: seed.is_multiple_of(4),
             moves: 0,
+            transfers: 0,
+            resumes_on_timer: false,
             restarts: 0,
             faults: 12,
             is_synchronous: false,
@@ -64,6 +73,8 @@ impl Plan {
             replicas_per_master,
             by_meet: false,
             moves: 0,
+            transfers: 0,
+            resumes_on_timer: false,
             restarts: 0,
             faults,
             is_synchronous: false,
@@ -97,14 +108,21 @@ impl Plan {
         }
     }
 
+    /// Atomic migrations under faults. The seed determines the size of the cluster.
+    pub fn moving(seed: u64, is_synchronous: bool) -> Plan {
+        let (masters, replicas) =
+            [(4, 1), (4, 1), (4, 2), (4, 0), (5, 1), (3, 1), (2, 1)][(seed % 7) as usize];
+        Plan { transfers: 4, is_synchronous, final_failover: false, ..Plan::sized(masters, replicas, 4) }
+    }
+
     /// Returns the command that repeats a run.
     pub fn command(&self, seed: u64) -> String {
         let Plan { masters, replicas_per_master: replicas, moves, restarts, faults, by_meet, .. } = self;
         format!(
             "cargo run -p balas-cluster-bus --example simulate -- --seed {seed} --masters {masters} \
              --replicas {replicas} --moves {moves} --restarts {restarts} --faults {faults} \
-             --by-meet {by_meet} --sync {} --verbose true",
-            self.is_synchronous
+             --by-meet {by_meet} --transfers {} --sync {} --verbose true",
+            self.transfers, self.is_synchronous
         )
     }
 }
@@ -117,6 +135,8 @@ pub struct Outcome {
     pub elections_won: usize,
     /// The number of acknowledged writes that synchronous shards had to keep.
     pub writes_checked: usize,
+    /// The number of atomic migrations whose target has taken the slots.
+    pub migrations_done: usize,
     /// The time from the crash of the last master until all nodes agreed on its successor.
     pub failover_ms: Option<i64>,
 }
@@ -188,9 +208,13 @@ impl<'a> Run<'a> {
             synchronous: vec![false; hosts],
             min_sync_replicas: 0,
             syncs_each_write: false,
+            moves_atomically: false,
+            resumes_on_timer: false,
             verbose: plan.verbose,
         };
-        if plan.is_synchronous {
+        if plan.transfers > 0 {
+            moving::configure(&mut config, plan, &mut rng);
+        } else if plan.is_synchronous {
             synchronous::configure(&mut config, plan.replicas_per_master, &mut rng);
         } else if plan.restarts > 0 {
             config.node_timeout_ms = rng.i64(2000..8000);
@@ -217,7 +241,9 @@ impl<'a> Run<'a> {
         }
         self.converge("created")?;
         self.reshard()?;
-        if self.plan.is_synchronous {
+        if self.plan.transfers > 0 {
+            self.move_slots_under_faults()?;
+        } else if self.plan.is_synchronous {
             // Migrations take the first slot of a master.
             let last_slots = (0..self.plan.masters).filter_map(|master| self.slots_of(master).pop());
             self.world.ledgers = last_slots.map(Ledger::new).collect();
@@ -234,12 +260,14 @@ impl<'a> Run<'a> {
             virtual_ms: self.world.now_ms - self.start_ms,
             elections_won: self.world.checker.elections_won,
             writes_checked: self.world.checker.writes_checked,
+            migrations_done: self.world.checker.migrations_done,
             failover_ms,
         })
     }
 
     fn slots_of(&self, master: Host) -> Vec<Slot> {
-        let cut = |n: usize| (n * SLOT_COUNT / self.plan.masters) as u16;
+        let owners = (self.plan.masters - usize::from(self.plan.transfers > 0)).max(1);
+        let cut = |n: usize| (n.min(owners) * SLOT_COUNT / owners) as u16;
         (cut(master)..cut(master + 1)).filter_map(Slot::new).collect()
     }
 
@@ -355,6 +383,7 @@ impl<'a> Run<'a> {
             let conf = machine.nodes_conf();
             text.extend(conf.in_sync_sets.iter().map(|set| format!("  set {set}\n")));
             text.extend(conf.pledges.iter().map(|pledge| format!("  pledge {pledge}\n")));
+            text.extend(conf.transfers.iter().map(|transfer| format!("  transfer {transfer}\n")));
             for record in conf.nodes {
                 text.push_str("  ");
                 record.write_line(&mut text, LineFor::Client, false);

@@ -7,6 +7,7 @@
 //! ```
 
 use super::net::Host;
+use super::parcels::Reply;
 use super::world::World;
 use crate::{MasterLink, Round};
 use std::collections::{BTreeMap, VecDeque};
@@ -25,6 +26,8 @@ pub(super) struct Streams {
     replicas: BTreeMap<Host, (u64, Option<usize>)>,
     /// The replies that wait: the number of writes that each needs, and the ledger of its key.
     waiting: VecDeque<(usize, usize)>,
+    /// Those for slots that migrate.
+    pub replies: VecDeque<Reply>,
 }
 
 /// A message on a replication link: the master's writes up to `writes`, or their acknowledgement.
@@ -71,7 +74,7 @@ impl World {
         }
     }
 
-    fn has_enough_replicas(&self, host: Host) -> bool {
+    pub(super) fn has_enough_replicas(&self, host: Host) -> bool {
         let rule = self.machine(host).and_then(|machine| machine.commit_rule());
         rule.is_none_or(|rule| rule.awaited.len() >= self.config.min_sync_replicas)
     }
@@ -143,6 +146,8 @@ impl World {
     pub(super) fn end_role(&mut self, host: Host) {
         self.close_streams(host);
         self.nodes[host].server.streams.waiting.clear();
+        self.nodes[host].server.streams.replies.clear();
+        self.close_jobs(host, true);
     }
 
     /// A message that is blocked is left out, because the next one says as much.
@@ -170,13 +175,24 @@ impl World {
         self.deliver_later(Delivery { from: to, to: from, connection, writes: writes.max(have) });
     }
 
+    /// Whether the commit rule allows a reply that shows so many writes.
+    pub(super) fn is_committed(&self, host: Host, writes: usize) -> bool {
+        let replicas = &self.nodes[host].server.streams.replicas;
+        let has_it = |id| self.host_of(id).and_then(|replica| replicas.get(&replica)?.1) >= Some(writes);
+        let rule = self.machine(host).and_then(|machine| machine.commit_rule());
+        rule.is_none_or(|rule| rule.is_stored && rule.awaited.iter().all(has_it))
+    }
+
+    /// Whether all connected replicas have acknowledged so many writes.
+    pub(super) fn is_replicated(&self, host: Host, writes: usize) -> bool {
+        self.nodes[host].server.streams.replicas.values().all(|(_, acked)| *acked >= Some(writes))
+    }
+
     /// Sends the replies that the commit rule allows.
     pub(super) fn commit(&mut self, host: Host) {
+        self.send_replies(host);
         while let Some(&(writes, ledger)) = self.nodes[host].server.streams.waiting.front() {
-            let replicas = &self.nodes[host].server.streams.replicas;
-            let has_it = |id| self.host_of(id).and_then(|replica| replicas.get(&replica)?.1) >= Some(writes);
-            let rule = self.machine(host).and_then(|machine| machine.commit_rule());
-            if rule.is_some_and(|rule| !rule.is_stored || !rule.awaited.iter().all(has_it)) {
+            if !self.is_committed(host, writes) {
                 return;
             }
             self.nodes[host].server.streams.waiting.pop_front();

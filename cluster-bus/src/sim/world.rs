@@ -4,7 +4,9 @@ use super::check::{Checker, Violation};
 use super::data::Server;
 use super::ledger::Ledger;
 use super::net::{Delays, End, Host, Network, Proxy};
+use super::parcels::Parcels;
 use super::stream::Delivery;
+use super::transfers::Job;
 use super::writes::{CHECK_INTERVAL_MS, Expectations, OperatorChanges};
 use crate::{Action, Config, Cx, Epoch, Event, LinkId, Machine, NodeId, NodeIp, NodesConf, Seed};
 use protocol::link::Endpoints;
@@ -39,6 +41,10 @@ pub struct WorldConfig {
     pub min_sync_replicas: usize,
     /// `appendfsync always`.
     pub syncs_each_write: bool,
+    /// Slots migrate atomically.
+    pub moves_atomically: bool,
+    /// See [`Plan::resumes_on_timer`](super::Plan::resumes_on_timer).
+    pub resumes_on_timer: bool,
     /// Print the logs of the nodes.
     pub verbose: bool,
 }
@@ -163,6 +169,10 @@ pub struct World {
     pub(super) expectations: Expectations,
     /// One for each shard of a synchronous cluster.
     pub(super) ledgers: Vec<Ledger>,
+    pub(super) parcels: Parcels,
+    pub(super) jobs: Vec<Job>,
+    /// An operator starts atomic migrations all the time.
+    pub(super) starts_migrations: bool,
     queue: BinaryHeap<Reverse<QueuedEvent>>,
     serial: u64,
     violation: Option<Violation>,
@@ -181,6 +191,9 @@ impl World {
             operator_changes: OperatorChanges::default(),
             expectations: Expectations::default(),
             ledgers: Vec::new(),
+            parcels: Parcels::default(),
+            jobs: Vec::new(),
+            starts_migrations: false,
             queue: BinaryHeap::new(),
             serial: 0,
             violation: None,
@@ -323,6 +336,7 @@ impl World {
         node.machine = Some(machine);
         let first_tick_ms = self.rng.i64(0..tick_ms);
         self.push(first_tick_ms, SimEvent::Tick { host, process });
+        self.update_routes(host);
         self.carry_out(host, out);
         self.step(host, Event::Replication(self.facts(host)));
     }
@@ -374,6 +388,7 @@ impl World {
     /// Ends the server of a synchronous cluster. If its host crashes, the other side of its links notices nothing.
     fn close_server(&mut self, host: Host, state: HostState) {
         self.note_last_set(host);
+        self.close_jobs(host, state == HostState::Crashed);
         if state == HostState::Crashed {
             self.end_role(host);
         }
@@ -445,7 +460,7 @@ impl World {
         self.push(delay_ms, SimEvent::Delivery(delivery));
     }
 
-    fn delay(&mut self) -> i64 {
+    pub(super) fn delay(&mut self) -> i64 {
         let Delays { min_ms, max_ms } = self.config.delays;
         self.rng.i64(min_ms..=max_ms)
     }
@@ -486,7 +501,13 @@ impl World {
         }
         match event {
             SimEvent::CheckWriters => {
-                if self.config.has_streams {
+                if self.config.moves_atomically {
+                    self.serve_parcels();
+                    if self.starts_migrations && self.rng.u8(..4) == 0 {
+                        self.start_migration();
+                    }
+                    self.drive_migrations();
+                } else if self.config.has_streams {
                     self.check_ledgers()
                 } else {
                     self.check_writers()
@@ -715,11 +736,9 @@ impl World {
                 Action::Log { level, text } if self.config.verbose => {
                     self.trace(host, &format!("{level:?} {text}"))
                 }
-                Action::Log { .. }
-                | Action::FlushData
-                | Action::DeleteSlotKeys { .. }
-                | Action::RoutingChanged
-                | Action::DeliverPublish { .. } => {}
+                Action::RoutingChanged => self.update_routes(host),
+                Action::DeleteSlotKeys { slots } => self.delete_keys(host, &slots.into_iter().collect()),
+                Action::Log { .. } | Action::FlushData | Action::DeliverPublish { .. } => {}
             }
         }
     }

@@ -18,7 +18,7 @@ mod peer;
 mod shard;
 
 use super::node::NodeIdx;
-use super::{Cx, Machine, notice};
+use super::{Cx, LogLevel, Machine, log, notice};
 use crate::id::{MigrationId, NodeId};
 use crate::slot_set::SlotSet;
 use crate::transfer::{Stage, Transfer};
@@ -154,8 +154,9 @@ impl Machine {
             && self.count_masters().1 >= self.quorum()
     }
 
-    fn set_stage(&mut self, cx: &Cx<'_>, at: usize, stage: Stage) {
+    fn set_stage(&mut self, cx: &mut Cx<'_>, at: usize, stage: Stage) {
         let entry = &mut self.transfers.entries[at];
+        log(cx, LogLevel::Debug, format!("Migration {} is at the stage {stage:?}", entry.transfer.name));
         (entry.transfer.stage, entry.since_ms, entry.told_ms) = (stage, cx.steady_ms, None);
         (entry.confirmed, entry.is_known) = (Vec::new(), false);
         if matches!(stage, Stage::Left | Stage::Abandoned) {

@@ -107,7 +107,7 @@ impl Machine {
     }
 
     /// Takes over the migrations in nodes.conf.
-    pub(crate) fn restore_transfers(&mut self, cx: &Cx<'_>, saved: &[Transfer]) {
+    pub(crate) fn restore_transfers(&mut self, cx: &mut Cx<'_>, saved: &[Transfer]) {
         self.transfers.entries =
             saved.iter().map(|transfer| Entry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {
@@ -120,7 +120,7 @@ impl Machine {
     }
 
     /// Continues the migrations of the process that this one replaces. Their connections have ended with it.
-    pub(crate) fn inherit_transfers(&mut self, cx: &Cx<'_>) {
+    pub(crate) fn inherit_transfers(&mut self, cx: &mut Cx<'_>) {
         for at in 0..self.transfers.entries.len() {
             let entry = &mut self.transfers.entries[at];
             let stage = match entry.transfer.stage {

@@ -1,0 +1,74 @@
+//! The scenario of atomic slot migrations: slots move all the time, and faults hit the shards just when they take a step.
+
+use super::check::Violation;
+use super::net::Host;
+use super::scenario::{Plan, Run};
+use super::world::WorldConfig;
+use crate::{FailoverMode, Stage};
+
+/// A fault waits at most this long for a step of a migration.
+const AWAIT_STEP_MS: i64 = 2000;
+
+/// Changes the settings of a simulation to those of a cluster whose slots move.
+pub(super) fn configure(config: &mut WorldConfig, plan: &Plan, rng: &mut fastrand::Rng) {
+    config.stock = vec![false; config.hosts];
+    config.synchronous = vec![plan.is_synchronous; config.hosts];
+    (config.has_streams, config.moves_atomically) = (true, true);
+    config.resumes_on_timer = plan.resumes_on_timer;
+    config.syncs_each_write = rng.u8(..3) == 0;
+    config.allow_replica_migration = rng.u8(..4) == 0;
+}
+
+impl Run<'_> {
+    /// Each round has a few faults that overlap. Afterwards, all migrations must end.
+    pub(super) fn move_slots_under_faults(&mut self) -> Result<(), Violation> {
+        self.may_override = false;
+        for _ in 0..self.plan.transfers {
+            self.world.starts_migrations = true;
+            for _ in 0..self.world.rng.usize(1..=self.plan.faults.max(1)).min(self.plan.faults) {
+                self.target = self.await_step()?;
+                match self.target.filter(|_| self.world.rng.u8(..6) == 0) {
+                    Some(host) => self.fail_over_in_shard(host),
+                    None => self.inject_or_repair()?,
+                }
+            }
+            let lasts_ms = self.world.rng.i64(0..4 * self.world.config.node_timeout_ms);
+            self.world.run_for(lasts_ms)?;
+            self.repair_all();
+            let rest_ms = self.world.rng.i64(0..1000);
+            self.world.run_for(rest_ms)?;
+            self.world.starts_migrations = false;
+            self.converge("moved")?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a node reaches a stage. Returns that node, the other side, or one of their replicas.
+    fn await_step(&mut self) -> Result<Option<Host>, Violation> {
+        use Stage::*;
+        let stages = [Exporting, Offered, Released, Released, Left, Importing, Prepared, Prepared, Taken];
+        let stage = stages[self.world.rng.usize(..stages.len())];
+        let most_ms = self.world.rng.choice([100, AWAIT_STEP_MS, AWAIT_STEP_MS]).unwrap_or(0);
+        for _ in 0..most_ms / 2 {
+            self.world.run_for(2)?;
+            let found = (0..self.hosts()).find_map(|host| {
+                let transfer = self.world.machine(host)?.transfers().find(|it| it.stage == stage)?;
+                Some([host, self.world.host_of(&transfer.peer)?])
+            });
+            if let Some(sides) = found {
+                let rng = &mut self.world.rng;
+                let shift = if rng.u8(..3) == 0 { rng.usize(..=self.plan.replicas_per_master) } else { 0 };
+                let host = sides[rng.usize(..2)] + shift * self.plan.masters;
+                let pause_ms = rng.i64(0..=self.world.config.delays.max_ms) * rng.i64(0..3);
+                self.world.run_for(pause_ms)?;
+                return Ok(Some(host % self.hosts()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn fail_over_in_shard(&mut self, host: Host) {
+        let replica = self.world.linked_replicas(host).first().copied().unwrap_or(host);
+        self.world.call(replica, |machine, cx| machine.failover(cx, FailoverMode::Graceful).is_ok());
+    }
+}
