@@ -81,10 +81,18 @@ impl SlotSet {
     /// Returns the set as ranges of consecutive slots.
     pub fn ranges(&self) -> Vec<RangeInclusive<u16>> {
         let mut ranges: Vec<RangeInclusive<u16>> = Vec::new();
-        for slot in self.iter() {
-            match ranges.last_mut() {
-                Some(last) if *last.end() + 1 == slot.get() => *last = *last.start()..=slot.get(),
-                _ => ranges.push(slot.get()..=slot.get()),
+        for (at, word) in self.bitmap().as_chunks::<8>().0.iter().enumerate() {
+            let (mut bits, mut first) = (u64::from_le_bytes(*word), at as u16 * 64);
+            while bits != 0 {
+                first += bits.trailing_zeros() as u16;
+                bits >>= bits.trailing_zeros();
+                let count = bits.trailing_ones();
+                let last = first + count as u16 - 1;
+                match ranges.last_mut() {
+                    Some(range) if *range.end() + 1 == first => *range = *range.start()..=last,
+                    _ => ranges.push(first..=last),
+                }
+                (bits, first) = (bits.unbounded_shr(count), last + 1);
             }
         }
         ranges

@@ -114,13 +114,17 @@ impl Machine {
     }
 
     /// Follows a node that has replaced the master of this shard, if that has no slots. Otherwise, the claim of the slots
-    /// shows the failover.
+    /// shows the failover. The successor can have slots from a migration.
     pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let Some(master) = self.my_shard_master().map(|idx| &self.nodes[idx]) else { return };
         let node = &self.nodes[sender];
         let is_successor =
             node.is_master() && node.shard == master.shard && node.config_epoch > master.config_epoch;
-        if is_successor && master.slots.is_empty() && node.slots.is_empty() {
+        if is_successor
+            && master.slots.is_empty()
+            && (node.slots.is_empty()
+                || node.knows_transfers && (master.knows_transfers || master.id == self.me().id))
+        {
             self.become_replica_of_new_owner(cx, sender);
         }
     }

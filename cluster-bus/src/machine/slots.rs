@@ -103,6 +103,7 @@ impl Machine {
             return notice(cx, "Discarding UPDATE message about myself.".to_owned());
         }
         let shard_master = self.my_shard_master();
+        let is_same_shard = self.nodes[claimer].shard == self.me().shard;
         let mut lost_by_me = Vec::new();
         let mut taken_from_shard = 0;
         let mut claimed = 0;
@@ -126,19 +127,31 @@ impl Machine {
             }
             was_migrating |= self.slots.migrating.get(&slot) == Some(&claimer);
             // The migration deletes the keys of such a slot.
-            let is_offered = self.transfers.has_offered(slot) && self.nodes[claimer].shard != self.me().shard;
+            let is_offered = self.transfers.has_offered(slot) && !is_same_shard;
             was_migrating |= is_offered;
+            // The source of a migration claims its slots until it has heard that they are taken.
+            let is_outdated = self.transfers.may_have_taken(slot) && !is_same_shard;
             if owner == Some(self.me) {
+                if is_outdated {
+                    continue;
+                }
                 if self.keep_imported_slot(cx, slot, claimer) {
                     reclaims = true;
                     continue;
                 }
                 lost_by_me.extend(Some(slot).filter(|_| !is_offered));
             }
-            taken_from_shard += usize::from(owner.is_some() && owner == shard_master);
+            taken_from_shard += usize::from(owner.is_some() && owner == shard_master && !is_outdated);
             self.unassign(slot);
             self.assign(slot, claimer);
             self.todo.save_and_update();
+        }
+        if let Some(master) =
+            shard_master.filter(|master| is_same_shard && taken_from_shard > 0 && *master != claimer)
+            && self.nodes[master].slots.iter().all(|slot| self.transfers.may_have_taken(slot))
+        {
+            // The successor has not heard that these are taken, and takes them itself.
+            self.move_slots(master, claimer);
         }
         self.mark_unclaimed(claimer, claims);
         if reclaims {
@@ -148,8 +161,7 @@ impl Machine {
         let is_emptied =
             taken_from_shard > 0 && shard_master.is_some_and(|master| self.nodes[master].slots.is_empty());
         // Redis 7.0 sends no shard ID, and an UPDATE has none. A new master that takes all slots at once is a successor.
-        let is_successor = self.nodes[claimer].shard == self.me().shard
-            || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
+        let is_successor = is_same_shard || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
         if is_emptied && (self.config.allow_replica_migration || is_successor) {
             self.become_replica_of_new_owner(cx, claimer);
             return;

@@ -289,7 +289,9 @@ impl Machine {
         let mut owners = Box::new([NO_OWNER; SLOT_COUNT]);
         for (idx, node) in self.nodes.iter() {
             let Some(at) = position.get(&idx) else { continue };
-            node.slots.iter().for_each(|slot| owners[slot.index()] = *at);
+            for range in node.slots.ranges() {
+                owners[usize::from(*range.start())..=usize::from(*range.end())].fill(*at);
+            }
         }
         let moves = |direction| {
             let open = self.shown_open_slots(direction).into_iter();

@@ -7,11 +7,15 @@
 //!     │                │ ╌╌╌ last writes, grant ╌╌╌╌╌╌╌▶ │──── Prepared ────▶│
 //!     │                │◀────────── Prepared ────────────│                   │
 //!     │                │─────────── Released ───────────▶│ takes a new epoch │
-//!     │◀─ Left ────────│◀────────── claim ───────────────│──── Taken ───────▶│
+//!     │◀─ Left ────────│◀────────── Taken ───────────────│──── Taken ───────▶│
+//!     │                │─────────── Left ───────────────▶│ outbids the source│
 //! ```
 //!
 //! **Invariant:** the target takes slots only when the source has released them, and the source serves them again only when
 //! the target has refused them. Before either side commits itself, its replicas and its nodes.conf know that it may.
+//!
+//! The source claims the slots until it hears of `Taken`, and its epoch can grow meanwhile. So epochs do not decide between
+//! the two sides, and the migration ends only when the epoch of the target is greater than that of all these claims.
 
 mod commands;
 mod peer;
@@ -42,6 +46,8 @@ struct Entry {
     confirmed: Vec<NodeId>,
     /// The stage is known to the shard.
     is_known: bool,
+    /// The source has said that it claims the taken slots no more.
+    has_source_left: bool,
     /// Commands for the slots wait.
     is_held: bool,
     /// Since when there has been no connection to the other side.
@@ -57,6 +63,7 @@ impl Entry {
             since_ms,
             confirmed: Vec::new(),
             is_known: false,
+            has_source_left: false,
             is_held: false,
             disconnected_ms: None,
             told_ms: None,
@@ -83,8 +90,13 @@ impl Transfers {
         self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Offered | Stage::Released))
     }
 
+    /// Whether this shard may have taken this slot in a migration that has not ended.
+    pub fn may_have_taken(&self, slot: Slot) -> bool {
+        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
+    }
+
     pub fn has_prepared(&self) -> bool {
-        self.iter().any(|transfer| transfer.stage == Stage::Prepared)
+        self.iter().any(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
     }
 
     pub fn clear(&mut self) {
@@ -98,10 +110,19 @@ impl Machine {
         self.transfers.iter()
     }
 
-    /// Returns the stage of a migration, and whether the replicas that can be elected know it.
+    /// Returns the stage of a migration, and whether the replicas that can be elected know it. The source must know
+    /// `Taken`, too.
     pub fn stage_of(&self, name: &MigrationId) -> Option<(Stage, bool)> {
         let entry = &self.transfers.entries[self.transfers.position(name)?];
-        Some((entry.transfer.stage, entry.is_known))
+        Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry)))
+    }
+
+    /// Whether the source may still claim the slots that this shard has taken.
+    fn awaits_source(&self, entry: &Entry) -> bool {
+        entry.transfer.stage == Stage::Taken
+            && !entry.has_source_left
+            && !entry.transfer.has_stock_peer
+            && self.peer_of(&entry.transfer).is_some_and(|peer| self.nodes[peer].shard != self.me().shard)
     }
 
     /// Whether the shard of a node owns all these slots.
@@ -149,6 +170,7 @@ impl Machine {
         self.me().is_master()
             && !self.replication.is_starting
             && !self.is_in_doubt()
+            && !self.is_in_manual_failover()
             && cx.steady_ms < self.serves_until_ms()
             && (!self.needs_lease() || cx.steady_ms < self.writes_until_ms)
             && self.count_masters().1 >= self.quorum()
@@ -158,7 +180,7 @@ impl Machine {
         let entry = &mut self.transfers.entries[at];
         log(cx, LogLevel::Debug, format!("Migration {} is at the stage {stage:?}", entry.transfer.name));
         (entry.transfer.stage, entry.since_ms, entry.told_ms) = (stage, cx.steady_ms, None);
-        (entry.confirmed, entry.is_known) = (Vec::new(), false);
+        (entry.confirmed, entry.is_known, entry.has_source_left) = (Vec::new(), false, false);
         if matches!(stage, Stage::Left | Stage::Abandoned) {
             self.transfers.discarded.extend(entry.transfer.slots.iter());
         }
@@ -167,7 +189,7 @@ impl Machine {
         self.todo.save = true;
         // A restart must not undo these.
         self.todo.fsync |=
-            matches!(stage, Stage::Offered | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
+            matches!(stage, Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
     }
 
     /// Does what follows from the last event. Called at the end of each call.

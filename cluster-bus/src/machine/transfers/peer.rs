@@ -16,7 +16,12 @@ impl Machine {
     pub(super) fn advance_with_peer(&mut self, cx: &mut Cx<'_>, at: usize) {
         let entry = &self.transfers.entries[at];
         let (stage, is_disconnected) = (entry.transfer.stage, entry.disconnected_ms.is_some());
-        let is_open = stage == Stage::Released || stage == Stage::Prepared && entry.is_known;
+        // The target waits for `Left`, which is said once by itself.
+        let has_left = stage == Stage::Left && entry.is_known && entry.told_ms.is_none();
+        let is_open = has_left && !entry.transfer.has_stock_peer && self.speaks_for_shard(cx)
+            || stage == Stage::Released
+            || stage == Stage::Prepared && entry.is_known
+            || self.awaits_source(entry);
         let Some(peer) = self.peer_of(&entry.transfer).filter(|_| is_open) else { return };
         let is_due = entry.told_ms.is_none_or(|told_ms| cx.steady_ms - told_ms >= REPEAT_MS);
         match (entry.transfer.has_stock_peer, stage, is_disconnected) {
@@ -78,7 +83,7 @@ impl Machine {
             let is_pair = |at: &usize| self.peer_of(&self.transfers.entries[*at].transfer) == Some(sender);
             let at = self.transfers.position(&theirs.name);
             if at.is_none_or(|at| is_pair(&at))
-                && let Some(answer) = self.answer_stage(cx, at, sender, theirs)
+                && let Some(answer) = self.answer_stage(cx, at, sender, header, theirs)
             {
                 self.send_stage(cx, link, theirs, answer);
             }
@@ -91,18 +96,36 @@ impl Machine {
         cx: &mut Cx<'_>,
         at: Option<usize>,
         sender: NodeIdx,
+        header: &Header<'_>,
         theirs: &Transfer,
     ) -> Option<Stage> {
         let own = at.map(|at| (at, &self.transfers.entries[at]));
         let own = own.map(|(at, entry)| (at, entry.transfer.stage, entry.is_known, entry.is_held));
-        let are_senders = theirs.slots.iter().all(|slot| self.is_in_shard_of(slot, sender));
+        // A slot has no owner if that has become a replica before its successor has claimed the slot.
+        let is_senders = |slot| self.slots.owner(slot).is_none() || self.is_in_shard_of(slot, sender);
+        let are_senders = theirs.slots.iter().all(is_senders);
         match (theirs.stage, own) {
             (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
             (Stage::Withdrawn, Some((at, Stage::Prepared, ..)))
             | (Stage::Released, Some((at, Stage::Importing, ..))) => {
                 self.set_stage(cx, at, Stage::Abandoned);
             }
+            (Stage::Taken, Some((_, Stage::Offered | Stage::Released, ..))) => {
+                // The claims of the target count, whatever its epoch is.
+                self.slots
+                    .unclaimed
+                    .extend(theirs.slots.iter().filter(|slot| bitmap_has(header.slots, *slot)));
+                self.apply_slot_claims(cx, sender, header.config_epoch, header.slots);
+            }
             _ if !self.speaks_for_shard(cx) => {}
+            (Stage::Taken, None | Some((_, Stage::Left, true, _))) => return Some(Stage::Left),
+            (Stage::Left, Some((at, Stage::Taken, ..))) => {
+                self.transfers.entries[at].has_source_left = true;
+                self.todo.routing = true;
+                if header.config_epoch >= self.me().config_epoch {
+                    self.claim(cx, &theirs.slots);
+                }
+            }
             (Stage::Prepared, Some((at, Stage::Offered | Stage::Released, _, true))) => {
                 // The shard and nodes.conf need not know this: they take an offer for a release.
                 let entry = &mut self.transfers.entries[at];

@@ -61,8 +61,11 @@ impl Machine {
         }
         for transfer in &told {
             let is_new = !self.transfers().any(|known| known == transfer);
-            self.todo.fsync |=
-                is_new && matches!(transfer.stage, Stage::Offered | Stage::Withdrawn | Stage::Prepared);
+            self.todo.fsync |= is_new
+                && matches!(
+                    transfer.stage,
+                    Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared
+                );
             if let (Stage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
                 // The claim of the target may come later. If this node is promoted meanwhile, it must not get the slots.
                 for slot in transfer.slots.iter() {
@@ -111,9 +114,15 @@ impl Machine {
         self.transfers.entries =
             saved.iter().map(|transfer| Entry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {
-            // The files may lack imported keys, and the source still has them.
-            let prepared =
-                self.transfers.entries.iter_mut().filter(|entry| entry.transfer.stage == Stage::Prepared);
+            // The files may lack imported keys, and the source still has them. But another node of this shard may have taken
+            // the slots, and then it has the keys.
+            let is_alone =
+                self.nodes.iter().all(|(idx, node)| idx == self.me || node.shard != self.me().shard);
+            let prepared = self
+                .transfers
+                .entries
+                .iter_mut()
+                .filter(|entry| is_alone && entry.transfer.stage == Stage::Prepared);
             prepared.for_each(|entry| entry.transfer.stage = Stage::Importing);
             self.inherit_transfers(cx);
         }
@@ -123,10 +132,13 @@ impl Machine {
     pub(crate) fn inherit_transfers(&mut self, cx: &mut Cx<'_>) {
         for at in 0..self.transfers.entries.len() {
             let entry = &mut self.transfers.entries[at];
+            let is_owner = entry.transfer.slots.iter().all(|slot| self.slots.owner(slot) == Some(self.me));
             let stage = match entry.transfer.stage {
                 Stage::Exporting => Stage::Withdrawn,
                 Stage::Offered => Stage::Released,
                 Stage::Importing => Stage::Abandoned,
+                // As a replica, this node has believed a claim of the source.
+                Stage::Taken if !is_owner => Stage::Prepared,
                 stage => stage,
             };
             (entry.is_held, entry.disconnected_ms) = (stage == Stage::Released, Some(cx.steady_ms));
