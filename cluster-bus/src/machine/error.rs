@@ -36,6 +36,7 @@ pub enum CommandError {
     MigrationOnReplica,
     ManualImport,
     ManualExport,
+    NotServingYet,
     NotServedHere,
     TargetIsMyself,
     UnknownSource,
@@ -92,6 +93,9 @@ impl fmt::Display for CommandError {
             }
             CommandError::ManualImport => f.write_str("Slots are being manually imported"),
             CommandError::ManualExport => f.write_str("Slots are being manually migrated"),
+            CommandError::NotServingYet => {
+                f.write_str("This node has restarted and does not serve its slots yet.")
+            }
             CommandError::NotServedHere => f.write_str("Slots are not served by this node."),
             CommandError::TargetIsMyself => f.write_str("Target node can not be this node."),
             CommandError::UnknownSource => f.write_str("Target node does not know the source node"),

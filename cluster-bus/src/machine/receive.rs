@@ -184,6 +184,7 @@ impl Machine {
         self.todo.save();
         self.apply_slot_claims(cx, idx, config_epoch, slots);
         self.follow_grandmaster(cx);
+        self.follow_successor_without_slots(cx, idx);
         // This is the answer to a vote request with an old epoch.
         self.retry_election(cx);
     }

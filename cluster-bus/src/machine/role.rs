@@ -114,17 +114,16 @@ impl Machine {
     }
 
     /// Follows a node that has replaced the master of this shard, if that has no slots. Otherwise, the claim of the slots
-    /// shows the failover. The successor can have slots from a migration.
+    /// shows the failover. Slots that the master has only just taken in a migration do not count: the successor takes them, too.
     pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
-        let Some(master) = self.my_shard_master().map(|idx| &self.nodes[idx]) else { return };
-        let node = &self.nodes[sender];
-        let is_successor =
-            node.is_master() && node.shard == master.shard && node.config_epoch > master.config_epoch;
-        if is_successor
-            && master.slots.is_empty()
-            && (node.slots.is_empty()
-                || node.knows_transfers && (master.knows_transfers || master.id == self.me().id))
-        {
+        let Some(old) = self.my_shard_master() else { return };
+        let (node, master) = (&self.nodes[sender], &self.nodes[old]);
+        let is_successor = node.is_master()
+            && node.shard == master.shard
+            && node.config_epoch > master.config_epoch
+            && (node.slots.is_empty() || node.knows_transfers && (old == self.me || master.knows_transfers));
+        if is_successor && master.slots.iter().all(|slot| self.transfers.may_have_taken(slot)) {
+            self.move_slots(old, sender);
             self.become_replica_of_new_owner(cx, sender);
         }
     }

@@ -130,7 +130,7 @@ impl Machine {
             let is_offered = self.transfers.has_offered(slot) && !is_same_shard;
             was_migrating |= is_offered;
             // The source of a migration claims its slots until it has heard that they are taken.
-            let is_outdated = self.transfers.may_have_taken(slot) && !is_same_shard;
+            let is_outdated = self.is_taken_from(slot, claimer) && !is_same_shard;
             if owner == Some(self.me) {
                 if is_outdated {
                     continue;
@@ -145,13 +145,6 @@ impl Machine {
             self.unassign(slot);
             self.assign(slot, claimer);
             self.todo.save_and_update();
-        }
-        if let Some(master) =
-            shard_master.filter(|master| is_same_shard && taken_from_shard > 0 && *master != claimer)
-            && self.nodes[master].slots.iter().all(|slot| self.transfers.may_have_taken(slot))
-        {
-            // The successor has not heard that these are taken, and takes them itself.
-            self.move_slots(master, claimer);
         }
         self.mark_unclaimed(claimer, claims);
         if reclaims {

@@ -110,8 +110,10 @@ impl Plan {
 
     /// Atomic migrations under faults. The seed determines the size of the cluster.
     pub fn moving(seed: u64, is_synchronous: bool) -> Plan {
-        let (masters, replicas) =
-            [(4, 1), (4, 1), (4, 2), (4, 0), (5, 1), (3, 1), (2, 1)][(seed % 7) as usize];
+        let sizes = [(4, 1), (4, 1), (4, 2), (4, 0), (5, 1), (3, 1), (2, 1)];
+        let (masters, replicas) = sizes[(seed % 7) as usize];
+        // Synchronous shards need three masters with slots.
+        let masters = if is_synchronous { usize::max(masters, 4) } else { masters };
         Plan { transfers: 4, is_synchronous, final_failover: false, ..Plan::sized(masters, replicas, 4) }
     }
 

@@ -62,6 +62,8 @@ pub(super) struct MasterState {
     /// The old master, and until when its return shows that the failover was not needed.
     suspect: Option<(Predecessor, i64)>,
     calm_since_ms: i64,
+    /// The end of its lease when it first heard of a successor.
+    superseded_lease_ms: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -208,6 +210,7 @@ impl Machine {
         let may_be_intact = |idx| self.says_intact(idx) != Some(false);
         self.in_sync.as_master.is_some()
             && !self.in_sync.is_intact
+            && (self.me().is_voter() || self.slots.has_open() || self.transfers.has_prepared())
             && self.nodes.find(replica).is_some_and(may_be_intact)
     }
 
@@ -325,16 +328,25 @@ impl Machine {
             false_failovers: self.my_set().map_or(0, |set| set.false_failovers),
             suspect: predecessor.map(|old| (old, cx.steady_ms + 2 * self.patience_ms())),
             calm_since_ms: cx.steady_ms,
+            superseded_lease_ms: None,
         });
     }
 
     /// Takes a new shard ID if a successor has left this master some slots. A shard has one set.
+    ///
+    /// The successor may have given those slots away. So the voters must first show with a new lease that they still see some.
     fn leave_shared_shard(&mut self, cx: &mut Cx<'_>) {
         let me = self.me();
         let is_successor = |(_, node): (NodeIdx, &Node)| {
             node.config_epoch > me.config_epoch && node.shard == me.shard && node.is_voter()
         };
-        if self.in_sync.as_master.is_some() && me.is_voter() && self.nodes.iter().any(is_successor) {
+        let is_shared = me.is_voter() && self.nodes.iter().any(is_successor);
+        let Some(master) = &mut self.in_sync.as_master else { return };
+        let before_ms = master.superseded_lease_ms.unwrap_or(self.writes_until_ms);
+        master.superseded_lease_ms = is_shared.then_some(before_ms);
+        if is_shared
+            && (self.writes_until_ms > before_ms || self.writes_until_ms == i64::MAX || !self.needs_lease())
+        {
             self.set_shard(self.me, ShardId::random(cx.rng));
         }
     }
@@ -413,11 +425,13 @@ impl Machine {
         }
     }
 
-    /// Whether the voters can store sets, and elect a replica without this master.
+    /// Whether the voters can store sets, and elect a replica without this master. A master without slots always asks
+    /// them: it may have been replaced by one that has given the slots away.
     fn has_voters_for_sets(&self) -> bool {
         let voters = || self.nodes.iter().map(|(_, node)| node).filter(|node| node.is_voter());
         let count = voters().count();
-        count >= 3 && voters().filter(|node| node.in_sync.knows_sets != Some(false)).count() > count / 2
+        (count >= 3 || !self.me().is_voter())
+            && voters().filter(|node| node.in_sync.knows_sets != Some(false)).count() > count / 2
     }
 
     fn count_answers(&mut self, cx: &mut Cx<'_>) {

@@ -14,6 +14,7 @@ impl Machine {
             () if !self.me().is_master() => Err(CommandError::MigrationOnReplica),
             () if !self.slots.importing.is_empty() => Err(CommandError::ManualImport),
             () if !self.slots.migrating.is_empty() => Err(CommandError::ManualExport),
+            () if self.may_be_outranked() => Err(CommandError::NotServingYet),
             () => Ok(()),
         }
     }

@@ -114,7 +114,19 @@ impl Machine {
     /// `Taken`, too.
     pub fn stage_of(&self, name: &MigrationId) -> Option<(Stage, bool)> {
         let entry = &self.transfers.entries[self.transfers.position(name)?];
-        Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry)))
+        Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry) && !self.may_be_outranked()))
+    }
+
+    /// Whether this shard may have taken a slot from the shard of a node, in a migration that has not ended.
+    pub(super) fn is_taken_from(&self, slot: Slot, idx: NodeIdx) -> bool {
+        let source = self.transfers.of_slot(slot).and_then(|transfer| self.nodes.find(&transfer.peer));
+        source.is_some_and(|source| self.nodes[source].shard == self.nodes[idx].shard)
+            && self.transfers.may_have_taken(slot)
+    }
+
+    /// Whether a replica may have data that this master has lost in a restart. A write would hide that.
+    fn may_be_outranked(&self) -> bool {
+        self.me().is_master() && (self.is_in_doubt() || self.state.is_restarted_master)
     }
 
     /// Whether the source may still claim the slots that this shard has taken.
