@@ -39,6 +39,26 @@ fn slots_belong_to_the_nodes_that_the_operator_chose() {
     all(run_many(0..200, |_| Plan::resharding(40)));
 }
 
+/// Slots move atomically under all faults: one shard serves them, no write is lost, and each migration ends.
+#[test]
+fn atomic_migrations_keep_one_owner_and_all_writes() {
+    for is_synchronous in [false, true] {
+        let outcomes = all(run_many(0..7, |seed| Plan::moving(seed, is_synchronous)));
+        let migrations: usize = outcomes.iter().map(|outcome| outcome.migrations_done).sum();
+        let elections: usize = outcomes.iter().map(|outcome| outcome.elections_won).sum();
+        assert!(migrations > 100 && elections > 5, "{migrations} migrations, {elections} elections");
+    }
+}
+
+#[test]
+fn a_source_that_resumes_on_a_timer_is_noticed() {
+    let plan = |seed| Plan { resumes_on_timer: true, ..Plan::moving(seed, false) };
+    let (seed, violation) = (0..200).find_map(|seed| Some((seed, run(seed, &plan(seed)).err()?))).unwrap();
+    println!("seed {seed}: {violation}");
+    assert!(["one-shard-writes", "moved-data-is-kept"].contains(&violation.checker));
+    all(run_many(seed..seed + 1, |seed| Plan::moving(seed, false)));
+}
+
 #[test]
 fn other_cluster_sizes() {
     all(run_many(0..20, |_| Plan::sized(5, 2, 25)));

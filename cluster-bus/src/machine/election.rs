@@ -333,6 +333,10 @@ impl Machine {
     }
 
     fn request_votes(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
+        if self.transfers.has_prepared() && !self.election.is_candidate() {
+            // The master may have used the next epoch to claim imported slots.
+            self.current_epoch = self.current_epoch.next();
+        }
         self.current_epoch = self.current_epoch.next();
         self.election.attempts.push(Attempt { epoch: self.current_epoch, voters: Vec::new() });
         self.election.retry_ms = None;

@@ -26,6 +26,14 @@ impl Machine {
         true
     }
 
+    /// Returns the members of this master's synchronous shard that may not know the greatest epoch. A new epoch of the master
+    /// could be greater than that in which one of them is elected.
+    pub(super) fn members_behind(&self) -> impl Iterator<Item = NodeIdx> {
+        let (awaited, epoch) =
+            (self.commit_rule().into_iter().flat_map(|rule| &rule.awaited), self.max_epoch());
+        awaited.filter_map(|id| self.nodes.find(id)).filter(move |idx| self.nodes[*idx].heard_epoch < epoch)
+    }
+
     /// If this node and another master have the same epoch, the one with the smaller ID takes a new epoch. The node
     /// with the greatest ID never changes its epoch, so this ends.
     pub(super) fn resolve_epoch_collision(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
@@ -35,6 +43,17 @@ impl Machine {
             && header.config_epoch == me.config_epoch
             && other.config_epoch == me.config_epoch;
         if !collides || other.id <= me.id {
+            return;
+        }
+        // A synchronous master that does not serve may have been replaced, and must not outbid its successor.
+        let may_be_replaced = me.shard != other.shard
+            && self
+                .in_sync
+                .sets
+                .get(&me.shard)
+                .is_some_and(|set| set.members.len() > 1 || !me.replicas.is_empty())
+            && cx.steady_ms >= self.serves_until_ms();
+        if may_be_replaced {
             return;
         }
         self.current_epoch = self.current_epoch.next();

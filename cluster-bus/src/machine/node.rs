@@ -67,6 +67,8 @@ pub(crate) struct Node {
     pub is_balas: bool,
     /// It takes part in atomic slot migrations as Balas does.
     pub knows_transfers: bool,
+    /// The `currentEpoch` in its last message.
+    pub heard_epoch: Epoch,
     /// It is Valkey 8 or later.
     pub is_valkey: bool,
     pub process: MasterProcess,
@@ -112,6 +114,7 @@ impl Node {
             supported_extensions: SupportedExtensions::default(),
             is_balas: false,
             knows_transfers: false,
+            heard_epoch: Epoch(0),
             is_valkey: false,
             process: MasterProcess::default(),
             lease: Lease::default(),
@@ -134,6 +137,7 @@ impl Node {
         self.is_balas = header.balas.is_some();
         self.in_sync.knows_sets = Some(header.balas.is_some_and(|fields| fields.knows_sets));
         self.knows_transfers = header.balas.is_some_and(|fields| fields.knows_transfers);
+        self.heard_epoch = header.current_epoch;
         self.is_valkey = header.flags.any(NodeFlags::VALKEY);
     }
 

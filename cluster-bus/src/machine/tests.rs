@@ -1,5 +1,6 @@
 mod elections;
 mod in_sync;
+mod transfers;
 
 use super::*;
 use crate::id::NodeIp;

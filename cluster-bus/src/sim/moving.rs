@@ -26,10 +26,20 @@ impl Run<'_> {
         for _ in 0..self.plan.transfers {
             self.world.starts_migrations = true;
             for _ in 0..self.world.rng.usize(1..=self.plan.faults.max(1)).min(self.plan.faults) {
-                self.target = self.await_step()?;
-                match self.target.filter(|_| self.world.rng.u8(..6) == 0) {
-                    Some(host) => self.fail_over_in_shard(host),
-                    None => self.inject_or_repair()?,
+                let hosts = self.await_step()?;
+                self.target = hosts.map(|[host, _]| host);
+                match (hosts, self.world.rng.u8(..8)) {
+                    (Some([host, _]), 0) => self.fail_over_in_shard(host),
+                    (Some([one, other]), 1) => {
+                        self.world.trace(one, &format!("is cut off together with node {other}"));
+                        self.isolate(one);
+                        self.isolate(other);
+                        self.world
+                            .network
+                            .blocked
+                            .retain(|pair| ![(one, other), (other, one)].contains(pair));
+                    }
+                    _ => self.inject_or_repair()?,
                 }
             }
             let lasts_ms = self.world.rng.i64(0..4 * self.world.config.node_timeout_ms);
@@ -43,8 +53,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until a node reaches a stage. Returns that node, the other side, or one of their replicas.
-    fn await_step(&mut self) -> Result<Option<Host>, Violation> {
+    /// Waits until a node reaches a stage. Returns both sides in any order. The first is sometimes another node of its shard.
+    fn await_step(&mut self) -> Result<Option<[Host; 2]>, Violation> {
         use Stage::*;
         let stages = [Exporting, Offered, Released, Released, Left, Importing, Prepared, Prepared, Taken];
         let stage = stages[self.world.rng.usize(..stages.len())];
@@ -58,10 +68,11 @@ impl Run<'_> {
             if let Some(sides) = found {
                 let rng = &mut self.world.rng;
                 let shift = if rng.u8(..3) == 0 { rng.usize(..=self.plan.replicas_per_master) } else { 0 };
-                let host = sides[rng.usize(..2)] + shift * self.plan.masters;
+                let first = rng.usize(..2);
+                let host = sides[first] + shift * self.plan.masters;
                 let pause_ms = rng.i64(0..=self.world.config.delays.max_ms) * rng.i64(0..3);
                 self.world.run_for(pause_ms)?;
-                return Ok(Some(host % self.hosts()));
+                return Ok(Some([host % self.hosts(), sides[1 - first]]));
             }
         }
         Ok(None)

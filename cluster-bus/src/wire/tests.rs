@@ -87,8 +87,22 @@ prop_compose! {
     }
 }
 
+prop_compose! {
+    fn transfer()(seed in any::<u64>(), stage in 0..9u8, peer in node_id(), has_stock_peer in any::<bool>(),
+                  slots in proptest::collection::vec(prop_oneof![0..70u16, 16370..16384u16], 1..60)) -> crate::Transfer {
+        crate::Transfer {
+            name: crate::MigrationId::random(&mut fastrand::Rng::with_seed(seed)),
+            stage: crate::Stage::from_number(stage).unwrap(),
+            peer, has_stock_peer,
+            slots: slots.into_iter().filter_map(protocol::Slot::new).collect(),
+        }
+    }
+}
+
 fn extension() -> impl Strategy<Value = Extension<'static>> {
     prop_oneof![
+        transfer().prop_map(Extension::Transfer),
+        transfer().prop_map(Extension::Handover),
         text().prop_map(Extension::Hostname),
         text().prop_map(Extension::HumanNodename),
         (node_id(), any::<u64>()).prop_map(|(node, ttl_s)| Extension::ForgottenNode { node, ttl_s }),

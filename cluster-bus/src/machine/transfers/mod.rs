@@ -46,7 +46,9 @@ struct Entry {
     confirmed: Vec<NodeId>,
     /// The stage is known to the shard.
     is_known: bool,
-    /// The source has said that it claims the taken slots no more.
+    /// The source has answered this stage, and the next step needs a new epoch.
+    is_answered: bool,
+    /// The source claims the taken slots no more, and this node has outbid it.
     has_source_left: bool,
     /// Commands for the slots wait.
     is_held: bool,
@@ -63,6 +65,7 @@ impl Entry {
             since_ms,
             confirmed: Vec::new(),
             is_known: false,
+            is_answered: false,
             has_source_left: false,
             is_held: false,
             disconnected_ms: None,
@@ -192,7 +195,8 @@ impl Machine {
         let entry = &mut self.transfers.entries[at];
         log(cx, LogLevel::Debug, format!("Migration {} is at the stage {stage:?}", entry.transfer.name));
         (entry.transfer.stage, entry.since_ms, entry.told_ms) = (stage, cx.steady_ms, None);
-        (entry.confirmed, entry.is_known, entry.has_source_left) = (Vec::new(), false, false);
+        (entry.confirmed, entry.is_known) = (Vec::new(), false);
+        (entry.is_answered, entry.has_source_left) = (false, false);
         if matches!(stage, Stage::Left | Stage::Abandoned) {
             self.transfers.discarded.extend(entry.transfer.slots.iter());
         }
@@ -254,16 +258,20 @@ impl Machine {
             self.assign(slot, self.me);
         }
         self.set_stage(cx, at, Stage::Taken);
-        self.claim(cx, &slots);
+        self.claim(cx, at);
         notice(
             cx,
             format!("Took over the slots of migration {name}, with configEpoch {}", self.current_epoch),
         );
     }
 
-    /// Tells all nodes with a new epoch that this one owns these slots, and defends them against older messages.
-    fn claim(&mut self, cx: &mut Cx<'_>, slots: &SlotSet) {
-        slots.iter().for_each(|slot| self.defend(cx, slot));
+    /// Tells all nodes with a new epoch that this one owns the slots of a migration.
+    fn claim(&mut self, cx: &mut Cx<'_>, at: usize) {
+        let Transfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
+        if has_stock_peer {
+            // It does not say when its claims have ended.
+            slots.iter().for_each(|slot| self.defend(cx, slot));
+        }
         self.current_epoch = self.max_epoch().next();
         self.me_mut().config_epoch = self.current_epoch;
         self.todo.save_and_sync();

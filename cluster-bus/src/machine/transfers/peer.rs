@@ -14,6 +14,12 @@ const CLOSE_ARRIVES_MS: i64 = 500;
 
 impl Machine {
     pub(super) fn advance_with_peer(&mut self, cx: &mut Cx<'_>, at: usize) {
+        if self.transfers.entries[at].is_answered
+            && self.speaks_for_shard(cx)
+            && self.members_behind().next().is_none()
+        {
+            self.follow_answer(cx, at);
+        }
         let entry = &self.transfers.entries[at];
         let (stage, is_disconnected) = (entry.transfer.stage, entry.disconnected_ms.is_some());
         // The target waits for `Left`, which is said once by itself.
@@ -44,6 +50,16 @@ impl Machine {
         }
     }
 
+    /// Takes the slots that the source has released, or outbids the source that has left them.
+    fn follow_answer(&mut self, cx: &mut Cx<'_>, at: usize) {
+        let entry = &mut self.transfers.entries[at];
+        if entry.transfer.stage == Stage::Prepared {
+            return self.take_slots(cx, at);
+        }
+        (entry.is_answered, entry.has_source_left) = (false, true);
+        self.claim(cx, at);
+    }
+
     fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &Transfer, stage: Stage) {
         let extension = Extension::Handover(Transfer { stage, ..transfer.clone() });
         self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![extension]);
@@ -52,14 +68,14 @@ impl Machine {
     /// Serves slots again that a stock target has been granted, but has not claimed.
     fn take_back(&mut self, cx: &mut Cx<'_>, at: usize) {
         if self.speaks_for_shard(cx) {
-            let Transfer { name, slots, .. } = self.transfers.entries[at].transfer.clone();
+            let name = self.transfers.entries[at].transfer.name;
             log(
                 cx,
                 LogLevel::Warning,
                 format!("The target of migration {name} has not claimed the slots. Keeping them."),
             );
             self.set_stage(cx, at, Stage::Withdrawn);
-            self.claim(cx, &slots);
+            self.claim(cx, at);
         }
     }
 
@@ -119,12 +135,9 @@ impl Machine {
             }
             _ if !self.speaks_for_shard(cx) => {}
             (Stage::Taken, None | Some((_, Stage::Left, true, _))) => return Some(Stage::Left),
-            (Stage::Left, Some((at, Stage::Taken, ..))) => {
+            (Stage::Left, Some((at, Stage::Taken, ..))) if header.config_epoch < self.me().config_epoch => {
                 self.transfers.entries[at].has_source_left = true;
                 self.todo.routing = true;
-                if header.config_epoch >= self.me().config_epoch {
-                    self.claim(cx, &theirs.slots);
-                }
             }
             (Stage::Prepared, Some((at, Stage::Offered | Stage::Released, _, true))) => {
                 // The shard and nodes.conf need not know this: they take an offer for a release.
@@ -136,7 +149,15 @@ impl Machine {
                 // The predecessor of the sender may have taken them.
                 return Some(if are_senders { Stage::Released } else { Stage::Withdrawn });
             }
-            (Stage::Released, Some((at, Stage::Prepared, ..))) => self.take_slots(cx, at),
+            (Stage::Released, Some((at, Stage::Prepared, ..)))
+            | (Stage::Left, Some((at, Stage::Taken, ..))) => {
+                let entry = &mut self.transfers.entries[at];
+                entry.is_answered = !entry.has_source_left;
+                // The replies tell which epoch they know.
+                let links: Vec<LinkId> =
+                    self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
+                links.into_iter().for_each(|link| self.send_heartbeat(cx, link, Heartbeat::Ping));
+            }
             (Stage::Released, None | Some((_, Stage::Abandoned, true, _))) if are_senders => {
                 return Some(Stage::Abandoned);
             }
