@@ -219,6 +219,8 @@ impl Machine {
             }
             self.check_known(cx, at);
             self.advance_with_peer(cx, at);
+            // That may have led to the next stage.
+            self.check_known(cx, at);
         }
         if std::mem::take(&mut self.transfers.has_changed) {
             self.announce_open_slots(cx);
