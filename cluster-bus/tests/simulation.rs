@@ -88,8 +88,11 @@ fn seeds_that_have_failed_before() {
         run(seed, &Plan::six_nodes(seed)).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
     all(run_many(11..12, |seed| Plan { restarts: 8, faults: 0, ..Plan::synchronous(seed) }));
-    for seed in [8, 9, 10, 23, 63, 92, 267] {
+    for seed in [8, 9, 23, 63, 92] {
         all(run_many(seed..seed + 1, |seed| Plan::moving(seed, true)));
+    }
+    for seed in [148, 211] {
+        all(run_many(seed..seed + 1, |seed| Plan::moving(seed, false)));
     }
     for seed in [121, 144, 531, 578, 589, 623, 782] {
         all(run_many(seed..seed + 1, Plan::synchronous));

@@ -103,7 +103,7 @@ impl Machine {
     }
 
     /// Whether a quorum of the voters, which can include this node, has sent it something after this Unix time.
-    fn hears_voters_after(&self, since_ms: i64) -> bool {
+    pub(crate) fn hears_voters_after(&self, since_ms: i64) -> bool {
         let voters = self.nodes.iter().filter(|(_, node)| node.is_voter());
         voters.filter(|(idx, node)| *idx == self.me || node.data_received_ms > since_ms).count()
             >= self.quorum()

@@ -48,7 +48,7 @@ struct Entry {
     is_known: bool,
     /// The source has answered this stage, and the next step needs a new epoch.
     is_answered: bool,
-    /// The source claims the taken slots no more, and this node has outbid it.
+    /// The source has left the taken slots. From then on, epochs decide.
     has_source_left: bool,
     /// Commands for the slots wait.
     is_held: bool,
@@ -120,9 +120,15 @@ impl Machine {
         Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry) && !self.may_be_outranked()))
     }
 
-    /// Whether this shard may have taken a slot from the shard of a node, in a migration that has not ended.
+    /// Whether this shard may have taken a slot from the shard of a node, and that has not said yet that it has left it.
     pub(super) fn is_taken_from(&self, slot: Slot, idx: NodeIdx) -> bool {
-        let source = self.transfers.of_slot(slot).and_then(|transfer| self.nodes.find(&transfer.peer));
+        let is_open = |entry: &&Entry| entry.transfer.slots.contains(slot) && !entry.has_source_left;
+        let source = self
+            .transfers
+            .entries
+            .iter()
+            .find(is_open)
+            .and_then(|entry| self.nodes.find(&entry.transfer.peer));
         source.is_some_and(|source| self.nodes[source].shard == self.nodes[idx].shard)
             && self.transfers.may_have_taken(slot)
     }

@@ -120,6 +120,8 @@ impl Machine {
         // A slot has no owner if that has become a replica before its successor has claimed the slot.
         let is_senders = |slot| self.slots.owner(slot).is_none() || self.is_in_shard_of(slot, sender);
         let are_senders = theirs.slots.iter().all(is_senders);
+        // A successor of this node can have sent the slots back.
+        let has_them_again = theirs.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         match (theirs.stage, own) {
             (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
             (Stage::Withdrawn, Some((at, Stage::Prepared, ..)))
@@ -133,12 +135,14 @@ impl Machine {
                     .extend(theirs.slots.iter().filter(|slot| bitmap_has(header.slots, *slot)));
                 self.apply_slot_claims(cx, sender, header.config_epoch, header.slots);
             }
-            _ if !self.speaks_for_shard(cx) => {}
-            (Stage::Taken, None | Some((_, Stage::Left, true, _))) => return Some(Stage::Left),
-            (Stage::Left, Some((at, Stage::Taken, ..))) if header.config_epoch < self.me().config_epoch => {
+            (Stage::Left, Some((at, Stage::Taken, ..)))
+                if header.config_epoch < self.me().config_epoch || has_them_again =>
+            {
                 self.transfers.entries[at].has_source_left = true;
                 self.todo.routing = true;
             }
+            _ if !self.speaks_for_shard(cx) => {}
+            (Stage::Taken, None | Some((_, Stage::Left, true, _))) => return Some(Stage::Left),
             (Stage::Prepared, Some((at, Stage::Offered | Stage::Released, _, true))) => {
                 // The shard and nodes.conf need not know this: they take an offer for a release.
                 let entry = &mut self.transfers.entries[at];

@@ -2,13 +2,12 @@
 //! saves them and sends them back.
 
 use super::Entry;
-use crate::flags::NodeFlags;
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::transfer::{Stage, Transfer};
 use crate::wire::{Extension, Header, Heartbeat};
 
-/// An asynchronous master waits at most this long for a replica to confirm a stage.
+/// An asynchronous master that hears the voters waits this long for a replica to confirm a stage.
 const CONFIRMATION_MS: i64 = 1000;
 
 impl Machine {
@@ -93,14 +92,18 @@ impl Machine {
         }
         let lacks =
             |idx: NodeIdx| self.nodes[idx].knows_transfers && !entry.confirmed.contains(&self.nodes[idx].id);
+        let waited_ms = cx.steady_ms - entry.since_ms;
         let is_known = match self.commit_rule() {
             Some(rule) => {
                 rule.is_stored && !rule.awaited.iter().filter_map(|id| self.nodes.find(id)).any(lacks)
             }
-            None if cx.steady_ms - entry.since_ms >= CONFIRMATION_MS => true,
-            None => {
-                !self.me().replicas.iter().any(|idx| lacks(*idx) && !self.nodes[*idx].has(NodeFlags::FAILING))
+            // If this master is the one that is cut off, the replica will be elected.
+            None if waited_ms >= CONFIRMATION_MS
+                && self.hears_voters_after(cx.now_ms - waited_ms + CONFIRMATION_MS / 2) =>
+            {
+                true
             }
+            None => !self.me().replicas.iter().any(|idx| lacks(*idx) && !self.nodes[*idx].is_failed()),
         };
         let entry = &mut self.transfers.entries[at];
         entry.is_known = is_known;
