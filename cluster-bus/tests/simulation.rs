@@ -88,7 +88,7 @@ fn seeds_that_have_failed_before() {
         run(seed, &Plan::six_nodes(seed)).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
     all(run_many(11..12, |seed| Plan { restarts: 8, faults: 0, ..Plan::synchronous(seed) }));
-    for seed in [8, 9, 23, 63, 92] {
+    for seed in [8, 9, 23, 63, 92, 239] {
         all(run_many(seed..seed + 1, |seed| Plan::moving(seed, true)));
     }
     for seed in [148, 211] {

@@ -54,6 +54,8 @@ pub(crate) struct Lease {
     pub promised_until_ms: Option<i64>,
     /// Until when the other node supports this one.
     supported_until_ms: Option<i64>,
+    /// When the newest request that it has granted was sent.
+    granted_ms: Option<i64>,
     /// When the next request to the other node is due.
     request_due_ms: Option<i64>,
     /// When the oldest request without a grant was sent.
@@ -90,6 +92,15 @@ impl Machine {
         let grants =
             |(idx, node): (NodeIdx, &Node)| idx == self.me || !node.is_voter() || node.lease.grants_leases;
         self.needs_lease() && cx.steady_ms < self.writes_until_ms && self.nodes.iter().all(grants)
+    }
+
+    /// Whether a quorum has taken this node for a master with slots after this time. Redis masters do not tell.
+    pub(super) fn is_supported_after(&self, since_ms: i64) -> bool {
+        let supports = |(idx, node): &(NodeIdx, &Node)| {
+            node.is_voter()
+                && (*idx == self.me || !node.lease.grants_leases || node.lease.granted_ms > Some(since_ms))
+        };
+        !self.needs_lease() || self.nodes.iter().filter(supports).count() > self.count_masters().0 / 2
     }
 
     /// Returns the time between two requests. The shorter it is, the sooner a master that hangs can be replaced.
@@ -244,6 +255,7 @@ impl Machine {
         self.clear_doubt(voter, sent_ms);
         let lease = &mut self.nodes[voter].lease;
         lease.unanswered_ms.take_if(|unanswered_ms| *unanswered_ms <= sent_ms);
+        lease.granted_ms = lease.granted_ms.max(Some(sent_ms));
         let until_ms = sent_ms.saturating_add(usable_ms(promise_ms));
         lease.supported_until_ms = lease.supported_until_ms.max(Some(until_ms));
         let due_ms = sent_ms.saturating_add(promise_ms / REQUESTS_PER_PROMISE);

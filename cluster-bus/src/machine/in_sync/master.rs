@@ -62,8 +62,8 @@ pub(super) struct MasterState {
     /// The old master, and until when its return shows that the failover was not needed.
     suspect: Option<(Predecessor, i64)>,
     calm_since_ms: i64,
-    /// The end of its lease when it first heard of a successor.
-    superseded_lease_ms: Option<i64>,
+    /// When it first heard of a successor.
+    superseded_ms: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -328,7 +328,7 @@ impl Machine {
             false_failovers: self.my_set().map_or(0, |set| set.false_failovers),
             suspect: predecessor.map(|old| (old, cx.steady_ms + 2 * self.patience_ms())),
             calm_since_ms: cx.steady_ms,
-            superseded_lease_ms: None,
+            superseded_ms: None,
         });
     }
 
@@ -342,11 +342,9 @@ impl Machine {
         };
         let is_shared = me.is_voter() && self.nodes.iter().any(is_successor);
         let Some(master) = &mut self.in_sync.as_master else { return };
-        let before_ms = master.superseded_lease_ms.unwrap_or(self.writes_until_ms);
-        master.superseded_lease_ms = is_shared.then_some(before_ms);
-        if is_shared
-            && (self.writes_until_ms > before_ms || self.writes_until_ms == i64::MAX || !self.needs_lease())
-        {
+        let since_ms = master.superseded_ms.unwrap_or(cx.steady_ms);
+        master.superseded_ms = is_shared.then_some(since_ms);
+        if is_shared && self.is_supported_after(since_ms) {
             self.set_shard(self.me, ShardId::random(cx.rng));
         }
     }
