@@ -7,18 +7,22 @@
 //!     │                │ ╌╌╌ last writes, grant ╌╌╌╌╌╌╌▶ │──── Prepared ────▶│
 //!     │                │◀────────── Prepared ────────────│                   │
 //!     │                │─────────── Released ───────────▶│ takes a new epoch │
-//!     │◀─ Left ────────│◀────────── claim ───────────────│──── Taken ───────▶│
+//!     │◀─ Left ────────│◀────────── Taken ───────────────│──── Taken ───────▶│
+//!     │                │─────────── Left ───────────────▶│ outbids the source│
 //! ```
 //!
 //! **Invariant:** the target takes slots only when the source has released them, and the source serves them again only when
 //! the target has refused them. Before either side commits itself, its replicas and its nodes.conf know that it may.
+//!
+//! The source claims the slots until it hears of `Taken`, and its epoch can grow meanwhile. So epochs do not decide between
+//! the two sides, and the migration ends only when the epoch of the target is greater than that of all these claims.
 
 mod commands;
 mod peer;
 mod shard;
 
 use super::node::NodeIdx;
-use super::{Cx, Machine, notice};
+use super::{Cx, LogLevel, Machine, log, notice};
 use crate::id::{MigrationId, NodeId};
 use crate::slot_set::SlotSet;
 use crate::transfer::{Stage, Transfer};
@@ -42,6 +46,10 @@ struct Entry {
     confirmed: Vec<NodeId>,
     /// The stage is known to the shard.
     is_known: bool,
+    /// The source has answered this stage, and the next step needs a new epoch.
+    is_answered: bool,
+    /// The source has left the taken slots. From then on, epochs decide.
+    has_source_left: bool,
     /// Commands for the slots wait.
     is_held: bool,
     /// Since when there has been no connection to the other side.
@@ -57,6 +65,8 @@ impl Entry {
             since_ms,
             confirmed: Vec::new(),
             is_known: false,
+            is_answered: false,
+            has_source_left: false,
             is_held: false,
             disconnected_ms: None,
             told_ms: None,
@@ -83,8 +93,13 @@ impl Transfers {
         self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Offered | Stage::Released))
     }
 
+    /// Whether this shard may have taken this slot in a migration that has not ended.
+    pub fn may_have_taken(&self, slot: Slot) -> bool {
+        self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
+    }
+
     pub fn has_prepared(&self) -> bool {
-        self.iter().any(|transfer| transfer.stage == Stage::Prepared)
+        self.iter().any(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
     }
 
     pub fn clear(&mut self) {
@@ -98,10 +113,37 @@ impl Machine {
         self.transfers.iter()
     }
 
-    /// Returns the stage of a migration, and whether the replicas that can be elected know it.
+    /// Returns the stage of a migration, and whether the replicas that can be elected know it. The source must know
+    /// `Taken`, too.
     pub fn stage_of(&self, name: &MigrationId) -> Option<(Stage, bool)> {
         let entry = &self.transfers.entries[self.transfers.position(name)?];
-        Some((entry.transfer.stage, entry.is_known))
+        Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry) && !self.may_be_outranked()))
+    }
+
+    /// Whether this shard may have taken a slot from the shard of a node, and that has not said yet that it has left it.
+    pub(super) fn is_taken_from(&self, slot: Slot, idx: NodeIdx) -> bool {
+        let is_open = |entry: &&Entry| entry.transfer.slots.contains(slot) && !entry.has_source_left;
+        let source = self
+            .transfers
+            .entries
+            .iter()
+            .find(is_open)
+            .and_then(|entry| self.nodes.find(&entry.transfer.peer));
+        source.is_some_and(|source| self.nodes[source].shard == self.nodes[idx].shard)
+            && self.transfers.may_have_taken(slot)
+    }
+
+    /// Whether a replica may have data that this master has lost in a restart. A write would hide that.
+    fn may_be_outranked(&self) -> bool {
+        self.me().is_master() && (self.is_in_doubt() || self.state.is_restarted_master)
+    }
+
+    /// Whether the source may still claim the slots that this shard has taken.
+    fn awaits_source(&self, entry: &Entry) -> bool {
+        entry.transfer.stage == Stage::Taken
+            && !entry.has_source_left
+            && !entry.transfer.has_stock_peer
+            && self.peer_of(&entry.transfer).is_some_and(|peer| self.nodes[peer].shard != self.me().shard)
     }
 
     /// Whether the shard of a node owns all these slots.
@@ -149,15 +191,18 @@ impl Machine {
         self.me().is_master()
             && !self.replication.is_starting
             && !self.is_in_doubt()
+            && !self.is_in_manual_failover()
             && cx.steady_ms < self.serves_until_ms()
             && (!self.needs_lease() || cx.steady_ms < self.writes_until_ms)
             && self.count_masters().1 >= self.quorum()
     }
 
-    fn set_stage(&mut self, cx: &Cx<'_>, at: usize, stage: Stage) {
+    fn set_stage(&mut self, cx: &mut Cx<'_>, at: usize, stage: Stage) {
         let entry = &mut self.transfers.entries[at];
+        log(cx, LogLevel::Debug, format!("Migration {} is at the stage {stage:?}", entry.transfer.name));
         (entry.transfer.stage, entry.since_ms, entry.told_ms) = (stage, cx.steady_ms, None);
         (entry.confirmed, entry.is_known) = (Vec::new(), false);
+        (entry.is_answered, entry.has_source_left) = (false, false);
         if matches!(stage, Stage::Left | Stage::Abandoned) {
             self.transfers.discarded.extend(entry.transfer.slots.iter());
         }
@@ -166,7 +211,7 @@ impl Machine {
         self.todo.save = true;
         // A restart must not undo these.
         self.todo.fsync |=
-            matches!(stage, Stage::Offered | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
+            matches!(stage, Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
     }
 
     /// Does what follows from the last event. Called at the end of each call.
@@ -180,6 +225,8 @@ impl Machine {
             }
             self.check_known(cx, at);
             self.advance_with_peer(cx, at);
+            // That may have led to the next stage.
+            self.check_known(cx, at);
         }
         if std::mem::take(&mut self.transfers.has_changed) {
             self.announce_open_slots(cx);
@@ -219,16 +266,20 @@ impl Machine {
             self.assign(slot, self.me);
         }
         self.set_stage(cx, at, Stage::Taken);
-        self.claim(cx, &slots);
+        self.claim(cx, at);
         notice(
             cx,
             format!("Took over the slots of migration {name}, with configEpoch {}", self.current_epoch),
         );
     }
 
-    /// Tells all nodes with a new epoch that this one owns these slots, and defends them against older messages.
-    fn claim(&mut self, cx: &mut Cx<'_>, slots: &SlotSet) {
-        slots.iter().for_each(|slot| self.defend(cx, slot));
+    /// Tells all nodes with a new epoch that this one owns the slots of a migration.
+    fn claim(&mut self, cx: &mut Cx<'_>, at: usize) {
+        let Transfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
+        if has_stock_peer {
+            // It does not say when its claims have ended.
+            slots.iter().for_each(|slot| self.defend(cx, slot));
+        }
         self.current_epoch = self.max_epoch().next();
         self.me_mut().config_epoch = self.current_epoch;
         self.todo.save_and_sync();

@@ -2,13 +2,12 @@
 //! saves them and sends them back.
 
 use super::Entry;
-use crate::flags::NodeFlags;
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::transfer::{Stage, Transfer};
 use crate::wire::{Extension, Header, Heartbeat};
 
-/// An asynchronous master waits at most this long for a replica to confirm a stage.
+/// An asynchronous master that hears the voters waits this long for a replica to confirm a stage.
 const CONFIRMATION_MS: i64 = 1000;
 
 impl Machine {
@@ -61,8 +60,11 @@ impl Machine {
         }
         for transfer in &told {
             let is_new = !self.transfers().any(|known| known == transfer);
-            self.todo.fsync |=
-                is_new && matches!(transfer.stage, Stage::Offered | Stage::Withdrawn | Stage::Prepared);
+            self.todo.fsync |= is_new
+                && matches!(
+                    transfer.stage,
+                    Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared
+                );
             if let (Stage::Left, Some(target)) = (transfer.stage, self.peer_of(transfer)) {
                 // The claim of the target may come later. If this node is promoted meanwhile, it must not get the slots.
                 for slot in transfer.slots.iter() {
@@ -90,14 +92,18 @@ impl Machine {
         }
         let lacks =
             |idx: NodeIdx| self.nodes[idx].knows_transfers && !entry.confirmed.contains(&self.nodes[idx].id);
+        let waited_ms = cx.steady_ms - entry.since_ms;
         let is_known = match self.commit_rule() {
             Some(rule) => {
                 rule.is_stored && !rule.awaited.iter().filter_map(|id| self.nodes.find(id)).any(lacks)
             }
-            None if cx.steady_ms - entry.since_ms >= CONFIRMATION_MS => true,
-            None => {
-                !self.me().replicas.iter().any(|idx| lacks(*idx) && !self.nodes[*idx].has(NodeFlags::FAILING))
+            // If this master is the one that is cut off, the replica will be elected.
+            None if waited_ms >= CONFIRMATION_MS
+                && self.hears_voters_after(cx.now_ms - waited_ms + CONFIRMATION_MS / 2) =>
+            {
+                true
             }
+            None => !self.me().replicas.iter().any(|idx| lacks(*idx) && !self.nodes[*idx].is_failed()),
         };
         let entry = &mut self.transfers.entries[at];
         entry.is_known = is_known;
@@ -107,26 +113,35 @@ impl Machine {
     }
 
     /// Takes over the migrations in nodes.conf.
-    pub(crate) fn restore_transfers(&mut self, cx: &Cx<'_>, saved: &[Transfer]) {
+    pub(crate) fn restore_transfers(&mut self, cx: &mut Cx<'_>, saved: &[Transfer]) {
         self.transfers.entries =
             saved.iter().map(|transfer| Entry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {
-            // The files may lack imported keys, and the source still has them.
-            let prepared =
-                self.transfers.entries.iter_mut().filter(|entry| entry.transfer.stage == Stage::Prepared);
+            // The files may lack imported keys, and the source still has them. But another node of this shard may have taken
+            // the slots, and then it has the keys.
+            let is_alone =
+                self.nodes.iter().all(|(idx, node)| idx == self.me || node.shard != self.me().shard);
+            let prepared = self
+                .transfers
+                .entries
+                .iter_mut()
+                .filter(|entry| is_alone && entry.transfer.stage == Stage::Prepared);
             prepared.for_each(|entry| entry.transfer.stage = Stage::Importing);
             self.inherit_transfers(cx);
         }
     }
 
     /// Continues the migrations of the process that this one replaces. Their connections have ended with it.
-    pub(crate) fn inherit_transfers(&mut self, cx: &Cx<'_>) {
+    pub(crate) fn inherit_transfers(&mut self, cx: &mut Cx<'_>) {
         for at in 0..self.transfers.entries.len() {
             let entry = &mut self.transfers.entries[at];
+            let is_owner = entry.transfer.slots.iter().all(|slot| self.slots.owner(slot) == Some(self.me));
             let stage = match entry.transfer.stage {
                 Stage::Exporting => Stage::Withdrawn,
                 Stage::Offered => Stage::Released,
                 Stage::Importing => Stage::Abandoned,
+                // As a replica, this node has believed a claim of the source.
+                Stage::Taken if !is_owner => Stage::Prepared,
                 stage => stage,
             };
             (entry.is_held, entry.disconnected_ms) = (stage == Stage::Released, Some(cx.steady_ms));
