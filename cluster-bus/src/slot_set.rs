@@ -19,11 +19,31 @@ pub fn bitmap_has(bits: &SlotBitmap, slot: Slot) -> bool {
 
 /// Returns the slots in a bitmap, in ascending order.
 pub fn bitmap_slots(bits: &SlotBitmap) -> impl Iterator<Item = Slot> + '_ {
-    bits.iter().enumerate().filter(|(_, byte)| **byte != 0).flat_map(|(i, &byte)| {
-        (0..8u16)
-            .filter(move |bit| byte & (1 << bit) != 0)
-            .filter_map(move |bit| Slot::new(i as u16 * 8 + bit))
+    bitmap_without(bits, &NO_SLOTS)
+}
+
+/// Returns the slots in a bitmap that are not in the other one, in ascending order.
+pub fn bitmap_without<'a>(bits: &'a SlotBitmap, other: &'a SlotBitmap) -> impl Iterator<Item = Slot> + 'a {
+    let differences = words(bits).zip(words(other)).map(|(word, other)| word & !other);
+    let mut differences = (0..).step_by(64).zip(differences).filter(|(_, word)| *word != 0);
+    let (mut first, mut word) = (0u16, 0u64);
+    std::iter::from_fn(move || {
+        if word == 0 {
+            (first, word) = differences.next()?;
+        }
+        let bit = word.trailing_zeros() as u16;
+        word &= word - 1;
+        Slot::new(first + bit)
     })
+}
+
+/// Returns the number of slots in a bitmap.
+pub fn bitmap_len(bits: &SlotBitmap) -> usize {
+    words(bits).map(|word| word.count_ones() as usize).sum()
+}
+
+fn words(bits: &SlotBitmap) -> impl Iterator<Item = u64> + '_ {
+    bits.as_chunks::<8>().0.iter().map(|bytes| u64::from_le_bytes(*bytes))
 }
 
 /// A set of slots. An empty set has no bitmap, because many nodes have no slots.
@@ -81,8 +101,8 @@ impl SlotSet {
     /// Returns the set as ranges of consecutive slots.
     pub fn ranges(&self) -> Vec<RangeInclusive<u16>> {
         let mut ranges: Vec<RangeInclusive<u16>> = Vec::new();
-        for (at, word) in self.bitmap().as_chunks::<8>().0.iter().enumerate() {
-            let (mut bits, mut first) = (u64::from_le_bytes(*word), at as u16 * 64);
+        for (at, mut bits) in words(self.bitmap()).enumerate() {
+            let mut first = at as u16 * 64;
             while bits != 0 {
                 first += bits.trailing_zeros() as u16;
                 bits >>= bits.trailing_zeros();
@@ -161,6 +181,14 @@ mod tests {
         let set: SlotSet = [0, 1, 2, 7, 8, 16383].into_iter().filter_map(Slot::new).collect();
         assert_eq!(set.ranges(), [0..=2, 7..=8, 16383..=16383]);
         assert_eq!(set.len(), 6);
+    }
+
+    #[test]
+    fn a_difference_has_the_slots_of_only_the_first_bitmap() {
+        let set = |slots: &[u16]| slots.iter().copied().filter_map(Slot::new).collect::<SlotSet>();
+        let (one, other) = (set(&[0, 63, 64, 700, 16383]), set(&[1, 64, 700]));
+        assert_eq!(bitmap_without(one.bitmap(), other.bitmap()).collect::<SlotSet>(), set(&[0, 63, 16383]));
+        assert_eq!(bitmap_len(one.bitmap()), 5);
     }
 
     #[test]

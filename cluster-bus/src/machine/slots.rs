@@ -6,7 +6,7 @@ use super::slot_table::Imported;
 use super::{Action, Cx, LogLevel, Machine, log, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
-use crate::slot_set::{SlotBitmap, bitmap_has, bitmap_slots};
+use crate::slot_set::{SlotBitmap, bitmap_has, bitmap_len, bitmap_without};
 use crate::wire::Header;
 use protocol::Slot;
 
@@ -68,11 +68,10 @@ impl Machine {
     /// Sends an UPDATE if the sender claims slots whose owner has a greater epoch. After a partition, the new owner
     /// may not be connected to the sender yet.
     fn answer_outdated_claims(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
-        let newer_owner = bitmap_slots(header.slots).find_map(|slot| {
+        let newer_owner = bitmap_without(header.slots, self.nodes[sender].slots.bitmap()).find_map(|slot| {
             let owner = self.slots.owner(slot)?;
-            let is_newer = owner != sender
-                && !self.slots.is_unclaimed(slot)
-                && self.nodes[owner].config_epoch > header.config_epoch;
+            let is_newer =
+                !self.slots.is_unclaimed(slot) && self.nodes[owner].config_epoch > header.config_epoch;
             is_newer.then_some(owner)
         });
         if let Some(owner) = newer_owner {
@@ -106,16 +105,11 @@ impl Machine {
         let is_same_shard = self.nodes[claimer].shard == self.me().shard;
         let mut lost_by_me = Vec::new();
         let mut taken_from_shard = 0;
-        let mut claimed = 0;
         let mut reclaims = false;
         let mut was_migrating = false;
-        for slot in bitmap_slots(claims) {
-            claimed += 1;
+        let claimed = bitmap_len(claims);
+        for slot in bitmap_without(claims, self.nodes[claimer].slots.bitmap()).collect::<Vec<_>>() {
             let owner = self.slots.owner(slot);
-            if owner == Some(claimer) {
-                self.slots.unclaimed.remove(slot);
-                continue;
-            }
             let has_priority = self.slots.is_unclaimed(slot)
                 || owner.is_some_and(|owner| self.nodes[owner].config_epoch < epoch);
             if !has_priority {
@@ -179,14 +173,12 @@ impl Machine {
     /// Marks the slots that `claimer` owns but no longer claims. It stays their owner, so that clients are redirected,
     /// but any other master can claim them.
     fn mark_unclaimed(&mut self, claimer: NodeIdx, claims: &SlotBitmap) {
-        if self.nodes[claimer].slots.bitmap() == claims {
-            return;
+        let owned = &self.nodes[claimer].slots;
+        let is_claimed_again = |slot: &Slot| owned.contains(*slot) && bitmap_has(claims, *slot);
+        for slot in self.slots.unclaimed.iter().filter(is_claimed_again).collect::<Vec<_>>() {
+            self.slots.unclaimed.remove(slot);
         }
-        let dropped: Vec<Slot> =
-            self.nodes[claimer].slots.iter().filter(|slot| !bitmap_has(claims, *slot)).collect();
-        for slot in dropped {
-            self.slots.unclaimed.insert(slot);
-        }
+        self.slots.unclaimed.extend(bitmap_without(owned.bitmap(), claims));
     }
 
     /// Whether this node keeps an imported slot although `claimer` has a greater epoch. Each call that returns true

@@ -114,7 +114,11 @@ impl Machine {
 
     /// Makes a migration fail. Returns false if that is too late.
     pub fn give_up_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
-        let stages = [Stage::Exporting, Stage::Offered, Stage::Importing, Stage::Prepared];
+        let mut stages = vec![Stage::Exporting, Stage::Offered, Stage::Importing];
+        // A Balas source decides about a prepared import. An earlier master of this shard may have taken its slots.
+        if self.transfers().any(|transfer| transfer.name == *name && transfer.has_stock_peer) {
+            stages.push(Stage::Prepared);
+        }
         self.change_transfer(cx, name, &stages, |machine, cx, at| {
             let is_source = machine.transfers.entries[at].transfer.stage.is_of_source();
             machine.set_stage(cx, at, if is_source { Stage::Withdrawn } else { Stage::Abandoned });

@@ -39,8 +39,13 @@ pub struct Decisions {
 
 impl Decisions {
     pub fn add(&self, decision: Apply) {
-        self.queue.lock().push_back(decision);
-        self.arrived.notify_one();
+        let mut queue = self.queue.lock();
+        // The routing table is read when the decision is applied.
+        let is_routing = |decision: &Apply| matches!(decision, Apply::Action(Action::RoutingChanged));
+        if !(is_routing(&decision) && queue.back().is_some_and(is_routing)) {
+            queue.push_back(decision);
+            self.arrived.notify_one();
+        }
     }
 
     /// Waits for a decision. Returns whether clients can run commands while it is applied.

@@ -31,6 +31,8 @@ const BACKLOG: i32 = 511;
 const TICK: Duration = Duration::from_millis(100);
 /// How often the replication offset is read while a manual failover waits for it.
 const OFFSET_POLL: Duration = Duration::from_millis(2);
+/// Further changes of nodes.conf are saved at the next tick, unless something waits for them.
+const SAVES_PER_TICK: u32 = 3;
 /// The maximum number of accepted links that are not open yet.
 const OPENING_MAX: usize = 256;
 
@@ -110,6 +112,8 @@ struct Bus<'s> {
     lookups: HashMap<(String, u16), JoinHandle<()>>,
     /// The running or last save of nodes.conf.
     saving: Option<JoinHandle<()>>,
+    /// The saves that have begun since the last tick.
+    saves: u32,
 }
 
 impl<'s> Bus<'s> {
@@ -126,6 +130,7 @@ impl<'s> Bus<'s> {
             failed_addresses: Arc::default(),
             lookups: HashMap::new(),
             saving: None,
+            saves: 0,
         })
     }
 
@@ -159,6 +164,7 @@ impl<'s> Bus<'s> {
                         tick.reset();
                         continue;
                     }
+                    self.saves = 0;
                     self.save_conf();
                     self.renew_links();
                     self.cluster.event(Event::Replication(self.cluster.facts()));
@@ -184,6 +190,7 @@ impl<'s> Bus<'s> {
         let is_saving = self.saving.as_ref().is_some_and(|save| !save.is_finished());
         if !is_saving && (self.cluster.is_save_due() || self.cluster.identities.is_changed()) {
             let cluster = self.cluster.clone();
+            self.saves += 1;
             self.saving = Some(tokio::task::spawn_blocking(move || {
                 // After an error, the next tick tries again.
                 while cluster.save().is_ok() && cluster.is_save_awaited() {}
@@ -197,7 +204,9 @@ impl<'s> Bus<'s> {
             Action::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
             Action::Resolve { host, bus_port } => self.resolve(host, bus_port),
             Action::Close { link } => self.remove(link),
-            Action::SaveConfig { .. } => self.save_conf(),
+            Action::SaveConfig { .. } if self.saves < SAVES_PER_TICK || self.cluster.is_save_awaited() => {
+                self.save_conf()
+            }
             _ => {}
         }
     }
