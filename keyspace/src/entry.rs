@@ -19,7 +19,7 @@ use protocol::number::parse_i64;
 
 use crate::mover::Mover;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
-use crate::prefetch::prefetch;
+use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::table::Item;
 use crate::types::allocated;
 use crate::types::string::{PatchedString, StringValue, extend_with_zeros, reserve};
@@ -398,6 +398,14 @@ impl Entry {
         if let Some(object) = self.object_arc_mut().and_then(|object| mover.shared(object)) {
             object.defragment(mover);
         }
+    }
+}
+
+impl Entry {
+    /// Prefetches the key and a short string.
+    pub(crate) fn prefetch_with_value(&self) {
+        self.prefetch();
+        prefetch(self.0.as_ptr().wrapping_byte_add(CACHE_LINE));
     }
 }
 

@@ -34,7 +34,7 @@ use std::mem;
 
 use crate::hash::hash;
 use crate::mover::Mover;
-use crate::prefetch::prefetch;
+use crate::prefetch::{prefetch, prefetch_all};
 
 /// An item of a table. It must be one word with a niche, so that a bucket fits into a cache line.
 pub trait Item {
@@ -141,6 +141,23 @@ impl<T: Item> Table<T> {
             std::iter::once(&self.root.first).chain(self.root.rest.iter().flat_map(|rest| rest.iter()));
         let groups = segments.flat_map(|segment| segment.chunks(PREFETCHED));
         groups.inspect(|group| prefetch_items(group)).flatten().flat_map(Bucket::chain_items)
+    }
+
+    /// Calls `prefetch` for about the next `count` items of a scan.
+    pub(crate) fn prefetch_scan(&self, mut cursor: u64, count: usize, prefetch: impl Fn(&T)) {
+        if self.len() <= 2 * count {
+            prefetch_all(&self.root.first);
+        }
+        let mut seen = 0;
+        while seen < count {
+            cursor = self.scan(cursor, |item| {
+                seen += 1;
+                prefetch(item);
+            });
+            if cursor == 0 {
+                break;
+            }
+        }
     }
 
     /// Frees a table. This is faster than dropping it.

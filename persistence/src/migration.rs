@@ -2,6 +2,7 @@
 
 use keyspace::table::Item;
 use keyspace::{Entry, Object, ValueRef};
+use protocol::reply::command_len;
 
 use crate::aof::commands::command;
 use crate::pieces::Pieces;
@@ -11,8 +12,23 @@ use crate::rebuild;
 /// A longer string is sent in pieces of this size.
 const STRING_PIECE_BYTES: usize = 256 * 1024;
 
-/// Appends the command that creates a key with a small value.
-pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
+/// Appends the commands that create keys of one slot with small values. Strings without an expiry time share one command.
+pub fn entries<'e>(out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) {
+    let mut mset: Vec<&[u8]> = Vec::with_capacity(1 + 2 * entries.size_hint().1.unwrap_or(0));
+    mset.push(b"MSET");
+    for one in entries {
+        match (one.value(), one.expire_at_ms()) {
+            (ValueRef::Bytes(bytes), None) => mset.extend([one.key(), bytes]),
+            _ => entry(out, one),
+        }
+    }
+    if mset.len() > 1 {
+        out.reserve(command_len(mset.iter().copied()));
+        command(out, &mset);
+    }
+}
+
+fn entry(out: &mut Vec<u8>, entry: &Entry) {
     let (key, value) = (entry.key(), entry.value());
     // Both commands refuse earlier times.
     let at_ms = entry.expire_at_ms().map(|at_ms| at_ms.max(1).to_string());
@@ -42,7 +58,7 @@ pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
     }
 }
 
-/// Like [`entry`], for a large value whose slot is no longer locked.
+/// Like [`entries`], for a large value whose slot is no longer locked.
 pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
     let bytes = match value.object() {
         Some(object @ Object::String(string)) if object.len() > STRING_PIECE_BYTES => string.to_bytes(),

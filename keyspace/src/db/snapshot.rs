@@ -276,6 +276,7 @@ impl SlowSave {
 
     /// Saves about a portion of the remaining keys, and at least one bucket. Returns true if all are saved.
     pub(crate) fn step(&mut self, table: &Table<Entry>, portion: Portion) -> bool {
+        table.prefetch_scan(self.cursor, portion.keys.min(WALK_STEP.keys), Entry::prefetch_with_value);
         self.saver.upgrade().is_none_or(|saver| self.advance(&*saver, table, portion, usize::MAX))
     }
 

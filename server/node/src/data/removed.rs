@@ -47,8 +47,10 @@ pub struct SlotDeletion {
 }
 
 impl SlotDeletion {
-    /// A step removes about this many keys.
+    /// A step removes about this many keys of a large slot.
     const STEP_KEYS: usize = 256;
+    /// A slot with at most so many keys takes one step.
+    const SMALL_SLOT_KEYS: usize = 2048;
 
     pub fn new(slot: Slot) -> SlotDeletion {
         SlotDeletion { slot, db: 0, cursor: 0 }
@@ -215,8 +217,8 @@ impl Dataset {
         if deletion.cursor == 0 {
             self.record_change(&mut guard, Change::Leaving, &mut effects);
         }
-        if guard.len() <= SlotDeletion::STEP_KEYS {
-            garbage.extend(guard.take().drain());
+        if guard.len() <= SlotDeletion::SMALL_SLOT_KEYS {
+            garbage.extend(guard.take().drain().inspect(Entry::prefetch));
         } else {
             let mut keys: Vec<Box<[u8]>> = Vec::new();
             loop {

@@ -285,16 +285,16 @@ impl SlotSaver for Collector {
         let large_bytes = if is_command { LARGE_BYTES_FOR_COMMANDS } else { LARGE_BYTES };
         let is_large =
             |object: &Object| object.free_effort() > LARGE_BLOCKS || object.memory_bytes() > large_bytes;
-        for entry in entries {
+        let small = entries.filter(|entry| {
             keys += 1;
-            match entry.object_arc().filter(|object| is_large(object)) {
+            let object = entry.object_arc().filter(|object| is_large(object));
+            match object {
                 Some(object) => large.push(Arc::new(LargeValue::new(db, slot, fate, entry, object))),
-                None => {
-                    self.encoder.entry(&mut bytes, entry);
-                    string_bytes += string_len(entry);
-                }
+                None => string_bytes += string_len(entry),
             }
-        }
+            object.is_none()
+        });
+        self.encoder.entries(&mut bytes, small);
         self.keys.fetch_add(keys, Relaxed);
         self.progress.keys_processed.fetch_add(keys as u64, Relaxed);
         if is_command {

@@ -25,16 +25,16 @@ impl KeyEncoder {
         KeyEncoder::Rdb(Encoder::new(EncodeOptions { dialect, compress, ..EncodeOptions::default() }))
     }
 
-    /// Appends a key.
-    pub fn entry(&self, out: &mut Vec<u8>, entry: &Entry) {
+    /// Appends keys of one slot.
+    pub fn entries<'e>(&self, out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) {
         match self {
-            KeyEncoder::Rdb(encoder) => encoder.entry(out, entry),
-            KeyEncoder::Commands => rebuild::entry(out, entry),
-            KeyEncoder::Migration => migration::entry(out, entry),
+            KeyEncoder::Rdb(encoder) => entries.for_each(|entry| encoder.entry(out, entry)),
+            KeyEncoder::Commands => entries.for_each(|entry| rebuild::entry(out, entry)),
+            KeyEncoder::Migration => migration::entries(out, entries),
         }
     }
 
-    /// Like [`KeyEncoder::entry`], for a large value whose slot is not locked any more. `access` contains its LRU or
+    /// Like [`KeyEncoder::entries`], for a large value whose slot is not locked any more. `access` contains its LRU or
     /// LFU bits, which commands cannot express.
     pub fn parts(
         &self,
