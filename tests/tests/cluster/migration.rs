@@ -162,6 +162,23 @@ fn a_migration_that_fails_leaves_the_source_as_it_was_and_no_keys_on_the_target(
 }
 
 #[test]
+fn only_writes_to_the_moving_slots_wait_for_a_slow_target() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &["client-output-buffer-limit replica 4mb 0 0"]);
+    cluster.form(2);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let (mut client, value) = (source.client(), "v".repeat(100_000));
+    set_keys(source, 200, value.len());
+    for (key, state) in [("{06S}0", "failed"), ("b", "success")] {
+        target.ok(&["CLIENT", "PAUSE", "100000", "WRITE"]);
+        start_moving(source, target);
+        wait_until("the snapshot has begun", SOON, || newest(source, "state") == "snapshotting");
+        (0..200).for_each(|_| client.ok(&["SET", key, &value]));
+        target.ok(&["CLIENT", "UNPAUSE"]);
+        [source, target].into_iter().for_each(|node| assert_ends(node, state));
+    }
+}
+
+#[test]
 fn the_successors_of_both_sides_clean_up() {
     let mut cluster = Cluster::of_six(&[]);
     start_moving_slowly(&cluster.nodes[0], &cluster.nodes[1]);

@@ -10,23 +10,18 @@ use super::Task;
 use super::job::{Failure, State};
 use super::link::{Link, Message, TICK_MS};
 use super::readers::Backoff;
-use super::stream::Commands;
+use super::writes::{PIECE_BYTES, Writes};
 use crate::data::commits::Fate;
 use crate::disk::snapshot::SlotSnapshots;
-use crate::log_entries::{EntryKind, LogEntry};
 use crate::os::{clock, log};
-use crate::threads::write_log::Cursor;
 use cluster_bus::Stage;
 use persistence::aof::commands;
-use protocol::number::parse_u64;
-use protocol::{SLOT_COUNT, Slot};
+use protocol::Slot;
 use std::io::{self, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// The size of a write to the socket, and of a read of the log.
-const PIECE_BYTES: usize = 64 * 1024;
-/// The hold begins when at most this much of the log has not been read.
+/// The hold begins when at most so many bytes of writes have not been sent.
 const HOLD_LAG_BYTES: u64 = 256 * 1024;
 
 struct Export<'t> {
@@ -34,18 +29,6 @@ struct Export<'t> {
     out: Output<'t>,
     /// The database that is selected on the connection.
     db: Option<usize>,
-    log: LogReader,
-    /// For each slot, the offset of its snapshot. `u64::MAX` if it has none.
-    offsets: Box<[u64]>,
-}
-
-/// The entries of the write log that have not been looked at.
-struct LogReader {
-    entries: Commands,
-    /// The offset of the next entry, and the database that is selected there.
-    offset: u64,
-    db: usize,
-    piece: Vec<u8>,
 }
 
 /// The buffered output of the connection.
@@ -55,10 +38,10 @@ struct Output<'t> {
     buffer: Vec<u8>,
 }
 
-/// What can end an export while it waits.
+/// What an export attends to while it waits.
 struct Watch<'t> {
     task: &'t Task<'t>,
-    cursor: Cursor,
+    writes: Writes<'t>,
     held_since: Option<Instant>,
 }
 
@@ -105,13 +88,8 @@ impl Task<'_> {
         log.forget_db();
         let cursor = log.cursor_at(log.end()).map_err(|_| Failure::Demoted)?;
         drop(exclusive);
-        Ok(Export {
-            task: self,
-            db: None,
-            log: LogReader { entries: Commands::default(), offset: cursor.get(), db: 0, piece: Vec::new() },
-            offsets: vec![u64::MAX; SLOT_COUNT].into(),
-            out: Output { link, watch: Watch { task: self, cursor, held_since: None }, buffer: Vec::new() },
-        })
+        let watch = Watch { task: self, writes: Writes::new(log, cursor), held_since: None };
+        Ok(Export { task: self, db: None, out: Output { link, watch, buffer: Vec::new() } })
     }
 
     /// Whether commands see that they must not use the slots.
@@ -141,7 +119,9 @@ impl Export<'_> {
         cluster.with(|machine, cx| machine.offer_slots(cx, name, has_stock_peer));
         let is_offered =
             |export: &Export<'_>| export.task.stage() == Some((Stage::Offered, true)) && cluster.is_settled();
-        self.forward_until(|export| is_offered(export) && export.out.watch.lag_bytes() <= HOLD_LAG_BYTES)?;
+        self.forward_until(|export| {
+            is_offered(export) && export.out.watch.writes.queued_bytes() <= HOLD_LAG_BYTES
+        })?;
         self.out.watch.held_since = Some(clock::monotonic());
         cluster.with(|machine, cx| machine.hold_slots(cx, name));
         self.forward_until(|export| export.task.is_held())?;
@@ -149,10 +129,10 @@ impl Export<'_> {
         // A node that gives away its last slot becomes a replica, and could not confirm these writes any more.
         let (end, ticket) = (data.log().end(), data.commits().ticket_for_all(data.log()));
         self.forward_until(|export| {
-            export.log.offset >= end && data.commits().fate(ticket) != Fate::Pending
+            export.out.watch.writes.are_taken_up_to(end) && data.commits().fate(ticket) != Fate::Pending
         })?;
         // Keys can still expire or be evicted here. The target does that for itself.
-        self.offsets.fill(u64::MAX);
+        self.out.watch.writes.follow_none();
         self.out.send(Message::Paused)?;
         self.await_message(Message::RequestFailover)?;
         if !cluster.with(|machine, cx| machine.grant_slots(cx, name)) {
@@ -190,7 +170,7 @@ impl Export<'_> {
             self.send_slot(&mut snapshots, slot)?;
             job.keys.store(snapshots.progress().keys_processed.load(Relaxed), Relaxed);
             job.copied_bytes.store(snapshots.progress().copied_bytes.load(Relaxed), Relaxed);
-            if self.out.watch.lag_bytes() >= PIECE_BYTES as u64 {
+            if self.out.watch.writes.pieces() > 0 {
                 self.forward()?;
             }
         }
@@ -198,7 +178,7 @@ impl Export<'_> {
     }
 
     fn send_slot(&mut self, snapshots: &mut SlotSnapshots<'_>, slot: Slot) -> Result<(), Failure> {
-        self.offsets[slot.index()] = loop {
+        let offset = loop {
             match snapshots.begin(slot) {
                 Some(offset) => break offset,
                 // A slow script has the slot.
@@ -210,6 +190,7 @@ impl Export<'_> {
                     .and_then(|()| self.out.link.keep_alive())?,
             }
         };
+        self.out.watch.writes.follow(slot, offset);
         let job = self.task.job;
         let written = snapshots.write(slot, &mut self.out, &mut self.db, || job.failure().is_none());
         written.map_err(|_| {
@@ -229,8 +210,8 @@ impl Export<'_> {
                 Some(_) => return Err(Failure::UnexpectedMessage),
                 None => {}
             }
-            let is_idle = self.out.watch.lag_bytes() == 0;
             self.forward()?;
+            let is_idle = self.out.buffer.is_empty() && self.out.watch.writes.pieces() == 0;
             self.out.flush_buffer()?;
             self.out.link.keep_alive()?;
             self.out.link.receive(if is_idle { TICK_MS / 10 } else { 1 })?;
@@ -254,47 +235,21 @@ impl Export<'_> {
         }
     }
 
-    /// Passes on the writes in the log that are newer than the snapshots of their slots.
+    /// Passes on the writes that are newer than the snapshots of their slots.
     fn forward(&mut self) -> Result<(), Failure> {
-        let (write_log, LogReader { entries, offset, db, piece }) = (self.task.data.log(), &mut self.log);
-        let end = write_log.end();
         self.out.watch.check()?;
-        while self.out.watch.cursor.get() < end {
-            let from = self.out.watch.cursor.get();
-            piece.clear();
-            let read = write_log
-                .read(from, PIECE_BYTES, piece)
-                .and_then(|()| self.out.watch.cursor.pass(from, piece.len()));
-            read.map_err(|_| Failure::Demoted)?;
-            entries.read_from(&piece[..], piece.len()).map_err(|_| Failure::Demoted)?;
-            while let Some((argv, bytes)) = entries.next().map_err(|_| Failure::Demoted)? {
-                let at = std::mem::replace(offset, *offset + bytes.len() as u64);
-                match (LogEntry { argv, in_transaction: false }).kind() {
-                    EntryKind::Slot(slot) if self.offsets[slot.index()] <= at => {
-                        if self.db.replace(*db) != Some(*db) {
-                            commands::select_db(&mut self.out.buffer, *db as u64);
-                        }
-                        self.out.add(bytes)?;
-                    }
-                    EntryKind::WithoutData
-                        if argv.len() == 2 && argv.name().eq_ignore_ascii_case(b"SELECT") =>
-                    {
-                        *db = parse_u64(argv.get(1)).unwrap_or(0) as usize;
-                    }
-                    _ => {}
-                }
+        for _ in 0..self.out.watch.writes.pieces() {
+            let Some(piece) = self.out.watch.writes.take() else { break };
+            if self.db.replace(piece.db) != Some(piece.db) {
+                commands::select_db(&mut self.out.buffer, piece.db as u64);
             }
+            self.out.add(&piece.commands)?;
         }
-        write_log.trim();
         Ok(())
     }
 }
 
 impl Watch<'_> {
-    fn lag_bytes(&self) -> u64 {
-        self.task.data.log().end().saturating_sub(self.cursor.get())
-    }
-
     fn is_overdue(&self) -> bool {
         let timeout = Duration::from_millis(
             self.task.data.config().settings().cluster_manual_failover_timeout_ms as u64,
@@ -302,9 +257,11 @@ impl Watch<'_> {
         self.held_since.is_some_and(|since| since.elapsed() > timeout)
     }
 
-    fn check(&self) -> Result<(), Failure> {
+    /// Collects the new writes. Fails if the export must end.
+    fn check(&mut self) -> Result<(), Failure> {
+        self.writes.collect()?;
         let (lag_bytes, limit_bytes) =
-            (self.lag_bytes(), self.task.data.config().settings().buffer_limits.replica.hard_bytes);
+            (self.writes.queued_bytes(), self.task.data.config().settings().buffer_limits.replica.hard_bytes);
         self.task.job.lag_bytes.store(lag_bytes, Relaxed);
         match () {
             () if limit_bytes > 0 && lag_bytes > limit_bytes => Err(Failure::Other(
@@ -336,7 +293,7 @@ impl Output<'_> {
 
     fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.watch.check()?;
-        self.link.write(bytes, &|| self.watch.check())
+        self.link.write(bytes, &mut || self.watch.check())
     }
 
     fn send(&mut self, message: Message) -> Result<(), Failure> {

@@ -83,7 +83,7 @@ pub struct Job {
     /// The keys of an export when it began.
     pub keys_total: AtomicU64,
     pub bytes: AtomicU64,
-    /// The part of the write log that an export has not read.
+    /// The writes that an export has not sent yet.
     pub lag_bytes: AtomicU64,
     /// What commands have made the snapshot of an export copy.
     pub copied_bytes: AtomicU64,

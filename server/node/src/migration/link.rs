@@ -207,14 +207,14 @@ impl<'t> Link<'t> {
     }
 
     pub fn write_unchecked(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.write(bytes, &|| Ok(()))
+        self.write(bytes, &mut || Ok(()))
     }
 
     /// Sends all bytes. While the socket is full, it reads what arrives, and asks `check` whether to go on.
     pub fn write(
         &mut self,
         mut bytes: &[u8],
-        check: &dyn Fn() -> Result<(), Failure>,
+        check: &mut dyn FnMut() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         self.count(bytes.len());
         self.task.stats.repl_out_bytes.add(bytes.len() as u64);
@@ -226,8 +226,8 @@ impl<'t> Link<'t> {
                 Ok(_) if bytes.is_empty() && !self.socket.has_unsent() => {}
                 Err(error) if !is_temporary(&error) => return Err(self.disconnected()),
                 _ => {
-                    self.wait_for(PollFlags::POLLOUT, TICK_MS);
-                    self.task.job.failure().map_or_else(check, Err)?;
+                    self.wait_for(PollFlags::POLLOUT, TICK_MS / 10);
+                    self.task.job.failure().map_or_else(&mut *check, Err)?;
                     if self.input.len() > MESSAGES_MAX_BYTES {
                         return Err(Failure::UnexpectedMessage);
                     }

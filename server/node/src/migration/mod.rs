@@ -11,6 +11,7 @@ mod link;
 mod readers;
 mod request;
 mod stream;
+mod writes;
 
 pub use import::{Applied, Applier};
 pub use job::{Job, Operation, State, Status};

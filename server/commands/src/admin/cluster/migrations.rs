@@ -162,6 +162,8 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     let peer_word = match &subcommand[..] {
         b"ESTABLISH" if cx.may_wait() => "SOURCE",
         b"EXPORT" => "TARGET",
+        // It has no reply.
+        b"CAPA" if cx.may_wait() => return Ok(()),
         b"ACK" | b"SNAPSHOT-EOF" | b"REQUEST-PAUSE" | b"PAUSED" | b"REQUEST-FAILOVER"
         | b"FAILOVER-GRANTED" => {
             return Err(error(format_args!(
@@ -232,6 +234,9 @@ fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (cluster, migrations) = (require_cluster(cx)?, migrations(cx)?);
     let slots: SlotSet = super::slots::parse_distinct_ranges(cx, args)?;
     let routing = cluster.routing();
+    if !routing.myself().is_master {
+        return Err(error("slot migration not allowed on replica."));
+    }
     let mut first = None;
     for slot in slots.iter() {
         let owner = routing.owner(slot).ok_or_else(|| error(format_args!("slot has no owner: {slot}")))?.id;
