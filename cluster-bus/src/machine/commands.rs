@@ -265,7 +265,7 @@ impl Machine {
         if self.bump_without_consensus(cx) {
             notice(cx, format!("configEpoch updated after importing slot {slot}"));
         }
-        self.broadcast_pong(cx, Audience::Everybody);
+        self.announcements.claims = true;
         // If this is its first slot, this master has no lease yet.
         self.renew_lease(cx);
         self.todo.save_and_update();

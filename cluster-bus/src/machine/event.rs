@@ -76,7 +76,7 @@ pub enum Event<'a> {
     /// A complete message has arrived, as returned by [`Deframer`](crate::wire::Deframer).
     Packet { link: LinkId, frame: &'a [u8] },
     /// The state of replication. Send it before each tick, and at each change of the offset while
-    /// [`Machine::wants_offsets`](super::Machine::wants_offsets) returns true.
+    /// [`Machine::wants_polling`](super::Machine::wants_polling) returns true.
     Replication(ReplicationFacts),
     /// The answer to [`Action::PauseWrites`]: all writes have ended, and this is the final offset.
     WritesPaused { repl_offset: u64 },

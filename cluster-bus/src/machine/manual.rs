@@ -127,7 +127,7 @@ impl Machine {
     }
 
     /// Whether the caller should report each change of the replication offset at once.
-    pub fn wants_offsets(&self) -> bool {
+    pub(super) fn wants_offsets(&self) -> bool {
         (self.manual.master_offset.is_some() && !self.manual.can_start)
             || self.handover.is_requested()
             || (self.election.is_candidate() && self.is_synchronous())

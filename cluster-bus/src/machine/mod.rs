@@ -78,6 +78,7 @@ use in_sync::InSync;
 use links::Links;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
+use open_slots::Announcements;
 use open_slots::MasterOpenSlots;
 use process_end::SyncEvidence;
 use slot_table::SlotTable;
@@ -107,6 +108,7 @@ pub struct Machine {
     discovery: Discovery,
     master_open_slots: MasterOpenSlots,
     transfers: Transfers,
+    announcements: Announcements,
     sync: SyncEvidence,
     in_sync: InSync,
     /// The master of this replica is of the same shard as the last one.
@@ -238,9 +240,8 @@ impl Machine {
         if self.todo.routing {
             self.follow_successors();
         }
-        if self.todo.open_slots {
-            self.announce_open_slots(cx);
-        }
+        self.announcements.open_slots |= self.todo.open_slots;
+        self.announce_slots(cx);
         if self.todo.lease || self.todo.routing {
             self.update_lease();
         }

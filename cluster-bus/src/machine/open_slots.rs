@@ -6,6 +6,7 @@
 //! Valkey sends CLUSTER SETSLOT in the replication stream instead.
 
 use super::node::NodeIdx;
+use super::send::Audience;
 use super::{Cx, LinkId, Machine, notice};
 use crate::id::NodeId;
 use crate::wire::{Direction, Extension, Heartbeat};
@@ -35,7 +36,39 @@ pub enum ReplicaKinds {
     WithOthers,
 }
 
+/// Slot changes are announced at most this often, so that a pipeline of CLUSTER SETSLOT causes few messages.
+const ANNOUNCEMENT_INTERVAL_MS: i64 = 3;
+
+/// The changes of slots that other nodes have not been told of.
+#[derive(Default)]
+pub(super) struct Announcements {
+    /// This node has imported a slot.
+    pub claims: bool,
+    pub open_slots: bool,
+    /// By the steady clock.
+    last_ms: Option<i64>,
+}
+
 impl Machine {
+    /// Whether the caller should call the machine every few milliseconds, with the replication offset.
+    pub fn wants_polling(&self) -> bool {
+        self.wants_offsets() || self.announcements.claims || self.announcements.open_slots
+    }
+
+    pub(super) fn announce_slots(&mut self, cx: &mut Cx<'_>) {
+        let Announcements { claims, open_slots, last_ms } = self.announcements;
+        if !(claims || open_slots) || last_ms.is_some_and(|ms| cx.steady_ms - ms < ANNOUNCEMENT_INTERVAL_MS) {
+            return;
+        }
+        self.announcements = Announcements { claims: false, open_slots: false, last_ms: Some(cx.steady_ms) };
+        if claims {
+            self.broadcast_pong(cx, Audience::Everybody);
+        }
+        if open_slots {
+            self.announce_open_slots(cx);
+        }
+    }
+
     /// Returns the kinds of this node's replicas, and their number.
     pub fn replica_kinds(&self) -> (ReplicaKinds, usize) {
         let replicas = self.me().replicas.iter().map(|idx| &self.nodes[*idx]);

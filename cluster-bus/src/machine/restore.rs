@@ -86,6 +86,7 @@ impl Machine {
             discovery: Default::default(),
             master_open_slots: Default::default(),
             transfers: Default::default(),
+            announcements: Default::default(),
             sync: Default::default(),
             in_sync: Default::default(),
             follows_successor: false,

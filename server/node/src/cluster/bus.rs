@@ -29,10 +29,10 @@ use tokio::task::JoinHandle;
 const BACKLOG: i32 = 511;
 /// The interval of the timer, as in Redis.
 const TICK: Duration = Duration::from_millis(100);
-/// How often the replication offset is read while a manual failover waits for it.
-const OFFSET_POLL: Duration = Duration::from_millis(2);
+/// How often the state machine is called while it waits for the replication offset, or to announce slots.
+const POLL: Duration = Duration::from_millis(2);
 /// Further changes of nodes.conf are saved at the next tick, unless something waits for them.
-const SAVES_PER_TICK: u32 = 3;
+const SAVES_PER_TICK: u32 = 2;
 /// The maximum number of accepted links that are not open yet.
 const OPENING_MAX: usize = 256;
 
@@ -155,7 +155,7 @@ impl<'s> Bus<'s> {
         }
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut wants_offsets = false;
+        let mut wants_polling = false;
         loop {
             tokio::select! {
                 _ = tick.tick() => {
@@ -176,10 +176,10 @@ impl<'s> Bus<'s> {
                 },
                 Some((link, message)) = self.from_links.recv() => self.handle_message(link, message),
                 Some(stream) = accepted.recv() => self.accept(stream),
-                _ = tokio::time::sleep(OFFSET_POLL), if wants_offsets => {}
+                _ = tokio::time::sleep(POLL), if wants_polling => {}
             }
-            wants_offsets = self.cluster.view(|machine| machine.wants_offsets());
-            if wants_offsets {
+            wants_polling = self.cluster.view(|machine| machine.wants_polling());
+            if wants_polling {
                 self.cluster.event(Event::Replication(self.cluster.facts()));
             }
         }
