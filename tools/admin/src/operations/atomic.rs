@@ -325,7 +325,8 @@ impl Migration {
     fn sent_keys(&self, source: &mut Member, target: &mut Member) -> Result<u64, Error> {
         source.refresh()?;
         require_master(source, target)?;
-        for member in [&mut *source, &mut *target] {
+        // The source also counts the keys that are still on their way.
+        for member in [&mut *target, &mut *source] {
             let info = Info::parse(&member.request(&["INFO", "migration"])?.text());
             if info.number("slot_migrations_running").is_some() {
                 let own = Progress::parse_all(&info).into_iter().find(|line| line.name == self.accepted.name);
