@@ -121,6 +121,7 @@ impl Machine {
     pub fn add_slots(&mut self, cx: &mut Cx<'_>, slots: &[Slot]) -> Result<(), CommandError> {
         let busy = |machine: &Machine, slot| machine.slots.owner(slot).is_some();
         self.check_slots(slots, |machine, slot| busy(machine, slot).then_some(CommandError::SlotBusy(slot)))?;
+        slots.iter().try_for_each(|slot| self.require_no_transfer(*slot))?;
         let start = cx.out.len();
         for slot in slots {
             self.slots.importing.remove(slot);

@@ -67,6 +67,9 @@ impl Machine {
             node.flags.remove(NodeFlags::MASTER.with(NodeFlags::MIGRATE_TO));
             node.flags.insert(NodeFlags::REPLICA);
             self.slots.clear_migrations();
+            // A successor that does not know these migrations keeps their keys, and may hand them back.
+            let hidden = self.hidden_slots();
+            self.transfers.discarded.extend(hidden.iter());
         } else if let Some(old) = self.me().master {
             self.remove_replica(old, me);
         }

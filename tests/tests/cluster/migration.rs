@@ -146,9 +146,11 @@ fn a_migration_that_fails_leaves_the_source_as_it_was_and_no_keys_on_the_target(
     start_moving_slowly(source, target);
     source.ok(&["CLUSTER", "CANCELSLOTMIGRATIONS"]);
     assert_undone("cancelled");
-    start_moving_slowly(source, target);
-    target.ok(&["FLUSHALL"]);
-    assert_undone("failed");
+    for flush in [&["FLUSHALL"][..], &["CLUSTER", "FLUSHSLOT", "0"]] {
+        start_moving_slowly(source, target);
+        target.ok(flush);
+        assert_undone("failed");
+    }
 
     source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
     set_keys(source, 2000, 4000);
@@ -215,6 +217,38 @@ fn a_save_from_the_time_of_a_migration_brings_back_no_keys_of_other_nodes() {
     source.restart();
     assert_eq!((source.info_number("rdb_last_load_keys_loaded"), keys_of_slot_0(source)), (2000, 0));
     assert_eq!(source.myself().slots, ["100-8191"]);
+}
+
+#[test]
+fn a_target_with_only_save_points_keeps_the_keys_in_a_crash() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 2], &["save 3600 1"]);
+    cluster.form(2);
+    set_keys(&cluster.nodes[0], 100, 10);
+    start_moving(&cluster.nodes[0], &cluster.nodes[1]);
+    assert_ends(&cluster.nodes[0], "success");
+    cluster.nodes[1].kill();
+    cluster.nodes[1].restart();
+    assert_eq!(keys_of_slot_0(&cluster.nodes[1]), 100);
+}
+
+#[test]
+fn writes_of_valkey_reach_their_database_after_a_snapshot_of_several() {
+    if !Kind::Valkey9.is_installed() {
+        return;
+    }
+    let cluster =
+        Cluster::start(&[Kind::Valkey9, Kind::Balas], &["cluster-databases 2", "enable-debug-command yes"]);
+    cluster.form(2);
+    let (source, target, mut client) = (&cluster.nodes[0], &cluster.nodes[1], cluster.nodes[0].client());
+    client.ok(&["SELECT", "1"]);
+    client.ok(&["SET", "{06S}other", "1"]);
+    source.ok(&["DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", "1"]);
+    start_moving(source, target);
+    wait_until("the snapshot is sent", SOON, || newest(source, "state") == "waiting-to-pause");
+    source.ok(&["SET", "{06S}late", "1"]);
+    source.ok(&["DEBUG", "SLOTMIGRATION", "PREVENT-PAUSE", "0"]);
+    assert_ends(source, "success");
+    assert_eq!(target.ask(&["GET", "{06S}late"]), "1");
 }
 
 #[test]

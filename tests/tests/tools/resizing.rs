@@ -8,7 +8,7 @@ use balas_tests::load::{Acknowledged, Load, Router};
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, signal};
 use balas_tests::wait::{SOON, wait_until};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
 /// Returns the state of each atomic migration of a node, the newest first.
@@ -101,6 +101,23 @@ fn a_master_of_redis_joins_and_leaves_key_by_key() {
     cluster.wait_ok();
     while_adding.assert_nothing_lost(&cluster);
     report.assert_nothing_lost(&cluster);
+}
+
+#[test]
+fn valkey_cli_moves_slots_atomically() {
+    if !Kind::Valkey9.is_installed() {
+        return;
+    }
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let [source, target] = &cluster.nodes[..] else { unreachable!() };
+    source.ok(&["SET", "{3560}key", "kept"]);
+    let (seed, from, to) = (source.address(), source.id(), target.id());
+    let options = "--cluster-slots 9 --cluster-yes --cluster-use-atomic-slot-migration";
+    let line = format!("--cluster reshard {seed} --cluster-from {from} --cluster-to {to} {options}");
+    let output = Command::new(Kind::Valkey9.tool("cli")).args(line.split(' ')).output().unwrap();
+    assert_eq!(migration_states(source), ["success"], "{:?}", text(output));
+    assert_eq!(target.ask(&["GET", "{3560}key"]), "kept");
 }
 
 #[test]

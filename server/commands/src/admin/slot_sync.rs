@@ -51,7 +51,10 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // Each deletion is logged as DEL, which all replicas have.
     cx.keys.unlock();
     let keys_before = cx.server.data.keyspace().len();
-    slots.into_iter().for_each(|slot| cx.server.data.delete_slot(slot));
+    for slot in slots {
+        cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(Some(slot)));
+        cx.server.data.delete_slot(slot);
+    }
     cx.keys.effects.dirty += keys_before.saturating_sub(cx.server.data.keyspace().len()) as u64;
     cx.keys.effects.keep_out_of_log();
     cx.reply.ok();

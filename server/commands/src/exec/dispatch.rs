@@ -100,8 +100,13 @@ pub struct Executor {
 
 impl Executor {
     pub fn new(server: Arc<Server>, seed: u64) -> Executor {
+        Executor::with_stats(server.stats.thread(), server, seed)
+    }
+
+    /// Requires: no other thread counts in `stats`.
+    pub(super) fn with_stats(stats: Arc<ThreadStats>, server: Arc<Server>, seed: u64) -> Executor {
         Executor {
-            stats: server.stats.thread(),
+            stats,
             server,
             rng: fastrand::Rng::with_seed(seed),
             places: Vec::new(),

@@ -5,7 +5,7 @@ use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use node::client::conn::ExclusiveAccess;
 use node::client::{Mail, Session, SessionFlags};
 use node::config::Settings;
-use node::migration::{Applied, Applier};
+use node::migration::{Applied, Applier, Migrations};
 use node::os::clock;
 use node::server::Server;
 use protocol::{Argv, Slot};
@@ -21,13 +21,13 @@ pub struct Importer {
 
 impl Importer {
     /// `client` is the session of the source's connection.
-    pub fn new(server: Arc<Server>, client: &Session) -> Importer {
+    pub fn new(server: Arc<Server>, migrations: &Migrations, client: &Session) -> Importer {
         let mut session = Session::new(client.id, client.peer.clone(), client.local.clone(), clock::now_ms());
         session.flags = SessionFlags::AOF_REPLAY | SessionFlags::IMPORT | SessionFlags::AUTHENTICATED;
         session.thread = client.thread;
         let batch = Batch::begin(&server);
         Importer {
-            executor: Executor::new(server, node::os::random::seed()),
+            executor: Executor::with_stats(migrations.borrow_stats(), server, node::os::random::seed()),
             batch,
             session,
             replies: Replies::default(),
@@ -70,6 +70,10 @@ impl Applier for Importer {
         }
     }
 
+    fn select_first_db(&mut self) {
+        self.session.db = 0;
+    }
+
     fn end_batch(&mut self) {
         self.executor.end_batch();
     }
@@ -78,6 +82,8 @@ impl Applier for Importer {
 impl Drop for Importer {
     fn drop(&mut self) {
         let client = self.session.id;
-        self.executor.server.mailboxes.post_all(|| Mail::Kill { client });
+        let Executor { server, stats, .. } = &self.executor;
+        server.mailboxes.post_all(|| Mail::Kill { client });
+        server.migrations.iter().for_each(|migrations| migrations.return_stats(stats.clone()));
     }
 }

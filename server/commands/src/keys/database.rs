@@ -15,7 +15,7 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     let sync = args.flag("SYNC");
     let in_background = !sync && args.flag("ASYNC");
     args.finish()?;
-    cx.server.migrations.iter().for_each(|migrations| migrations.note_flush());
+    cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(None));
     for db in dbs {
         let emptied = cx.server.data.keyspace().db(db).expect("a database in range");
         cx.keys.effects.dirty += emptied.len() as u64;

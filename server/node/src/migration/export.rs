@@ -110,6 +110,7 @@ impl Export<'_> {
         job.set_state(State::Snapshotting);
         self.send_snapshot()?;
         self.out.send(Message::SnapshotEof)?;
+        self.db = None;
         job.set_state(State::Replicating);
         self.await_message(Message::RequestPause)?;
         let has_stock_peer = !self.out.link.peer.is_balas;

@@ -16,7 +16,7 @@ use crate::script::libraries::LibrarySet;
 use cluster_bus::{CommandError, Stage};
 use persistence::aof::wrapped::Plan;
 use protocol::{Argv, Slot};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 /// How often the keys that have arrived are counted.
 const COUNT_INTERVAL_MS: i64 = 100;
@@ -33,6 +33,8 @@ pub trait Applier {
         slot: Option<Slot>,
         exclusive: Option<&mut dyn ExclusiveAccess>,
     ) -> Applied;
+
+    fn select_first_db(&mut self);
 
     /// Completes the statistics of the commands.
     fn end_batch(&mut self);
@@ -56,6 +58,9 @@ struct Import<'t> {
     snapshot_end: Option<(u64, i64)>,
     /// The replicas that have not reached it in time.
     lagging: Vec<String>,
+    /// The count of changes at the end of the snapshot, and whether a save has been started for them.
+    changes_to_save: u64,
+    is_saving: bool,
     counted_ms: i64,
 }
 
@@ -74,6 +79,8 @@ impl Task<'_> {
             reprieve: None,
             snapshot_end: None,
             lagging: Vec::new(),
+            changes_to_save: 0,
+            is_saving: false,
             counted_ms: 0,
         };
         match import.receive_all() {
@@ -173,7 +180,10 @@ impl Import<'_> {
                 }
                 (_, Some(Message::Ack)) => {}
                 (State::ReceivingSnapshot, Some(Message::SnapshotEof)) if self.snapshot_end.is_none() => {
+                    // The writes of Valkey begin there without a SELECT, wherever its snapshot has ended.
+                    self.applier.select_first_db();
                     self.sync_aof(true)?;
+                    self.changes_to_save = data.changes();
                     let until_ms = clock::steady_ms()
                         + data.settings().cluster_node_timeout_ms.min(u32::MAX.into()) as i64;
                     self.snapshot_end = Some((self.request_acks(), until_ms));
@@ -219,11 +229,11 @@ impl Import<'_> {
         }
     }
 
-    /// Asks for the hold when the replicas have the snapshot, so that it is short.
+    /// Asks for the hold when the replicas or the RDB file have the snapshot, so that it is short.
     fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
         let Some((offset, until_ms)) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
-        if !self.lagging.is_empty() && clock::steady_ms() < until_ms {
+        if !self.lagging.is_empty() && clock::steady_ms() < until_ms || self.awaits_save()? {
             return if has_more { Ok(()) } else { self.link.receive(1).map(drop) };
         }
         for replica in &self.lagging {
@@ -234,6 +244,25 @@ impl Import<'_> {
         }
         self.task.job.set_state(State::WaitingForPaused);
         self.link.send(Message::RequestPause)
+    }
+
+    /// Saves the dataset if an RDB file is all that this shard has after a crash. The source deletes the keys from its own.
+    fn awaits_save(&mut self) -> Result<bool, Failure> {
+        let (Task { data, cluster, migrations, .. }, settings) = (self.task, self.task.data.settings());
+        let (saves, replicas) = (&migrations.disk.saves, cluster.replication.replicas());
+        let has_replica = replicas.iter().filter(|replica| replica.port != 0).count() > self.lagging.len();
+        if settings.appendonly || settings.save.is_empty() || has_replica || self.reprieve.is_none() {
+            return Ok(false);
+        }
+        match (saves.saving.load(Acquire), saves.changes_at_save.load(Relaxed) >= self.changes_to_save) {
+            (_, true) => return Ok(false),
+            (true, false) => {}
+            (false, false) if self.is_saving || data.is_incomplete() => {
+                return Err(Failure::Other("Unable to save the imported keys".to_owned()));
+            }
+            (false, false) => self.is_saving = migrations.disk.snapshots.start_save(),
+        }
+        Ok(true)
     }
 
     /// Waits until a restart or a failover would not lose more of the slots than of this node's own.

@@ -24,6 +24,7 @@ use crate::stats::ThreadStats;
 use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
 use job::Failure;
 use parking_lot::Mutex;
+use protocol::Slot;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -80,6 +81,15 @@ impl Migrations {
 
     pub fn running(&self) -> Vec<Arc<Job>> {
         self.jobs.lock().iter().filter(|job| job.is_running()).cloned().collect()
+    }
+
+    /// Returns statistics for one thread. They are never freed, so it must [give them back](Migrations::return_stats).
+    pub fn borrow_stats(&self) -> Arc<ThreadStats> {
+        self.idle_stats.lock().pop().unwrap_or_else(|| self.data.stats().thread())
+    }
+
+    pub fn return_stats(&self, stats: Arc<ThreadStats>) {
+        self.idle_stats.lock().push(stats);
     }
 
     /// Returns a name for a new migration.
@@ -153,9 +163,12 @@ impl Migrations {
         self.stop(job, Failure::Cancelled)
     }
 
-    /// Must be called when a database is emptied.
-    pub fn note_flush(&self) {
-        self.running().iter().for_each(|job| _ = self.stop(job, Failure::Flushed));
+    /// Must be called when a database is emptied, or only a slot.
+    pub fn note_flush(&self, slot: Option<Slot>) {
+        self.running()
+            .iter()
+            .filter(|job| slot.is_none_or(|slot| job.slots.contains(slot)))
+            .for_each(|job| _ = self.stop(job, Failure::Flushed));
     }
 
     fn stop(&self, job: &Job, why: Failure) -> bool {
@@ -211,10 +224,10 @@ impl Migrations {
         let (migrations, own) = (self.clone(), job.clone());
         let spawned = std::thread::Builder::new().name("migration".into()).spawn(move || {
             let (data, cluster) = (&*migrations.data, &*migrations.cluster);
-            let stats = migrations.idle_stats.lock().pop().unwrap_or_else(|| data.stats().thread());
+            let stats = migrations.borrow_stats();
             let task = Task { migrations: &migrations, data, cluster, job: &own, stats };
             work(&task);
-            migrations.idle_stats.lock().push(task.stats);
+            migrations.return_stats(task.stats);
         });
         if let Err(error) = spawned {
             // The next cron ends what the state machine has begun.

@@ -57,8 +57,11 @@ fn take_ranges(cx: &Cx<'_>, words: &mut &[&[u8]]) -> Result<(SlotSet, String), R
     if slots.is_empty() { Err(error("No slot ranges specified")) } else { Ok((slots, text.join(" "))) }
 }
 
+/// `valkey-cli` sends SLOTSRANGE with a zero byte at its end.
 fn take_word(words: &mut &[&[u8]], word: &str) -> bool {
-    words.first().is_some_and(|first| first.eq_ignore_ascii_case(word.as_bytes()))
+    words
+        .first()
+        .is_some_and(|first| first.strip_suffix(b"\0").unwrap_or(first).eq_ignore_ascii_case(word.as_bytes()))
         && words.split_off_first().is_some()
 }
 
@@ -196,7 +199,8 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
         return Ok(());
     }
     migrations.check_import(&slots.0, &peer).map_err(refused)?;
-    let (migrations, importer) = (migrations.clone(), Box::new(Importer::new(cx.server.clone(), cx.session)));
+    let (migrations, importer) =
+        (migrations.clone(), Box::new(Importer::new(cx.server.clone(), migrations, cx.session)));
     let import = move |socket| migrations.import((name, peer), slots, socket, importer);
     cx.session.request = Some(Box::new(Request::ShareSocket(Box::new(import))));
     cx.wait = Some(Wait::HandedOver);
