@@ -7,9 +7,16 @@ use std::fmt;
 /// The error of a CLUSTER subcommand. `Display` returns the text of Redis or Valkey without `ERR `.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandError {
-    InvalidAddress { ip: String, port: i64 },
-    UnknownNode { id: String },
-    DontKnowNode { id: String },
+    InvalidAddress {
+        ip: String,
+        port: i64,
+    },
+    UnknownNode {
+        id: String,
+    },
+    DontKnowNode {
+        id: String,
+    },
     ForgetMyself,
     ForgetMyMaster,
     ReplicateMyself,
@@ -32,11 +39,15 @@ pub enum CommandError {
     EpochAlreadySet,
     ResetWithKeys,
     AlreadyExporting(Slot),
-    UnknownTarget { id: String },
+    UnknownTarget {
+        id: String,
+    },
     MigrationOnReplica,
     ManualImport,
     ManualExport,
     NotServingYet,
+    /// An earlier migration of the slots is decided, but has not ended.
+    EarlierMigration,
     NotServedHere,
     TargetIsMyself,
     UnknownSource,
@@ -95,6 +106,9 @@ impl fmt::Display for CommandError {
             CommandError::ManualExport => f.write_str("Slots are being manually migrated"),
             CommandError::NotServingYet => {
                 f.write_str("This node has restarted and does not serve its slots yet.")
+            }
+            CommandError::EarlierMigration => {
+                f.write_str("An earlier migration of these slots has not ended.")
             }
             CommandError::NotServedHere => f.write_str("Slots are not served by this node."),
             CommandError::TargetIsMyself => f.write_str("Target node can not be this node."),

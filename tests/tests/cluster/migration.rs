@@ -181,6 +181,23 @@ fn only_writes_to_the_moving_slots_wait_for_a_slow_target() {
 }
 
 #[test]
+fn slots_can_move_again_at_once_and_the_last_ones_redirect_blocked_clients() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
+    for (source, target) in [(first, second), (second, first)].repeat(5) {
+        wait_until("it serves the slots", SOON, || !source.call(&["GET", "{06S}0"]).is_error());
+        start_moving(source, target);
+    }
+    assert_ends(second, "success");
+    let mut blocked = first.client();
+    blocked.send(&["BLPOP", "{06S}list", "0"]);
+    wait_until("it is blocked", SOON, || first.info_number("blocked_clients") == 1);
+    first.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "8191", "NODE", &second.id()]);
+    assert_eq!(blocked.receive().to_string(), format!("-MOVED 0 127.0.0.1:{}", second.port));
+}
+
+#[test]
 fn the_successors_of_both_sides_clean_up() {
     let mut cluster = Cluster::of_six(&[]);
     start_moving_slowly(&cluster.nodes[0], &cluster.nodes[1]);

@@ -19,13 +19,13 @@ impl Machine {
         }
     }
 
-    /// Checks that this master can send slots to another one.
+    /// Checks that this master can send slots to another one, at once or when an earlier migration has ended.
     pub fn check_export(&self, slots: &SlotSet, target: &NodeId) -> Result<(), CommandError> {
         self.check_migrations()?;
         if slots.iter().any(|slot| self.slots.owner(slot) != Some(self.me)) {
             return Err(CommandError::NotServedHere);
         }
-        if let Some(slot) = slots.iter().find(|slot| self.transfers.of_slot(*slot).is_some()) {
+        if let Some(slot) = slots.iter().find(|slot| self.is_undecided(*slot)) {
             return Err(CommandError::AlreadyExporting(slot));
         }
         match self.nodes.find(target) {
@@ -36,18 +36,21 @@ impl Machine {
         }
     }
 
-    /// Checks that this master can receive slots from another one.
+    /// Like [`Machine::check_export`], for receiving slots.
     pub fn check_import(&self, slots: &SlotSet, source: &NodeId) -> Result<(), CommandError> {
         self.check_migrations()?;
         match self.nodes.find(source) {
             None => Err(CommandError::UnknownSource),
             Some(idx) if idx == self.me => Err(CommandError::SourceIsMyself),
-            _ if slots.iter().any(|slot| self.transfers.of_slot(slot).is_some()) => {
-                Err(CommandError::AlreadyImporting)
-            }
+            _ if slots.iter().any(|slot| self.is_undecided(slot)) => Err(CommandError::AlreadyImporting),
             idx if slots.iter().any(|slot| self.slots.owner(slot) != idx) => Err(CommandError::OwnerDiffers),
             Some(_) => Ok(()),
         }
+    }
+
+    fn is_undecided(&self, slot: Slot) -> bool {
+        let stage = self.transfers.of_slot(slot).map(|transfer| transfer.stage);
+        !matches!(stage, None | Some(Stage::Left | Stage::Withdrawn | Stage::Taken | Stage::Abandoned))
     }
 
     /// Refuses CLUSTER SETSLOT for a slot of a migration.
@@ -64,11 +67,14 @@ impl Machine {
         if self.transfers.position(&transfer.name).is_some() {
             return Err(CommandError::AlreadyImporting);
         }
+        let check = if transfer.stage.is_of_source() { Machine::check_export } else { Machine::check_import };
+        check(self, &transfer.slots, &transfer.peer)?;
+        if transfer.slots.iter().any(|slot| self.transfers.of_slot(slot).is_some()) {
+            return Err(CommandError::EarlierMigration);
+        }
         if transfer.stage.is_of_source() {
-            self.check_export(&transfer.slots, &transfer.peer)?;
             transfer.slots.iter().for_each(|slot| _ = self.slots.imported.remove(&slot));
         } else {
-            self.check_import(&transfer.slots, &transfer.peer)?;
             // The files must not have keys of a migration that nodes.conf does not know.
             self.todo.save_and_sync();
         }

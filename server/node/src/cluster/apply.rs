@@ -131,6 +131,10 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             redirect_blocked(cluster, exclusive);
         }
         Action::ReplicateFrom { node, ip, port, is_successor } => {
+            if !is_successor {
+                // Clients that wait for the last slots of this master are redirected, like those of other slots.
+                execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
+            }
             let own_node_id = Some(cluster.routing().myself().id.to_string());
             let master =
                 Master { host: ip.as_str().to_owned(), port, node_id: Some(node.to_string()), own_node_id };

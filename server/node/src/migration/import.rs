@@ -13,7 +13,7 @@ use crate::log_entries::{EntryKind, LogEntry};
 use crate::os::socket::Socket;
 use crate::os::{clock, log};
 use crate::script::libraries::LibrarySet;
-use cluster_bus::{CommandError, Stage};
+use cluster_bus::Stage;
 use persistence::aof::wrapped::Plan;
 use protocol::{Argv, Slot};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
@@ -98,22 +98,7 @@ impl Task<'_> {
     /// Returns when the slots are hidden.
     fn begin_import(&self) -> Result<(), Failure> {
         let (job, mut backoff) = (self.job, Backoff::default());
-        let until_ms = clock::steady_ms() + self.data.settings().repl_timeout_seconds as i64 * 1000;
-        loop {
-            job.failure().map_or(Ok(()), Err)?;
-            match self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(Stage::Importing)))
-            {
-                Ok(()) => break,
-                // An earlier migration of these slots is ending.
-                Err(CommandError::AlreadyImporting)
-                    if clock::steady_ms() < until_ms
-                        && self.migrations.check_import(&job.slots, &job.source).is_ok() =>
-                {
-                    backoff.sleep();
-                }
-                Err(error) => return Err(Failure::Other(error.to_string())),
-            }
-        }
+        self.begin(Stage::Importing)?;
         log::notice(&format!("New slot import job created: {job}."));
         while !self.cluster.is_settled() {
             backoff.sleep();

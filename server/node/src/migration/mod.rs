@@ -19,12 +19,14 @@ pub use job::{Job, Operation, State, Status};
 use crate::cluster::Cluster;
 use crate::data::Dataset;
 use crate::disk::Disk;
+use crate::os::clock;
 use crate::os::socket::Socket;
 use crate::stats::ThreadStats;
 use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
 use job::Failure;
 use parking_lot::Mutex;
 use protocol::Slot;
+use readers::Backoff;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -106,8 +108,29 @@ impl Migrations {
     ) -> Result<(), CommandError> {
         let job = Job::new(name, Operation::Export, (slots, ranges), (self.own_id(), target));
         let mut jobs = self.jobs.lock();
-        self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(Stage::Exporting)))?;
-        self.start(&mut jobs, job, |task| task.export());
+        let waiting = || {
+            jobs.iter().filter(|other| {
+                other.operation == Operation::Export && other.status().state == State::Connecting
+            })
+        };
+        if let Some(slot) =
+            waiting().find_map(|other| job.slots.iter().find(|slot| other.slots.contains(*slot)))
+        {
+            return Err(CommandError::AlreadyExporting(slot));
+        }
+        match self.cluster.with(|machine, cx| machine.begin_transfer(cx, job.transfer(Stage::Exporting))) {
+            Ok(()) => self.start(&mut jobs, job, |task| task.export()),
+            Err(CommandError::EarlierMigration) => {
+                self.start(&mut jobs, job, |task| match task.begin(Stage::Exporting) {
+                    Ok(()) => task.export(),
+                    Err(failure) => {
+                        task.job.fail(failure);
+                        task.end(false);
+                    }
+                })
+            }
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 
@@ -117,24 +140,6 @@ impl Migrations {
         let job = Job::new(name, Operation::Import, (slots, ranges), (source, self.own_id()));
         self.start(&mut self.jobs.lock(), job, |task| task.request());
         name
-    }
-
-    /// Checks that an import can begin, at once or when this node has deleted the keys of an earlier migration.
-    pub fn check_import(&self, slots: &SlotSet, source: &NodeId) -> Result<(), CommandError> {
-        self.cluster.view(|machine| {
-            let is_ending = |transfer: &Transfer| {
-                matches!(transfer.stage, Stage::Left | Stage::Abandoned | Stage::Withdrawn | Stage::Taken)
-            };
-            let overlaps = |transfer: &&Transfer| slots.iter().any(|slot| transfer.slots.contains(slot));
-            match machine.check_import(slots, source) {
-                Err(CommandError::AlreadyImporting)
-                    if machine.transfers().filter(overlaps).all(is_ending) =>
-                {
-                    Ok(())
-                }
-                result => result,
-            }
-        })
     }
 
     /// Receives slots on the connection of a client, which has not got the reply to ESTABLISH yet. The applier is dropped
@@ -195,9 +200,12 @@ impl Migrations {
         if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
             return;
         }
+        // First, because a job ends after its transfer.
+        let running: Vec<MigrationId> =
+            jobs.iter().filter(|job| job.is_running()).map(|job| job.name).collect();
         let mut inherited: Vec<Transfer> =
             self.cluster.view(|machine| machine.transfers().cloned().collect());
-        inherited.retain(|transfer| !jobs.iter().any(|job| job.name == transfer.name && job.is_running()));
+        inherited.retain(|transfer| !running.contains(&transfer.name));
         for Transfer { name, stage, peer, slots, .. } in inherited {
             let (operation, nodes) = match stage.is_of_source() {
                 true => (Operation::Export, (self.own_id(), peer)),
@@ -243,6 +251,19 @@ impl Migrations {
 }
 
 impl Task<'_> {
+    /// Records the migration in the state machine, when earlier ones of its slots have ended.
+    fn begin(&self, stage: Stage) -> Result<(), Failure> {
+        let until_ms = clock::steady_ms() + self.data.settings().repl_timeout_seconds as i64 * 1000;
+        let mut backoff = Backoff::default();
+        loop {
+            self.job.failure().map_or(Ok(()), Err)?;
+            match self.cluster.with(|machine, cx| machine.begin_transfer(cx, self.job.transfer(stage))) {
+                Err(CommandError::EarlierMigration) if clock::steady_ms() < until_ms => backoff.sleep(),
+                result => return result.map_err(|error| Failure::Other(error.to_string())),
+            }
+        }
+    }
+
     /// Returns the stage of the migration, and whether the shard knows it. `None` if this node has become a replica.
     fn stage(&self) -> Option<(Stage, bool)> {
         self.cluster.view(|machine| machine.stage_of(&self.job.name)).filter(|_| !self.data.is_replica())

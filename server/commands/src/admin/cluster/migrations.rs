@@ -198,7 +198,7 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
         cx.reply.ok();
         return Ok(());
     }
-    migrations.check_import(&slots.0, &peer).map_err(refused)?;
+    cluster.view(|machine| machine.check_import(&slots.0, &peer)).map_err(refused)?;
     let (migrations, importer) =
         (migrations.clone(), Box::new(Importer::new(cx.server.clone(), migrations, cx.session)));
     let import = move |socket| migrations.import((name, peer), slots, socket, importer);
@@ -252,7 +252,7 @@ fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if source == routing.myself().id {
         return Err(error("this node is already the owner of the slot range"));
     }
-    migrations.check_import(&slots, &source).map_err(refused)?;
+    cluster.view(|machine| machine.check_import(&slots, &source)).map_err(refused)?;
     let overlaps = |job: &Arc<Job>| {
         job.status().state == State::Connecting && slots.iter().any(|slot| job.slots.contains(slot))
     };
