@@ -15,17 +15,17 @@ async function failoverDuringWrites() {
   });
   master.on("error", () => {});
   await master.connect();
+  // WAIT is about the writes of its connection. Each lease takes much CPU time, so there is only one.
+  const client = await master.acquire();
   const sentinel = await createClient({ url: `redis://127.0.0.1:${ports[0]}` }).connect();
   await sentinelFailover({
     masterPort: async () =>
       Number((await sentinel.sendCommand(["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m"]))[1]),
-    // WAIT is about the writes of its connection.
-    write: (key, text) =>
-      master.use(async (client) => {
-        await client.set(key, text);
-        return (await client.wait(1, 500)) >= 1;
-      }),
-    read: (key) => master.get(key),
+    write: async (key, text) => {
+      await client.set(key, text);
+      return (await client.wait(1, 500)) >= 1;
+    },
+    read: (key) => client.get(key),
   });
 }
 
