@@ -37,7 +37,7 @@ pub fn run(run: &Run) -> Clients {
         wait_for("the cluster does not settle", || {
             administrator.complete_all(&run.servers).or_else(fail)?;
             compare_views(&run.servers)?;
-            migration::check_ended(&run.servers)?;
+            migration::check_ended(run)?;
             end_expiry(run);
             compare_replicas(run)
         })

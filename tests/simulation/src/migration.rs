@@ -2,6 +2,7 @@
 
 use crate::clients::TAGS;
 use crate::resharding::contains;
+use crate::run::Run;
 use crate::servers::{Servers, fail};
 use std::io;
 
@@ -17,7 +18,10 @@ pub fn start(servers: &Servers, key: &str, to: usize) {
 }
 
 /// Succeeds if no migration runs, and no server has keys in the slots of another shard.
-pub fn check_ended(servers: &Servers) -> io::Result<()> {
+pub fn check_ended(Run { servers, plan, .. }: &Run) -> io::Result<()> {
+    if !TAGS.iter().any(|tag| plan.migrates(tag)) {
+        return Ok(());
+    }
     for node in servers.all() {
         if servers.info(node, "migration")?.text("slot_migrations_running").parse().unwrap_or(0) > 0 {
             return fail(format!("a migration of server {node} does not end"));

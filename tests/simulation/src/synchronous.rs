@@ -48,7 +48,7 @@ fn disturb(servers: &Servers, fault: &Fault) {
 fn wait_until_healthy(run: &Run) {
     wait_for("the cluster does not heal", || {
         compare_views(&run.servers)?;
-        migration::check_ended(&run.servers)?;
+        migration::check_ended(run)?;
         check_members(run)?;
         TAGS.iter().try_for_each(|tag| check_writes(run, tag))?;
         check_members(run)

@@ -282,7 +282,8 @@ fn scripts_are_run_with_events_and_a_hanging_one_is_killed() {
     use std::os::unix::fs::PermissionsExt;
     let folder = balas_tests::folder::TempFolder::new();
     let (script, output) = (folder.join("script"), folder.join("output"));
-    let text = format!("#!/bin/sh\necho \"$@\" >> {}\nexec sleep 1000\n", output.display());
+    let text =
+        format!("#!/bin/sh\necho \"$@\" >> {}\nwhile kill -0 $PPID; do sleep 1; done\n", output.display());
     std::fs::write(&script, text).expect("a script");
     std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o700)).expect("its owner");
     let setting = format!("notification-script {}", script.display());
