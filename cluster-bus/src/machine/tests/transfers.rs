@@ -102,3 +102,19 @@ fn slots_return_if_a_stock_target_does_not_claim_them_or_fails() {
         assert!(cluster.machines[SOURCE].config_epoch() > epoch);
     }
 }
+
+#[test]
+fn neither_side_waits_for_a_successor_that_knows_no_hand_over() {
+    for (replaced, other, stage) in [(TARGET, SOURCE, Stage::Withdrawn), (SOURCE, TARGET, Stage::Abandoned)] {
+        let mut cluster = Cluster::connected(3, 3);
+        cluster.begin(TARGET, Stage::Importing);
+        cluster.grant(false);
+        cluster.deaf = Some(replaced);
+        cluster.prepare(false);
+        cluster.machines[replaced].transfers.clear();
+        cluster.machines[replaced].config.speaks_like_redis = true;
+        cluster.deaf = None;
+        cluster.tick(30);
+        cluster.assert_ended(other, stage, SOURCE);
+    }
+}

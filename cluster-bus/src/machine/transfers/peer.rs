@@ -92,6 +92,7 @@ impl Machine {
             return;
         }
         for at in 0..self.transfers.entries.len() {
+            self.notice_stock_successor(cx, at, sender);
             self.hear_stock_peer(cx, at, sender, header);
         }
         for extension in extensions {
@@ -169,6 +170,25 @@ impl Machine {
             _ => {}
         }
         None
+    }
+
+    /// Stops waiting for answers if the other side has been replaced by a node that knows nothing of the hand-over.
+    fn notice_stock_successor(&mut self, cx: &Cx<'_>, at: usize, sender: NodeIdx) {
+        let entry = &self.transfers.entries[at];
+        let stage = entry.transfer.stage;
+        if self.nodes[sender].knows_transfers
+            || entry.transfer.has_stock_peer
+            || !(matches!(stage, Stage::Released | Stage::Prepared) || self.awaits_source(entry))
+            || self.peer_of(&entry.transfer) != Some(sender)
+        {
+            return;
+        }
+        let entry = &mut self.transfers.entries[at];
+        (entry.transfer.has_stock_peer, entry.disconnected_ms) = (true, Some(cx.steady_ms));
+        // Taken slots may have new writes, so this node outbids the successor.
+        entry.is_answered = stage == Stage::Taken;
+        self.transfers.has_changed = true;
+        self.todo.save_and_update();
     }
 
     /// Decides by the claims of a stock server whose connection has ended.

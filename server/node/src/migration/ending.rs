@@ -50,13 +50,19 @@ impl Task<'_> {
 
     /// Sends CLUSTER SYNCSLOTS to the replicas if one of them is Valkey, which hides and deletes imported keys by it.
     pub(super) fn tell_valkey_replicas(&self, words: &[&[u8]]) {
-        if self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
-            && let Some(step) = self.enter()
+        let mut backoff = Backoff::default();
+        while self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
+            && !self.data.is_replica()
         {
+            // Writes are paused, for example until a master with its first slots has a lease.
+            let Some(step) = self.enter() else {
+                backoff.sleep();
+                continue;
+            };
             let mut command = Vec::new();
             write_command(&mut command, [&[&b"CLUSTER"[..], b"SYNCSLOTS"], words].concat().into_iter());
             self.data.log().append_transient(&command);
-            self.leave(step);
+            return self.leave(step);
         }
     }
 
