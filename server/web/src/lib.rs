@@ -10,6 +10,7 @@
 //! the dataset is loaded and while a script is running.
 
 mod message;
+mod gzip;
 mod hosts;
 pub mod access;
 mod health;

@@ -1,7 +1,8 @@
 //! `/metrics` and `/figures`: the figures of this node, for Prometheus and as JSON.
 
 use crate::access::{self, Refusal};
-use crate::message::{Request, Response, json, respond, text};
+use crate::gzip::Encoding;
+use crate::message::{Request, Response, json, text};
 use crate::prometheus;
 use commands::figures::Figures;
 use hyper::StatusCode;
@@ -18,8 +19,10 @@ pub async fn prometheus(server: &Arc<Server>, request: &Request) -> Result<Respo
         // On other addresses, Prometheus may know the node by any name.
         access::check_host(&server.settings(), request)?;
     }
-    let view =
-        |figures: &Figures| respond(StatusCode::OK, prometheus::CONTENT_TYPE, prometheus::text_of(figures));
+    let encoding = Encoding::accepted_by(request);
+    let view = move |figures: &Figures| {
+        encoding.respond(prometheus::CONTENT_TYPE, prometheus::text_of(figures).into())
+    };
     Ok(show(server, view).await)
 }
 
@@ -39,7 +42,7 @@ pub async fn figures(server: &Arc<Server>, request: &Request) -> Result<Response
 
 /// Reads and formats the figures on another thread, for one request at a time. The state machines of the cluster and of a
 /// Sentinel are locked while their files are synced, and probes must not wait for that.
-async fn show(server: &Arc<Server>, view: fn(&Figures) -> Response) -> Response {
+async fn show(server: &Arc<Server>, view: impl FnOnce(&Figures) -> Response + Send + 'static) -> Response {
     static TURN: Mutex<()> = Mutex::const_new(());
     let (turn, server) = (TURN.lock().await, server.clone());
     let shown = tokio::task::spawn_blocking(move || {
