@@ -307,7 +307,8 @@ fn more_silent_nodes_than_threads_are_all_shown() {
     wait_until("the master lists them", SOON, || master.info_number("connected_slaves") == 100);
     let mut top = Top::start(&master.address());
     top.expect(&["standalone: 101 nodes"])
-        .expect(&["and 95 more in view 7"])
+        .expect(&["WARNING replicas", "and 98 more nodes"])
         .expect(&[&master.address(), "master"]);
     top.press("G").expect(&["of 101"]).expect(&["└", "SILENT"]);
+    top.press("/Master\r").expect(&["/Master 1 row."]).expect(&[&master.address(), "master"]);
 }

@@ -29,6 +29,11 @@ impl Info {
         self.text(name).parse().ok()
     }
 
+    /// Returns the fields whose names begin with `prefix`, without it, in any order.
+    pub fn prefixed<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, &**value)))
+    }
+
     /// Returns the numbers and values of fields such as `db0` and `db11`, in the order of their numbers.
     pub fn numbered(&self, prefix: &str) -> impl Iterator<Item = (u32, &str)> + use<'_> {
         let fields = self

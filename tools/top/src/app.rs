@@ -29,6 +29,14 @@ pub enum Popup {
     Row(Vec<(&'static str, String)>),
 }
 
+/// The text that the rows of the view must contain.
+#[derive(Default)]
+pub struct Filter {
+    pub text: String,
+    /// Keys change the text, and have no other meaning.
+    pub is_typed: bool,
+}
+
 /// The only node whose commands, clients, slow log, slots and keys are shown.
 pub struct Focus {
     id: String,
@@ -48,6 +56,7 @@ pub struct App {
     pub overview: Overview,
     pub view: View,
     pub focus: Option<Focus>,
+    pub filter: Filter,
     pub selected: Option<usize>,
     pub viewport: Viewport,
     pub popup: Option<Popup>,
@@ -65,6 +74,7 @@ impl App {
             overview: Overview::default(),
             view,
             focus: None,
+            filter: Filter::default(),
             selected: None,
             viewport: Viewport::default(),
             popup: None,
@@ -113,6 +123,9 @@ impl App {
         if let Some(sort) = self.sorts[self.position()] {
             table.sort(sort);
         }
+        if !self.filter.text.is_empty() {
+            table.filter(&self.filter.text);
+        }
         table
     }
 
@@ -132,6 +145,10 @@ impl App {
         if self.popup.take().is_some() {
             return None;
         }
+        if self.filter.is_typed {
+            self.type_filter(key.code);
+            return None;
+        }
         let page = self.viewport.rows.max(1) as isize;
         match key.code {
             KeyCode::Char('q') => return Some(Action::Quit),
@@ -149,18 +166,32 @@ impl App {
             KeyCode::End | KeyCode::Char('G') => self.selected = self.table().rows.len().checked_sub(1),
             KeyCode::Char('s' | '>') => self.sort_by_next(true),
             KeyCode::Char('S' | '<') => self.sort_by_next(false),
+            KeyCode::Char('/') => self.filter.is_typed = true,
             KeyCode::Char('r') => self.reverse(),
             KeyCode::Char('n') => self.toggle_focus(),
             KeyCode::Char(' ' | 'p') => self.is_frozen = !self.is_frozen,
             KeyCode::Char('?' | 'h') | KeyCode::F(1) => self.popup = Some(Popup::Help),
             KeyCode::Enter => self.open_row(),
+            KeyCode::Esc if !self.filter.text.is_empty() => self.type_filter(KeyCode::Esc),
             KeyCode::Esc => (self.selected, self.focus, self.viewport.first_row) = (None, None, 0),
             _ => {}
         }
         None
     }
 
+    fn type_filter(&mut self, key: KeyCode) {
+        match key {
+            KeyCode::Char(letter) => self.filter.text.push(letter),
+            KeyCode::Backspace => _ = self.filter.text.pop(),
+            KeyCode::Enter | KeyCode::Down => self.filter.is_typed = false,
+            KeyCode::Esc => self.filter = Filter::default(),
+            _ => {}
+        }
+        (self.selected, self.viewport.first_row) = (None, 0);
+    }
+
     fn open(&mut self, position: usize) {
+        self.filter = Filter::default();
         self.view = VIEWS[position % VIEWS.len()].0;
         (self.selected, self.viewport.first_row, self.is_frozen) = (None, 0, false);
     }

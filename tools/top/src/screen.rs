@@ -10,7 +10,7 @@
 //!  keys
 //! ```
 
-use crate::app::{App, Popup};
+use crate::app::{App, Filter, Popup};
 use crate::format;
 use crate::table::Table;
 use crate::views::{VIEWS, summary};
@@ -39,7 +39,7 @@ struct Chart {
     colour: Color,
 }
 
-const CHARTS: [Chart; 3] = [
+const CHARTS: [Chart; 4] = [
     Chart {
         title: "OPS/S",
         value: |totals| totals.ops_per_s,
@@ -48,11 +48,11 @@ const CHARTS: [Chart; 3] = [
         colour: Color::Cyan,
     },
     Chart {
-        title: "NET/S",
-        value: |totals| totals.net_in_bytes_per_s + totals.net_out_bytes_per_s,
-        format: format::bytes,
-        full_from: 256.0 * 1024.0,
-        colour: Color::Blue,
+        title: "ERR/S",
+        value: |totals| totals.errors_per_s,
+        format: format::count,
+        full_from: 10.0,
+        colour: Color::Red,
     },
     Chart {
         title: "P99",
@@ -61,19 +61,27 @@ const CHARTS: [Chart; 3] = [
         full_from: 100.0,
         colour: Color::Magenta,
     },
+    Chart {
+        title: "NET/S",
+        value: |totals| totals.net_in_bytes_per_s + totals.net_out_bytes_per_s,
+        format: format::bytes,
+        full_from: 256.0 * 1024.0,
+        colour: Color::Blue,
+    },
 ];
 
 /// With fewer lines, there are no empty ones between the parts.
 const ROOMY_LINES: u16 = 20;
 
-const HELP: [(&str, &str); 10] = [
+const HELP: [(&str, &str); 11] = [
     ("1-7 Tab ← →", "choose a view"),
     ("↑ ↓ j k", "select a row; also PgUp, PgDn, Home and End"),
     ("Enter", "show all fields of the row"),
+    ("/", "show only the rows that contain a text"),
     ("s S", "sort by the next or the previous column"),
     ("r", "reverse the sorted column"),
     ("n", "limit the views 2 to 6 to the node of the row"),
-    ("Esc", "select nothing, and show all nodes"),
+    ("Esc", "end the filter, or select nothing and show all nodes"),
     ("Space", "freeze the screen, or continue"),
     ("t", "in the view Keys: let the nodes track keys"),
     ("q", "quit"),
@@ -149,16 +157,26 @@ fn totals(overview: &Overview, width: usize) -> Line<'static> {
 
 fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>> {
     let labelled = |(label, style): (&str, Style), text: &str| {
-        let text = format::cut(&format::visible(text), width.saturating_sub(label.len() + 1));
+        let text = format::cut(text, width.saturating_sub(label.len() + 1));
         Line::from(vec![Span::styled(label.to_owned(), style), format!(" {text}").into()])
     };
     let (notes, serious): (Vec<_>, Vec<_>) =
         overview.problems.iter().partition(|problem| problem.severity == Severity::Note);
     let shown = if serious.len() > most { (most - 1).max(1) } else { serious.len() };
-    let mut lines: Vec<Line> = serious[..shown]
-        .iter()
-        .map(|problem| labelled(summary::label(problem.severity), &problem.text))
-        .collect();
+    // The most severe problems get the lines that are left.
+    let (mut lines, mut spare) = (Vec::new(), most.saturating_sub(serious.len()));
+    for problem in &serious[..shown] {
+        let (label, style) = summary::label(problem.severity);
+        let mut parts = format::wrap(&format::visible(&problem.text), width.saturating_sub(label.len() + 1));
+        let last = spare.min(parts.len() - 1);
+        spare -= last;
+        let rest = parts.split_off(last).join(" ");
+        let indent = " ".repeat(label.len());
+        let labels = std::iter::once(label).chain(std::iter::repeat(indent.as_str()));
+        lines.extend(
+            labels.zip(parts.iter().chain([&rest])).map(|(label, text)| labelled((label, style), text)),
+        );
+    }
     if serious.is_empty() {
         let more = format!(" View 7 has {}.", format::counted(notes.len(), "note"));
         let text = format!("No problems.{}", if notes.is_empty() { "" } else { &more });
@@ -265,12 +283,23 @@ fn footer(app: &App, row_count: usize, width: usize) -> Line<'static> {
     } else {
         String::new()
     };
+    let Filter { text, is_typed } = &app.filter;
+    if *is_typed || !text.is_empty() {
+        let filter = format!("/{}{}", format::visible(text), if *is_typed { "_" } else { "" });
+        let keys = if *is_typed { "Enter keeps the filter, Esc ends it" } else { "Esc ends the filter" };
+        let line = Line::from(vec![
+            filter.yellow().bold(),
+            format!("  {}. {keys}", format::counted(row_count, "row")).into(),
+        ]);
+        return with_right(line, place.into(), width);
+    }
     let keys = [
         ("q", "quit"),
         ("?", "help"),
         ("1-7", "view"),
         ("↑↓", "select"),
         ("Enter", "details"),
+        ("/", "filter"),
         ("s", "sort"),
         ("Space", "freeze"),
         ("n", "only this node"),
@@ -309,7 +338,7 @@ fn draw_popup(popup: &Popup, buffer: &mut Buffer) {
 mod tests {
     use super::*;
     use admin::survey::{
-        Event, Figures, InSync, InSyncStatus, Kind, Migration, Node, Problem, Role, Shard, SlotRange, State,
+        Event, Figures, InSync, InSyncStatus, Kind, Migration, Node, Role, Shard, SlotRange, State,
     };
     use ratatui::crossterm::event::KeyCode;
 
@@ -333,11 +362,12 @@ mod tests {
             ..Node::default()
         };
         let shard = |n: u16| Shard {
+            number: n.into(),
             name: None,
             slots: vec![SlotRange { first: 10_000 + n * 100, last: 10_099 + n * 100 }],
             nodes: vec![node(n, Role::Master, State::Up), node(n, Role::Replica, State::NoLink)],
         };
-        let problem = |n| Problem { severity: Severity::Warning, text: format!("problem {n} 日本語") };
+        let problem = |n| Severity::Warning.problem(format!("problem {n} 日本語"));
         Overview {
             kind: Kind::Cluster,
             shards: (0..shards).map(shard).collect(),
@@ -412,6 +442,33 @@ mod tests {
             screen[10].contains("OPS/S▼") && screen[11].starts_with("192.168.100.149:16379"),
             "{screen:#?}"
         );
+    }
+
+    #[test]
+    fn the_first_screen_of_a_large_cluster_has_the_cause_and_its_shard() {
+        let mut overview = overview(15);
+        let master = &mut overview.shards[13].nodes[0];
+        master.figures.errors_per_s = Some(750.0);
+        let mut problem = Severity::Critical.problem(format!("{}the cause", "a long text ".repeat(8)));
+        problem.nodes.push(master.address.clone());
+        (overview.problems, overview.totals.errors_per_s) = (vec![problem], 750.0);
+        let screen = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
+        assert!(screen[3].ends_with("the cause") && screen[6].ends_with("ERR/S"), "{screen:#?}");
+        assert!(screen[7].starts_with("192.168.100.113:16379") && screen[7].ends_with(" 750"), "{screen:#?}");
+    }
+
+    #[test]
+    fn a_filter_takes_all_keys_until_enter() {
+        let mut app = app(15);
+        press(&mut app, "/.112:q");
+        assert!(app.table().rows.is_empty());
+        app.press(KeyCode::Backspace.into());
+        app.press(KeyCode::Enter.into());
+        assert_eq!(lines(&mut app, 80, 24)[23], "/.112:  2 rows. Esc ends the filter");
+        app.press(KeyCode::Esc.into());
+        assert_eq!(app.table().rows.len(), 30);
+        press(&mut app, "/no link");
+        assert_eq!(app.table().rows.len(), 15);
     }
 
     #[test]

@@ -155,6 +155,17 @@ impl Table {
         self.sort = Some(sort);
     }
 
+    /// Keeps the rows that contain `wanted` in any case of its letters. The lines of one text stay together.
+    pub fn filter(&mut self, wanted: &str) {
+        let wanted = wanted.to_lowercase();
+        let matches = |row: &Row| {
+            let banner = row.banner.iter().map(|(_, cell)| cell);
+            row.cells.iter().chain(banner).any(|cell| cell.text.to_lowercase().contains(&wanted))
+        };
+        let texts = self.rows.chunk_by(|_, next| next.is_attached && next.node.is_none());
+        self.rows = texts.filter(|rows| rows.iter().any(matches)).flatten().cloned().collect();
+    }
+
     fn title(&self, at: usize) -> String {
         let column = self.columns[at];
         match self.sort.filter(|sort| sort.title == column.title) {

@@ -1,8 +1,8 @@
-//! `check`: reports whether all slots are covered and all nodes agree.
+//! `check`: reports whether all slots are covered, all nodes agree, and clients are served.
 
 use super::report::Report;
 use crate::args::Inspect;
-use crate::clock::{POLL_MS, pause, wait_until_solved};
+use crate::clock::{POLL_MS, wait_until_solved};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::problems;
@@ -13,24 +13,24 @@ use client::topology::Node;
 use client::{Address, Auth};
 use protocol::SLOT_COUNT;
 
-/// The time in which all nodes hear of the new owner of slots.
-const HAND_OVER_MS: u64 = 300;
-
 pub fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
 }
 
-/// Like [`survey`], but asks again if it finds problems during a migration, at whose end the views differ for a moment.
+/// Like [`survey`], but asks again for the rates of errors and evictions, or if it finds problems during a migration, at
+/// whose end the views differ for a moment.
 pub fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
-    let first = survey(seed, auth)?;
-    if first.migrations().is_empty() || rules::problems(&first).is_empty() {
-        return Ok(first);
+    let mut survey = survey(seed, auth)?;
+    if survey.needs_rates() {
+        survey = survey.again()?;
     }
-    pause(HAND_OVER_MS, &Interrupt::default())?;
-    survey(seed, auth)
+    if !survey.migrations().is_empty() && !rules::unsettled(&survey).is_empty() {
+        survey = survey.again()?;
+    }
+    Ok(survey)
 }
 
-/// Waits until the nodes belong to one healthy cluster, and each has a link to all others.
+/// Waits until the nodes belong to one cluster and agree, and each has a link to all others. They may refuse writes.
 pub fn wait_healthy(
     addresses: &[Address],
     auth: &Auth,
@@ -53,7 +53,7 @@ fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
         let other = survey.view_at(&node.address).ok()?.connecting()?;
         Some(format!("{} is still connecting to {}", node.address, other.address))
     });
-    rules::problems(&survey).into_iter().next().or(connecting).map_or(Ok(survey), Err)
+    rules::unsettled(&survey).into_iter().next().or(connecting).map_or(Ok(survey), Err)
 }
 
 /// Returns the problems of a restarted cluster that cannot disappear by waiting, because a node is missing. They are
@@ -85,9 +85,9 @@ pub fn report(problems: &[String]) -> Result<(), Error> {
     problems::report("the cluster", problems)
 }
 
-/// Prints why synchronous shards can lose writes or wait.
+/// Prints the problems that do not make the cluster unhealthy.
 pub fn print_warnings(survey: &Survey) {
-    for warning in rules::in_sync_warnings(survey) {
+    for warning in rules::warnings(survey) {
         print_line!("  WARNING: {}", client::printable(warning));
     }
 }

@@ -48,7 +48,7 @@ impl Report {
             nodes: survey.view().members().map(|node| NodeReport::of(node, survey)).collect(),
             migrations: survey.migrations(),
             problems,
-            warnings: rules::cluster::in_sync_warnings(survey).into_iter().chain(warnings).collect(),
+            warnings: rules::cluster::warnings(survey).into_iter().chain(warnings).collect(),
         }
     }
 

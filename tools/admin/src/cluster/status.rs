@@ -17,7 +17,7 @@ pub fn run(args: &Inspect) -> Result<(), Error> {
     }
     print_line!("{}", nodes_table(&survey));
     let problems = rules::cluster::problems(&survey);
-    let state = if problems.is_empty() { "ok" } else { "not well" };
+    let state = if problems.is_empty() { "ok" } else { "not healthy" };
     print_line!("State {state}, {} of {SLOT_COUNT} slots covered.", survey.view().covered());
     check::print_migrations(&survey);
     let result = check::report(&problems);

@@ -1,10 +1,11 @@
-//! `check`: asks all Sentinels and servers, and reports the reasons why a failover could fail.
+//! `check`: asks all Sentinels and servers, and reports the reasons why a failover could fail or clients are refused.
 
 use crate::args::Logins;
 use crate::error::Error;
 use crate::problems;
+use crate::survey::rules::node;
 use crate::survey::rules::sentinel::Findings;
-use crate::survey::{Scope, SentinelGroup, Survey};
+use crate::survey::{Scope, SentinelGroup, Severity, Survey};
 use client::Address;
 
 /// The subject of the last line of the output.
@@ -15,7 +16,7 @@ pub fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
 }
 
 pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
-    let group = survey(seed, logins)?;
+    let group = Survey::of_sentinels_with_rates(seed, logins)?;
     for view in &group.first.views {
         print_line!(
             "{}: master {}, {} replicas, {} Sentinels, quorum {}",
@@ -26,7 +27,12 @@ pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
             view.quorum()
         );
     }
-    let findings = Findings::of(&group);
+    let mut findings = Findings::of(&group);
+    for problem in node::of_sentinels(&group) {
+        let list =
+            if problem.severity == Severity::Critical { &mut findings.problems } else { &mut findings.notes };
+        list.push(problem.with_all_nodes());
+    }
     let result = problems::report(SUBJECT, &findings.problems);
     for note in &findings.notes {
         print_line!("  note: {note}");

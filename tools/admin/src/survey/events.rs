@@ -1,11 +1,20 @@
-//! Finds failovers, restarts and outages by comparing each overview with the one before it.
+//! Finds failovers, restarts and outages by comparing each overview with the one before it. Of the time before the survey,
+//! each node tells its start and its last failover, and the cluster since when a node does not answer.
 
-use super::layout::Layout;
+use super::layout::{Layout, listed};
 use super::overview::{Event, Node, Overview, Role, State};
+use super::probe::Sample;
 use super::target::Targets;
+use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 
 const EVENTS_MAX: usize = 100;
+
+/// Older events are not shown, so a time of day is unambiguous.
+const AGE_MAX_MS: u64 = 23 * 3_600_000;
+
+/// Nodes that have started within this time share an event.
+const TOGETHER_MS: u64 = 60_000;
 
 /// A node in the last overview.
 struct Seen {
@@ -28,7 +37,7 @@ impl Events {
     pub fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
         let servers = overview.shards.iter().flat_map(|s| s.nodes.iter().map(|node| (node, &s.nodes[0])));
         let nodes = servers.chain(overview.sentinels.iter().map(|node| (node, node)));
-        let mut seen = HashMap::new();
+        let (mut seen, mut starts) = (HashMap::new(), Vec::new());
         for ((node, master), member) in nodes.zip(layout.members()) {
             let before = self.nodes.remove(&node.id);
             let run_id = member.sample(targets).map(|sample| sample.info.text("run_id"));
@@ -37,19 +46,65 @@ impl Events {
                 let text = format!("{} {change}", node.address);
                 self.events.push_front(Event { unix_ms: overview.unix_ms, text });
             }
+            if let Some(sample) = member.sample(targets)
+                && run_id.is_some()
+                && before.as_ref().is_none_or(|before| before.run_id.is_none())
+            {
+                let age_ms = sample.figures.uptime_s.map(|seconds| seconds.saturating_mul(1000));
+                starts.extend(age_ms.map(|age_ms| (Reverse(age_ms), node.address.clone())));
+                let was_replica = before.as_ref().is_some_and(|before| before.node.role == Role::Replica);
+                if let Some((age_ms, change)) = last_failover(sample).filter(|_| !was_replica) {
+                    self.add_earlier(overview, age_ms, format!("{} {change}", node.address));
+                }
+            }
+            if node.state.is_silent()
+                && before.as_ref().is_none_or(|before| before.node.state == State::Connecting)
+                && let Some(since_ms) = layout.view.unanswered_since_ms.get(&node.id)
+            {
+                let text = format!("{} has stopped answering", node.address);
+                self.add_earlier(overview, overview.unix_ms.saturating_sub(*since_ms), text);
+            }
             let earlier = before.as_ref().filter(|_| node.state == State::Connecting);
             let node = Node { state: earlier.map_or(node.state, |seen| seen.node.state), ..node.clone() };
             let run_id = run_id.map(str::to_owned).or(before.and_then(|before| before.run_id));
             seen.insert(node.id.clone(), Seen { node, master: master.address.clone(), run_id });
         }
         self.nodes = seen;
+        self.add_starts(overview, starts);
+        self.events.make_contiguous().sort_by_key(|event| Reverse(event.unix_ms));
         self.events.truncate(EVENTS_MAX);
         self.events.iter().cloned().collect()
     }
+
+    fn add_earlier(&mut self, overview: &Overview, age_ms: u64, text: String) {
+        if age_ms <= AGE_MAX_MS {
+            self.events.push_back(Event { unix_ms: overview.unix_ms.saturating_sub(age_ms), text });
+        }
+    }
+
+    /// `starts` are the ages and addresses of nodes.
+    fn add_starts(&mut self, overview: &Overview, mut starts: Vec<(Reverse<u64>, String)>) {
+        starts.sort();
+        let mut rest = &starts[..];
+        while let Some(&(Reverse(age_ms), _)) = rest.first() {
+            let (together, later) =
+                rest.split_at(rest.partition_point(|(other, _)| age_ms - other.0 <= TOGETHER_MS));
+            let nodes: Vec<String> = together.iter().map(|(_, address)| address.clone()).collect();
+            let verb = if nodes.len() == 1 { "has" } else { "have" };
+            self.add_earlier(overview, age_ms, format!("{} {verb} started", listed(&nodes)));
+            rest = later;
+        }
+    }
+}
+
+/// Returns the age and the description of the last failover in which a node has become the master.
+fn last_failover(sample: &Sample) -> Option<(u64, String)> {
+    let seconds = sample.dashboard.number("last_failover_duration_ms")? as f64 / 1000.0;
+    let change = format!("has become master, in a failover of {seconds:.1} s");
+    Some((sample.dashboard.number("last_failover_age_ms")?, change))
 }
 
 fn changes(before: &Seen, node: &Node, run_id: Option<&str>) -> Vec<String> {
-    let is_silent = |state| matches!(state, State::NoAnswer | State::Down | State::Failed);
     let mut changes = Vec::new();
     if before.node.address != node.address {
         changes.push(format!("was {} before", before.node.address));
@@ -57,7 +112,7 @@ fn changes(before: &Seen, node: &Node, run_id: Option<&str>) -> Vec<String> {
     if before.run_id.as_deref().zip(run_id).is_some_and(|(old, new)| old != new) {
         changes.push("has restarted".to_owned());
     } else if before.node.state != State::Connecting && node.state != State::Connecting {
-        match (is_silent(before.node.state), is_silent(node.state)) {
+        match (before.node.state.is_silent(), node.state.is_silent()) {
             (false, true) => changes.push("has stopped answering".to_owned()),
             (true, false) => changes.push("is back".to_owned()),
             _ => {}

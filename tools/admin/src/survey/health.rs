@@ -1,6 +1,7 @@
 //! Turns a layout and the samples of its nodes into states, figures and problems.
 
 use super::in_sync::{InSync, InSyncStatus};
+use super::layout::sentinel::SentinelGroup;
 use super::layout::{Layout, Member};
 use super::overview::{Figures, Kind, Node, Overview, Role, Shard, State, Totals};
 use super::probe::{SAME_POLL_MS, Sample};
@@ -8,10 +9,15 @@ use super::rates::hit_rate;
 use super::target::Targets;
 use super::{migrations, rules};
 use crate::table;
-use client::{Info, printable};
+use client::{Address, Info, printable};
 
 /// Returns the overview without the time, the events, and the parts that are collected on request.
-pub fn overview(layout: &mut Layout, targets: &Targets, now_ms: u64) -> Overview {
+pub fn overview(
+    layout: &Layout,
+    targets: &Targets,
+    sentinels: Option<SentinelGroup>,
+    now_ms: u64,
+) -> Overview {
     let mut overview = Overview {
         kind: layout.kind,
         shards: layout.shards.iter().map(|found| shard(found, targets, now_ms)).collect(),
@@ -20,16 +26,8 @@ pub fn overview(layout: &mut Layout, targets: &Targets, now_ms: u64) -> Overview
         ..Overview::default()
     };
     overview.totals = totals(&overview);
-    let mut problems = rules::node::state_problems(&overview);
-    problems.extend(layout.doubt.clone());
-    if !layout.view.view.nodes.is_empty() {
-        problems.extend(rules::cluster::summary(layout, targets));
-    }
-    problems.extend(layout.sentinel_group.take().into_iter().flat_map(rules::sentinel::summary));
-    problems.extend(rules::in_sync::Findings::of(layout, targets).summary());
-    problems.extend(rules::node::sample_problems(layout, targets));
-    problems.sort_by_key(|problem| problem.severity);
-    Overview { problems, ..overview }
+    overview.problems = rules::problems(&overview, layout, targets, sentinels);
+    overview
 }
 
 fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
@@ -46,7 +44,7 @@ fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
     };
     let mut nodes: Vec<Node> = found.nodes.iter().map(with_lag).collect();
     mark_members(&mut nodes);
-    Shard { name: found.name.clone(), slots: found.slots.clone(), nodes }
+    Shard { number: found.number, name: found.name.clone(), slots: found.slots.clone(), nodes }
 }
 
 /// Takes the status of replicas from the set of their master. Stock replicas and those outside a cluster do not know it.
@@ -101,6 +99,7 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
         reason,
         is_up_for_others: member.is_up_for_others(targets),
         version: target.and_then(|target| version(&target.last()?.info)),
+        dashboard: sample.and_then(|sample| dashboard_url(&member.address, &sample.dashboard)),
         figures: sample.map_or(reported, |sample| sample.figures.clone()),
         in_sync: sample.map(|sample| InSync::of(&sample.info)).filter(InSync::is_used),
     }
@@ -126,6 +125,16 @@ fn state_of(info: &Info, has_failed: bool) -> (State, Option<String>) {
     }
 }
 
+/// Returns `None` without an HTTP port, and for a host that is more than a name or an IP address.
+fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
+    let port = section.text("http_port").parse::<u16>().ok().filter(|port| *port != 0)?;
+    let scheme = if section.text("http_tls") == "1" { "https" } else { "http" };
+    let host = &address.host;
+    let authority = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let is_plain = host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:".contains(c));
+    is_plain.then(|| format!("{scheme}://{authority}/"))
+}
+
 fn version(info: &Info) -> Option<String> {
     let fields = [("Balas", "balas_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
     let (program, field) = fields.into_iter().find(|(_, field)| !info.text(field).is_empty())?;
@@ -147,6 +156,11 @@ fn totals(overview: &Overview) -> Totals {
         hit_rate: hit_rate(rate(|figures| figures.hits_per_s), rate(|figures| figures.misses_per_s)),
         net_in_bytes_per_s: rate(|figures| figures.net_in_bytes_per_s),
         net_out_bytes_per_s: rate(|figures| figures.net_out_bytes_per_s),
+        errors_per_s: rate(|figures| figures.errors_per_s),
+        evictions_per_s: rate(|figures| figures.evictions_per_s),
+        memory_share: masters().filter_map(Figures::memory_share).reduce(f64::max),
+        cpu: all().filter_map(|figures| figures.cpu).reduce(f64::max),
+        lag_bytes: all().filter_map(|figures| figures.lag_bytes).max(),
         p99_us: all().filter_map(|figures| figures.p99_us).max(),
     }
 }
@@ -154,6 +168,14 @@ fn totals(overview: &Overview) -> Totals {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_link_to_a_dashboard_leads_to_its_node() {
+        let url = |host, section| dashboard_url(&Address::new(host, 1), &Info::parse(section));
+        assert_eq!(url("node-1", "http_port:80\nhttp_tls:0").as_deref(), Some("http://node-1:80/"));
+        assert_eq!(url("::1", "http_port:80\nhttp_tls:1").as_deref(), Some("https://[::1]:80/"));
+        assert_eq!([url("a", "http_port:0"), url("a", ""), url("a@b/c", "http_port:80")], [None, None, None]);
+    }
 
     #[test]
     fn loading_and_syncing_are_states() {

@@ -21,6 +21,9 @@ const PAUSE_PER_CLIENT_MS: u64 = 1;
 /// The time between two requests for the counters of all slots.
 const SLOTS_PAUSE_MS: u64 = 3000;
 
+/// The pages of a dashboard ask for different parts. The counters of a part are dropped after this time without a request.
+pub const UNREQUESTED_MS: u64 = 15_000;
+
 /// The most bytes of a name, a key or a command.
 const TEXT_BYTES_MAX: usize = 256;
 
@@ -55,9 +58,10 @@ impl Inspector {
         if request.clients && now_ms >= self.clients_due_ms {
             self.read_clients(link, info.number("connected_clients").unwrap_or(0))?;
         }
-        if !request.hot_slots || info.text("role") != "master" {
+        let is_unwanted = !request.hot_slots && now_ms >= self.slots_due_ms + UNREQUESTED_MS;
+        if is_unwanted || info.text("role") != "master" {
             (self.hot_slots, self.slots) = (Part::default(), None);
-        } else if self.slots.is_none() || now_ms >= self.slots_due_ms {
+        } else if request.hot_slots && (self.slots.is_none() || now_ms >= self.slots_due_ms) {
             self.hot_slots = self.read_slots(link)?;
         }
         Ok(Parts {

@@ -2,7 +2,7 @@
 
 use crate::clock::Stopwatch;
 use client::{Address, Auth, Client, ClientError, Info, ReplyLimit, Value, printable};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -61,6 +61,8 @@ pub struct Link {
     pub client_id: Option<u64>,
     /// The number of commands that the node has run for this link.
     pub commands: u64,
+    /// The error replies to this link, by their codes.
+    pub errors: BTreeMap<String, u64>,
 }
 
 impl Link {
@@ -76,6 +78,7 @@ impl Link {
             wrong_password: None,
             client_id: None,
             commands: 0,
+            errors: BTreeMap::new(),
         }
     }
 
@@ -141,9 +144,15 @@ impl Link {
     }
 
     pub fn call(&mut self, args: &[&str]) -> Result<Value, ClientError> {
-        let reply = self.with_client(|client| client.call(args))??;
-        self.commands += 1;
-        Ok(reply)
+        let reply = self.with_client(|client| client.call(args))?;
+        match &reply {
+            Ok(_) => self.commands += 1,
+            Err(error @ ClientError::Reply(_)) => {
+                *self.errors.entry(printable(error.code())).or_default() += 1
+            }
+            Err(_) => {}
+        }
+        reply
     }
 
     /// Like [`Link::call`], for a reply in the format of INFO.

@@ -7,6 +7,7 @@
 //!    │                   └──▶ inspect      the parts that are collected on request
 //!    ├──▶ target                           the last answer of each address, or why there is none
 //!    ├──▶ layout                           shards and roles, and so the addresses to ask
+//!    ├──▶ numbers                          the numbers of the shards
 //!    ├──▶ migrations                       the running atomic migrations
 //!    ├──▶ rules                            problems
 //!    └──▶ health, merge, events ──▶ Overview
@@ -21,11 +22,13 @@ mod overview;
 mod link;
 mod rates;
 mod inspect;
+mod cluster_view;
 pub(crate) mod sentinel;
 mod probe;
 mod pool;
 mod target;
 mod layout;
+mod numbers;
 mod migrations;
 pub(crate) mod rules;
 mod health;
@@ -37,6 +40,7 @@ use crate::clock::{self, Stopwatch};
 use client::{Address, Auth, ClientError, Timeouts};
 use events::Events;
 use layout::{Discovery, Layout, Member};
+use numbers::ShardNumbers;
 use pool::{Pool, STALLED_MS};
 use probe::{Probe, Query};
 use std::collections::BTreeSet;
@@ -50,10 +54,13 @@ pub use in_sync::{InSync, InSyncStatus, ReplicationMode};
 pub use inspect::KEY_TRACKING_S;
 pub(crate) use layout::sentinel::SentinelGroup;
 pub use link::REPLY_LIMIT;
+pub(crate) use overview::Verdict;
 pub use overview::{
     Event, Figures, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
 };
 pub(crate) use probe::Scope;
+pub use rates::{MONITORING_COMMANDS, REDIRECTS};
+pub use rules::node::NEARLY_FULL;
 
 /// The time for a node to accept a connection or to reply to a live survey.
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(3));
@@ -69,6 +76,7 @@ pub struct Survey {
     targets: Targets,
     discovery: Discovery,
     layout: Layout,
+    numbers: ShardNumbers,
     events: Events,
 }
 
@@ -97,6 +105,7 @@ impl Survey {
             pool: Pool::new(),
             targets,
             discovery,
+            numbers: ShardNumbers::default(),
             events: Events::default(),
         }
     }
@@ -207,7 +216,9 @@ impl Survey {
 
     fn overview(&mut self, request: &Request) -> Overview {
         let unix_ms = clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        let mut overview = health::overview(&mut self.layout, &self.targets, self.clock.elapsed_ms());
+        self.numbers.assign(&mut self.layout.shards);
+        let sentinels = self.layout.sentinel_group.take();
+        let mut overview = health::overview(&self.layout, &self.targets, sentinels, self.clock.elapsed_ms());
         overview.unix_ms = unix_ms;
         merge::add_details(&mut overview, request, &self.layout, &self.targets);
         overview.events = self.events.update(&overview, &self.layout, &self.targets);

@@ -2,9 +2,14 @@
 
 use super::layout::sentinel::{SentinelGroup, no_sentinel};
 use super::probe::{Sample, Scope};
-use super::target::answer;
-use super::{Logins, Migration, Request, Survey, migrations};
+use super::rates::{INTERVAL_MIN_MS, error_counts};
+use super::target::{Target, answer};
+use super::{
+    Discovery, Layout, Logins, Migration, Problem, Request, Severity, Survey, Verdict, health, migrations,
+};
+use crate::clock::pause;
 use crate::error::Error;
+use crate::interrupt::Interrupt;
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Info};
 use std::time::Duration;
@@ -19,6 +24,34 @@ impl Survey {
         survey.ask_all(&Request::default(), PATIENCE);
         answer(&survey.targets, seed)?;
         Ok(survey)
+    }
+
+    /// Whether a node has ever refused a client or evicted a key. Only a second answer tells whether it still does.
+    pub(crate) fn needs_rates(&self) -> bool {
+        let has_counted = |info: &Info| {
+            error_counts(info).next().is_some()
+                || ["evicted_keys", "rejected_connections"]
+                    .into_iter()
+                    .any(|name| info.number(name) > Some(0))
+        };
+        self.targets.values().filter_map(Target::current).any(|sample| has_counted(&sample.info))
+    }
+
+    /// Asks again after a moment, so that there are rates. Does not wait a second time for nodes that have not answered.
+    pub(crate) fn again(mut self) -> Result<Survey, Error> {
+        pause(INTERVAL_MIN_MS, &Interrupt::default())?;
+        self.targets.values_mut().for_each(Target::forget_answer);
+        (self.discovery, self.layout) = (Discovery::default(), Layout::default());
+        self.ask_all(&Request::default(), PATIENCE);
+        answer(&self.targets, &self.seed)?;
+        Ok(self)
+    }
+
+    /// Like [`Survey::of_sentinels`] for all Sentinels, with the recent errors and evictions of the servers.
+    pub(crate) fn of_sentinels_with_rates(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
+        let first = Survey::take(seed, logins.clone(), Scope::Sentinels)?;
+        let survey = if first.needs_rates() { first.again()? } else { first };
+        survey.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))
     }
 
     /// Requires: `scope` is `Sentinels` or `FirstSentinel`.
@@ -53,6 +86,20 @@ impl Survey {
         self.view_at(&node.address)?;
         let sample: &Sample = answer(&self.targets, &node.address)?;
         sample.error.clone().map_or(Ok(sample), |error| Err(error.at(&node.address).into()))
+    }
+
+    /// Returns the problems of a cluster, the most severe first.
+    ///
+    /// Requires: the scope is `Cluster`.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let mut problems =
+            health::overview(&self.layout, &self.targets, None, self.clock.elapsed_ms()).problems;
+        let answering = self.view().members().filter(|node| answer(&self.targets, &node.address).is_ok());
+        let incomplete = answering.filter_map(|node| self.sample(node).err());
+        problems.extend(
+            incomplete.map(|error| Severity::Warning.problem(error.to_string()).with(Verdict::Unsettled)),
+        );
+        problems
     }
 
     pub(crate) fn migrations(&self) -> Vec<Migration> {

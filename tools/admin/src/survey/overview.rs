@@ -5,6 +5,7 @@ use super::in_sync::InSync;
 use client::Address;
 use client::topology::SlotRange;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// A deployment at one moment.
 #[derive(Clone, Default, Debug, Serialize)]
@@ -16,7 +17,7 @@ pub struct Overview {
     pub sentinels: Vec<Node>,
     /// The most severe come first.
     pub problems: Vec<Problem>,
-    /// The changes that this survey has seen. The latest comes first.
+    /// The changes that this survey has seen, and the earlier ones that the nodes still tell. The latest comes first.
     pub events: Vec<Event>,
     pub migrations: Vec<Migration>,
     pub totals: Totals,
@@ -36,6 +37,13 @@ impl Overview {
     /// Returns the masters and replicas.
     pub fn servers(&self) -> impl Iterator<Item = &Node> {
         self.shards.iter().flat_map(|shard| &shard.nodes)
+    }
+
+    /// Returns the severity of the worst problem of one of these nodes, without notes.
+    pub fn worst_problem(&self, nodes: &[Node]) -> Option<Severity> {
+        let concerns = |problem: &&Problem| nodes.iter().any(|node| problem.nodes.contains(&node.address));
+        let severities = self.problems.iter().filter(concerns).map(|problem| problem.severity);
+        severities.filter(|severity| *severity != Severity::Note).min()
     }
 
     /// Returns the masters and replicas, and then the Sentinels.
@@ -58,6 +66,8 @@ pub enum Kind {
 /// A master with its replicas.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct Shard<N = Node> {
+    /// From 1 on. A shard keeps it through failovers and migrations.
+    pub number: usize,
     /// The name under which Sentinels monitor the master.
     pub name: Option<String>,
     /// Empty outside a cluster.
@@ -90,6 +100,8 @@ pub struct Node {
     pub is_up_for_others: bool,
     /// The program and its version, such as `Redis 7.2.6`.
     pub version: Option<String>,
+    /// The URL of its dashboard, if it has an HTTP port.
+    pub dashboard: Option<String>,
     pub figures: Figures,
     /// `None` if the node and its shard are asynchronous, as far as that is known.
     pub in_sync: Option<InSync>,
@@ -130,6 +142,11 @@ pub enum State {
 }
 
 impl State {
+    /// Whether the node does not answer, or is regarded as failed.
+    pub fn is_silent(self) -> bool {
+        matches!(self, State::NoAnswer | State::Down | State::Failed)
+    }
+
     /// Returns the state in one or two words.
     pub fn name(self) -> &'static str {
         match self {
@@ -155,8 +172,18 @@ pub struct Figures {
     pub memory_bytes: Option<u64>,
     /// `None` without a limit.
     pub maxmemory_bytes: Option<u64>,
+    pub maxmemory_policy: Option<String>,
     pub keys: Option<u64>,
     pub clients: Option<u64>,
+    pub blocked_clients: Option<u64>,
+    /// The time since the last snapshot in a file, or since the start.
+    pub last_save_age_s: Option<u64>,
+    /// Error replies, without redirects and without those to this survey.
+    pub errors_per_s: Option<f64>,
+    /// The same by their codes, such as `OOM`.
+    pub errors_per_s_by_code: BTreeMap<String, f64>,
+    pub evictions_per_s: Option<f64>,
+    pub expirations_per_s: Option<f64>,
     /// Without the commands of this survey.
     pub ops_per_s: Option<f64>,
     pub hits_per_s: Option<f64>,
@@ -169,8 +196,17 @@ pub struct Figures {
     pub cpu: Option<f64>,
     /// The bytes of the replication stream that a replica has not applied.
     pub lag_bytes: Option<u64>,
+    /// The most bytes that a replica of this node has not acknowledged. Replicas acknowledge at least once a second.
+    pub replica_lag_bytes: Option<u64>,
     /// 99 % of the commands took at most this time in the node. Nodes count in steps of a factor of 2.
     pub p99_us: Option<u64>,
+}
+
+impl Figures {
+    /// Returns the share of `maxmemory` that is in use. 1 is all.
+    pub fn memory_share(&self) -> Option<f64> {
+        Some(self.memory_bytes? as f64 / self.maxmemory_bytes? as f64)
+    }
 }
 
 /// The sums over the nodes that answer. Keys and memory are those of the masters.
@@ -186,19 +222,71 @@ pub struct Totals {
     pub hit_rate: Option<f64>,
     pub net_in_bytes_per_s: f64,
     pub net_out_bytes_per_s: f64,
+    pub errors_per_s: f64,
+    pub evictions_per_s: f64,
     /// That of the slowest node.
     pub p99_us: Option<u64>,
+    /// The share of `maxmemory` on the fullest master.
+    pub memory_share: Option<f64>,
+    /// That of the busiest node.
+    pub cpu: Option<f64>,
+    /// That of the replica that is furthest behind.
+    pub lag_bytes: Option<u64>,
 }
 
+/// One cause, with its effects.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Problem {
     pub severity: Severity,
     pub text: String,
+    /// The addresses of the nodes that have it. The text may name only some.
+    pub nodes: Vec<String>,
+    #[serde(skip)]
+    pub(crate) verdict: Verdict,
+}
+
+/// What a problem means for `balas cluster check`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Verdict {
+    /// The check fails, because nodes are missing or disagree. Commands that start nodes wait until this has ended.
+    Unsettled,
+    /// The check fails, although the cluster has the nodes and slots that it should have.
+    Fails,
+    Passes,
 }
 
 impl Severity {
-    pub(super) fn problem(self, text: String) -> Problem {
-        Problem { severity: self, text }
+    pub fn problem(self, text: String) -> Problem {
+        let verdict = if self == Severity::Critical { Verdict::Fails } else { Verdict::Passes };
+        Problem { severity: self, text, nodes: Vec::new(), verdict }
+    }
+}
+
+impl Problem {
+    pub(super) fn on(self, nodes: Vec<String>) -> Problem {
+        Problem { nodes, ..self }
+    }
+
+    pub(super) fn with(self, verdict: Verdict) -> Problem {
+        Problem { verdict, ..self }
+    }
+
+    /// Whether clients suffer because nodes or slots are missing.
+    pub(super) fn is_outage(&self) -> bool {
+        self.severity == Severity::Critical && self.verdict == Verdict::Unsettled
+    }
+
+    /// Returns the words of the text, among which are addresses.
+    pub(super) fn words(&self) -> impl Iterator<Item = &str> {
+        self.text.split(' ').map(|word| word.trim_end_matches([':', ',', '.', ')']))
+    }
+
+    /// Returns the text, followed by the nodes unless it names them all.
+    pub(crate) fn with_all_nodes(&self) -> String {
+        if self.nodes.iter().all(|node| self.words().any(|word| word == node)) {
+            return self.text.clone();
+        }
+        format!("{} [{}]", self.text, self.nodes.join(" "))
     }
 }
 

@@ -1,20 +1,23 @@
 //! Asks one node for everything that a poll needs.
 
+use super::cluster_view::ClusterView;
 use super::details::Request;
-use super::inspect::{Inspector, Parts};
+use super::inspect::{Inspector, Parts, UNREQUESTED_MS};
 use super::link::{DENIED_PAUSE_MS, Link, Optional, Refusal, field};
 use super::overview::{Figures, Kind};
-use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History};
+use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, Recent};
 use super::sentinel::SentinelAnswer;
 use crate::clock::Stopwatch;
 use crate::migration::Entry;
-use client::topology::View;
 use client::{Address, Auth, ClientError, Info, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Answers of different nodes can be compared if at most this time is between them.
 pub const SAME_POLL_MS: u64 = 500;
+
+/// How often a node of Balas is asked for its HTTP port.
+const DASHBOARD_PAUSE_MS: u64 = 10_000;
 
 /// The settings of a server that matter for a failover by Sentinels.
 const FAILOVER_SETTINGS: [&str; 3] = ["requirepass", "masterauth", "min-replicas-to-write"];
@@ -42,16 +45,6 @@ pub struct Query {
     pub view_pause_ms: u64,
 }
 
-/// What a node has said about the cluster.
-#[derive(Default)]
-pub struct ClusterView {
-    pub at_ms: u64,
-    pub view: View,
-    pub signature: String,
-    /// `INFO bus`, which only Balas has.
-    pub bus: Info,
-}
-
 /// The answers of a node to one query.
 #[derive(Default)]
 pub struct Sample {
@@ -60,15 +53,16 @@ pub struct Sample {
     /// If INFO is refused, only the mode and the role.
     pub info: Info,
     pub figures: Figures,
-    /// The clients that the node has turned away in the recent interval.
-    pub rejected_clients: u64,
+    pub recent: Recent,
+    /// `INFO dashboard`, which only Balas has.
+    pub dashboard: Info,
     /// CLUSTER INFO.
     pub cluster: Option<Info>,
     pub view: Option<Arc<ClusterView>>,
     /// The running atomic migrations, if the user may ask for them.
     pub migrations: Vec<Entry>,
     pub sentinel: Option<SentinelAnswer>,
-    /// Those of [`FAILOVER_SETTINGS`] that the user may read. A live survey reads none.
+    /// The settings that rules need, if the user may read them. A live survey reads none.
     pub config: BTreeMap<&'static str, String>,
     /// Why a node has sent only CLUSTER NODES for [`Scope::Cluster`].
     pub error: Option<ClientError>,
@@ -81,6 +75,10 @@ pub struct Sample {
 pub struct Probe {
     pub link: Link,
     history: History,
+    /// That of the polls that have asked for commands. Other polls can come between them.
+    command_history: History,
+    /// `INFO dashboard`, and when it is asked again.
+    dashboard: (Info, u64),
     inspector: Inspector,
     view: Option<KeptView>,
     /// Why a Sentinel does not name its masters, and the time of the next attempt.
@@ -100,6 +98,8 @@ impl Probe {
         Box::new(Probe {
             link,
             history: History::default(),
+            command_history: History::default(),
+            dashboard: Default::default(),
             inspector: Inspector::default(),
             view: None,
             sentinel_refusal: None,
@@ -126,6 +126,7 @@ impl Probe {
         if !is_needed || outcome.as_ref().is_err_and(|error| error.code() != "BUSY") {
             self.link.close();
             self.view = None;
+            self.dashboard = Default::default();
         }
         outcome
     }
@@ -143,7 +144,12 @@ impl Probe {
                 Err(error) => sample.error = Some(error),
             }
         }
-        sample.view = self.complete_view(&nodes, &sample)?;
+        self.measure(&mut sample);
+        // With no good replica, any such setting refuses writes.
+        if sample.info.number("min_slaves_good_slaves").is_some_and(|good| good > 0) {
+            self.read_settings(&mut sample, &["min-replicas-to-write"])?;
+        }
+        sample.view = self.complete_view(&nodes, &sample, scope)?;
         sample.migrations = self.migrations(&sample.info, scope)?;
         Ok(sample)
     }
@@ -171,14 +177,32 @@ impl Probe {
             sample.sentinel = Some(SentinelAnswer::ask(&mut self.link, &sample.info)?);
             return Ok(sample);
         }
-        for name in FAILOVER_SETTINGS {
+        self.measure(&mut sample);
+        self.read_settings(&mut sample, &FAILOVER_SETTINGS)?;
+        Ok(sample)
+    }
+
+    fn counters(&self, info: &Info) -> Counters {
+        let Link { commands, errors, .. } = &self.link;
+        let (at_ms, info) = (self.link.now_ms(), info.clone());
+        Counters { at_ms, info, own_commands: *commands, own_errors: errors.clone(), ..Counters::default() }
+    }
+
+    /// Compares the INFO of a survey that is not live with the one before it, if there is one.
+    fn measure(&mut self, sample: &mut Sample) {
+        self.history.push(self.counters(&sample.info));
+        (sample.figures, sample.recent) = (self.history.figures(), self.history.recent());
+    }
+
+    fn read_settings(&mut self, sample: &mut Sample, names: &[&'static str]) -> Result<(), ClientError> {
+        for &name in names {
             match self.link.call(&["CONFIG", "GET", name]) {
                 Ok(reply) => sample.config.extend(field(&reply, name).map(|value| (name, value.text()))),
                 Err(ClientError::Reply(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(sample)
+        Ok(())
     }
 
     fn live_sample(&mut self, query: &Query) -> Result<Sample, ClientError> {
@@ -190,8 +214,8 @@ impl Probe {
         sample.info = self.info(&mut sample.notes)?;
         sample.at_ms = self.link.now_ms();
         sample.kind = kind_of(&sample.info);
-        let mut counters =
-            Counters { at_ms: sample.at_ms, info: sample.info.clone(), own_commands, ..Counters::default() };
+        let mut counters = Counters { own_commands, ..self.counters(&sample.info) };
+        sample.dashboard = self.dashboard(&sample.info)?;
         let mut commands = None;
         if sample.kind == Kind::Sentinel {
             self.add_sentinel(&mut sample)?;
@@ -209,11 +233,25 @@ impl Probe {
             }
             self.add_server(&mut sample, query)?;
         }
+        if query.request.commands {
+            self.command_history.push(counters.clone());
+        } else {
+            self.command_history.forget_if_older(sample.at_ms.saturating_sub(UNREQUESTED_MS));
+        }
         self.history.push(counters);
-        sample.figures = self.history.figures();
-        sample.rejected_clients = self.history.increase("rejected_connections");
-        sample.commands = commands.map(|reply| reply.map(|_| self.history.commands()));
+        (sample.figures, sample.recent) = (self.history.figures(), self.history.recent());
+        sample.commands = commands.map(|reply| reply.map(|_| self.command_history.commands()));
         Ok(sample)
+    }
+
+    fn dashboard(&mut self, info: &Info) -> Result<Info, ClientError> {
+        let now_ms = self.link.now_ms();
+        if !info.text("balas_version").is_empty() && now_ms >= self.dashboard.1 {
+            let reply = self.link.optional(&["INFO", "dashboard"])?;
+            let section = reply.map(|reply| Info::parse(&reply.text())).unwrap_or_default();
+            self.dashboard = (section, now_ms + DASHBOARD_PAUSE_MS);
+        }
+        Ok(self.dashboard.0.clone())
     }
 
     /// Returns INFO. If it is refused, returns the mode and the role from HELLO, which every user may run.
@@ -262,27 +300,27 @@ impl Probe {
             return Ok(Ok(Some(Arc::clone(&kept.view))));
         }
         let view = match self.link.optional(&["CLUSTER", "NODES"])? {
-            Ok(nodes) => self.complete_view(&nodes, sample)?,
+            Ok(nodes) => self.complete_view(&nodes, sample, Scope::Live)?,
             Err(refusal) => return Ok(Err(refusal)),
         };
         self.view = view.clone().map(|view| KeptView { view, fingerprint });
         Ok(Ok(view))
     }
 
-    /// Parses CLUSTER NODES, and asks for the links of the bus. Returns `None` if the reply is invalid.
+    /// Parses CLUSTER NODES, and asks for what the rules need besides. Returns `None` if the reply is invalid.
     fn complete_view(
         &mut self,
         nodes: &Value,
         sample: &Sample,
+        scope: Scope,
     ) -> Result<Option<Arc<ClusterView>>, ClientError> {
-        let Some(view) = View::parse(&nodes.text(), &self.link.address) else { return Ok(None) };
-        let mut bus = Info::default();
-        if !sample.info.text("balas_version").is_empty()
-            && let Ok(reply) = self.link.optional(&["INFO", "bus"])?
-        {
-            bus = Info::parse(&reply.text());
+        let Some(mut view) = ClusterView::parse(nodes, &self.link.address, sample.at_ms) else {
+            return Ok(None);
+        };
+        if scope != Scope::Slots && sample.error.is_none() {
+            view.complete(&mut self.link, &sample.info)?;
         }
-        Ok(Some(Arc::new(ClusterView { at_ms: sample.at_ms, signature: view.signature(), view, bus })))
+        Ok(Some(Arc::new(view)))
     }
 
     fn add_sentinel(&mut self, sample: &mut Sample) -> Result<(), ClientError> {

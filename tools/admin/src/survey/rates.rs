@@ -6,10 +6,16 @@ use client::{Info, Value, attribute, printable};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Rates over a shorter time are too erratic.
-const INTERVAL_MIN_MS: u64 = 400;
+pub const INTERVAL_MIN_MS: u64 = 400;
+
+/// Problems are found in the counters of this time, so that rare errors do not let them come and go.
+const WINDOW_MS: u64 = 5000;
+
+/// The codes of the error replies that clients follow.
+pub const REDIRECTS: [&str; 3] = ["MOVED", "ASK", "REDIRECT"];
 
 /// The commands of a survey and of replication. They would be the p99 of a node with little load.
-const MONITORING: [&str; 15] = [
+pub const MONITORING_COMMANDS: [&str; 17] = [
     "info",
     "hello",
     "auth",
@@ -17,6 +23,8 @@ const MONITORING: [&str; 15] = [
     "cluster|getslotmigrations",
     "cluster|info",
     "cluster|nodes",
+    "cluster|shards",
+    "cluster|slots",
     "cluster|slot-stats",
     "client|list",
     "slowlog|get",
@@ -106,13 +114,32 @@ pub struct CommandRates {
     pub latency: Histogram,
 }
 
+/// What has happened to the clients of a node in the last seconds.
+#[derive(Clone, Default, Debug)]
+pub struct Recent {
+    pub seconds: f64,
+    pub commands: u64,
+    /// By their codes, without redirects and without those to the survey.
+    pub errors: BTreeMap<String, u64>,
+    pub evictions: u64,
+    pub rejected_clients: u64,
+}
+
+/// Returns the error replies in INFO by their codes, without redirects.
+pub fn error_counts(info: &Info) -> impl Iterator<Item = (String, u64)> {
+    let errors = info.prefixed("errorstat_").filter(|(code, _)| !REDIRECTS.contains(code));
+    errors.filter_map(|(code, value)| Some((printable(code), attribute(value, ',', "count")?.parse().ok()?)))
+}
+
 /// The counters of a node at one moment.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Counters {
     pub at_ms: u64,
     pub info: Info,
     /// The commands of this survey among those that `info` counts.
     pub own_commands: u64,
+    /// The same for error replies, by their codes.
+    pub own_errors: BTreeMap<String, u64>,
     pub latency: Option<BTreeMap<String, Histogram>>,
     pub commands: Option<BTreeMap<String, CommandCounts>>,
 }
@@ -128,7 +155,7 @@ impl Counters {
     }
 }
 
-/// The last counters of a node. The first are the beginning of the recent interval, and the last are its end.
+/// The counters of a node during the last [`WINDOW_MS`], oldest first.
 #[derive(Default)]
 pub struct History(VecDeque<Counters>);
 
@@ -137,20 +164,40 @@ impl History {
         if self.0.back().is_some_and(|last| !counters.continues(last)) {
             self.0.clear();
         }
-        while self.0.get(1).is_some_and(|next| next.at_ms + INTERVAL_MIN_MS <= counters.at_ms) {
+        while self.0.get(1).is_some_and(|next| next.at_ms + WINDOW_MS <= counters.at_ms) {
             self.0.pop_front();
         }
         self.0.push_back(counters);
     }
 
-    fn interval(&self) -> Option<Interval<'_>> {
-        let (first, last) = (self.0.front()?, self.0.back()?);
-        (first.at_ms + INTERVAL_MIN_MS <= last.at_ms).then_some(Interval { first, last })
+    /// Forgets counters that no poll has continued.
+    pub fn forget_if_older(&mut self, at_ms: u64) {
+        if self.0.back().is_some_and(|last| last.at_ms < at_ms) {
+            self.0.clear();
+        }
     }
 
-    /// Returns by how much a field of INFO has grown in the recent interval.
-    pub fn increase(&self, name: &str) -> u64 {
-        self.interval().and_then(|interval| interval.increase(name)).map_or(0, |increase| increase as u64)
+    /// Returns the shortest interval that is long enough for rates, and ends with the last counters.
+    fn interval(&self) -> Option<Interval<'_>> {
+        let last = self.0.back()?;
+        let first = self.0.iter().rfind(|first| first.at_ms + INTERVAL_MIN_MS <= last.at_ms)?;
+        Some(Interval { first, last })
+    }
+
+    pub fn recent(&self) -> Recent {
+        let Some(shortest) = self.interval() else { return Recent::default() };
+        // After a pause of the polls, the oldest counters are not recent.
+        let is_recent = |first: &&Counters| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
+        let first = self.0.iter().find(is_recent).filter(|first| first.at_ms < shortest.first.at_ms);
+        let window = Interval { first: first.unwrap_or(shortest.first), ..shortest };
+        let increase = |name| window.increase(name).map_or(0, |increase| increase as u64);
+        Recent {
+            seconds: window.seconds(),
+            commands: increase("total_commands_processed"),
+            errors: window.errors(),
+            evictions: increase("evicted_keys"),
+            rejected_clients: increase("rejected_connections"),
+        }
     }
 
     pub fn figures(&self) -> Figures {
@@ -161,7 +208,11 @@ impl History {
             uptime_s: info.number("uptime_in_seconds"),
             memory_bytes,
             maxmemory_bytes: info.number("maxmemory").filter(|limit| *limit > 0),
+            maxmemory_policy: memory_bytes.map(|_| printable(info.text("maxmemory_policy"))),
             keys: memory_bytes.map(|_| info.keys()),
+            blocked_clients: info.number("blocked_clients"),
+            last_save_age_s: last_save_age_s(info),
+            replica_lag_bytes: replica_lag_bytes(info),
             clients: info.number("connected_clients"),
             // The node's own averages stand in until there is an interval.
             ops_per_s: decimal(info, "instantaneous_ops_per_sec"),
@@ -203,7 +254,24 @@ impl Interval<'_> {
         self.increase(name).map(|increase| increase / self.seconds())
     }
 
+    fn errors(&self) -> BTreeMap<String, u64> {
+        let before: BTreeMap<String, u64> = error_counts(&self.first.info).collect();
+        let increase = |(code, now): (String, u64)| {
+            let count = |counts: &BTreeMap<String, u64>| counts.get(&code).copied().unwrap_or(0);
+            let own = count(&self.last.own_errors) - count(&self.first.own_errors);
+            let increase = now.saturating_sub(count(&before)).saturating_sub(own);
+            (increase > 0).then_some((code, increase))
+        };
+        error_counts(&self.last.info).filter_map(increase).collect()
+    }
+
     fn set_rates(&self, figures: &mut Figures) {
+        let per_s = |(code, count): (String, u64)| (code, count as f64 / self.seconds());
+        figures.errors_per_s_by_code = self.errors().into_iter().map(per_s).collect();
+        let errors_per_s = figures.errors_per_s_by_code.values().fold(0.0, |sum, rate| sum + rate);
+        figures.errors_per_s = self.last.info.number("total_error_replies").map(|_| errors_per_s);
+        figures.evictions_per_s = self.rate("evicted_keys");
+        figures.expirations_per_s = self.rate("expired_keys");
         let own_per_s = (self.last.own_commands - self.first.own_commands) as f64 / self.seconds();
         figures.ops_per_s = self.rate("total_commands_processed").map(|all| (all - own_per_s).max(0.0));
         figures.hits_per_s = self.rate("keyspace_hits");
@@ -214,7 +282,7 @@ impl Interval<'_> {
         figures.cpu = self.rate("used_cpu_sys").zip(self.rate("used_cpu_user")).map(|(sys, user)| sys + user);
         let mut all = Histogram::default();
         let names = self.last.latency.iter().flat_map(BTreeMap::keys);
-        for name in names.filter(|name| !MONITORING.contains(&name.as_str())) {
+        for name in names.filter(|name| !MONITORING_COMMANDS.contains(&name.as_str())) {
             all.add(&self.latency(name).unwrap_or_default());
         }
         figures.p99_us = all.p99_us();
@@ -240,6 +308,16 @@ pub fn hit_rate(hits: f64, misses: f64) -> Option<f64> {
     (hits + misses > 0.0).then(|| hits / (hits + misses))
 }
 
+fn last_save_age_s(info: &Info) -> Option<u64> {
+    Some((info.number("server_time_usec")? / 1_000_000).saturating_sub(info.number("rdb_last_save_time")?))
+}
+
+fn replica_lag_bytes(info: &Info) -> Option<u64> {
+    let online = info.numbered("slave").filter(|(_, line)| attribute(line, ',', "state") == Some("online"));
+    let lowest = online.filter_map(|(_, line)| attribute(line, ',', "offset")?.parse::<u64>().ok()).min()?;
+    Some(info.number("master_repl_offset")?.saturating_sub(lowest))
+}
+
 fn decimal(info: &Info, name: &str) -> Option<f64> {
     info.text(name).parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0)
 }
@@ -252,7 +330,13 @@ mod tests {
         let info = Info::parse(&format!("run_id:{run_id}\ntotal_commands_processed:{commands}\n"));
         let latency = [("get", get), ("info", &[(9000, at_ms)])]
             .map(|(name, calls)| (name.to_owned(), Histogram(calls.iter().copied().collect())));
-        Counters { at_ms, info, own_commands: at_ms / 500, latency: Some(latency.into()), commands: None }
+        Counters {
+            at_ms,
+            info,
+            own_commands: at_ms / 500,
+            latency: Some(latency.into()),
+            ..Counters::default()
+        }
     }
 
     #[test]
@@ -284,6 +368,25 @@ mod tests {
         let mut history = History::default();
         (0..100).for_each(|n| history.push(counters(n * 100, "a", n, &[])));
         assert_eq!(history.interval().map(|interval| interval.seconds()), Some(0.4));
+    }
+
+    #[test]
+    fn errors_leave_out_redirects_and_the_survey_and_stay_recent_for_some_seconds() {
+        let mut history = History::default();
+        let mut push = |at_ms, oom: u64, own: u64| {
+            let info = format!(
+                "total_error_replies:1\nerrorstat_OOM:count={oom}\nerrorstat_MOVED:count={at_ms}\nerrorstat_NOPERM:count={own}"
+            );
+            let own_errors = [("NOPERM".to_owned(), own)].into();
+            history.push(Counters { at_ms, info: Info::parse(&info), own_errors, ..Counters::default() });
+            (history.figures().errors_per_s, history.recent().errors.into_iter().collect::<Vec<_>>())
+        };
+        assert_eq!(push(0, 7, 0), (None, vec![]));
+        assert_eq!(push(2000, 17, 3), (Some(5.0), vec![("OOM".to_owned(), 10)]));
+        assert_eq!(push(4000, 17, 3), (Some(0.0), vec![("OOM".to_owned(), 10)]));
+        assert_eq!(push(7000, 17, 4), (Some(0.0), vec![]));
+        push(27_000, 99, 4);
+        assert_eq!(push(28_000, 99, 4), (Some(0.0), vec![]));
     }
 
     #[test]

@@ -67,6 +67,11 @@ impl Target {
         }
     }
 
+    /// Keeps the probe, with its counters.
+    pub fn forget_answer(&mut self) {
+        self.last = None;
+    }
+
     pub fn check_lateness(&mut self, now_ms: u64) {
         if self.failure.is_none() && self.waiting.for_ms(now_ms) >= LATE_MS {
             (self.failure, self.starts_key_tracking) = (Some(Failure::Late), false);

@@ -3,7 +3,7 @@
 use super::Medium;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
-use admin::survey::{Figures, InSyncStatus, Kind, Node, Overview, Role, Shard, State};
+use admin::survey::{Figures, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
 use ratatui::style::Style;
 
 /// From this width on, the traffic has a column for each direction.
@@ -12,42 +12,48 @@ const WIDE: usize = 100;
 /// A shard with more ranges shows the number of its slots.
 const RANGES_MAX: usize = 2;
 
-const COLUMNS: [Column; 24] = [
+const COLUMNS: [Column; 26] = [
     Column::text("NODE").cut_to(23),
     Column::text("ROLE"),
     Column::text("GROUP").cut_to(5),
     Column::text("RANGES"),
     Column::figure("SLOTS"),
     Column::figure("MEM"),
-    Column::figure("USED").optional(5),
+    Column::figure("USED").optional(6),
     Column::figure("KEYS"),
     Column::figure("OPS/S"),
-    Column::text("TREND").optional(2),
+    Column::text("TREND").optional(4),
     Column::figure("HIT"),
     Column::figure("NET/S"),
     Column::figure("IN/S"),
     Column::figure("OUT/S"),
     Column::figure("LAG"),
-    Column::text("MODE").optional(7),
+    Column::text("MODE").optional(9),
     Column::text("SYNC"),
     Column::figure("WAITS"),
-    Column::figure("UNACK").optional(6),
+    Column::figure("UNACK").optional(8),
     Column::figure("P99"),
-    Column::figure("CPU").optional(3),
-    Column::figure("CONNS").optional(4),
-    Column::figure("UP").optional(8),
-    Column::text("VERSION").optional(9),
+    Column::figure("CPU").optional(5),
+    Column::figure("CONNS").optional(7),
+    Column::figure("ERR/S").optional(3),
+    Column::figure("EVIC/S").optional(6),
+    Column::figure("UP").optional(10),
+    Column::text("VERSION").optional(11),
 ];
 
 /// The columns of synchronous replication.
 const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 
-/// The columns that give way to those, if the screen is narrow.
-const LESS_THAN_SYNC: [&str; 3] = ["HIT", "NET/S", "P99"];
+/// The columns that give way to those, and to the figures of a problem, if the screen is narrow.
+const LESSER_COLUMNS: [&str; 3] = ["HIT", "NET/S", "P99"];
 
 pub fn table(overview: &Overview, medium: Medium) -> Table {
     let mut rows = Vec::new();
-    for shard in &overview.shards {
+    let mut shards: Vec<&Shard> = overview.shards.iter().collect();
+    if let Medium::Screen { .. } = medium {
+        shards.sort_by_cached_key(|shard| overview.worst_problem(&shard.nodes).unwrap_or(Severity::Note));
+    }
+    for shard in shards {
         rows.extend((0..shard.nodes.len()).map(|at| server_row(shard, at, medium)));
     }
     for (at, node) in overview.sentinels.iter().enumerate() {
@@ -72,16 +78,34 @@ pub fn table(overview: &Overview, medium: Medium) -> Table {
             table.remove_column(title);
         }
     }
-    if overview.servers().any(|node| node.in_sync.is_some()) {
-        let lesser = table.columns.iter_mut().filter(|column| LESS_THAN_SYNC.contains(&column.title));
-        lesser.for_each(|column| *column = column.optional(1));
-    } else {
+    let (has_sync, urgent) =
+        (overview.servers().any(|node| node.in_sync.is_some()), urgent_columns(overview));
+    for column in &mut table.columns {
+        if urgent.contains(&column.title) {
+            *column = column.optional(1);
+        } else if (has_sync || !urgent.is_empty()) && LESSER_COLUMNS.contains(&column.title) {
+            *column = column.optional(2);
+        }
+    }
+    if !has_sync {
         SYNC_COLUMNS.into_iter().for_each(|title| table.remove_column(title));
     }
     if is_cluster {
         choose_slot_column(&mut table, overview, width);
     }
     table
+}
+
+/// Returns the columns that may explain a problem.
+fn urgent_columns(overview: &Overview) -> Vec<&'static str> {
+    let totals = &overview.totals;
+    let has_problem = overview.problems.iter().any(|problem| problem.severity != Severity::Note);
+    let columns = [
+        ("ERR/S", totals.errors_per_s > 0.0),
+        ("EVIC/S", totals.evictions_per_s > 0.0),
+        ("USED", totals.memory_share >= Some(NEARLY_FULL)),
+    ];
+    columns.into_iter().filter(|(_, is_high)| has_problem && *is_high).map(|(title, _)| title).collect()
 }
 
 /// Keeps the ranges of the slots if they fit, and otherwise their number.
@@ -142,12 +166,11 @@ fn figure_cells(
     figures: &Figures,
     trend: Cell,
     [mode, status, waits, unacknowledged]: [Cell; 4],
-) -> [Cell; 18] {
-    let used = figures.memory_bytes.zip(figures.maxmemory_bytes).map(|(used, max)| used as f64 / max as f64);
+) -> [Cell; 20] {
     let (input, output) = (figures.net_in_bytes_per_s, figures.net_out_bytes_per_s);
     [
         Cell::whole(figures.memory_bytes, format::bytes),
-        Cell::figure(used, format::percent),
+        Cell::figure(figures.memory_share(), format::percent),
         Cell::whole(figures.keys, format::count),
         Cell::figure(figures.ops_per_s, format::count),
         trend,
@@ -163,6 +186,8 @@ fn figure_cells(
         Cell::whole(figures.p99_us, format::micros),
         Cell::figure(figures.cpu, format::percent),
         Cell::whole(figures.clients, format::count),
+        Cell::figure(figures.errors_per_s, format::count),
+        Cell::figure(figures.evictions_per_s, format::count),
         Cell::whole(figures.uptime_s, format::seconds),
     ]
 }

@@ -43,7 +43,7 @@ fn size(overview: &Overview) -> String {
     }
 }
 
-/// Returns the names and values of the totals. There are none if no node reports figures.
+/// Returns the names and values of the totals, the most important first. There are none if no node reports figures.
 pub fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     if overview.servers().all(|node| node.figures.memory_bytes.is_none()) {
         return Vec::new();
@@ -51,15 +51,27 @@ pub fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     let totals = &overview.totals;
     // Without a sign, a master that is down would look like lost data.
     let at_least = |sum: String| if totals.is_partial { format!("{sum}+?") } else { sum };
-    vec![
+    let mut all = vec![
         ("ops/s", format::count(totals.ops_per_s)),
+        ("err/s", format::count(totals.errors_per_s)),
         ("keys", at_least(format::count(totals.keys as f64))),
         ("mem", at_least(format::bytes(totals.memory_bytes as f64))),
+    ];
+    if let Some(share) = totals.memory_share {
+        all.push(("used", format::percent(share)));
+    }
+    if totals.memory_share.is_some() || totals.evictions_per_s > 0.0 {
+        all.push(("evic/s", format::count(totals.evictions_per_s)));
+    }
+    all.extend([
         ("hit", totals.hit_rate.map_or("-".to_owned(), format::percent)),
         ("p99", totals.p99_us.map_or("-".to_owned(), |us| format::micros(us as f64))),
         ("net/s", format::bytes(totals.net_in_bytes_per_s + totals.net_out_bytes_per_s)),
         ("clients", format::count(totals.clients as f64)),
-    ]
+        ("cpu", totals.cpu.map_or("-".to_owned(), format::percent)),
+    ]);
+    all.extend(totals.lag_bytes.map(|bytes| ("lag", format::bytes(bytes as f64))));
+    all
 }
 
 pub const MIGRATION_LABEL: &str = "MOVING";

@@ -1,8 +1,9 @@
 //! The layout of a cluster, from CLUSTER NODES.
 
 use super::{Layout, Member};
+use crate::survey::cluster_view::ClusterView;
 use crate::survey::overview::{Role, Shard};
-use crate::survey::probe::{ClusterView, Scope};
+use crate::survey::probe::Scope;
 use crate::survey::target::Targets;
 use client::Address;
 use client::topology::{Node, View};
@@ -74,6 +75,8 @@ impl Cluster {
         }
         let mut votes: HashMap<&str, usize> = HashMap::new();
         views.iter().for_each(|view| *votes.entry(&view.signature).or_default() += 1);
+        let mut address_votes: HashMap<&str, usize> = HashMap::new();
+        views.iter().for_each(|view| *address_votes.entry(&view.addresses).or_default() += 1);
         // A node that was paused a moment ago does not know which others have failed.
         let failed = |view: &ClusterView| view.view.nodes.iter().filter(|node| node.is("fail")).count();
         let mut failure_votes: HashMap<usize, usize> = HashMap::new();
@@ -83,7 +86,14 @@ impl Cluster {
             let epoch = nodes.iter().map(|node| node.config_epoch).max();
             let suspects = nodes.iter().filter(|node| node.is("fail?")).count();
             let flags = (failure_votes[&failed(view)], Reverse(suspects));
-            (votes[view.signature.as_str()], nodes.len(), epoch, flags, view.at_ms)
+            (
+                votes[view.signature.as_str()],
+                nodes.len(),
+                epoch,
+                address_votes[view.addresses.as_str()],
+                flags,
+                view.at_ms,
+            )
         };
         if let Some(best) = views.iter().copied().max_by_key(rank) {
             self.chosen = Some(Arc::clone(best));
@@ -100,6 +110,9 @@ impl Cluster {
             agreeing.filter_map(|own| Some(own.view.myself()?.id.as_str())).collect();
         for node in view.nodes.iter().filter(|node| !node.is("handshake")) {
             let head = self.head_of(node, view, &agreeing);
+            // A master that was replaced before the survey began.
+            let is_replaced = head.is("fail") && head.slots.is_empty();
+            let head = is_replaced.then(|| chosen.owner_in_shard_of(head)).flatten().unwrap_or(head);
             let first_slot = head.slots.first().map_or(u16::MAX, |range| range.first);
             let shard = shards.entry((first_slot, &head.address, &head.id)).or_default();
             if head.id == node.id {
@@ -156,6 +169,7 @@ fn member(node: &Node, role: Role, seed: Option<&Address>, targets: &Targets) ->
 fn is_changing(layout: &Layout, chosen: &ClusterView, targets: &Targets) -> bool {
     let is_unsettled = |own: &ClusterView| {
         own.signature != chosen.signature
+            || own.addresses != chosen.addresses
             || own
                 .view
                 .nodes

@@ -4,9 +4,10 @@ mod cluster;
 mod replication;
 pub mod sentinel;
 
+use super::cluster_view::ClusterView;
 use super::details::Request;
 use super::overview::{Kind, Problem, Role, Severity, Shard};
-use super::probe::{ClusterView, Sample, Scope};
+use super::probe::{Sample, Scope};
 use super::target::{Target, Targets};
 use client::Address;
 use std::collections::BTreeMap;
@@ -141,7 +142,7 @@ impl Discovery {
             Kind::Standalone | Kind::Unknown => None,
         };
         if scope != Scope::Live {
-            return layout.unwrap_or_default();
+            return Layout { kind, ..layout.unwrap_or_default() };
         }
         let is_partial = kind == Kind::Cluster && layout.is_none();
         // Without CLUSTER NODES, at least the shard of the seed can be found.
@@ -156,13 +157,14 @@ impl Discovery {
     }
 }
 
-/// Returns `a`, `a and b`, or `a and 2 more nodes`.
+/// Returns `a`, `a and b`, `a, b and c`, or `a, b and 2 more nodes`.
 pub fn listed(addresses: &[String]) -> String {
     match addresses {
         [] => String::new(),
         [only] => only.clone(),
         [first, second] => format!("{first} and {second}"),
-        [first, others @ ..] => format!("{first} and {} more nodes", others.len()),
+        [first, second, third] => format!("{first}, {second} and {third}"),
+        [first, second, others @ ..] => format!("{first}, {second} and {} more nodes", others.len()),
     }
 }
 

@@ -138,5 +138,5 @@ fn shard(view: &View) -> Shard<Member> {
     let mut members: Vec<Member> = view.replicas.iter().map(|entry| member(entry, Role::Replica)).collect();
     members.sort_by(|a, b| a.address.cmp(&b.address));
     members.insert(0, member(&view.master, Role::Master));
-    Shard { name: Some(printable(view.name())), slots: Vec::new(), nodes: members }
+    Shard { name: Some(printable(view.name())), nodes: members, ..Shard::default() }
 }

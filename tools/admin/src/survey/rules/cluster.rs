@@ -1,82 +1,34 @@
-//! The problems of a cluster. `balas cluster check` lists each finding, and an overview has one sentence for each kind.
+//! The problems in the views of the nodes of a cluster, and what `balas cluster check` makes of all problems.
 
-use super::{bus_links, in_sync};
+use super::{bus_links, slots};
 use crate::survey::layout::{Layout, listed};
-use crate::survey::overview::{Problem, Severity};
+use crate::survey::overview::{Problem, Severity, Verdict};
 use crate::survey::probe::{SAME_POLL_MS, Sample};
 use crate::survey::target::Targets;
 use crate::survey::{Survey, migrations};
-use client::topology::{OpenSlot, View};
-use protocol::SLOT_COUNT;
+use client::topology::{SlotRange, View};
 use std::collections::BTreeSet;
 
-/// A problem in the replies of one node.
-enum Finding<'a> {
-    /// `cluster_state`, if it is not `ok`.
-    State(&'a str),
-    OtherView,
-    OpenSlot(&'a OpenSlot),
-    NoMasterLink,
-}
+/// The effect of slots that no node serves, unless `cluster-require-full-coverage` is `no`.
+pub(super) const ALL_REFUSE: &str = ", so the whole cluster refuses commands (CLUSTERDOWN)";
 
-/// Compares the sample of a node with the view of the layout.
-fn findings<'a>(sample: &'a Sample, layout: &Layout) -> Vec<Finding<'a>> {
-    let (mut findings, shown) = (Vec::new(), &layout.view);
-    let Some(own) = &sample.view else { return findings };
-    let state = sample.cluster.as_ref().map(|cluster| cluster.text("cluster_state"));
-    findings.extend(state.filter(|state| *state != "ok").map(Finding::State));
-    // Views of different times are compared when the next poll has renewed them.
-    if own.signature != shown.signature
-        && own.at_ms.abs_diff(shown.at_ms) <= layout.view_pause_ms() + SAME_POLL_MS
-    {
-        findings.push(Finding::OtherView);
-    }
-    let Some(myself) = own.view.myself() else { return findings };
-    findings.extend(myself.open_slots.iter().map(Finding::OpenSlot));
-    if !myself.is_master() && sample.info.text("master_link_status") != "up" {
-        findings.push(Finding::NoMasterLink);
-    }
-    findings
-}
-
-fn uncovered_slots(view: &View) -> Option<String> {
-    let uncovered = SLOT_COUNT - view.covered();
-    (uncovered > 0).then(|| format!("{uncovered} of {SLOT_COUNT} slots have no owner"))
-}
-
-/// Returns a sentence for each finding. There are none if the cluster is healthy.
+/// Returns a sentence for each problem that makes the cluster unhealthy.
 pub fn problems(survey: &Survey) -> Vec<String> {
-    let (mut problems, view) = (Vec::new(), survey.view());
-    for node in view.members() {
-        let describe = |finding| match finding {
-            Finding::State(state) => format!("says the state is {state}"),
-            Finding::OtherView => "has another view of nodes, roles or slots than the node asked".to_owned(),
-            Finding::OpenSlot(slot) => format!("has a slot left open by a move: {slot}"),
-            Finding::NoMasterLink => "has no link to its master".to_owned(),
-        };
-        match survey.sample(node) {
-            Ok(sample) => {
-                let texts = findings(sample, &survey.layout).into_iter().map(describe);
-                problems.extend(texts.map(|text| format!("{} {text}", node.address)));
-            }
-            Err(error) => problems.push(error.to_string()),
-        }
-    }
-    let seed = view.myself().map_or("the node asked".into(), |node| node.address.to_string());
-    for node in view.nodes.iter().filter(|node| node.is_suspected()) {
-        let state = if node.is("fail") { "has failed" } else { "may have failed" };
-        problems.push(format!("{} {state}, says {seed}", node.address));
-    }
-    problems.extend(uncovered_slots(view));
-    problems.extend(migrations::problems(&survey.layout, &survey.targets));
-    problems.extend(in_sync::Findings::of(&survey.layout, &survey.targets).problems());
-    problems
+    texts(survey, |problem| problem.verdict != Verdict::Passes)
 }
 
-/// Returns a sentence for each reason why a synchronous shard can lose writes or waits. They do not make a cluster
-/// unhealthy.
-pub fn in_sync_warnings(survey: &Survey) -> Vec<String> {
-    in_sync::Findings::of(&survey.layout, &survey.targets).warnings
+/// Like [`problems`], but only about nodes that are missing or disagree.
+pub fn unsettled(survey: &Survey) -> Vec<String> {
+    texts(survey, |problem| problem.verdict == Verdict::Unsettled)
+}
+
+/// Returns a sentence for each problem that needs attention, and does not make the cluster unhealthy.
+pub fn warnings(survey: &Survey) -> Vec<String> {
+    texts(survey, |problem| problem.verdict == Verdict::Passes && problem.severity == Severity::Warning)
+}
+
+fn texts(survey: &Survey, is_wanted: fn(&Problem) -> bool) -> Vec<String> {
+    survey.problems().iter().filter(|problem| is_wanted(problem)).map(Problem::with_all_nodes).collect()
 }
 
 /// Returns a sentence about links of the bus without authentication. They do not make a cluster unhealthy.
@@ -85,45 +37,69 @@ pub fn warning(survey: &Survey) -> Option<String> {
     bus_links::warning(views, &survey.view().nodes)
 }
 
-/// Returns the problems for an overview, without those that the state of a node shows.
-pub fn summary(layout: &Layout, targets: &Targets) -> Vec<Problem> {
-    let view = &layout.view.view;
+fn is_down(sample: &Sample) -> bool {
+    sample.cluster.as_ref().is_some_and(|cluster| cluster.text("cluster_state") != "ok")
+}
+
+/// Whether most of the nodes that answer refuse commands.
+pub(super) fn is_down_for_most(layout: &Layout, targets: &Targets) -> bool {
+    let samples = || layout.members().filter_map(|member| member.sample(targets));
+    2 * samples().filter(|sample| is_down(sample)).count() > samples().count()
+}
+
+fn uncovered_slots(view: &View) -> Vec<SlotRange> {
+    SlotRange::join((0..).zip(view.owners()).filter(|(_, owner)| owner.is_none()).map(|(slot, _)| slot))
+}
+
+/// Returns the problems that the states of the nodes do not show. A lost shard explains why the cluster is down.
+pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) -> Vec<Problem> {
+    let (shown, view) = (&layout.view, &layout.view.view);
     let samples = || layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
-    let [mut down, mut suspects, mut disagreeing, mut movers] = [const { Vec::new() }; 4];
+    let (uncovered, is_all_down) = (uncovered_slots(view), is_down_for_most(layout, targets));
+    let [mut down, mut joining, mut suspects, mut disagreeing, mut movers] = [const { Vec::new() }; 5];
     let mut open_slots = BTreeSet::new();
     for (member, sample) in samples() {
         let address = || member.address.to_string();
-        suspects.extend(view.by_id(&member.id).is_some_and(|node| node.is("fail?")).then(address));
-        for finding in findings(sample, layout) {
-            match finding {
-                Finding::State(_) => down.push(address()),
-                Finding::OtherView => disagreeing.push(address()),
-                Finding::OpenSlot(open) => {
-                    open_slots.insert(open.slot);
-                    movers.push(address());
-                }
-                Finding::NoMasterLink => {}
-            }
+        let Some((node, own)) = view.by_id(&member.id).zip(sample.view.as_ref()) else { continue };
+        // No client is sent to a master without slots.
+        if is_down(sample) && !is_all_down && node.is_master() && node.slots.is_empty() {
+            joining.push(address());
+            continue;
         }
+        let is_explained = has_lost_shard || !uncovered.is_empty() || sample.info.text("loading") == "1";
+        down.extend((is_down(sample) && !is_explained).then(address));
+        suspects.extend(node.is("fail?").then(address));
+        // Views of different times are compared when the next poll has renewed them.
+        let is_comparable = own.at_ms.abs_diff(shown.at_ms) <= layout.view_pause_ms() + SAME_POLL_MS;
+        disagreeing.extend((own.signature != shown.signature && is_comparable).then(address));
+        let open = own.view.myself().map_or(&[][..], |myself| &myself.open_slots);
+        open_slots.extend(open.iter().map(|open| open.slot));
+        movers.extend((!open.is_empty()).then(address));
     }
-    movers.dedup();
-    let moved = match open_slots.first() {
-        Some(slot) if open_slots.len() == 1 => format!("slot {slot} is"),
-        _ => format!("{} slots are", open_slots.len()),
-    };
-    let mut problems = Vec::from_iter(uncovered_slots(view).map(|text| Severity::Critical.problem(text)));
+    let mut problems = Vec::new();
+    if !uncovered.is_empty() {
+        let effect = if is_all_down { ALL_REFUSE } else { "" };
+        problems.push(
+            Severity::Critical
+                .problem(format!("{} no owner{effect}", slots::subject(&uncovered, ["has", "have"]))),
+        );
+    }
     problems.extend(
         migrations::problems(layout, targets).into_iter().map(|text| Severity::Critical.problem(text)),
     );
+    let moved = slots::subject(&SlotRange::join(open_slots), ["is", "are"]);
     for (severity, text, nodes) in [
         (Severity::Critical, "the cluster is down for", down),
+        (Severity::Warning, "the cluster is not yet known completely to", joining),
         (Severity::Warning, "other nodes cannot reach", suspects),
         (Severity::Warning, "nodes, roles or slots look different to", disagreeing),
         (Severity::Warning, &format!("{moved} being moved, or left open by a move, on"), movers),
     ] {
-        problems.extend((!nodes.is_empty()).then(|| severity.problem(format!("{text} {}", listed(&nodes)))));
+        if !nodes.is_empty() {
+            problems.push(severity.problem(format!("{text} {}", listed(&nodes))).on(nodes));
+        }
     }
     let views = samples().filter_map(|(_, sample)| sample.view.as_deref());
-    problems.extend(bus_links::warning(views, &view.nodes).map(|text| Severity::Note.problem(text)));
-    problems
+    let note = bus_links::warning(views, &view.nodes).map(|text| Severity::Note.problem(text));
+    problems.into_iter().map(|problem| problem.with(Verdict::Unsettled)).chain(note).collect()
 }

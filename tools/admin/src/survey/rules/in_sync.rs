@@ -3,7 +3,7 @@
 use crate::survey::in_sync::{InSync, InSyncStatus, ReplicationMode};
 use crate::survey::layout::sentinel::SentinelGroup;
 use crate::survey::layout::{Layout, Member, by_text, listed};
-use crate::survey::overview::{Problem, Role, Severity, Shard};
+use crate::survey::overview::{Problem, Role, Severity, Shard, Verdict};
 use crate::survey::sentinel::address_of;
 use crate::survey::target::Targets;
 use client::{Address, Info};
@@ -82,10 +82,9 @@ impl Findings {
                 && InSync::is_supported(replica.info)
                 && view.by_id(replica.id).is_some_and(|node| !node.is("nofailover"))
         };
-        for (shard, answers) in with_slots() {
+        for (_, answers) in with_slots() {
             findings.check_master(answers);
             findings.check_members(answers, can_join);
-            findings.outages.extend(shard.nodes.first().and_then(|master| no_successor(master, answers)));
         }
         findings.warnings.extend(shards.iter().filter_map(different_modes));
         findings.warnings.extend(own_warnings(shards.iter().flat_map(Answers::all)));
@@ -111,12 +110,14 @@ impl Findings {
     /// Returns all findings, for an overview.
     pub fn summary(self) -> impl Iterator<Item = Problem> {
         let levels = [
-            (Severity::Critical, self.outages),
-            (Severity::Warning, self.outsiders),
-            (Severity::Warning, self.warnings),
-            (Severity::Note, self.notes),
+            (Severity::Critical, Verdict::Unsettled, self.outages),
+            (Severity::Warning, Verdict::Unsettled, self.outsiders),
+            (Severity::Warning, Verdict::Passes, self.warnings),
+            (Severity::Note, Verdict::Passes, self.notes),
         ];
-        levels.into_iter().flat_map(|(level, texts)| texts.into_iter().map(move |text| level.problem(text)))
+        levels.into_iter().flat_map(|(level, verdict, texts)| {
+            texts.into_iter().map(move |text| level.problem(text).with(verdict))
+        })
     }
 
     /// Checks masters outside a cluster. Their replicas do not know whether they are in the set.
@@ -171,19 +172,21 @@ impl Findings {
     }
 }
 
-/// Describes a shard of a cluster whose master is gone, and cannot be replaced without a loss.
-fn no_successor(master: &Member, answers: &Answers<'_>) -> Option<String> {
+/// Returns advice for a shard of a cluster whose master is gone, if it cannot be replaced without a loss.
+pub(super) fn no_successor(shard: &Shard<Member>, targets: &Targets) -> Option<String> {
+    way_out(&Answers::of(shard, targets))
+}
+
+fn way_out(answers: &Answers<'_>) -> Option<String> {
     let has = |status| answers.replicas.iter().any(|replica| replica.in_sync.status == status);
-    // A master that the cluster and a replica still reach may be out of reach only from here.
-    let is_reached = master.is_linked && answers.replicas.iter().any(Answer::is_linked);
-    if answers.master.is_some() || is_reached || has(InSyncStatus::Member) || !has(InSyncStatus::Outside) {
+    if answers.master.is_some() || has(InSyncStatus::Member) || !has(InSyncStatus::Outside) {
         return None;
     }
     let newest = answers.replicas.iter().max_by_key(|replica| replica.info.number("slave_repl_offset"))?;
     Some(format!(
-        "master {} does not answer, and no replica that answers is in its in-sync set, so the shard waits for it. \
-         To accept the loss of acknowledged writes, send CLUSTER FAILOVER FORCE to {}",
-        master.address, newest.address
+        "No replica that answers is in the in-sync set, so the shard waits for its master. To accept the loss of \
+         acknowledged writes, send CLUSTER FAILOVER FORCE to {}",
+        newest.address
     ))
 }
 
@@ -224,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_loss_is_offered_on_the_newest_replica_and_only_without_a_member() {
-        let text = |replicas: &[Info]| no_successor(&Member::default(), &answers(None, replicas));
+        let text = |replicas: &[Info]| way_out(&answers(None, replicas));
         let outside =
             ["in_sync_status:outside slave_repl_offset:9", "in_sync_status:outside slave_repl_offset:5"];
         assert!(text(&infos(outside)).unwrap().ends_with("CLUSTER FAILOVER FORCE to 127.0.0.1:2"));

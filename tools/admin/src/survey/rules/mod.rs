@@ -1,7 +1,53 @@
 //! The rules that find problems in the answers of nodes. They send nothing.
+//!
+//! **Invariant:** one cause is one problem. Its text has the effects, and rules leave out what another rule explains.
 
+mod slots;
 mod bus_links;
 pub mod in_sync;
+mod redirects;
 pub mod cluster;
+mod outages;
 pub mod node;
 pub mod sentinel;
+
+use super::layout::Layout;
+use super::layout::sentinel::SentinelGroup;
+use super::overview::{Overview, Problem};
+use super::target::Targets;
+use std::collections::BTreeSet;
+
+/// Returns the problems of any deployment, the most severe first.
+pub(super) fn problems(
+    overview: &Overview,
+    layout: &Layout,
+    targets: &Targets,
+    sentinels: Option<SentinelGroup>,
+) -> Vec<Problem> {
+    let mut problems = outages::problems(overview, layout, targets);
+    problems.extend(layout.doubt.clone());
+    let lost = || overview.shards.iter().filter(|shard| outages::is_lost(shard, overview.kind));
+    let has_lost_shard = lost().next().is_some();
+    if !layout.view.view.nodes.is_empty() {
+        problems.extend(cluster::summary(layout, targets, has_lost_shard));
+        problems.extend(redirects::problems(layout, targets));
+    }
+    problems.extend(sentinels.into_iter().flat_map(sentinel::summary));
+    // While the cluster is down, all synchronous shards wait.
+    if !has_lost_shard || !cluster::is_down_for_most(layout, targets) {
+        let is_lost = |word: &str| lost().flat_map(|shard| &shard.nodes).any(|node| node.address == word);
+        let in_sync = in_sync::Findings::of(layout, targets).summary();
+        problems.extend(in_sync.filter(|problem| !problem.words().any(is_lost)));
+    }
+    let has_outage = problems.iter().any(Problem::is_outage);
+    let samples = layout.members().filter_map(|member| Some((&member.address, member.sample(targets)?)));
+    problems.extend(node::problems(samples, has_outage));
+
+    let addresses: BTreeSet<&str> = overview.nodes().map(|node| node.address.as_str()).collect();
+    for problem in problems.iter_mut().filter(|problem| problem.nodes.is_empty()) {
+        let named: BTreeSet<&str> = problem.words().filter(|word| addresses.contains(word)).collect();
+        problem.nodes = named.into_iter().map(str::to_owned).collect();
+    }
+    problems.sort_by_key(|problem| problem.severity);
+    problems
+}

@@ -1,116 +1,338 @@
-//! The problems of single nodes, in any deployment.
+//! What the clients of a node suffer although it answers, in any deployment.
+//!
+//! The state in INFO shows some causes before a client is refused. The recent error replies show all of them.
 
-use crate::survey::layout::{Layout, by_text};
-use crate::survey::overview::{Kind, Node, Overview, Problem, Role, Severity, State};
+use crate::survey::in_sync::{InSync, InSyncStatus};
+use crate::survey::layout::sentinel::SentinelGroup;
+use crate::survey::layout::{by_text, listed};
+use crate::survey::overview::{Problem, Severity};
 use crate::survey::probe::Sample;
-use crate::survey::target::Targets;
-use crate::table;
+use client::{Address, attribute, printable};
+use std::collections::BTreeMap;
 
 /// From this share of `maxmemory` or `maxclients` on, there is a warning.
-const NEARLY_FULL: f64 = 0.9;
+pub const NEARLY_FULL: f64 = 0.9;
 
-/// From this lag on, there is a warning.
-const LAG_BYTES_MAX: u64 = 64 << 20;
+/// A cache is meant to evict. It is a storm from this many keys per second on, if that is this share of all per minute.
+const STORM_PER_S: f64 = 100.0;
+const STORM_SHARE_PER_MINUTE: f64 = 0.1;
 
-pub fn state_problems(overview: &Overview) -> Vec<Problem> {
-    let mut problems = Vec::new();
-    let is_replicated = overview.servers().any(|node| node.role == Role::Replica);
-    for shard in &overview.shards {
-        let has_data = overview.kind != Kind::Cluster || !shard.slots.is_empty();
-        problems.extend(shard.nodes.iter().filter_map(|node| state_problem(node, overview.kind, has_data)));
-        if let [master] = &shard.nodes[..]
-            && is_replicated
-            && !shard.slots.is_empty()
-        {
-            problems.push(Severity::Warning.problem(format!("master {} has no replica", master.address)));
+/// Errors that clients cause are a problem from this number on, if they are this share of the commands.
+const ERRORS_MIN: u64 = 10;
+const ERRORS_SHARE: f64 = 0.05;
+
+/// The codes that have a rule of their own, follow from another error, or are part of the normal use of scripts.
+const EXPLAINED_CODES: [&str; 10] = [
+    "OOM",
+    "MISCONF",
+    "NOREPLICAS",
+    "READONLY",
+    "MASTERDOWN",
+    "CLUSTERDOWN",
+    "LOADING",
+    "BUSY",
+    "EXECABORT",
+    "NOSCRIPT",
+];
+
+const REFUSED: &str = "writes are refused";
+
+/// Nodes with the same finding share a problem.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Finding {
+    severity: Severity,
+    effect: &'static str,
+    cause: String,
+    /// What the rate of the finding counts.
+    unit: String,
+}
+
+/// A finding with its rate per second, which is 0 if there is none.
+type Rated = (Finding, f64);
+
+fn finding(severity: Severity, effect: &'static str, cause: &str) -> Rated {
+    (Finding { severity, effect, cause: cause.to_owned(), unit: String::new() }, 0.0)
+}
+
+/// With `has_outage`, another problem explains why the cluster is down.
+pub(super) fn problems<'a>(
+    samples: impl Iterator<Item = (&'a Address, &'a Sample)>,
+    has_outage: bool,
+) -> Vec<Problem> {
+    let (mut found, mut notes) = (BTreeMap::<Finding, (Vec<String>, f64)>::new(), Vec::new());
+    for (address, sample) in samples {
+        notes.extend(sample.notes.iter().map(|note| (note, address)));
+        for (finding, rate) in sample.findings(has_outage) {
+            let (nodes, sum) = found.entry(finding).or_default();
+            nodes.push(address.to_string());
+            *sum += rate;
         }
     }
-    problems.extend(overview.sentinels.iter().filter_map(|node| state_problem(node, overview.kind, false)));
-    problems
+    let problem =
+        |(Finding { severity, effect, cause, unit }, (nodes, rate)): (Finding, (Vec<String>, f64))| {
+            let decimals = usize::from(rate < 10.0);
+            let rate = if rate > 0.0 { format!(" ({rate:.decimals$} {unit}/s)") } else { String::new() };
+            severity.problem(format!("{effect} on {}: {cause}{rate}", listed(&nodes))).on(nodes)
+        };
+    let notes = by_text(notes).map(|(text, nodes)| Severity::Note.problem(format!("{nodes}: {text}")));
+    found.into_iter().map(problem).chain(notes).collect()
 }
 
-fn state_problem(node: &Node, kind: Kind, has_data: bool) -> Option<Problem> {
-    let lag = node.figures.lag_bytes.filter(|lag| *lag >= LAG_BYTES_MAX);
-    let is_cut_off = node.is_up_for_others && matches!(node.state, State::Down | State::NoAnswer);
-    let predicate = match node.state {
-        _ if is_cut_off => "cannot be reached from here, but the cluster sees no failure",
-        State::Up => &format!("is {} behind its master", table::bytes(lag?)),
-        State::Connecting => return None,
-        State::Syncing => "receives a full copy",
-        State::Loading => "loads its data",
-        State::NoLink => "has no link to its master",
-        State::Busy => "is busy",
-        State::Refused => "cannot be asked",
-        State::NoAnswer => "does not answer",
-        State::Down => "is down",
-        State::Failed => "has failed",
-    };
-    let role = match node.role {
-        _ if kind == Kind::Unknown => "node",
-        Role::Master => "master",
-        Role::Replica => "replica",
-        Role::Sentinel => "Sentinel",
-    };
-    let reason = node.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-    let is_outage = has_data && node.role == Role::Master && node.state != State::Refused && !is_cut_off;
-    let severity = if is_outage { Severity::Critical } else { Severity::Warning };
-    Some(Problem { severity, text: format!("{role} {} {predicate}{reason}", node.address) })
+/// Returns the problems of the servers that Sentinels monitor.
+pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
+    problems(
+        group.servers.iter().filter_map(|(address, answer)| Some((address, &**answer.as_ref().ok()?))),
+        false,
+    )
 }
 
-/// Returns the problems that nodes report about themselves. Nodes with the same problem share a sentence.
-pub fn sample_problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
-    let mut found = Vec::new();
-    for member in layout.members() {
-        let Some(sample) = member.sample(targets) else { continue };
-        let notes = sample.notes.iter().map(|note| (Severity::Note, note.as_str()));
-        found.extend(reported_problems(sample).chain(notes).map(|problem| (problem, &member.address)));
+impl Sample {
+    fn findings(&self, has_outage: bool) -> impl Iterator<Item = Rated> {
+        let has_failed = |name| self.info.text(name) == "err";
+        let replied = |code, effect, cause| self.has_replied(code).then(|| self.refusal(code, effect, cause));
+        let findings = [
+            self.memory(),
+            self.disk(),
+            self.too_few_replicas(),
+            replied("READONLY", REFUSED, "clients send them to a replica"),
+            replied(
+                "MASTERDOWN",
+                "reads are refused",
+                "replica-serve-stale-data is no, and the link to the master is down",
+            ),
+            replied("CLUSTERDOWN", "commands were refused", "the cluster was down a moment ago")
+                .filter(|_| !has_outage),
+            self.pause(),
+            self.clients(),
+            self.evictions(),
+            has_failed("aof_last_bgrewrite_status")
+                .then(|| finding(Severity::Warning, "the AOF keeps growing", "its last rewrite has failed")),
+        ];
+        findings.into_iter().flatten().chain(self.frequent_errors())
     }
-    by_text(found).map(|((severity, text), nodes)| severity.problem(format!("{nodes}: {text}"))).collect()
-}
 
-fn reported_problems(sample: &Sample) -> impl Iterator<Item = (Severity, &str)> {
-    use Severity::{Critical, Warning};
-    let info = &sample.info;
-    let share = |used: u64, limit| Some(used as f64 / info.number(limit).filter(|limit| *limit > 0)? as f64);
-    let number = |name| info.number(name).unwrap_or(0);
-    let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
-    // A cache that evicts is meant to be full, and a replica ignores the limit.
-    let is_limited = info.text("maxmemory_policy") == "noeviction" && info.text("role") == "master";
-    let memory = share(counted, "maxmemory").filter(|_| is_limited).unwrap_or(0.0);
-    let clients = share(number("connected_clients"), "maxclients").unwrap_or(0.0);
-    let has_failed = |name| info.text(name) == "err";
-    let checks = [
-        (memory >= 1.0, Critical, "maxmemory is reached, so writes are refused"),
-        ((NEARLY_FULL..1.0).contains(&memory), Warning, "maxmemory is nearly reached, and no key is evicted"),
-        (sample.rejected_clients > 0, Critical, "new clients are turned away"),
-        (clients >= NEARLY_FULL, Warning, "maxclients is nearly reached"),
-        (has_failed("aof_last_write_status"), Critical, "the AOF cannot be written, so writes are refused"),
+    fn has_replied(&self, code: &str) -> bool {
+        self.recent.errors.contains_key(code)
+    }
+
+    /// Returns a critical finding, with the rate of the errors with this code.
+    fn refusal(&self, code: &str, effect: &'static str, cause: &str) -> Rated {
+        let rate = self.recent.errors.get(code).map_or(0.0, |count| *count as f64 / self.recent.seconds);
         (
-            has_failed("rdb_last_bgsave_status"),
-            Critical,
-            "the last snapshot has failed, which can stop writes",
-        ),
-        (has_failed("aof_last_bgrewrite_status"), Warning, "the last rewrite of the AOF has failed"),
-        (info.text("paused_actions") == "write", Warning, "writes are paused"),
-    ];
-    checks.into_iter().filter(|check| check.0).map(|(_, severity, text)| (severity, text))
+            Finding {
+                severity: Severity::Critical,
+                effect,
+                cause: cause.to_owned(),
+                unit: format!("{code} errors"),
+            },
+            rate,
+        )
+    }
+
+    fn is_master(&self) -> bool {
+        self.info.text("role") == "master"
+    }
+
+    fn memory(&self) -> Option<Rated> {
+        let number = |name| self.info.number(name).unwrap_or(0);
+        let limits = [
+            (number("maxmemory"), "maxmemory"),
+            (number("container_maxmemory"), "the memory limit of the container"),
+        ];
+        let (limit, name) = limits.into_iter().filter(|(limit, _)| *limit > 0).min().unwrap_or(limits[0]);
+        let policy = printable(self.info.text("maxmemory_policy"));
+        let has_expiring =
+            self.info.numbered("db").any(|(_, line)| attribute(line, ',', "expires") != Some("0"));
+        let obstacle = match &*policy {
+            "noeviction" => Some("maxmemory-policy is noeviction".to_owned()),
+            _ if policy.starts_with("volatile") && !has_expiring => {
+                Some(format!("{policy} finds no key with an expiry time to evict"))
+            }
+            _ => None,
+        };
+        // A cache that evicts is meant to be full, and a replica ignores the limit.
+        let is_limited = limit > 0 && obstacle.is_some() && self.is_master();
+        let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+        let share = if is_limited { counted as f64 / limit as f64 } else { 0.0 };
+        let obstacle = obstacle.unwrap_or_else(|| "eviction does not free enough".to_owned());
+        if share >= 1.0 || self.has_replied("OOM") && limit > 0 {
+            return Some(self.refusal("OOM", REFUSED, &format!("{name} is reached, and {obstacle}")));
+        }
+        if self.has_replied("OOM") {
+            return Some(self.refusal("OOM", "writes were refused", "the memory was full a moment ago"));
+        }
+        let cause = format!("{name} is nearly reached, and {obstacle}");
+        (share >= NEARLY_FULL).then(|| finding(Severity::Warning, "writes will soon be refused", &cause))
+    }
+
+    fn disk(&self) -> Option<Rated> {
+        let has_failed = |name| self.info.text(name) == "err";
+        let (effect, cause) = match (has_failed("rdb_last_bgsave_status"), self.has_replied("MISCONF")) {
+            _ if has_failed("aof_last_write_status") => {
+                (REFUSED, "the AOF cannot be written. The log says why")
+            }
+            (true, true) => (REFUSED, "the last snapshot could not be saved. The log says why"),
+            (true, false) => (
+                "saving fails",
+                "the last snapshot could not be saved, which can stop writes. The log says why",
+            ),
+            (false, true) => ("writes were refused", "the disk could not be written a moment ago"),
+            (false, false) => return None,
+        };
+        Some(self.refusal("MISCONF", effect, cause))
+    }
+
+    fn too_few_replicas(&self) -> Option<Rated> {
+        // INFO has the field only if the setting is at least 1.
+        let needed = self.config.get("min-replicas-to-write").and_then(|text| text.parse().ok()).unwrap_or(1);
+        let good = self.info.number("min_slaves_good_slaves");
+        let lacks_replicas = self.is_master() && good.is_some_and(|good| good < needed);
+        // The rules of synchronous replication report this.
+        let is_explained = InSync::of(&self.info).status == InSyncStatus::TooFew;
+        if !lacks_replicas && (!self.has_replied("NOREPLICAS") || is_explained) {
+            return None;
+        }
+        Some(match good {
+            Some(_) => {
+                self.refusal("NOREPLICAS", REFUSED, "fewer replicas than min-replicas-to-write keep up")
+            }
+            None => {
+                self.refusal("NOREPLICAS", "writes were refused", "there were too few replicas a moment ago")
+            }
+        })
+    }
+
+    fn pause(&self) -> Option<Rated> {
+        (self.info.text("paused_actions") == "write").then(|| match self.info.text("paused_reason") {
+            "client_pause" if self.is_master() => {
+                finding(Severity::Critical, "writes are paused", "a client has sent CLIENT PAUSE")
+            }
+            "client_pause" => {
+                finding(Severity::Warning, "writes are paused", "a client has sent CLIENT PAUSE")
+            }
+            _ => finding(
+                Severity::Warning,
+                "writes are paused",
+                "a failover, a migration or a shutdown is in progress",
+            ),
+        })
+    }
+
+    fn clients(&self) -> Option<Rated> {
+        let (connected, limit) = (self.info.number("connected_clients")?, self.info.number("maxclients")?);
+        let is_nearly_full = connected as f64 >= NEARLY_FULL * limit as f64;
+        if self.recent.rejected_clients > 0 {
+            let cause = if is_nearly_full {
+                "maxclients is reached"
+            } else {
+                "maxclients or protected-mode forbids them"
+            };
+            return Some(finding(Severity::Critical, "new clients are turned away", cause));
+        }
+        is_nearly_full.then(|| {
+            finding(Severity::Warning, "new clients will soon be turned away", "maxclients is nearly reached")
+        })
+    }
+
+    fn evictions(&self) -> Option<Rated> {
+        let rate = self.recent.evictions as f64 / self.recent.seconds;
+        let is_storm = rate >= STORM_PER_S && rate * 60.0 >= STORM_SHARE_PER_MINUTE * self.info.keys() as f64;
+        let cause = "the memory is too small for the keys that clients write".to_owned();
+        let effect = "there is a storm of evictions";
+        is_storm
+            .then(|| (Finding { severity: Severity::Warning, effect, cause, unit: "keys".to_owned() }, rate))
+    }
+
+    fn frequent_errors(&self) -> impl Iterator<Item = Rated> {
+        let least = ERRORS_MIN.max((ERRORS_SHARE * self.recent.commands as f64) as u64);
+        let errors = self
+            .recent
+            .errors
+            .iter()
+            .filter(move |(code, count)| **count >= least && !EXPLAINED_CODES.contains(&code.as_str()));
+        errors.map(|(code, _)| {
+            let cause = match code.as_str() {
+                "NOAUTH" | "WRONGPASS" => "clients have no password, or a wrong one",
+                "NOPERM" => "ACL rules forbid them. ACL LOG names the users",
+                "CROSSSLOT" => "their keys are in different slots",
+                "TRYAGAIN" => "their keys are in a slot that is being moved",
+                "WRONGTYPE" => "their keys have another type",
+                _ => "INFO commandstats shows which",
+            };
+            let (finding, rate) = self.refusal(code, "many commands fail", cause);
+            (Finding { severity: Severity::Warning, ..finding }, rate)
+        })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::survey::rates::Recent;
     use client::Info;
 
+    /// Returns the problems of two masters with these fields, and these errors among 1,000 commands in 2 seconds.
+    fn texts(fields: &str, errors: &[(&str, u64)], evictions: u64) -> Vec<String> {
+        let errors = errors.iter().map(|(code, count)| (code.to_string(), *count)).collect();
+        let recent = Recent { seconds: 2.0, commands: 1000, errors, evictions, ..Recent::default() };
+        let info = Info::parse(&format!("role:master {fields}").replace(' ', "\n"));
+        let (sample, addresses) =
+            (Sample { info, recent, ..Sample::default() }, [1, 2].map(|port| Address::new("a", port)));
+        let problems = problems(addresses.iter().map(|address| (address, &sample)), false);
+        problems.into_iter().map(|problem| format!("{:?} {}", problem.severity, problem.text)).collect()
+    }
+
+    #[track_caller]
+    fn assert_one(texts: Vec<String>, beginning: &str, end: &str) {
+        assert!(texts.len() == 1 && texts[0].starts_with(beginning) && texts[0].ends_with(end), "{texts:?}");
+    }
+
     #[test]
-    fn full_memory_is_a_problem_only_without_eviction() {
-        let severities = |used: u64, policy: &str| {
-            let info = format!("role:master\nmaxmemory:100\nused_memory:{used}\nmaxmemory_policy:{policy}");
-            let sample = Sample { info: Info::parse(&info), ..Sample::default() };
-            reported_problems(&sample).map(|(severity, _)| severity).collect::<Vec<_>>()
+    fn full_memory_is_a_problem_only_if_nothing_can_be_evicted() {
+        let with = |used: u64, policy: &str, expires: u64| {
+            let fields = format!(
+                "maxmemory:100 used_memory:{used} maxmemory_policy:{policy} db0:keys=9,expires={expires}"
+            );
+            texts(&fields, &[], 0)
         };
-        assert_eq!(severities(89, "noeviction"), []);
-        assert_eq!(severities(90, "noeviction"), [Severity::Warning]);
-        assert_eq!(severities(101, "noeviction"), [Severity::Critical]);
-        assert_eq!(severities(101, "allkeys-lru"), []);
+        for none in [with(89, "noeviction", 0), with(101, "allkeys-lru", 0), with(101, "volatile-ttl", 1)] {
+            assert_eq!(none, [""; 0]);
+        }
+        assert_one(with(90, "noeviction", 0), "Warning writes will soon be refused", "is noeviction");
+        assert_one(with(101, "noeviction", 0), "Critical writes are refused on a:1 and a:2", "is noeviction");
+        assert_one(with(101, "volatile-ttl", 0), "Critical writes are refused", "expiry time to evict");
+    }
+
+    #[test]
+    fn each_cause_of_refused_writes_is_one_problem() {
+        for (fields, code, cause) in [
+            ("maxmemory:100 used_memory:95 maxmemory_policy:noeviction", "OOM", "is noeviction"),
+            (
+                "container_maxmemory:9 maxmemory_policy:allkeys-lru",
+                "OOM",
+                "container is reached, and eviction does not free enough",
+            ),
+            ("rdb_last_bgsave_status:err", "MISCONF", "could not be saved. The log says why"),
+            ("aof_last_write_status:err", "MISCONF", "cannot be written. The log says why"),
+            ("min_slaves_good_slaves:1", "NOREPLICAS", "min-replicas-to-write keep up"),
+            ("role:slave", "READONLY", "to a replica"),
+        ] {
+            let found = texts(fields, &[(code, 300), ("EXECABORT", 300)], 0);
+            assert_one(found, "Critical writes are refused", &format!("{cause} (300 {code} errors/s)"));
+        }
+        assert_one(texts("min_slaves_good_slaves:0", &[], 0), "Critical writes are refused", "keep up");
+        assert_eq!(texts("min_slaves_good_slaves:0 role:slave", &[], 0), [""; 0]);
+    }
+
+    #[test]
+    fn evictions_and_errors_of_clients_count_only_if_they_are_many() {
+        assert_eq!(texts("db0:keys=1000000", &[("NOPERM", 49), ("NOSCRIPT", 500)], 2000), [""; 0]);
+        assert_eq!(texts("db0:keys=10", &[], 100), [""; 0]);
+        assert_one(
+            texts("db0:keys=100000", &[], 2000),
+            "Warning there is a storm of evictions",
+            "(2000 keys/s)",
+        );
+        assert_one(texts("", &[("NOPERM", 50)], 0), "Warning many commands fail", "(50 NOPERM errors/s)");
     }
 }

@@ -153,7 +153,8 @@ impl Findings {
         if has_flag(&view.master, "failover_in_progress") {
             self.problem(format!("{name}: a failover is in progress"));
         }
-        if is_down(&view.master) {
+        // A server that does not answer is reported as such.
+        if is_down(&view.master) && group.info(&address).is_some() {
             self.problem(format!("{name}: Sentinel {} says that the master {address} is down", group.seed));
         }
         let Some(answer) = self.answer(name, &address, group) else { return };
@@ -194,7 +195,9 @@ impl Findings {
                 ));
             }
             let Some(answer) = self.answer(name, &address, group) else { continue };
-            if let Some(problem) = replication_problem(&answer.info, &master) {
+            let lacks_master =
+                group.info(&master).is_none() && answer.info.text("master_link_status") == "down";
+            if let Some(problem) = replication_problem(&answer.info, &master).filter(|_| !lacks_master) {
                 self.problem(format!("{name}: the replica {address} {problem}"));
             }
             self.check_password(name, &address, answer);

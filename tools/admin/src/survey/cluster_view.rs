@@ -1,0 +1,113 @@
+//! What one node says about its cluster.
+
+use super::link::{Link, count, field};
+use client::topology::{Node, View};
+use client::{Address, ClientError, Info, Value, printable};
+use std::collections::HashMap;
+
+/// The endpoint of a node that has no host name, with `cluster-preferred-endpoint-type hostname`.
+pub const NO_HOSTNAME: &str = "?";
+
+/// CLUSTER SLOTS repeats the nodes of a shard for each range of slots, so with more ranges it is not asked for.
+const RANGES_MAX: usize = 1000;
+
+#[derive(Default)]
+pub struct ClusterView {
+    pub at_ms: u64,
+    pub view: View,
+    pub signature: String,
+    /// Equal for two views if they have the same address for each node.
+    pub addresses: String,
+    /// `INFO bus`, which only Balas has.
+    pub bus: Info,
+    /// The addresses that this node gives to clients, by the IDs of the masters. Empty without CLUSTER SLOTS.
+    pub endpoints: HashMap<String, Address>,
+    /// The IDs of the nodes of each shard, if a master has been replaced. CLUSTER NODES does not tell by which node.
+    pub shards: Vec<Vec<String>>,
+    /// The host name that this node gives to clients for itself, if it has no IP address here.
+    pub unresolved_name: Option<String>,
+    /// The Unix time of the first unanswered ping, by the IDs of the nodes.
+    pub unanswered_since_ms: HashMap<String, u64>,
+}
+
+impl ClusterView {
+    /// Parses CLUSTER NODES. Returns `None` if it is invalid.
+    pub fn parse(nodes: &Value, from: &Address, at_ms: u64) -> Option<ClusterView> {
+        let text = nodes.text();
+        let view = View::parse(&text, from)?;
+        let unanswered = |line: &str| {
+            let mut words = line.split_ascii_whitespace();
+            Some((words.next()?.to_owned(), words.nth(3)?.parse().ok().filter(|unix_ms| *unix_ms > 0)?))
+        };
+        Some(ClusterView {
+            at_ms,
+            signature: view.signature(),
+            addresses: view.members().map(|node| format!("{} {}\n", node.id, node.address)).collect(),
+            unanswered_since_ms: text.lines().filter_map(unanswered).collect(),
+            view,
+            ..ClusterView::default()
+        })
+    }
+
+    /// Asks for the links of the bus, the endpoints and the shards. `info` is that of the node.
+    pub fn complete(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
+        if !info.text("balas_version").is_empty()
+            && let Ok(reply) = link.optional(&["INFO", "bus"])?
+        {
+            self.bus = Info::parse(&reply.text());
+        }
+        // Only a node that knows others redirects clients.
+        let ranges: usize = self.view.nodes.iter().map(|node| node.slots.len()).sum();
+        if self.view.nodes.len() > 1
+            && ranges <= RANGES_MAX
+            && let Ok(reply) = link.optional(&["CLUSTER", "SLOTS"])?
+        {
+            self.endpoints = reply.items().iter().filter_map(master_endpoint).collect();
+        }
+        let is_replaced = |node: &Node| node.is("fail") && node.is_master() && node.slots.is_empty();
+        if self.view.nodes.iter().any(is_replaced)
+            && !may_crash_on_shards(info)
+            && let Ok(reply) = link.optional(&["CLUSTER", "SHARDS"])?
+        {
+            self.shards = reply.items().iter().map(node_ids).collect();
+        }
+        let own = self.view.myself().and_then(|myself| self.endpoints.get(&myself.id));
+        let named = own.filter(|own| !["", NO_HOSTNAME].contains(&own.host.as_str()));
+        self.unresolved_name = named.filter(|own| own.ip().is_err()).map(|own| own.host.clone());
+        Ok(())
+    }
+
+    /// Returns where this node sends the clients of a master. The announced host name counts as the IP address, because
+    /// nodes may prefer either.
+    pub fn redirect_to(&self, master: &Node) -> Address {
+        let given = self.endpoints.get(&master.id).unwrap_or(&master.address);
+        let is_alias = given.host.is_empty() || Some(&given.host) == master.hostname.as_ref();
+        Address::new(if is_alias { &master.address.host } else { &given.host }, given.port)
+    }
+
+    /// Returns the master with slots in the shard of `node`.
+    pub fn owner_in_shard_of(&self, node: &Node) -> Option<&Node> {
+        let shard = self.shards.iter().find(|ids| ids.contains(&node.id))?;
+        shard.iter().filter_map(|id| self.view.by_id(id)).find(|other| !other.slots.is_empty())
+    }
+}
+
+/// Returns the ID and the address of the master in an entry of CLUSTER SLOTS.
+fn master_endpoint(range: &Value) -> Option<(String, Address)> {
+    let [host, port, id, ..] = range.items().get(2)?.items() else { return None };
+    let address = Address::new(&printable(host.bytes().unwrap_or_default()), count(port)?.try_into().ok()?);
+    Some((printable(id.bytes()?), address))
+}
+
+/// Returns the IDs in an entry of CLUSTER SHARDS.
+fn node_ids(shard: &Value) -> Vec<String> {
+    let nodes = field(shard, "nodes").map_or(&[][..], Value::items);
+    nodes.iter().filter_map(|node| Some(printable(field(node, "id")?.bytes()?))).collect()
+}
+
+/// In a cluster with nodes of Redis 7.0, CLUSTER SHARDS can crash releases of Redis 7.2.
+fn may_crash_on_shards(info: &Info) -> bool {
+    let is_redis = ["balas_version", "valkey_version"].into_iter().all(|name| info.text(name).is_empty());
+    let version = info.text("redis_version");
+    is_redis && (version.is_empty() || version.starts_with("7.2."))
+}

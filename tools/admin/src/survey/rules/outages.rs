@@ -1,0 +1,185 @@
+//! The nodes that are not up, in any deployment. A master that is gone is one problem, with all that follows from it.
+
+use super::{cluster, in_sync, slots};
+use crate::survey::layout::{Layout, listed};
+use crate::survey::overview::{Kind, Node, Overview, Problem, Role, Severity, Shard, State, Verdict};
+use crate::survey::target::Targets;
+use crate::table;
+use client::topology::SlotRange;
+use std::collections::BTreeMap;
+
+/// From this lag on, there is a warning.
+const LAG_BYTES_MAX: u64 = 64 << 20;
+
+pub fn problems(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
+    let mut problems = lost_shards(overview, layout, targets);
+    let mut groups: BTreeMap<_, Vec<&Node>> = BTreeMap::new();
+    let servers =
+        overview.shards.iter().flat_map(|shard| shard.nodes.iter().map(move |node| (node, Some(shard))));
+    for (node, shard) in servers.chain(overview.sentinels.iter().map(|node| (node, None))) {
+        let Some(predicate) = predicate(node) else { continue };
+        if shard.is_some_and(|shard| is_explained(node, shard, overview.kind)) {
+            continue;
+        }
+        let serves_clients =
+            node.role == Role::Master && shard.is_some_and(|shard| has_data(shard, overview.kind));
+        let is_outage = serves_clients && node.state != State::Refused && !is_cut_off(node);
+        let severity = if is_outage { Severity::Critical } else { Severity::Warning };
+        let own = layout.view.view.by_id(&node.id);
+        // Another node has taken its address, and the cluster does not miss it.
+        let is_forgotten = own.is_some_and(|own| own.is("noaddr") && !own.is_suspected());
+        let verdict =
+            if node.state == State::Up || is_forgotten { Verdict::Passes } else { Verdict::Unsettled };
+        let is_replaced = node.role == Role::Replica && own.is_some_and(|own| own.is_master());
+        let role = if is_replaced { "former master" } else { role(node, overview.kind) };
+        groups.entry((severity, role, predicate, verdict, serves_clients)).or_default().push(node);
+    }
+    for ((severity, role, predicate, verdict, serves_clients), nodes) in groups {
+        let mut text = describe(role, predicate, &nodes);
+        if serves_clients && is_cut_off(nodes[0]) {
+            text += ". Clients in this network cannot follow redirects there";
+        }
+        problems.push(severity.problem(text).on(addresses(nodes)).with(verdict));
+    }
+    problems.extend(without_replica(overview));
+    problems
+}
+
+fn addresses<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
+    nodes.into_iter().map(|node| node.address.clone()).collect()
+}
+
+fn has_data(shard: &Shard, kind: Kind) -> bool {
+    kind != Kind::Cluster || !shard.slots.is_empty()
+}
+
+fn is_cut_off(node: &Node) -> bool {
+    node.is_up_for_others && matches!(node.state, State::Down | State::NoAnswer)
+}
+
+fn is_gone(node: &Node) -> bool {
+    node.state.is_silent() && !is_cut_off(node)
+}
+
+/// Whether a shard has data, and its master is gone.
+pub fn is_lost(shard: &Shard, kind: Kind) -> bool {
+    has_data(shard, kind)
+        && shard.nodes.first().is_some_and(|master| master.role == Role::Master && is_gone(master))
+}
+
+/// Whether the problem of the master of a shard includes that of `node`.
+fn is_explained(node: &Node, shard: &Shard, kind: Kind) -> bool {
+    match node.state {
+        State::NoLink => is_lost(shard, kind) || shard.nodes[0].state == State::Loading,
+        _ => is_lost(shard, kind) && is_gone(node),
+    }
+}
+
+fn role(node: &Node, kind: Kind) -> &'static str {
+    match node.role {
+        _ if kind == Kind::Unknown => "node",
+        Role::Master => "master",
+        Role::Replica => "replica",
+        Role::Sentinel => "Sentinel",
+    }
+}
+
+/// Returns what is wrong with a node, for one node and for several.
+fn predicate(node: &Node) -> Option<[&'static str; 2]> {
+    Some(match node.state {
+        _ if is_cut_off(node) => ["cannot be reached from here, but the cluster sees no failure"; 2],
+        State::Up if node.figures.lag_bytes >= Some(LAG_BYTES_MAX) => {
+            ["is far behind its master", "are far behind their masters"]
+        }
+        State::Up | State::Connecting => return None,
+        State::Syncing => ["receives a full copy", "receive a full copy"],
+        State::Loading => ["loads its data", "load their data"],
+        State::NoLink => ["has no link to its master", "have no link to their masters"],
+        State::Busy => ["is busy", "are busy"],
+        State::Refused => ["cannot be asked"; 2],
+        State::NoAnswer => ["does not answer", "do not answer"],
+        State::Down => ["is down", "are down"],
+        State::Failed => ["has failed", "have failed"],
+    })
+}
+
+fn reason(node: &Node) -> Option<String> {
+    if node.state == State::Up { node.figures.lag_bytes.map(table::bytes) } else { node.reason.clone() }
+}
+
+/// Requires: `nodes` is not empty.
+fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&Node]) -> String {
+    let shared =
+        reason(nodes[0]).filter(|first| nodes.iter().all(|node| reason(node).as_ref() == Some(first)));
+    let reason = shared.map(|reason| format!(": {reason}")).unwrap_or_default();
+    match nodes {
+        [node] => format!("{role} {} {one}{reason}", node.address),
+        _ => format!("{role}s {} {several}{reason}", listed(&addresses(nodes.iter().copied()))),
+    }
+}
+
+/// Returns a problem for each lost shard, or one for all if the masters that are left cannot elect a replica.
+fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
+    let (kind, shards) = (overview.kind, overview.shards.iter().zip(&layout.shards));
+    let lost: Vec<_> = shards.filter(|(shard, _)| is_lost(shard, kind)).collect();
+    let masters = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
+    let lacks_majority = kind == Kind::Cluster && 2 * lost.len() >= masters;
+    let mut is_all_down = cluster::is_down_for_most(layout, targets);
+    let mut problems = Vec::new();
+    for group in lost.chunks(if lacks_majority { lost.len().max(1) } else { 1 }) {
+        let nodes = || group.iter().flat_map(|(shard, _)| &shard.nodes);
+        let mut text = match group {
+            [(shard, _)] => lost_master(shard, kind),
+            _ => {
+                let gone = addresses(group.iter().map(|(shard, _)| &shard.nodes[0]));
+                format!("{} of {masters} masters are down: {}", gone.len(), listed(&gone))
+            }
+        };
+        if kind == Kind::Cluster {
+            let mut unserved: Vec<u16> =
+                group.iter().flat_map(|(shard, _)| &shard.slots).flat_map(|range| range.slots()).collect();
+            unserved.sort_unstable();
+            let effect = if std::mem::take(&mut is_all_down) { cluster::ALL_REFUSE } else { "" };
+            text += &format!(". No node serves {}{effect}", slots::named(&SlotRange::join(unserved)));
+        }
+        if lacks_majority && nodes().any(|node| !is_gone(node)) {
+            text += ". Too few masters are left to elect a replica. If the others cannot be started again, 'balas cluster \
+                     recover' promotes their replicas (CLUSTER FAILOVER TAKEOVER)";
+        } else if let Some(advice) =
+            in_sync::no_successor(group[0].1, targets).filter(|_| kind == Kind::Cluster)
+        {
+            text += &format!(". {advice}");
+        }
+        let gone = addresses(nodes().filter(|node| is_gone(node)));
+        problems.push(Severity::Critical.problem(text).on(gone).with(Verdict::Unsettled));
+    }
+    problems
+}
+
+/// Describes the master of a lost shard, and why no replica serves in its place.
+fn lost_master(shard: &Shard, kind: Kind) -> String {
+    let (master, replicas) = (&shard.nodes[0], &shard.nodes[1..]);
+    let [predicate, _] = predicate(master).unwrap_or_default();
+    let reason = master.reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
+    let successor = match replicas {
+        [] if kind == Kind::Cluster => ", and it has no replica".to_owned(),
+        [] => String::new(),
+        _ if !replicas.iter().all(is_gone) => ", and no replica has taken over".to_owned(),
+        [only] => format!(", and its replica {} is down too", only.address),
+        _ => format!(", and its replicas {} are down too", listed(&addresses(replicas))),
+    };
+    format!("{} {} {predicate}{reason}{successor}", role(master, kind), master.address)
+}
+
+/// A cluster in which no master has a replica is meant to be so.
+fn without_replica(overview: &Overview) -> Option<Problem> {
+    let is_replicated = overview.servers().any(|node| node.role == Role::Replica);
+    let is_alone =
+        |shard: &&Shard| shard.nodes.len() == 1 && !shard.slots.is_empty() && !is_lost(shard, overview.kind);
+    let nodes = addresses(overview.shards.iter().filter(is_alone).flat_map(|shard| &shard.nodes));
+    let text = match &nodes[..] {
+        [only] => format!("master {only} has no replica"),
+        _ => format!("masters {} have no replica", listed(&nodes)),
+    };
+    (is_replicated && !nodes.is_empty()).then(|| Severity::Warning.problem(text).on(nodes))
+}
