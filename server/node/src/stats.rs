@@ -319,17 +319,6 @@ impl Stats {
         rates.at = (at + 1) % 16;
     }
 
-    /// Returns the counters that the history records.
-    pub fn traffic(&self) -> history::Traffic {
-        history::Traffic {
-            commands: self.sum(|t| &t.processed),
-            hits: self.sum(|t| &t.hits),
-            misses: self.sum(|t| &t.misses),
-            net_in_bytes: self.sum(|t| &t.net_in_bytes) + self.sum(|t| &t.repl_in_bytes),
-            net_out_bytes: self.sum(|t| &t.net_out_bytes) + self.sum(|t| &t.repl_out_bytes),
-        }
-    }
-
     /// Returns the rates per second: commands, bytes received and sent, bytes received and sent for
     /// replication, cycles, and their duration in nanoseconds.
     pub fn rates(&self) -> [u64; RATES] {

@@ -5,6 +5,7 @@
  * @property {string} user
  * @property {boolean} has_session False for the default user if it needs no password.
  * @property {boolean} may_fail_over
+ * @property {boolean} may_track_keys
  *
  * @typedef {object} Figures The load of a node.
  * @property {number | null} ops_per_s
@@ -15,6 +16,22 @@
  * @property {number | null} memory_bytes
  * @property {number | null} keys
  * @property {number | null} clients
+ * @property {number | null} maxmemory_bytes
+ * @property {number | null} errors_per_s Without redirects.
+ * @property {number | null} evictions_per_s
+ * @property {number | null} cpu 1 is one core.
+ * @property {number | null} p99_us
+ * @property {number | null} lag_bytes Of a replica.
+ * @property {number | null} replica_lag_bytes The most that a replica of this node has not acknowledged.
+ *
+ * @typedef {object} Facts The figures of a node that have no chart.
+ * @property {number | null} uptime_s
+ * @property {string | null} maxmemory_policy
+ * @property {number | null} blocked_clients
+ * @property {number | null} last_save_age_s
+ * @property {number | null} expirations_per_s
+ * @property {number | null} hit_rate
+ * @property {Record<string, number>} errors_per_s_by_code
  *
  * @typedef {Partial<Figures> & {age_ms: number, master: 0 | 1}} PastFigures
  *
@@ -36,12 +53,14 @@
  * @property {string | null} reason Why the node is not up, or has no figures.
  * @property {boolean} is_up_for_others It has never answered here, but its cluster sees no failure.
  * @property {string | null} version
- * @property {Figures & {lag_bytes: number | null, p99_us: number | null}} figures
+ * @property {string | null} dashboard The URL of its own page.
+ * @property {Figures & Facts} figures
  * @property {InSync | null} in_sync Null if the node and its shard are asynchronous.
  *
  * @typedef {{first: number, last: number}} SlotRange
  *
  * @typedef {object} Shard A master with its replicas.
+ * @property {number} number It stays through failovers and migrations.
  * @property {string | null} name The name under which Sentinels monitor it.
  * @property {SlotRange[]} slots
  * @property {ServerNode[]} nodes The master comes first, if it is known.
@@ -55,6 +74,33 @@
  * @property {number | null} keys_total
  * @property {number | null} keys_per_s
  * @property {number | null} bytes_per_s
+ *
+ * @typedef {object} Command The sums of one command. The recent figures are null at first.
+ * @property {string} name
+ * @property {number} calls
+ * @property {number | null} calls_per_s
+ * @property {number | null} errors_per_s
+ * @property {number | null} cpu
+ * @property {number | null} mean_us
+ * @property {number | null} p99_us
+ *
+ * @typedef {{node: string, key: string, cpu_us: number | null, net_bytes: number | null}} HotKey
+ *
+ * @typedef {object} HotSlot
+ * @property {string} node
+ * @property {number} slot
+ * @property {number} keys
+ * @property {number | null} cpu
+ * @property {number | null} net_in_bytes_per_s
+ * @property {number | null} net_out_bytes_per_s
+ *
+ * @typedef {object} Problem
+ * @property {"critical" | "warning" | "note"} severity
+ * @property {string} text
+ * @property {string[]} nodes The addresses of the nodes that have it.
+ *
+ * @typedef {Record<"ops_per_s" | "errors_per_s" | "evictions_per_s" | "keys" | "memory_bytes" | "clients", number>
+ *   & Record<"hit_rate" | "p99_us" | "memory_share" | "cpu" | "lag_bytes", number | null> & {is_partial: boolean}} Totals
  *
  * @typedef {object} SlowCommand
  * @property {string} node
@@ -79,8 +125,8 @@
  * @property {Shard[]} shards
  * @property {ServerNode[]} sentinels
  * @property {Migration[]} migrations
- * @property {Record<"ops_per_s" | "keys" | "memory_bytes" | "clients", number> & {hit_rate: number | null, is_partial: boolean}} totals
- * @property {{severity: "critical" | "warning" | "note", text: string}[]} problems The most severe come first.
+ * @property {Totals} totals
+ * @property {Problem[]} problems The most severe come first.
  * @property {{unix_ms: number, text: string}[]} events The latest come first.
  */
 
@@ -89,6 +135,11 @@
  * @typedef {object} Listing The rows of all nodes.
  * @property {Row[]} rows
  * @property {string[]} notes Sentences that say what is missing, and why.
+ */
+
+/**
+ * @template Row
+ * @typedef {(node?: string) => Promise<Listing<Row>>} Loader Asks the node with this ID, or all.
  */
 
 const TIMEOUT_MS = 20_000;
@@ -148,6 +199,13 @@ export function explain(error) {
   return error instanceof Refusal ? error.message : "The node that serves this page does not answer.";
 }
 
+/**
+ * Limits a request to one node, if there is one.
+ * @param {string} path
+ * @param {string} [node]
+ */
+const about = (path, node) => (node === undefined ? path : `${path}?node=${encodeURIComponent(node)}`);
+
 /** @returns {Promise<Account>} */
 export const account = () => request("account");
 
@@ -159,13 +217,29 @@ export const overview = () => request("overview");
  * @param {string} address
  * @returns {Promise<PastFigures[]>}
  */
-export const history = (address) => request(`history?node=${encodeURIComponent(address)}`);
+export const history = (address) => request(about("history", address));
 
-/** @returns {Promise<Listing<SlowCommand>>} */
-export const slowlog = async () => (await request("slowlog")).slow_log;
+/** @type {Loader<Command>} */
+export const commands = async (node) => (await request(about("commands", node))).commands;
 
-/** @returns {Promise<Listing<Client>>} */
-export const clients = async () => (await request("clients")).clients;
+/** @type {Loader<HotKey>} */
+export const hotKeys = async (node) => (await request(about("keys", node))).hot_keys;
+
+/** @type {Loader<HotSlot>} */
+export const hotSlots = async (node) => (await request(about("slots", node))).hot_slots;
+
+/** @type {Loader<SlowCommand>} */
+export const slowlog = async (node) => (await request(about("slowlog", node))).slow_log;
+
+/** @type {Loader<Client>} */
+export const clients = async (node) => (await request(about("clients", node))).clients;
+
+/**
+ * Lets the node with this ID, or all, track their hot keys.
+ * @param {string} [node]
+ * @returns {Promise<{seconds: number}>}
+ */
+export const trackKeys = (node) => request(about("track-keys", node), {});
 
 /**
  * Starts a failover. It is refused if `master` is no master any more.

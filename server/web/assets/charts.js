@@ -3,7 +3,7 @@
 import { byId, colored, element, patch, SERIES_COLORS, seriesColor } from "./dom.js";
 import * as format from "./format.js";
 import { groupByPoint, History, PERIOD_MS } from "./history.js";
-import { shardName } from "./shards.js";
+import { memoryShare, serversOf, shardName, shardsByNumber } from "./shards.js";
 
 /**
  * @import { Figures, Overview } from "./api.js"
@@ -14,12 +14,15 @@ import { shardName } from "./shards.js";
  * @property {(samples: Sample[]) => number | null} of
  * @property {(value: number | null) => string} format
  * @property {number[]} steps The possible distances of the labels of the vertical axis.
- * @property {number} [max]
+ * @property {number} [top] The axis reaches at least this value.
+ * @property {"highest" | "pooled"} [ofAll] How a line joins several shards, if it does not add them.
+ * @property {string} [hint] What an empty chart means.
  *
- * @typedef {object} Line
- * @property {string} label
+ * @typedef {object} Source A node or a shard.
  * @property {string[]} addresses
  * @property {boolean} followsMaster It has the figures of the node that was the master at each time.
+ *
+ * @typedef {{label: string, color: number, sources: Source[]}} Line
  *
  * @typedef {{label: string, lines: Line[]}} Scope An entry of the list that chooses the lines.
  */
@@ -29,6 +32,7 @@ const POINTS_MAX = 240;
 const SPAN_MIN_MS = 60_000;
 const BYTE_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
 const WHOLE_STEPS = Array.from({ length: 13 }, (_, power) => [1, 2, 5].map((n) => n * 10 ** power)).flat();
+const SHARE_STEPS = [0.01, 0.02, 0.05, 0.1, 0.25, 0.5, ...WHOLE_STEPS];
 const DARK = matchMedia("(prefers-color-scheme: dark)");
 
 /**
@@ -52,15 +56,46 @@ function hitRate(samples) {
   return hits + misses > 0 ? hits / (hits + misses) : null;
 }
 
+/** @param {Sample[]} samples */
+function fullness(samples) {
+  return memoryShare({ memory_bytes: mean("memory_bytes")(samples), maxmemory_bytes: mean("maxmemory_bytes")(samples) });
+}
+
+/** @param {Sample[]} samples */
+const lag = (samples) => mean("replica_lag_bytes")(samples) ?? mean("lag_bytes")(samples);
+
+const COUNTED = { format: format.shortCount, steps: WHOLE_STEPS };
+const RATE = { format: format.rate, steps: WHOLE_STEPS };
+const BYTES = { format: format.bytes, steps: BYTE_STEPS };
+const SHARE = { format: format.percent, steps: SHARE_STEPS };
+
 /** @type {Measure[]} */
 const MEASURES = [
-  { title: "Commands per second", of: mean("ops_per_s"), format: format.shortCount, steps: WHOLE_STEPS },
-  { title: "Memory", of: mean("memory_bytes"), format: format.bytes, steps: BYTE_STEPS },
-  { title: "Keys", of: mean("keys"), format: format.shortCount, steps: WHOLE_STEPS },
-  { title: "Hit rate", of: hitRate, format: format.percent, steps: [0.25, 0.5], max: 1 },
-  { title: "Network traffic per second", of: traffic, format: format.bytes, steps: BYTE_STEPS },
-  { title: "Clients", of: mean("clients"), format: format.shortCount, steps: WHOLE_STEPS },
+  { title: "Commands per second", of: mean("ops_per_s"), ...COUNTED },
+  { title: "Errors per second", of: mean("errors_per_s"), ...RATE },
+  { title: "p99 latency", of: mean("p99_us"), format: format.microseconds, steps: WHOLE_STEPS, ofAll: "highest", hint: "no commands" },
+  { title: "Memory", of: mean("memory_bytes"), ...BYTES },
+  { title: "Share of maxmemory", of: fullness, ...SHARE, top: 1, ofAll: "highest", hint: "no limit" },
+  { title: "Evictions per second", of: mean("evictions_per_s"), ...RATE },
+  { title: "CPU, 100% is one core", of: mean("cpu"), ...SHARE, top: 0.1, ofAll: "highest" },
+  { title: "Lag: not acknowledged by replicas", of: lag, ...BYTES, ofAll: "highest", hint: "no replica" },
+  { title: "Keys", of: mean("keys"), ...COUNTED },
+  { title: "Hit rate", of: hitRate, ...SHARE, top: 1, ofAll: "pooled", hint: "no reads" },
+  { title: "Network traffic per second", of: traffic, ...BYTES },
+  { title: "Clients", of: mean("clients"), ...COUNTED },
 ];
+
+/**
+ * Returns the value of a line at one point.
+ * @param {Measure} measure
+ * @param {Sample[][]} samples For each source of the line.
+ */
+function valueOf({ of, ofAll }, samples) {
+  if (ofAll === "pooled") return of(samples.flat());
+  const values = samples.flatMap((ofSource) => of(ofSource) ?? []);
+  if (values.length === 0) return null;
+  return ofAll === "highest" ? Math.max(...values) : values.reduce((a, b) => a + b);
+}
 
 /** @param {string} name */
 const cssColor = (name) => getComputedStyle(document.documentElement).getPropertyValue(name);
@@ -68,8 +103,9 @@ const cssColor = (name) => getComputedStyle(document.documentElement).getPropert
 class Chart {
   /** @type {uPlot | undefined} */
   #plot;
-  /** @type {string[]} */
-  #labels = [];
+  /** @type {Line[]} */
+  #lines = [];
+  #isEmpty = true;
   #area = element("div", "plot");
   #time = element("span", "muted");
   #legend = element("ul", "legend");
@@ -89,14 +125,14 @@ class Chart {
   }
 
   /**
-   * @param {string[]} labels
+   * @param {Line[]} lines
    * @param {number[]} pointsMs
-   * @param {Sample[][][]} samples For each line, for each point.
+   * @param {Sample[][][][]} samples For each line, for each point, for each source.
    */
-  show(labels, pointsMs, samples) {
-    const values = samples.map((line) => line.map(this.measure.of));
-    const hasOtherLines = labels.length !== this.#labels.length;
-    this.#labels = labels;
+  show(lines, pointsMs, samples) {
+    const values = samples.map((line) => line.map((point) => valueOf(this.measure, point)));
+    const hasOtherLines = `${lines.map(({ color }) => color)}` !== `${this.#lines.map(({ color }) => color)}`;
+    this.#lines = lines;
     if (this.#plot && !hasOtherLines) {
       this.#plot.setData([pointsMs, ...values]);
     } else {
@@ -104,6 +140,7 @@ class Chart {
       this.#plot = new uPlot(this.#options(), [pointsMs, ...values], this.#area);
     }
     const known = values.flat().filter((value) => value !== null).sort((a, b) => a - b);
+    this.#isEmpty = known.length === 0;
     const [lowest, highest] = [known.at(0), known.at(-1)].map((value) => this.measure.format(value ?? null));
     this.#area.setAttribute("aria-label", known.length > 0 ? `Chart, between ${lowest} and ${highest}` : "Empty chart");
     this.#showLegend(this.#plot);
@@ -111,11 +148,11 @@ class Chart {
 
   /** @returns {uPlot.Options} */
   #options() {
-    const { format: label, steps, max } = this.measure;
+    const { format: label, steps, top = 1 } = this.measure;
     /** @type {uPlot.Axis} */
     const axis = { stroke: () => cssColor("--muted"), font: "11px Inter, system-ui, sans-serif", ticks: { show: false } };
-    const line = (/** @type {string} */ _, /** @type {number} */ index) => ({
-      stroke: () => cssColor(seriesColor(index)),
+    const line = (/** @type {Line} */ { color }) => ({
+      stroke: () => cssColor(seriesColor(color)),
       width: 1.75,
       pxAlign: false,
       points: { show: false },
@@ -123,22 +160,22 @@ class Chart {
     return {
       ...this.#size(),
       ms: 1,
-      padding: [12, 12, 0, 0],
+      padding: [12, 26, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: "charts" } },
-      scales: { y: { range: (_, _lowest, highest) => [0, max ?? Math.max(1, highest * 1.1)] } },
+      scales: { y: { range: (_, _lowest, highest) => [0, highest > top ? highest * 1.1 : top] } },
       axes: [
         { ...axis, size: 26, space: 70, grid: { show: false }, values: (_, times) => timeLabels(times) },
         {
           ...axis,
-          size: steps === BYTE_STEPS ? 56 : 42,
+          size: 56,
           space: 24,
           incrs: steps,
           grid: { stroke: () => cssColor("--line"), width: 1 },
           values: (_, values) => values.map(label),
         },
       ],
-      series: [{}, ...this.#labels.map(line)],
+      series: [{}, ...this.#lines.map(line)],
       hooks: { setCursor: [(plot) => this.#showLegend(plot)] },
     };
   }
@@ -149,12 +186,14 @@ class Chart {
    */
   #showLegend({ data: [times, ...lines], cursor }) {
     const pointed = typeof cursor.idx === "number" && cursor.idx < times.length ? cursor.idx : undefined;
-    const entry = (/** @type {string} */ label, /** @type {number} */ index) => {
+    const entry = (/** @type {Line} */ { label, color, sources }, /** @type {number} */ index) => {
+      const name = sources.length > 1 && this.measure.ofAll === "highest" ? "Highest of all shards" : label;
       const value = element("b", "", this.measure.format(lines[index][pointed ?? times.length - 1] ?? null));
-      return colored(element("li", "", element("span", "dot"), element("span", "muted", label), " ", value), index);
+      return colored(element("li", "", element("span", "dot"), element("span", "muted", name), " ", value), color);
     };
-    patch(this.#legend, this.#labels.map(entry));
-    patch(this.#time, pointed === undefined ? [] : [new Text(format.clock(times[pointed]))]);
+    patch(this.#legend, this.#lines.map(entry));
+    const hint = this.#isEmpty ? this.measure.hint ?? "" : "";
+    patch(this.#time, [new Text(pointed === undefined ? hint : format.clock(times[pointed]))]);
   }
 }
 
@@ -168,33 +207,43 @@ function timeLabels(timesMs) {
 }
 
 /**
- * Returns the shards in groups that have enough colours, and then the nodes of each shard.
+ * @param {string} address
+ * @param {number} color
+ * @returns {Line}
+ */
+const lineOfNode = (address, color) => ({ label: address, color, sources: [{ addresses: [address], followsMaster: false }] });
+
+/**
+ * Returns the shards in groups that have enough colours, their total, and the nodes of each shard. The first one shows all.
  * @param {Overview} overview
  * @returns {Scope[]}
  */
 function scopesOf(overview) {
-  const shardLines = overview.shards.map((shard) => ({
+  const shardLines = shardsByNumber(overview).map((shard) => ({
     label: shardName(overview, shard),
-    addresses: shard.nodes.map((node) => node.address),
-    followsMaster: true,
+    color: shard.number - 1,
+    sources: [{ addresses: shard.nodes.map((node) => node.address), followsMaster: true }],
   }));
-  const ofNodes = shardLines.map(({ label, addresses }) => ({
+  const ofNodes = shardLines.map(({ label, color, sources: [{ addresses }] }) => ({
     label: `Nodes of ${label}`,
-    lines: addresses.map((address) => ({ label: address, addresses: [address], followsMaster: false })),
+    lines: addresses.map((address, index) => lineOfNode(address, color + index)),
   }));
-  if (shardLines.length === 1) return ofNodes;
+  if (shardLines.length <= 1) return ofNodes;
+  const sources = shardLines.flatMap((line) => line.sources);
+  const total = { label: "Total of the masters", lines: [{ label: "All shards", color: 0, sources }] };
+  if (shardLines.length <= SERIES_COLORS) return [{ label: "Each master", lines: shardLines }, total, ...ofNodes];
   const groups = Array.from({ length: Math.ceil(shardLines.length / SERIES_COLORS) }, (_, group) => {
-    const first = group * SERIES_COLORS;
-    const lines = shardLines.slice(first, first + SERIES_COLORS);
-    const isAll = lines.length === shardLines.length;
-    return { label: isAll ? "All masters" : `Masters ${first + 1} to ${first + lines.length}`, lines };
+    const lines = shardLines.slice(group * SERIES_COLORS, (group + 1) * SERIES_COLORS);
+    return { label: `${lines[0].label} to ${lines[lines.length - 1].label}`, lines };
   });
-  return [...groups, ...ofNodes];
+  return [total, ...groups, ...ofNodes];
 }
 
 export class Charts {
   /** @type {Scope[]} */
   #scopes = [];
+  /** @type {Line[] | undefined} The line of the node whose page is shown. */
+  #ofNode;
   #history = new History(() => this.#draw());
   #charts = MEASURES.map((measure) => new Chart(measure));
   #scope = byId("chart-scope", HTMLSelectElement);
@@ -206,21 +255,34 @@ export class Charts {
   }
 
   /** @param {Overview} overview */
-  update(overview) {
+  add(overview) {
     this.#history.add(overview);
+  }
+
+  /**
+   * @param {Overview | undefined} overview Without it, the charts are hidden.
+   * @param {string} [id] The only node to show.
+   */
+  show(overview, id) {
+    const node = overview && serversOf(overview).find((node) => node.id === id);
+    byId("charts-section").hidden = !overview || (id !== undefined && !node);
+    if (!overview) return;
+    const shard = overview.shards.find((shard) => node && shard.nodes.includes(node));
+    this.#ofNode = node && shard && [lineOfNode(node.address, shard.number - 1)];
     this.#scopes = scopesOf(overview);
     patch(this.#scope, this.#scopes.map(({ label }, index) => new Option(label, `${index}`)));
-    this.#scope.hidden = this.#scopes.length < 2;
+    this.#scope.hidden = this.#scopes.length < 2 || node !== undefined;
     this.#draw();
   }
 
   /** Ignores the samples that are still on their way. */
   stop() {
     this.#scopes = [];
+    this.#ofNode = undefined;
   }
 
   /**
-   * @param {Line} line
+   * @param {Source} source
    * @returns {Sample[]}
    */
   #samplesOf({ addresses, followsMaster }) {
@@ -233,21 +295,22 @@ export class Charts {
   }
 
   #draw() {
-    const scope = this.#scopes.at(this.#scope.selectedIndex);
-    if (!scope || byId("overview-view").hidden) return;
-    const addresses = scope.lines.flatMap((line) => line.addresses);
+    const lines = this.#ofNode ?? this.#scopes.at(this.#scope.selectedIndex)?.lines;
+    if (!lines || byId("charts-section").hidden) return;
+    const addresses = lines.flatMap((line) => line.sources).flatMap((source) => source.addresses);
     this.#history.complete(addresses);
-    const lines = scope.lines.map((line) => ({ label: line.label, samples: this.#samplesOf(line) }));
+    const ofSources = lines.map((line) => line.sources.map((source) => this.#samplesOf(source)));
     const now = Date.now();
-    const oldest = Math.min(now - SPAN_MIN_MS, ...lines.map(({ samples }) => samples.at(0)?.unix_ms ?? now));
+    const oldest = Math.min(now - SPAN_MIN_MS, ...ofSources.flat().map((samples) => samples.at(0)?.unix_ms ?? now));
     const spanMs = Math.min(now - oldest, Number(this.#span.value) * 1000);
     const stepMs = Math.ceil(spanMs / POINTS_MAX / PERIOD_MS) * PERIOD_MS;
     // Points lie on multiples of the step, so that old parts of the lines stand still.
     const lastMs = Math.ceil(now / stepMs) * stepMs;
     const points = Array.from({ length: Math.ceil(spanMs / stepMs) + 1 }, (_, n) => lastMs - n * stepMs).reverse();
     points[points.length - 1] = now;
-    const samples = lines.map((line) => groupByPoint(line.samples, points, stepMs));
-    this.#charts.forEach((chart) => chart.show(lines.map((line) => line.label), points, samples));
+    const grouped = ofSources.map((line) => line.map((samples) => groupByPoint(samples, points, stepMs)));
+    const samples = grouped.map((line) => points.map((_, point) => line.map((source) => source[point])));
+    this.#charts.forEach((chart) => chart.show(lines, points, samples));
     const missing = addresses.filter((address) => this.#history.isMissing(address));
     const note = `Only Balas nodes with an HTTP port keep a history. For ${missing.join(", ")}, it begins with this page.`;
     patch(byId("charts-note"), missing.length > 0 ? [new Text(note)] : []);

@@ -1,13 +1,15 @@
-// The totals, the bar of slots, and the shards with their nodes.
+// The bar of slots, and the shards with their nodes.
 
 import { byId, colored, definition, element, patch } from "./dom.js";
-import { bytes, count, microseconds, percent, plural, sentence } from "./format.js";
-import { isSilent, masterOf, serversOf, shardName } from "./shards.js";
+import { bytes, count, microseconds, percent, plural, rate, sentence } from "./format.js";
+import { nodeLink } from "./route.js";
+import { isSilent, masterOf, memoryShare, serversOf, shardName, shardsByNumber, worstProblem } from "./shards.js";
 
-/** @import { Figures, InSync, ServerNode, Shard, SlotRange, Overview } from "./api.js" */
+/** @import { InSync, ServerNode, Shard, SlotRange, Overview } from "./api.js" */
 
 const SLOT_COUNT = 16_384;
 const MOVE_MS = 700;
+const FULL_SHARDS_MAX = 6;
 const STATES = {
   up: "",
   connecting: "",
@@ -32,38 +34,25 @@ const IN_SYNC_STATES = {
 const TITLES = { unknown: "Nodes", cluster: "Shards", standalone: "Nodes", sentinel: "Monitored masters" };
 
 /**
+ * Shows the shards with problems first. Of many shards, the others are compact.
  * @param {Overview} overview
  * @param {boolean} mayFailOver
  */
 export function showDiagram(overview, mayFailOver) {
-  showTotals(overview);
   showSlots(overview);
   const servers = serversOf(overview);
   const masters = servers.filter((node) => node.role === "master").length;
   patch(byId("shards-title"), [new Text(TITLES[overview.kind])]);
   patch(byId("summary"), [new Text(`${plural(masters, "master")}, ${plural(servers.length - masters, "replica")}`)]);
-  const shards = overview.shards.map((shard, index) => colored(shardCard(overview, shard, mayFailOver), index));
-  withMovingNodes(() => patch(byId("shards"), shards));
+  const withProblem = (/** @type {string | undefined} */ severity) =>
+    shardsByNumber(overview).filter((shard) => worstProblem(overview, shard.nodes) === severity);
+  const troubled = [...withProblem("critical"), ...withProblem("warning")];
+  const shards = [...troubled, ...withProblem(undefined)];
+  const full = shards.length > FULL_SHARDS_MAX ? Math.min(troubled.length, FULL_SHARDS_MAX) : shards.length;
+  withMovingNodes(() => patch(byId("shards"), shards.slice(0, full).map((shard) => shardCard(overview, shard, mayFailOver))));
+  patch(byId("compact-shards"), shards.slice(full).map((shard) => compactCard(overview, shard)));
   byId("sentinels-section").hidden = overview.sentinels.length === 0;
-  patch(byId("sentinels"), overview.sentinels.map((sentinel) => nodeCard(sentinel)));
-}
-
-/** @param {Overview} overview */
-function showTotals(overview) {
-  const { totals } = overview;
-  const nodes = [...serversOf(overview), ...overview.sentinels];
-  // A sum over no figures is unknown, and not 0.
-  const total = (/** @type {keyof Figures & keyof typeof totals} */ name) =>
-    serversOf(overview).some((node) => node.figures[name] !== null) ? totals[name] : null;
-  const atLeast = totals.is_partial && total("keys") !== null ? "≥ " : "";
-  patch(byId("totals"), [
-    definition("Nodes up", `${nodes.filter((node) => !isSilent(node)).length} of ${nodes.length}`, "card"),
-    definition("Commands/s", count(total("ops_per_s")), "card"),
-    definition("Keys", atLeast + count(total("keys")), "card"),
-    definition("Memory", atLeast + bytes(total("memory_bytes")), "card"),
-    definition("Hit rate", percent(totals.hit_rate), "card"),
-    definition("Clients", count(total("clients")), "card"),
-  ]);
+  patch(byId("sentinels"), overview.sentinels.map((sentinel) => nodeCard(overview, sentinel)));
 }
 
 /**
@@ -92,10 +81,10 @@ function rangeText({ first, last }) {
 
 /** @param {Overview} overview */
 function showSlots(overview) {
-  byId("slots").hidden = !hasSlots(overview);
-  const parts = overview.shards.flatMap((shard, index) =>
+  byId("slot-map").hidden = !hasSlots(overview);
+  const parts = overview.shards.flatMap((shard) =>
     shard.slots.map(({ first, last }) => {
-      const part = colored(element("span", isServed(shard) ? "" : "is-down"), index);
+      const part = colored(element("span", isServed(shard) ? "" : "is-down"), shard.number - 1);
       part.style.left = `${(100 * first) / SLOT_COUNT}%`;
       part.style.width = `${(100 * (last + 1 - first)) / SLOT_COUNT}%`;
       part.title = `${shardName(overview, shard)}: ${rangeText({ first, last })}`;
@@ -120,7 +109,7 @@ function slotsText(shard) {
  * @param {Shard} shard
  * @param {boolean} mayFailOver
  */
-function shardCard(overview, shard, mayFailOver) {
+export function shardCard(overview, shard, mayFailOver) {
   const master = masterOf(shard);
   const header = element("header", "", element("span", "dot"), element("h3", "", shardName(overview, shard)));
   header.append(element("span", "muted", hasSlots(overview) ? slotsText(shard) : ""));
@@ -130,9 +119,47 @@ function shardCard(overview, shard, mayFailOver) {
   const cards = shard.nodes.map((node) => {
     const canTakeOver = overview.kind === "cluster" && node.role === "replica" && node.state === "up" && master?.state === "up";
     const hasButton = mayFailOver && master && canTakeOver && node.in_sync?.status !== "outside" && shard.slots.length > 0;
-    return nodeCard(node, hasButton ? failoverButton(`Fail over to ${node.address}`, master, node) : undefined);
+    return nodeCard(overview, node, hasButton ? failoverButton(`Fail over to ${node.address}`, master, node) : undefined);
   });
-  return element("div", "card shard", header, element("ul", "", ...cards));
+  return frame(overview, shard, "card shard", header, cards);
+}
+
+/**
+ * Returns a card with one line for each node.
+ * @param {Overview} overview
+ * @param {Shard} shard
+ */
+function compactCard(overview, shard) {
+  const header = element("header", "", element("span", "dot"), element("h3", "", shardName(overview, shard)));
+  header.append(element("span", "muted", hasSlots(overview) ? plural(slotCount(shard), "slot") : ""));
+  const line = (/** @type {ServerNode} */ node) => {
+    const { ops_per_s: ops } = node.figures;
+    const text = stateOf(node) || (node.role === "master" ? `${count(ops)} commands/s` : node.role);
+    const className = `has-${worstProblem(overview, [node]) ?? "none"}`;
+    return element("li", className, nodeLink(node, node.role === "master" ? "address" : ""), element("span", "", text));
+  };
+  return frame(overview, shard, "card shard is-compact", header, shard.nodes.map(line));
+}
+
+/**
+ * @param {Overview} overview
+ * @param {Shard} shard
+ * @param {string} className
+ * @param {HTMLElement} header
+ * @param {HTMLElement[]} nodes
+ */
+function frame(overview, shard, className, header, nodes) {
+  const card = element("div", `${className} has-${worstProblem(overview, shard.nodes) ?? "none"}`, header, element("ul", "", ...nodes));
+  card.dataset.key = `${shard.number}`;
+  return colored(card, shard.number - 1);
+}
+
+/**
+ * Returns the state in words, or nothing if the node is up.
+ * @param {ServerNode} node
+ */
+function stateOf(node) {
+  return node.is_up_for_others ? "out of reach" : STATES[node.state] || IN_SYNC_STATES[node.in_sync?.status ?? "off"];
 }
 
 /**
@@ -151,16 +178,15 @@ function failoverButton(label, master, replica) {
 }
 
 /**
+ * @param {Overview} overview
  * @param {ServerNode} node
  * @param {HTMLElement} [button]
  */
-function nodeCard(node, button) {
-  const header = element("header", "", element("span", "address", node.address), " ", element("span", "role", node.role));
-  const state = node.is_up_for_others ? "out of reach" : STATES[node.state] || IN_SYNC_STATES[node.in_sync?.status ?? "off"];
-  if (state) header.append(" ", element("span", "state", state));
-  header.append(" ", button ?? element("span", "version", node.version ?? ""));
-  header.title = node.version ?? "";
-  const card = element("li", `node is-${node.role}`, header);
+export function nodeCard(overview, node, button) {
+  const header = element("header", "", nodeLink(node, "address"), " ", element("span", "role", node.role));
+  if (stateOf(node)) header.append(" ", element("span", "state", stateOf(node)));
+  if (button) header.append(" ", button);
+  const card = element("li", `node is-${node.role} has-${worstProblem(overview, [node]) ?? "none"}`, header);
   card.dataset.key = node.address;
   card.classList.toggle("is-silent", isSilent(node));
   card.classList.toggle("is-unlinked", isSilent(node) || node.state === "no_link");
@@ -190,14 +216,19 @@ function inSyncList({ role }, { mode, status, set, uncommitted_clients, uncommit
 }
 
 /** @param {ServerNode} node */
-function figuresList({ role, figures }) {
+function figuresList({ role, figures, version }) {
+  const share = memoryShare(figures);
   return element(
     "dl",
     "",
     definition("commands/s", count(figures.ops_per_s)),
-    definition("keys", count(figures.keys)),
-    definition("memory", bytes(figures.memory_bytes)),
+    definition("errors/s", rate(figures.errors_per_s), figures.errors_per_s ? "is-high" : ""),
+    definition("CPU", percent(figures.cpu)),
     role === "replica" ? definition("lag", bytes(figures.lag_bytes)) : definition("p99", microseconds(figures.p99_us)),
+    definition(share === null ? "memory" : "memory used", share === null ? bytes(figures.memory_bytes) : percent(share)),
+    definition("evictions/s", rate(figures.evictions_per_s), figures.evictions_per_s ? "is-high" : ""),
+    definition("keys", count(figures.keys)),
+    definition("version", version ?? "–"),
   );
 }
 

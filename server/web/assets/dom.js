@@ -99,6 +99,15 @@ export function colored(target, index) {
 }
 
 /**
+ * Returns the items with a separator between them.
+ * @param {Node[]} items
+ * @param {string} separator
+ */
+export function joined(items, separator) {
+  return items.flatMap((item, index) => (index > 0 ? [new Text(separator), item] : [item]));
+}
+
+/**
  * Returns a name and its value, for a <dl>.
  * @param {string} name
  * @param {string} value

@@ -24,7 +24,7 @@ export class FailoverDialog {
   #close = byId("failover-close");
 
   constructor() {
-    byId("shards").addEventListener("click", ({ target }) => {
+    document.addEventListener("click", ({ target }) => {
       const { master, replica } = target instanceof HTMLButtonElement ? target.dataset : {};
       if (master) this.#ask({ master, replica });
     });

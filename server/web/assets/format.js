@@ -14,6 +14,14 @@ export function count(value) {
   return value < 1e6 ? EXACT.format(value) : COMPACT.format(value);
 }
 
+/**
+ * Keeps the digits of a rate below 10, so that rare events are not 0.
+ * @param {number | null} value
+ */
+export function rate(value) {
+  return value !== null && value < 10 ? `${Math.round(value * 10) / 10}` : shortCount(value);
+}
+
 /** @param {number | null} value */
 export function shortCount(value) {
   return value === null ? UNKNOWN : COMPACT.format(Math.round(value));
@@ -29,18 +37,19 @@ export function bytes(value) {
 
 /** @param {number | null} value From 0 to 1. */
 export function percent(value) {
-  return value === null ? UNKNOWN : `${THREE_DIGITS.format(100 * value)}%`;
+  return value === null ? UNKNOWN : `${THREE_DIGITS.format(Math.round(1000 * value) / 10)}%`;
 }
 
 /** @param {number | null} value */
 export function microseconds(value) {
   if (value === null) return UNKNOWN;
-  if (value < 1e3) return `${value} µs`;
+  if (value < 1e3) return `${THREE_DIGITS.format(value)} µs`;
   return value < 1e6 ? `${THREE_DIGITS.format(value / 1e3)} ms` : `${THREE_DIGITS.format(value / 1e6)} s`;
 }
 
-/** @param {number} value */
+/** @param {number | null} value */
 export function seconds(value) {
+  if (value === null) return UNKNOWN;
   if (value < 120) return `${value} s`;
   if (value < 7200) return `${Math.floor(value / 60)} min`;
   return value < 172_800 ? `${Math.floor(value / 3600)} h` : `${Math.floor(value / 86_400)} d`;

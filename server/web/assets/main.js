@@ -3,26 +3,28 @@
 import * as api from "./api.js";
 import { Charts } from "./charts.js";
 import { showDiagram } from "./diagram.js";
-import { byId } from "./dom.js";
+import { byId, patch } from "./dom.js";
 import { FailoverDialog } from "./failover.js";
 import { clock } from "./format.js";
 import { showAccount, showLogin } from "./login.js";
 import { showMigrations } from "./migrations.js";
-import { showEvents, showNotice, showProblems } from "./status.js";
+import { showNode } from "./node.js";
+import { currentRoute, VIEWS } from "./route.js";
+import { otherDashboards, showEvents, showNotice, showProblems } from "./status.js";
 import { createTables } from "./tables.js";
+import { showTotals } from "./totals.js";
 
-/** @import { Account } from "./api.js" */
+/** @import { Account, Overview } from "./api.js" */
 
 const PERIOD_MS = 1000;
-/** CLIENT LIST delays the commands of a node with many clients, so tables are loaded less often. */
-const TABLE_PERIOD_MS = 5000;
-const VIEWS = /** @type {const} */ (["overview", "slowlog", "clients"]);
 
 class Page {
   /** @type {Account | undefined} */
   #account;
-  /** @type {number | undefined} When the overview on the page has arrived. */
-  #updatedMs;
+  /** @type {Overview | undefined} */
+  #overview;
+  /** When the overview has arrived. */
+  #updatedMs = 0;
   #tableDueMs = 0;
   #isPaused = false;
   #hasEnded = false;
@@ -34,6 +36,7 @@ class Page {
     addEventListener("hashchange", () => {
       if (this.#hasEnded) return;
       this.#showView();
+      scrollTo(0, 0);
       this.#refreshTable();
     });
     byId("pause").addEventListener("click", () => this.#setPaused(!this.#isPaused));
@@ -62,35 +65,41 @@ class Page {
     this.#account = account;
     const overview = await api.overview();
     if (this.#hasEnded || this.#isPaused) return;
+    this.#overview = overview;
     this.#updatedMs = Date.now();
     document.body.classList.remove("is-stale");
-    this.#showView();
     showProblems(overview);
+    showTotals(overview);
     showDiagram(overview, account.may_fail_over);
     showMigrations(overview);
     showEvents(overview);
-    this.#charts.update(overview);
+    this.#charts.add(overview);
+    this.#showView();
     this.#failover.update(overview);
     if (Date.now() >= this.#tableDueMs) this.#refreshTable();
   }
 
-  #view() {
-    return VIEWS.find((view) => location.hash === `#${view}`) ?? "overview";
-  }
-
   /** Shows the view that the address names, or none if there is no overview. */
   #showView() {
-    byId("tabs").hidden = !this.#updatedMs;
-    for (const view of VIEWS) byId(`${view}-view`).hidden = !this.#updatedMs || view !== this.#view();
-    for (const tab of byId("tabs").querySelectorAll("a")) tab.ariaCurrent = tab.hash === `#${this.#view()}` ? "page" : null;
+    const [overview, { view, node }] = [this.#overview, currentRoute()];
+    byId("tabs").hidden = !overview;
+    for (const other of VIEWS) byId(`${other}-view`).hidden = !overview || other !== view;
+    for (const tab of byId("tabs").querySelectorAll("a")) tab.ariaCurrent = tab.hash === `#${view}` ? "page" : null;
+    this.#charts.show(view === "overview" || view === "node" ? overview : undefined, view === "node" ? node ?? "" : undefined);
+    if (view !== "node") patch(byId("node"), []);
+    if (!overview) return;
+    byId("slots-tab").hidden = overview.kind !== "cluster";
+    byId("tracking").hidden = !this.#account?.may_track_keys;
+    if (view === "node") showNode(overview, node, this.#account?.may_fail_over ?? false);
+    else if (view !== "overview") this.#tables[view].showNodes(overview);
   }
 
   async #refreshTable() {
-    const view = this.#view();
-    if (view === "overview") return;
+    const { view } = currentRoute();
+    if (view === "overview" || view === "node") return;
     this.#tableDueMs = Infinity;
     await this.#tables[view].refresh();
-    this.#tableDueMs = Date.now() + TABLE_PERIOD_MS;
+    this.#tableDueMs = Date.now() + this.#tables[view].periodMs;
   }
 
   /** @param {boolean} isPaused */
@@ -101,7 +110,7 @@ class Page {
   }
 
   #age() {
-    return this.#updatedMs ? `The page shows the state at ${clock(this.#updatedMs)}.` : "";
+    return this.#overview ? `The page shows the state at ${clock(this.#updatedMs)}.` : "";
   }
 
   /** @param {unknown} error */
@@ -111,13 +120,13 @@ class Page {
     if (status === 401) {
       this.#end({ canCancel: false });
     } else if (status === 403) {
-      this.#updatedMs = undefined;
+      this.#overview = undefined;
       this.#showView();
       showNotice("neutral", "No access.", api.explain(error));
     } else {
       if (status === undefined) console.warn(error);
       document.body.classList.add("is-stale");
-      showNotice("bad", api.explain(error), this.#age());
+      showNotice("bad", api.explain(error), this.#age(), ...otherDashboards(this.#overview));
     }
   }
 

@@ -1,6 +1,6 @@
 // Facts about shards that several parts of the page need.
 
-/** @import { ServerNode, Shard, Overview } from "./api.js" */
+/** @import { Figures, ServerNode, Shard, Overview } from "./api.js" */
 
 /**
  * @param {Overview} overview
@@ -8,7 +8,7 @@
  */
 export function shardName(overview, shard) {
   if (shard.name !== null) return shard.name;
-  if (overview.kind === "cluster") return `Shard ${overview.shards.indexOf(shard) + 1}`;
+  if (overview.kind === "cluster") return `Shard ${shard.number}`;
   return shard.nodes.length > 1 ? "Master and replicas" : "Single node";
 }
 
@@ -34,4 +34,35 @@ export function isSilent(node) {
  */
 export function masterOf(shard) {
   return shard.nodes.find((node) => node.role === "master");
+}
+
+/**
+ * Returns the masters and replicas, and then the Sentinels.
+ * @param {Overview} overview
+ */
+export function nodesOf(overview) {
+  return [...serversOf(overview), ...overview.sentinels];
+}
+
+/** @param {Overview} overview */
+export function shardsByNumber(overview) {
+  return overview.shards.toSorted((a, b) => a.number - b.number);
+}
+
+/**
+ * Returns the severity of the worst problem of one of these nodes, without notes.
+ * @param {Overview} overview
+ * @param {ServerNode[]} nodes
+ */
+export function worstProblem({ problems }, nodes) {
+  const worst = problems.find((problem) => nodes.some(({ address }) => problem.nodes.includes(address)));
+  return worst?.severity === "note" ? undefined : worst?.severity;
+}
+
+/**
+ * Returns the share of maxmemory that is in use, or null without a limit.
+ * @param {Partial<Figures>} figures
+ */
+export function memoryShare({ memory_bytes, maxmemory_bytes }) {
+  return memory_bytes && maxmemory_bytes ? memory_bytes / maxmemory_bytes : null;
 }

@@ -1,10 +1,19 @@
-// The tables of the slow log and the clients, which the user can sort and filter.
+// The tables of commands, hot keys and slots, the slow log and the clients, which the user can sort and filter.
 
 import * as api from "./api.js";
 import { byId, element, patch } from "./dom.js";
 import * as format from "./format.js";
+import { currentRoute, hashOf } from "./route.js";
+import { serversOf } from "./shards.js";
 
-/** @import { Client, Listing, SlowCommand } from "./api.js" */
+/**
+ * @import { Client, Command, HotKey, HotSlot, Listing, Loader, Overview, SlowCommand } from "./api.js"
+ * @import { View } from "./route.js"
+ */
+
+const PERIOD_MS = 2000;
+/** CLIENT LIST delays the commands of a node with many clients, and the slow log can be large. */
+const LONG_PERIOD_MS = 5000;
 
 /**
  * @template Row
@@ -21,6 +30,7 @@ class Table {
   #listing;
   #isDescending = true;
   #filter = element("input");
+  #node = element("select");
   #head = element("tr");
   #body = element("tbody");
   #frame = element("div", "card table", element("table", "", element("thead", "", this.#head), this.#body));
@@ -28,13 +38,15 @@ class Table {
 
   /**
    * @param {object} table
-   * @param {string} table.view The ID of its section.
+   * @param {View} table.view
    * @param {string} table.noun What a row is.
-   * @param {() => Promise<Listing<Row>>} table.load
+   * @param {Loader<Row>} table.load
    * @param {Column<Row>[]} table.columns
    * @param {string} table.sortedBy The title of a column.
+   * @param {number} [table.periodMs] The time between two loads.
    */
-  constructor({ view, noun, load, columns, sortedBy }) {
+  constructor({ view, noun, load, columns, sortedBy, periodMs = PERIOD_MS }) {
+    this.periodMs = periodMs;
     this.noun = noun;
     this.load = load;
     this.columns = columns;
@@ -46,14 +58,31 @@ class Table {
     this.#head.addEventListener("click", ({ target }) => {
       if (target instanceof HTMLButtonElement) this.#sortBy(target.textContent ?? "");
     });
-    byId(view).querySelector(".heading")?.append(this.#filter);
-    byId(view).append(this.#frame, this.#notes);
+    this.#node.ariaLabel = "Node";
+    this.#node.addEventListener("change", () => (location.hash = hashOf(view, this.#node.value)));
+    byId(`${view}-view`).querySelector(".heading")?.append(element("div", "controls", this.#node, this.#filter));
+    byId(`${view}-view`).append(this.#frame, this.#notes);
+  }
+
+  /**
+   * Updates the list from which the user chooses a node.
+   * @param {Overview} overview
+   */
+  showNodes(overview) {
+    const options = serversOf(overview).map(({ id, address, role }) => new Option(`${address}, ${role}`, id));
+    patch(this.#node, [new Option("All nodes", ""), ...options]);
+    const chosen = currentRoute().node ?? "";
+    if (this.#node.value !== chosen) this.#node.value = chosen;
+    this.#node.hidden = options.length < 2;
   }
 
   /** Loads the rows, or shows why there are none. */
   async refresh() {
     try {
-      this.#listing = await this.load();
+      const { node } = currentRoute();
+      const listing = await this.load(node);
+      if (node !== currentRoute().node) return;
+      this.#listing = listing;
       this.#draw();
     } catch (error) {
       this.#listing = undefined;
@@ -106,12 +135,41 @@ class Table {
  * @template {string} Name
  * @param {string} title
  * @param {Name} name
- * @param {(value: number) => string} text
- * @returns {Column<Record<Name, number>>}
+ * @param {(value: number | null) => string} text
+ * @returns {Column<Record<Name, number | null>>}
  */
 function numberColumn(title, name, text) {
-  return { title, text: (row) => text(row[name]), order: (row) => row[name], style: "is-number" };
+  return { title, text: (row) => text(row[name]), order: (row) => row[name] ?? -1, style: "is-number" };
 }
+
+/** @type {Column<Command>[]} */
+const COMMAND_COLUMNS = [
+  { title: "Command", text: (row) => row.name, style: "is-text" },
+  numberColumn("Calls/s", "calls_per_s", format.rate),
+  numberColumn("Errors/s", "errors_per_s", format.rate),
+  numberColumn("CPU", "cpu", format.percent),
+  numberColumn("Mean", "mean_us", format.microseconds),
+  numberColumn("p99", "p99_us", format.microseconds),
+  numberColumn("All calls", "calls", format.count),
+];
+
+/** @type {Column<HotKey>[]} */
+const KEY_COLUMNS = [
+  { title: "Key", text: (row) => row.key, style: "is-text" },
+  numberColumn("CPU time", "cpu_us", format.microseconds),
+  numberColumn("Network", "net_bytes", format.bytes),
+  { title: "Node", text: (row) => row.node },
+];
+
+/** @type {Column<HotSlot>[]} */
+const SLOT_COLUMNS = [
+  numberColumn("Slot", "slot", String),
+  { title: "Node", text: (row) => row.node },
+  numberColumn("CPU", "cpu", format.percent),
+  numberColumn("Received/s", "net_in_bytes_per_s", format.bytes),
+  numberColumn("Sent/s", "net_out_bytes_per_s", format.bytes),
+  numberColumn("Keys", "keys", format.count),
+];
 
 /** @type {Column<SlowCommand>[]} */
 const SLOWLOG_COLUMNS = [
@@ -137,7 +195,18 @@ const CLIENT_COLUMNS = [
 
 /** Returns the tables by the names of their views. */
 export function createTables() {
-  const slowlog = { view: "slowlog-view", noun: "slow command", load: api.slowlog, columns: SLOWLOG_COLUMNS };
-  const clients = { view: "clients-view", noun: "client", load: api.clients, columns: CLIENT_COLUMNS };
-  return { slowlog: new Table({ ...slowlog, sortedBy: "Time" }), clients: new Table({ ...clients, sortedBy: "Memory" }) };
+  const periodMs = LONG_PERIOD_MS;
+  byId("track-keys").addEventListener("click", trackKeys);
+  return {
+    commands: new Table({ view: "commands", noun: "command", load: api.commands, columns: COMMAND_COLUMNS, sortedBy: "Calls/s" }),
+    keys: new Table({ view: "keys", noun: "hot key", load: api.hotKeys, columns: KEY_COLUMNS, sortedBy: "CPU time" }),
+    slots: new Table({ view: "slots", noun: "slot", load: api.hotSlots, columns: SLOT_COLUMNS, sortedBy: "CPU" }),
+    slowlog: new Table({ view: "slowlog", noun: "slow command", load: api.slowlog, columns: SLOWLOG_COLUMNS, sortedBy: "Time", periodMs }),
+    clients: new Table({ view: "clients", noun: "client", load: api.clients, columns: CLIENT_COLUMNS, sortedBy: "Memory", periodMs }),
+  };
+}
+
+async function trackKeys() {
+  const started = (/** @type {{seconds: number}} */ { seconds }) => `Started at ${format.clock(Date.now())}, for ${seconds} seconds.`;
+  byId("tracking-note").textContent = await api.trackKeys(currentRoute().node).then(started, api.explain);
 }

@@ -34,7 +34,7 @@ const status = (text) => page.locator("#status", { hasText: text }).waitFor();
 /** @param {string} name */
 const button = (name) => page.getByRole("button", { name, exact: true });
 /** @param {string} name */
-const openView = (name) => page.getByRole("link", { name }).click();
+const openView = (name) => page.getByRole("link", { name, exact: true }).click();
 /** @param {string[]} words */
 const onAllNodes = (...words) => Promise.all(nodes.map((port) => call(port, PASSWORD, ...words)));
 
@@ -57,7 +57,7 @@ async function start() {
   page.on("dialog", (dialog) => faults.push(`a dialog: ${dialog.message()}`));
   page.on("request", (request) => new URL(request.url()).hostname === "127.0.0.1" || faults.push(request.url()));
   page.on("console", (message) => {
-    if (!message.text().startsWith("Failed to load resource")) faults.push(message.text());
+    if (!/^Failed to load resource|^TypeError: Failed to fetch/.test(message.text())) faults.push(message.text());
   });
 }
 
@@ -65,10 +65,10 @@ async function withoutPasswordThereIsNoLogin() {
   await page.goto(`http://${at(firstHttp)}/`);
   await status("No problems");
   assert.equal(await page.locator("#login").isVisible(), false);
-  assert.deepEqual(await page.locator(".node .address").allTextContents(), [0, 3, 1, 4, 2, 5].map((n) => at(nodes[n])));
+  const shards = [0, 1, 2].map((n) => [nodes[n], nodes[n + 3]]).sort((a, b) => Math.min(...a) - Math.min(...b));
+  assert.deepEqual(await page.locator(".node .address").allTextContents(), shards.flat().map(at));
   await page.getByRole("img", { name: "16,384 of 16,384 slots have an owner" }).waitFor();
-  await page.getByRole("figure", { name: "Memory" }).getByRole("img", { name: /between .*iB and/ }).waitFor();
-  // The nodes are asked for their history in this order.
+  await page.getByRole("figure", { name: /^Memory/ }).getByRole("img", { name: /between .*iB and/ }).waitFor();
   await page.locator("#charts-note", { hasText: at(nodes[5]) }).waitFor();
   assert.ok(!(await page.locator("#charts-note").innerText()).includes(at(nodes[1])), "another node has a history");
 }
@@ -87,6 +87,44 @@ async function aMigrationIsShownWhileItRuns() {
   await page.getByText("snapshotting · 1,500 of 2,000 keys · 500 keys/s · 2 KiB/s").waitFor();
   await page.unrouteAll({ behavior: "wait" });
   await bar.waitFor({ state: "hidden" });
+}
+
+async function refusedWritesLeadToTheirNode() {
+  const onThird = (/** @type {string[]} */ ...words) => call(nodes[2], PASSWORD, ...words);
+  await onThird("CONFIG", "SET", "maxmemory", "1");
+  await status(`Writes are refused on ${at(nodes[2])}: maxmemory is reached`);
+  assert.equal(await page.locator(".node .address").first().textContent(), at(nodes[2]));
+  assert.deepEqual(await page.locator(".node:not(.has-none) .address").allTextContents(), [at(nodes[2])]);
+  await page.locator("#status").getByRole("link", { name: at(nodes[2]) }).click();
+  await page.locator(".facts div", { hasText: "maxmemory1 B" }).waitFor();
+  await page.getByRole("figure", { name: "Share of maxmemory" }).getByRole("img", { name: /between/ }).waitFor();
+  await onThird("CONFIG", "SET", "maxmemory", "0");
+
+  await openView("Its hot keys");
+  await button("Track keys").click();
+  await page.getByText(/Started at/).waitFor();
+  await onThird("GET", "a");
+  await page.getByRole("row", { name: new RegExp(`^a .* ${at(nodes[2])}$`) }).waitFor();
+  await openView("Commands");
+  await page.getByRole("cell", { name: "config|set" }).waitFor();
+  await openView("Overview");
+}
+
+/** Thirty nodes take too long to start, so the replies of the node get more shards. */
+async function ofManyShardsTheFailedOneComesFirst() {
+  await page.route("**/overview", async (route) => {
+    const overview = await (await route.fetch()).json();
+    for (let number = 4; number <= 15; number++) {
+      const copies = overview.shards[0].nodes.map((node, n) => ({ ...node, id: `n${number}:${n}`, address: `n${number}:${n}` }));
+      overview.shards.push({ number, name: null, slots: [], nodes: copies });
+    }
+    await route.fulfill({ json: { ...overview, problems: [{ severity: "critical", text: "n14:0 is down", nodes: ["n14:0"] }] } });
+  });
+  await status("n14:0 is down");
+  assert.deepEqual(await page.locator("#shards h3").allTextContents(), ["Shard 14"]);
+  assert.equal(await page.locator("#compact-shards .shard.has-none").count(), 14);
+  await page.unrouteAll({ behavior: "wait" });
+  await status("No problems");
 }
 
 async function aPasswordBringsTheLoginForm() {
@@ -179,10 +217,17 @@ async function aKilledMasterIsShownAndReplaced() {
 async function itFitsAPhone() {
   await page.setViewportSize({ width: 360, height: 700 });
   await page.emulateMedia({ colorScheme: "dark" });
-  for (const name of ["Slow log", "Clients", "Overview"]) {
+  for (const name of ["Commands", "Hot slots", "Slow log", "Clients", "Overview"]) {
     await openView(name);
     assert.equal(await page.locator("html").evaluate((html) => html.scrollWidth), 360, name);
   }
+}
+
+async function withoutItsNodeThePageLinksToOthers() {
+  await page.route("**/api/*", (route) => route.abort());
+  const other = page.locator("#status").getByRole("link", { name: at(secondHttp) });
+  assert.equal(await other.getAttribute("href"), `http://${at(secondHttp)}/`);
+  await page.unrouteAll({ behavior: "wait" });
 }
 
 async function aProxyCanServeItUnderAPath() {
@@ -227,12 +272,15 @@ main([
   start,
   withoutPasswordThereIsNoLogin,
   aMigrationIsShownWhileItRuns,
+  refusedWritesLeadToTheirNode,
+  ofManyShardsTheFailedOneComesFirst,
   aPasswordBringsTheLoginForm,
   aUserSeesOnlyWhatItsRulesAllow,
   namesStayText,
   aFailoverUnderLoadLosesNothing,
   aKilledMasterIsShownAndReplaced,
   itFitsAPhone,
+  withoutItsNodeThePageLinksToOthers,
   aProxyCanServeItUnderAPath,
   aMasterIsShownWithItsReplica,
   aSentinelFailsOver,

@@ -3,11 +3,13 @@
 use balas_tests::certificates::Authority;
 use balas_tests::cluster::Cluster;
 use balas_tests::http::{self, Response, open_port};
+use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::process::Command;
 
 const JSON: &str = "Content-Type: application/json";
 const NO_KEY: &str = "Balas-Key: none";
@@ -145,10 +147,13 @@ fn a_session_needs_cookie_and_key_and_ends_with_its_password() {
     server.ok(&["CONFIG", "SET", "requirepass", "secret"]);
     admin.ok(&["AUTH", "secret"]);
     let stranger = Page::open(port);
-    for path in ["account", "overview", "slowlog", "clients", "history?node=x"] {
+    for path in ["account", "overview", "slowlog", "clients", "commands", "keys", "slots", "history?node=x"] {
         assert_eq!(stranger.get(&format!("/api/{path}")).status, 401, "{path}");
     }
-    assert_eq!(stranger.post("/api/failover", &json!({})).status, 401);
+    assert_eq!(
+        ["/api/failover", "/api/track-keys"].map(|path| stranger.post(path, &json!({})).status),
+        [401; 2]
+    );
     assert_eq!(stranger.post("/api/login", &json!({ "user": "ada", "password": "secret" })).status, 401);
     assert_eq!(stranger.post("/api/login", &json!({ "user": 1 })).status, 400);
 
@@ -253,6 +258,65 @@ fn a_replica_does_not_get_the_password() {
 }
 
 #[test]
+fn with_tls_only_nodes_with_a_trusted_certificate_get_the_password() {
+    let cluster = Cluster::start(
+        &[Kind::Balas; 2],
+        &["user ada on >secret +@all", "tls-auth-clients no", "http-tls no"],
+    );
+    cluster.form(2);
+    let (authorities, ports) = ([Authority::new(), Authority::new()], [free_port(), free_port()]);
+    let trust = |node: &Server, authority: &Authority, port: u16| {
+        let directives = authority.directives().join(" ");
+        assert_eq!(
+            node.ask_line(&format!("CONFIG SET {directives} tls-port {port} tls-replication yes")),
+            "OK"
+        );
+    };
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    trust(first, &authorities[0], ports[0]);
+    trust(second, &authorities[1], ports[1]);
+    let page = Page::log_in(open_port(first), "ada", "secret");
+    let refusal = "certificate is not signed by a trusted one";
+    wait_until("the page refuses the second node", SOON, || page.get("/api/overview").body.contains(refusal));
+    let mut top = Command::new(Kind::Balas.program());
+    top.args(["top", &format!("127.0.0.1:{}", ports[0]), "-i", "0.5", "--user", "ada", "-a", "secret"]);
+    assert_output(text(top.args(authorities[0].cli_options("node")).output().unwrap()), 0, refusal);
+    assert!(!second.ask(&["INFO", "commandstats"]).contains("cmdstat_auth"));
+
+    trust(second, &authorities[0], ports[1]);
+    page.wait_for_nodes(2);
+    assert!(second.ask(&["INFO", "commandstats"]).contains("cmdstat_auth"));
+}
+
+#[test]
+fn commands_keys_and_slots_have_rates_between_other_requests() {
+    let cluster =
+        Cluster::start(&[Kind::Balas; 2], &["cluster-slot-stats-enabled yes", "user bob on >secret +info"]);
+    cluster.form(2);
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    let ports = [first, second].map(open_port);
+    assert_eq!(Page::log_in(ports[0], "bob", "secret").post("/api/track-keys", &json!({})).status, 403);
+    let (page, of_second) = (Page::open(ports[0]), format!("?node={}", second.id()));
+    assert_eq!(page.post(&format!("/api/track-keys{of_second}"), &json!({})).status, 202);
+    wait_until("the second node tracks", SOON, || second.ask(&["INFO", "hotkeys"]).contains("active:1"));
+    assert!(!first.ask(&["INFO", "hotkeys"]).contains("active:1"));
+    wait_until("each table has the key of the second node", SOON, || {
+        second.ok(&["SET", "a", "in slot 15495"]);
+        page.get("/api/overview");
+        let [commands, keys, slots] =
+            [("commands", "commands"), ("keys", "hot_keys"), ("slots", "hot_slots")].map(|(path, part)| {
+                parse(&page.get(&format!("/api/{path}{of_second}")))[part]["rows"][0].clone()
+            });
+        let is_busy = |rate: &Value| rate.as_f64() > Some(0.0);
+        (commands["name"] == "set" && is_busy(&commands["calls_per_s"]))
+            && keys["key"] == "a"
+            && (slots["slot"] == 15495 && is_busy(&slots["net_in_bytes_per_s"]))
+    });
+    let link = &parse(&page.get("/api/overview"))["shards"][1]["nodes"][0]["dashboard"];
+    assert_eq!(*link, format!("http://127.0.0.1:{}/", ports[1]));
+}
+
+#[test]
 fn the_browser_cannot_choose_an_address() {
     let cluster = Cluster::start(&[Kind::Balas], &[]);
     cluster.form(1);
@@ -277,4 +341,16 @@ fn a_node_has_a_history_before_anybody_watches() {
     assert!(!server.ask(&["INFO", "everything"]).contains("History"));
     let samples = parse(&page.get(&format!("/api/history?node=127.0.0.1%3A{}", server.port)));
     assert_eq!([&samples[0]["keys"], &samples[0]["master"]], [2.0, 1.0]);
+    server.ok(&["CONFIG", "SET", "maxmemory", "1"]);
+    wait_until("a sample has the errors", SOON, || {
+        server.ask(&["SET", "c", "3"]);
+        server.ask(&["GET", "a"]);
+        let history = server.ask(&["INFO", "history"]);
+        let is_complete = |line: &str| {
+            ["maxmemory_bytes=1,", "errors_per_s=", "cpu=", "p99_us="]
+                .iter()
+                .all(|field| line.contains(field))
+        };
+        history.lines().any(|line| is_complete(line) && !line.contains("errors_per_s=0.0"))
+    });
 }

@@ -56,11 +56,12 @@ const SECTIONS: &[Section] = &[
     section(&["sentinel"], Shown::ByDefault, "Sentinel", |text, source| text.show(sentinel::Sentinel::of(source))),
     section(&["debug"], Shown::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
     section(&["history"], Shown::ByName, "History", |text, source| text.show(history::Sample::all(source))),
+    section(&["dashboard"], Shown::ByName, "Dashboard", |text, source| text.show([history::Dashboard::read(source)])),
     section(&["users"], Shown::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
 ];
 
 /// The sections that a Sentinel has.
-const OF_SENTINEL: [&str; 5] = ["server", "clients", "cpu", "stats", "sentinel"];
+const OF_SENTINEL: [&str; 6] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard"];
 
 /// Returns the text of the requested sections; of the default ones if none is requested.
 pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Result<String, ReplyError> {

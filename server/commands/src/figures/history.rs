@@ -1,6 +1,7 @@
-//! The section History, which Redis does not have: the load of the last hour. Only INFO shows it, for the dashboard.
+//! The sections History and Dashboard, which Redis does not have. Only INFO shows them, for the dashboard and `balas top`.
 
 use super::Source;
+use super::replication::Failovers;
 use super::values::Decimal;
 use node::os::clock;
 use node::stats::history::{Reading, Traffic};
@@ -15,6 +16,7 @@ figures! {
         age_ms: i64 = now_ms - reading.steady_ms;
         master: bool = reading.is_master;
         memory_bytes: u64 = reading.memory_bytes;
+        maxmemory_bytes: Option<u64> = Some(reading.maxmemory_bytes).filter(|limit| *limit > 0);
         keys: u64 = reading.keys;
         clients: u64 = reading.clients;
         ops_per_s: Option<Decimal<1>> = rate(|traffic| traffic.commands);
@@ -22,6 +24,23 @@ figures! {
         misses_per_s: Option<Decimal<1>> = rate(|traffic| traffic.misses);
         net_in_bytes_per_s: Option<Decimal<1>> = rate(|traffic| traffic.net_in_bytes);
         net_out_bytes_per_s: Option<Decimal<1>> = rate(|traffic| traffic.net_out_bytes);
+        errors_per_s: Option<Decimal<1>> = rate(|traffic| traffic.errors);
+        evictions_per_s: Option<Decimal<1>> = rate(|traffic| traffic.evictions);
+        /// 1 is one core.
+        cpu: Option<Decimal<3>> = rate(|traffic| traffic.cpu_micros).map(|micros: Decimal<1>| Decimal(micros.0 / 1e6));
+        p99_us: Option<u64> = reading.p99_micros;
+        replica_lag_bytes: Option<u64> = reading.replica_lag_bytes;
+    }
+
+    /// What the dashboard of another node needs for a link to this one, and for its list of changes.
+    pub struct Dashboard(source: &Source<'_>) with {
+        let failovers = source.server.sentinel.is_none().then(|| Failovers::read(source));
+    } {
+        http_port: u16 = source.settings.http_port;
+        http_tls: bool = source.settings.tls.covers_http();
+        last_failover_age_ms: Option<i64> =
+            failovers.as_ref().and_then(|all| all.last_time_ms).map(|unix_ms| (source.now_ms - unix_ms).max(0));
+        last_failover_duration_ms: Option<i64> = failovers.as_ref().and_then(|all| all.last_ms);
     }
 }
 

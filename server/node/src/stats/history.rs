@@ -15,6 +15,10 @@ pub struct Traffic {
     pub misses: u64,
     pub net_in_bytes: u64,
     pub net_out_bytes: u64,
+    /// Error replies, without redirects.
+    pub errors: u64,
+    pub evictions: u64,
+    pub cpu_micros: u64,
 }
 
 /// The node at one moment.
@@ -23,8 +27,14 @@ pub struct Reading {
     pub steady_ms: i64,
     pub is_master: bool,
     pub memory_bytes: u64,
+    /// 0 without a limit.
+    pub maxmemory_bytes: u64,
     pub keys: u64,
     pub clients: u64,
+    /// Of the commands since the reading before. `None` if there were none.
+    pub p99_micros: Option<u64>,
+    /// The most bytes that a replica of this node has not acknowledged. `None` without replicas.
+    pub replica_lag_bytes: Option<u64>,
     pub traffic: Traffic,
 }
 

@@ -1,13 +1,10 @@
-//! Records the history of this node, and fetches that of any node with INFO HISTORY.
+//! Fetches the history of any node with INFO HISTORY.
 
 use super::error::Error;
 use super::watches::{Purpose, Watch};
 use admin::survey;
-use node::os::memory;
-use node::server::Server;
-use node::stats::history::{READINGS_MAX, Reading};
+use node::stats::history::READINGS_MAX;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The limit for the fields of a sample. A node of another version can have more than this one.
 const FIELDS_MAX: usize = 32;
@@ -15,26 +12,8 @@ const FIELDS_MAX: usize = 32;
 /// The fields of a sample by their names.
 type Fields = BTreeMap<String, f64>;
 
-/// Takes a sample if the HTTP port is open. Reads only counters, so no command waits for it.
-pub fn record(server: &Server, now_ms: i64) {
-    let stats = &server.stats;
-    if server.settings().http_port == 0 || server.sentinel.is_some() {
-        return stats.history.clear();
-    }
-    stats.history.record(Reading {
-        steady_ms: now_ms,
-        is_master: !server.replication.is_replica(),
-        memory_bytes: memory::used_bytes(),
-        keys: server.data.keyspace().len() as u64,
-        clients: (stats.connected.load(Relaxed) - server.replication.replicas().len() as i64).max(0) as u64,
-        traffic: stats.traffic(),
-    });
-}
-
-/// Returns the samples of the node that the query `node=ADDRESS` names, oldest first. Stock nodes have none.
-pub async fn fetch(watch: &Watch, query: &str) -> Result<Vec<Fields>, Error> {
-    let named = query.strip_prefix("node=").ok_or(Error::UnknownNode)?;
-    let named = percent_encoding::percent_decode_str(named).decode_utf8_lossy();
+/// Returns the samples of the node that has this address, oldest first. Stock nodes have none.
+pub async fn fetch(watch: &Watch, named: &str) -> Result<Vec<Fields>, Error> {
     let overview = watch.overview(survey::Request::default()).await?;
     let node = overview.servers().find(|node| node.address == named).ok_or(Error::UnknownNode)?;
     let address = node.target.clone().ok_or(Error::UnknownNode)?;

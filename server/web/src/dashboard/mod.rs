@@ -14,6 +14,7 @@ mod assets;
 mod origin;
 mod sessions;
 mod watches;
+mod recorder;
 mod history;
 mod failover;
 
@@ -35,6 +36,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use transport::ClientAuth;
 use watches::{Watch, Watches};
+
+const TRACK_KEYS: &[&str] = &["hotkeys", "start"];
 
 pub struct Dashboard {
     server: Arc<Server>,
@@ -67,9 +70,10 @@ impl Dashboard {
     }
 
     async fn cron(self: Arc<Self>) {
+        let mut recorder = recorder::Recorder::default();
         loop {
             let now_ms = clock::steady_ms();
-            history::record(&self.server, now_ms);
+            recorder.record(&self.server, now_ms);
             self.sessions.lock().retain(now_ms, |login| self.user_of(login).is_some());
             self.watches.lock().close_idle(now_ms);
             tokio::time::sleep(Duration::from_millis(node::stats::history::PERIOD_MS)).await;
@@ -86,11 +90,12 @@ impl Dashboard {
         access::check_host(&self.server.settings(), request)?;
         let Some(path) = request.path().strip_prefix("/api/") else { return assets::get(request) };
         origin::check_sender(request, &self.server.settings())?;
-        let details = survey::Request::default();
+        let details = survey::Request { node: named_node(request), ..survey::Request::default() };
         match (&request.method, path) {
             (&Method::POST, "login") => self.log_in(request).await,
             (&Method::POST, "logout") => Ok(self.log_out(request)),
             (&Method::POST, "failover") => self.fail_over(request).await,
+            (&Method::POST, "track-keys") => self.track_keys(request).await,
             (&Method::GET, "account") => self.account(request),
             (&Method::GET, "overview") => self.overview(request, details).await,
             (&Method::GET, "slowlog") => {
@@ -98,6 +103,15 @@ impl Dashboard {
             }
             (&Method::GET, "clients") => {
                 self.overview(request, survey::Request { clients: true, ..details }).await
+            }
+            (&Method::GET, "commands") => {
+                self.overview(request, survey::Request { commands: true, ..details }).await
+            }
+            (&Method::GET, "slots") => {
+                self.overview(request, survey::Request { hot_slots: true, ..details }).await
+            }
+            (&Method::GET, "keys") => {
+                self.overview(request, survey::Request { hot_keys: true, ..details }).await
             }
             (&Method::GET, "history") => self.history(request).await,
             _ => Err(Error::NotFound),
@@ -158,6 +172,7 @@ impl Dashboard {
             "user": String::from_utf8_lossy(&user.name),
             "has_session": login.is_some(),
             "may_fail_over": self.failover_command().is_some_and(|words| access::is_allowed(&user, words)),
+            "may_track_keys": access::is_allowed(&user, TRACK_KEYS),
         });
         Ok(json(StatusCode::OK, &account))
     }
@@ -182,13 +197,23 @@ impl Dashboard {
         let mut commands: Vec<&[&str]> = vec![&["info"]];
         commands.extend(details.slow_log.then_some(&["slowlog", "get"][..]));
         commands.extend(details.clients.then_some(&["client", "list"][..]));
+        commands.extend(details.hot_slots.then_some(&["cluster", "slot-stats"][..]));
+        commands.extend(details.hot_keys.then_some(&["hotkeys", "get"][..]));
         let watch = self.watch(request, self.visitor(request)?, &commands)?;
         Ok(json(StatusCode::OK, &*watch.overview(details).await?))
     }
 
     async fn history(&self, request: &Request) -> Result<Response, Error> {
         let watch = self.watch(request, self.visitor(request)?, &[&["info"]])?;
-        Ok(json(StatusCode::OK, &history::fetch(&watch, request.uri.query().unwrap_or_default()).await?))
+        let address = named_node(request).ok_or(Error::UnknownNode)?;
+        Ok(json(StatusCode::OK, &history::fetch(&watch, &address).await?))
+    }
+
+    async fn track_keys(&self, request: &Request) -> Result<Response, Error> {
+        let visitor = self.visitor(request)?;
+        access::check(&self.server, request, &visitor.user, TRACK_KEYS)?;
+        self.watch(request, visitor, &[&["info"]])?.track_keys(named_node(request)).await?;
+        Ok(json(StatusCode::ACCEPTED, &json!({ "seconds": survey::KEY_TRACKING_S })))
     }
 
     /// Returns the command that a failover needs. Without a cluster or Sentinels there is none, because nothing would send
@@ -209,6 +234,12 @@ impl Dashboard {
         failover::start(&watch, body_of(request)?).await?;
         Ok(json(StatusCode::ACCEPTED, &json!({})))
     }
+}
+
+/// Returns the node of the query `node=…`.
+fn named_node(request: &Request) -> Option<String> {
+    let named = request.uri.query()?.strip_prefix("node=")?;
+    Some(percent_encoding::percent_decode_str(named).decode_utf8_lossy().into_owned())
 }
 
 fn body_of<T: DeserializeOwned>(request: &Request) -> Result<T, Error> {

@@ -174,6 +174,20 @@ impl Watch {
         }
     }
 
+    /// Lets all servers track their hot keys, or only the one with this ID.
+    pub async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
+        let details =
+            survey::Request { p99: self.viewpoint.may_see_p99, hot_keys: true, node, ..Default::default() };
+        // The survey must know the nodes.
+        self.overview(survey::Request::default()).await?;
+        let mut polls = self.polls.clone().lock_owned().await;
+        let start = move || {
+            polls.survey.start_key_tracking();
+            polls.poll(details, clock::steady_ms());
+        };
+        Ok(spawn_blocking(start).await?)
+    }
+
     /// Sends one command, over a connection of its own.
     ///
     /// Requires: the address is the seed, or comes from an overview.
@@ -194,7 +208,7 @@ impl Watch {
 impl Polls {
     fn poll(&mut self, details: survey::Request, now_ms: i64) -> Arc<Overview> {
         let overview = Arc::new(self.survey.poll(&details, PATIENCE));
-        self.last.retain(|poll| now_ms - poll.began_ms < FRESH_MS);
+        self.last.retain(|poll| now_ms - poll.began_ms < FRESH_MS && poll.details != details);
         self.last.push(Poll { details, began_ms: now_ms, overview: overview.clone() });
         overview
     }

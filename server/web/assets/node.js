@@ -1,0 +1,81 @@
+// The page of one node: its figures, its shard, and links to its commands and clients.
+
+import { nodeCard, shardCard } from "./diagram.js";
+import { byId, definition, element, patch } from "./dom.js";
+import { bytes, count, microseconds, percent, rate, seconds } from "./format.js";
+import { hashOf, link } from "./route.js";
+import { memoryShare, nodesOf, shardName } from "./shards.js";
+
+/** @import { Overview, ServerNode } from "./api.js" */
+
+/**
+ * @param {Overview} overview
+ * @param {string | undefined} id
+ * @param {boolean} mayFailOver
+ */
+export function showNode(overview, id, mayFailOver) {
+  const node = nodesOf(overview).find((node) => node.id === id);
+  if (!node) {
+    patch(byId("node-title"), [new Text("There is no such node")]);
+    patch(byId("node-links"), [link(hashOf("overview"), "All nodes")]);
+    return patch(byId("node"), []);
+  }
+  const shard = overview.shards.find((shard) => shard.nodes.includes(node));
+  const place = shard && overview.kind !== "standalone" ? ` of ${shardName(overview, shard)}` : "";
+  patch(byId("node-title"), [new Text(`${node.address}, ${node.role}${place}`)]);
+  patch(byId("node-links"), links(overview, node));
+  const card = shard ? shardCard(overview, shard, mayFailOver) : element("ul", "", nodeCard(overview, node));
+  patch(byId("node"), [element("dl", "card facts", ...facts(node)), card]);
+}
+
+/**
+ * @param {Overview} overview
+ * @param {ServerNode} node
+ */
+function links({ kind }, { id, role, dashboard }) {
+  const own = dashboard ? [link(dashboard, "Its own dashboard")] : [];
+  if (role === "sentinel") return own;
+  const slots = kind === "cluster" && role === "master" ? [link(hashOf("slots", id), "Its hot slots")] : [];
+  return [
+    link(hashOf("commands", id), "Its commands"),
+    link(hashOf("keys", id), "Its hot keys"),
+    ...slots,
+    link(hashOf("slowlog", id), "Its slow log"),
+    link(hashOf("clients", id), "Its clients"),
+    ...own,
+  ];
+}
+
+/** @param {ServerNode} node */
+function facts({ id, address, role, version, figures }) {
+  const codes = Object.entries(figures.errors_per_s_by_code).sort(([, a], [, b]) => b - a);
+  const general = [
+    definition("Version", version ?? "–"),
+    definition("Uptime", seconds(figures.uptime_s)),
+    definition("CPU", percent(figures.cpu)),
+    definition("Clients", count(figures.clients)),
+    definition("Commands/s", count(figures.ops_per_s)),
+    definition("Errors/s", rate(figures.errors_per_s)),
+  ];
+  const limit = figures.maxmemory_bytes === null ? "none" : `${bytes(figures.maxmemory_bytes)}, ${percent(memoryShare(figures))} used`;
+  const ofData = [
+    definition("Blocked clients", count(figures.blocked_clients)),
+    definition("p99 latency", microseconds(figures.p99_us)),
+    definition("Memory", bytes(figures.memory_bytes)),
+    definition("maxmemory", figures.memory_bytes === null ? "–" : limit),
+    definition("maxmemory-policy", figures.maxmemory_policy ?? "–"),
+    definition("Evictions/s", rate(figures.evictions_per_s)),
+    definition("Keys", count(figures.keys)),
+    definition("Expired keys/s", rate(figures.expirations_per_s)),
+    definition("Hit rate", percent(figures.hit_rate)),
+    definition("Since the last save", seconds(figures.last_save_age_s)),
+    definition("Received/s", bytes(figures.net_in_bytes_per_s)),
+    definition("Sent/s", bytes(figures.net_out_bytes_per_s)),
+    role === "replica" ? definition("Lag", bytes(figures.lag_bytes)) : definition("Not acknowledged by replicas", bytes(figures.replica_lag_bytes)),
+  ];
+  const wide = [
+    definition("Errors/s by code", codes.map(([code, perS]) => `${code} ${rate(perS)}`).join(", ") || "none", "is-wide"),
+    ...(id === address ? [] : [definition("ID", id, "is-wide")]),
+  ];
+  return [...general, ...(role === "sentinel" ? [] : ofData), ...wide];
+}

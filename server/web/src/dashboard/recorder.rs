@@ -1,0 +1,95 @@
+//! Records the history of this node, which INFO HISTORY shows.
+
+use admin::survey::{MONITORING_COMMANDS, REDIRECTS};
+use node::command::table::table;
+use node::os::{limits, memory};
+use node::server::Server;
+use node::stats::Stats;
+use node::stats::history::{Reading, Traffic};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// For each time in microseconds, the calls of all commands that took at most this time.
+type Calls = BTreeMap<u64, u64>;
+
+#[derive(Default)]
+pub struct Recorder {
+    /// At the last reading.
+    calls: Option<Calls>,
+}
+
+impl Recorder {
+    /// Takes a reading if the HTTP port is open. Reads only counters, so no command waits for it.
+    pub fn record(&mut self, server: &Server, now_ms: i64) {
+        let (stats, settings) = (&server.stats, server.settings());
+        if settings.http_port == 0 || server.sentinel.is_some() {
+            self.calls = None;
+            return stats.history.clear();
+        }
+        let (replicas, calls) = (server.replication.replicas(), calls(stats));
+        let online = replicas.iter().filter(|replica| replica.is_online());
+        stats.history.record(Reading {
+            steady_ms: now_ms,
+            is_master: !server.replication.is_replica(),
+            memory_bytes: memory::used_bytes(),
+            maxmemory_bytes: settings.maxmemory_bytes,
+            keys: server.data.keyspace().len() as u64,
+            clients: (stats.connected.load(Relaxed) - replicas.len() as i64).max(0) as u64,
+            p99_micros: self.calls.as_ref().and_then(|earlier| p99_micros(earlier, &calls)),
+            replica_lag_bytes: online
+                .map(|replica| server.data.log().end().saturating_sub(replica.acked_offset))
+                .max(),
+            traffic: traffic(server),
+        });
+        self.calls = Some(calls);
+    }
+}
+
+fn traffic(server: &Server) -> Traffic {
+    let (stats, cpu) = (&server.stats, limits::cpu_of_process());
+    let is_redirect = |code: &[u8]| REDIRECTS.iter().any(|redirect| redirect.as_bytes() == code);
+    Traffic {
+        commands: stats.sum(|t| &t.processed),
+        hits: stats.sum(|t| &t.hits),
+        misses: stats.sum(|t| &t.misses),
+        net_in_bytes: stats.sum(|t| &t.net_in_bytes) + stats.sum(|t| &t.repl_in_bytes),
+        net_out_bytes: stats.sum(|t| &t.net_out_bytes) + stats.sum(|t| &t.repl_out_bytes),
+        errors: stats.errors().iter().filter(|(code, _)| !is_redirect(code)).map(|(_, count)| count).sum(),
+        evictions: server.data.eviction().evicted_keys(),
+        cpu_micros: ((cpu.system + cpu.user) * 1e6) as u64,
+    }
+}
+
+fn calls(stats: &Stats) -> Calls {
+    let commands = table().each().filter(|command| !MONITORING_COMMANDS.contains(&&*command.full_name));
+    let mut sums = Calls::new();
+    for (micros, calls) in
+        commands.filter_map(|command| stats.times(command.id)).flat_map(|times| times.all_doublings())
+    {
+        *sums.entry(micros).or_default() += calls;
+    }
+    sums
+}
+
+/// Returns `None` if no command has run in between.
+fn p99_micros(earlier: &Calls, later: &Calls) -> Option<u64> {
+    let recent = later
+        .iter()
+        .map(|(micros, calls)| (*micros, calls.saturating_sub(*earlier.get(micros).unwrap_or(&0))));
+    let (_, all) = recent.clone().next_back().filter(|(_, all)| *all > 0)?;
+    recent.filter(|(_, calls)| calls * 100 >= all * 99).map(|(micros, _)| micros).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p99_is_that_of_the_calls_between_two_readings() {
+        let calls = |counts: [u64; 3]| Calls::from_iter([1, 8, 66].into_iter().zip(counts));
+        let earlier = calls([0, 0, 500]);
+        assert_eq!(p99_micros(&earlier, &earlier), None);
+        assert_eq!(p99_micros(&earlier, &calls([98, 99, 600])), Some(8));
+        assert_eq!(p99_micros(&Calls::new(), &earlier), Some(66));
+    }
+}
