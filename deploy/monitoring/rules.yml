@@ -13,25 +13,26 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer."
+      # All nodes of a cluster report the following three states, so each is one alert for all instances of a job.
       # In Kubernetes, a pod that does not exist is no target, so only the other nodes miss it.
       - alert: BalasClusterNodeFailed
-        expr: balas_cluster_nodes_failed > 0
+        expr: max without (instance, pod) (balas_cluster_nodes_failed) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "For {{ $labels.instance }}, {{ $value }} nodes of the cluster have failed."
+          summary: "{{ $value }} nodes of the cluster {{ $labels.job }} have failed."
       - alert: BalasClusterDown
-        expr: redis_cluster_state == 0 and redis_cluster_slots_assigned > 0
+        expr: count without (instance, pod) (redis_cluster_state == 0 and redis_cluster_slots_assigned > 0)
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses commands, because the cluster is down."
+          summary: "The cluster {{ $labels.job }} is down for {{ $value }} nodes. 'balas cluster check' names the cause."
       - alert: BalasSlotsNotServed
-        expr: 16384 - redis_cluster_slots_ok > 0 and redis_cluster_state == 1
+        expr: max without (instance, pod) (16384 - redis_cluster_slots_ok > 0 and redis_cluster_state == 1)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows no working master for {{ $value }} slots."
+          summary: "{{ $value }} slots of the cluster {{ $labels.job }} have no working master."
       - alert: BalasMasterWithoutReplica
         expr: redis_connected_slaves == 0 and balas_cluster_slots_owned > 0
         for: 5m
@@ -49,6 +50,44 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A script blocks {{ $labels.instance }}. SCRIPT KILL ends it unless it has written."
+
+  - name: balas-clients
+    rules:
+      # BalasTooFewInSyncReplicas and BalasDiskFailed name their own causes.
+      - alert: BalasWritesRefused
+        expr: >-
+          increase(redis_errors_total{err=~"OOM|READONLY"}[1m]) > 0
+          or (increase(redis_errors_total{err="NOREPLICAS"}[1m]) > 0
+          unless on (job, instance) balas_replication_synchronous == 1)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes with {{ $labels.err }}. 'balas top' names the cause."
+      # Errors that have an alert of their own, or that clients handle, do not count.
+      - alert: BalasManyErrors
+        expr: >-
+          rate(redis_errors_total{err!~"MOVED|ASK|REDIRECT|NOSCRIPT|EXECABORT|OOM|READONLY|NOREPLICAS|MISCONF|CLUSTERDOWN|BUSY"}[2m]) > 2
+          > on (job, instance) group_left 0.05 * rate(redis_commands_processed_total[2m])
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} replies with {{ $value | humanize }} {{ $labels.err }} errors per second."
+      # A client that can follow a redirect remembers the new address.
+      - alert: BalasRedirectsNotFollowed
+        expr: >-
+          sum without (instance, pod, err) (rate(redis_errors_total{err="MOVED"}[2m])) > 2
+          > 0.1 * sum without (instance, pod) (rate(redis_commands_processed_total[2m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Clients of the cluster {{ $labels.job }} are redirected again and again. 'balas cluster check' finds wrong addresses."
+      # A cache is meant to evict, but not a tenth of its keys in a minute.
+      - alert: BalasEvictionStorm
+        expr: rate(redis_evicted_keys_total[2m]) > 100 > sum without (db) (redis_db_keys) / 600
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} evicts {{ $value | humanize }} keys per second. Its memory is too small."
 
   - name: balas-replication
     rules:
@@ -102,11 +141,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot write its files, and may refuse writes."
-      # A cache that evicts keys is meant to be full.
+      # A cache that can evict keys is meant to be full, and a replica ignores the limit.
       - alert: BalasMemoryNearlyFull
         expr: >-
           redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
-          and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+          and on (job, instance) (redis_instance_info{role="master", maxmemory_policy="noeviction"}
+          or (redis_instance_info{role="master", maxmemory_policy=~"volatile-.*"}
+          unless on (job, instance) redis_db_keys_expiring > 0))
+          unless on (job, instance) increase(redis_errors_total{err="OOM"}[1m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

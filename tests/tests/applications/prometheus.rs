@@ -141,6 +141,15 @@ fn start_monitored_master(authority: &Authority) -> [(Server, u16); 2] {
 }
 
 #[test]
+fn each_cause_that_clients_suffer_from_fires_one_alert() {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/applications/alerts.yml");
+    let Ok(output) = Command::new("promtool").args(["test", "rules", cases]).output() else {
+        return balas_tests::missing::leave_out("prometheus");
+    };
+    balas_tests::output::assert_output(balas_tests::output::text(output), 0, "SUCCESS");
+}
+
+#[test]
 fn alerts_fire_when_a_master_is_killed() {
     let (mut cluster, authority) = (Cluster::start(&[Kind::Balas; 6], &[]), Authority::new());
     let ports: Vec<u16> = cluster.nodes.iter().map(open_port).collect();
@@ -162,11 +171,12 @@ fn alerts_fire_when_a_master_is_killed() {
     cluster.nodes[0].kill();
     prometheus.wait_for_alert("BalasNodeDown", ports[0]);
     prometheus.wait_for("count(redis_up == 0) == 2");
-    prometheus.wait_for_alert("BalasClusterNodeFailed", ports[1]);
+    prometheus.wait_for(r#"count(ALERTS{alertname="BalasClusterNodeFailed", alertstate="firing"}) == 1"#);
     prometheus.wait_for_alert("BalasFailover", ports[3]);
     prometheus.wait_for_alert("BalasMasterWithoutReplica", ports[3]);
     cluster.nodes[3].kill();
-    prometheus.wait_for_alert("BalasClusterDown", ports[1]);
+    prometheus.wait_for(r#"count(ALERTS{alertname="BalasClusterDown", alertstate="firing"}) == 1"#);
+    wait_until("each node knows it", SOON, || cluster.nodes[1].info("cluster_state") == "fail");
     assert_eq!(http::get(ports[1], "/readyz").brief(), (503, "the cluster is down"));
     for alert in ["BalasSentinelMasterDown", "BalasSentinelNoQuorum", "BalasSentinelMasterWithoutReplica"] {
         prometheus.wait_for_alert(alert, of_sentinel);
