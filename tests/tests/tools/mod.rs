@@ -6,6 +6,7 @@ mod cli;
 mod cluster;
 mod local_cluster;
 mod manager;
+mod problems;
 mod pty;
 mod resizing;
 mod sentinel;
