@@ -36,7 +36,7 @@ export function showTotals(overview) {
     tile("Highest replica lag", bytes(totals.lag_bytes)),
     tile("Keys", atLeast + count(sum("keys"))),
     tile("Memory", atLeast + bytes(sum("memory_bytes"))),
-    tile("Highest maxmemory use", share, ({ role, figures }) => role === "master" && (memoryShare(figures) ?? 0) >= NEARLY_FULL),
+    tile("Highest memory use", share, ({ role, figures }) => role === "master" && (memoryShare(figures) ?? 0) >= NEARLY_FULL),
     tile("Evictions/s", rate(sum("evictions_per_s")), ({ figures }) => figures.evictions_per_s),
     tile("Hit rate", percent(totals.hit_rate)),
     tile("Clients", count(sum("clients"))),
