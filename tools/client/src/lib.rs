@@ -15,6 +15,7 @@ mod text;
 mod address;
 mod uri;
 mod tls;
+mod access;
 mod error;
 mod info;
 pub mod topology;
@@ -23,6 +24,7 @@ mod connection;
 mod node;
 mod router;
 
+pub use access::{Access, InvalidVariable};
 pub use address::{Address, Endpoint, IpFamily};
 pub use connection::Connection;
 pub use error::{ClientError, NodeError};

@@ -33,7 +33,7 @@ impl From<Arc<ClientConfig>> for Tls {
 }
 
 /// The options for TLS that all tools share with `redis-cli`. Those that are not given are empty.
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct TlsFlags {
     pub cacert: String,
     pub cacertdir: String,

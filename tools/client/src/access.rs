@@ -1,0 +1,128 @@
+//! How all tools learn the address of a server, the login and TLS: from options, a URI, and then the environment.
+
+use crate::address::Address;
+use crate::tls::TlsFlags;
+use crate::uri::Uri;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+
+/// What the user has said about a server.
+#[derive(Clone, Default, Debug)]
+pub struct Access {
+    pub host: Option<String>,
+    pub port: Option<u16>,
+    pub user: Option<Vec<u8>>,
+    pub password: Option<Vec<u8>>,
+    pub database: Option<i64>,
+    pub has_tls: Option<bool>,
+    pub tls: TlsFlags,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("Invalid value for {name}: '{value}'")]
+pub struct InvalidVariable {
+    name: &'static str,
+    value: String,
+}
+
+impl Access {
+    /// The parts of the URI replace earlier options. Its scheme does not undo `--tls`.
+    pub fn add_uri(&mut self, uri: Uri) {
+        self.has_tls = Some(uri.has_tls || self.has_tls == Some(true));
+        self.host = uri.host.or(self.host.take());
+        self.port = uri.port.or(self.port);
+        self.user = uri.user.or(self.user.take());
+        self.password = uri.password.or(self.password.take());
+        self.database = uri.database.or(self.database);
+    }
+
+    /// Takes what is missing from the environment. A variable that is empty counts as unset.
+    pub fn add_environment(&mut self) -> Result<(), InvalidVariable> {
+        self.add_variables(|name| std::env::var_os(name))
+    }
+
+    pub fn password_of_environment() -> Option<Vec<u8>> {
+        password(|name| std::env::var_os(name))
+    }
+
+    fn add_variables(&mut self, read: impl Fn(&str) -> Option<OsString>) -> Result<(), InvalidVariable> {
+        let bytes = |name: &str| read(name).filter(|value| !value.is_empty()).map(OsString::into_vec);
+        let text = |name: &str| bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned());
+        self.host = self.host.take().or_else(|| text("BALASCLI_HOST"));
+        if let (None, Some(value)) = (self.port, text("BALASCLI_PORT")) {
+            self.port = Some(value.parse().map_err(|_| InvalidVariable { name: "BALASCLI_PORT", value })?);
+        }
+        self.user = self.user.take().or_else(|| bytes("BALASCLI_USER"));
+        self.password = self.password.take().or_else(|| password(&read));
+        if let (None, Some(value)) = (self.has_tls, text("BALASCLI_TLS")) {
+            self.has_tls = match value.as_str() {
+                "yes" | "1" => Some(true),
+                "no" | "0" => Some(false),
+                _ => return Err(InvalidVariable { name: "BALASCLI_TLS", value }),
+            };
+        }
+        // An option replaces both variables of its pair, so that no CA is trusted besides the one that is given.
+        let (tls, file) = (&mut self.tls, |name| text(name).unwrap_or_default());
+        if tls.cacert.is_empty() && tls.cacertdir.is_empty() {
+            (tls.cacert, tls.cacertdir) = (file("BALASCLI_CACERT"), file("BALASCLI_CACERTDIR"));
+        }
+        if tls.cert.is_empty() && tls.key.is_empty() {
+            (tls.cert, tls.key) = (file("BALASCLI_CERT"), file("BALASCLI_KEY"));
+        }
+        Ok(())
+    }
+
+    /// Returns the address, which is 127.0.0.1:6379 by default.
+    pub fn address(&self) -> Address {
+        Address::new(self.host.as_deref().unwrap_or("127.0.0.1"), self.port.unwrap_or(6379))
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        self.has_tls == Some(true)
+    }
+}
+
+fn password(read: impl Fn(&str) -> Option<OsString>) -> Option<Vec<u8>> {
+    let values = ["VALKEYCLI_AUTH", "REDISCLI_AUTH"].into_iter().filter_map(read);
+    values.map(OsString::into_vec).find(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn completed(mut access: Access, variables: &[(&str, &str)]) -> Result<Access, InvalidVariable> {
+        let read = |name: &str| variables.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
+        access.add_variables(read).map(|()| access)
+    }
+
+    #[test]
+    fn variables_give_only_what_is_missing() {
+        let variables = [
+            ("BALASCLI_HOST", "other"),
+            ("BALASCLI_PORT", "7000"),
+            ("VALKEYCLI_AUTH", ""),
+            ("REDISCLI_AUTH", "secret"),
+            ("BALASCLI_TLS", "yes"),
+            ("BALASCLI_CACERT", "ca.crt"),
+        ];
+        let all = completed(Access::default(), &variables).unwrap();
+        assert_eq!((all.address(), all.uses_tls()), (Address::new("other", 7000), true));
+        assert_eq!((all.password.unwrap(), all.tls.cacert), ("secret".into(), "ca.crt".into()));
+
+        let mut given = Access::default();
+        given.add_uri("redis://own@example".parse().unwrap());
+        given.tls.cacertdir = "certs".into();
+        let given = completed(given, &variables).unwrap();
+        assert_eq!((given.address(), given.uses_tls()), (Address::new("example", 7000), false));
+        assert_eq!((given.password.unwrap(), given.tls.cacert), ("own".into(), String::new()));
+    }
+
+    #[test]
+    fn invalid_variables_are_errors() {
+        for name in ["BALASCLI_PORT", "BALASCLI_TLS"] {
+            let error = completed(Access::default(), &[(name, "x")]).unwrap_err();
+            assert_eq!(error.to_string(), format!("Invalid value for {name}: 'x'"));
+        }
+    }
+}
