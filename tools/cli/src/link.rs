@@ -1,4 +1,4 @@
-//! The connection to the server, and what a new connection must restore: the login, the database and the protocol.
+//! The connection to the server, and what a new connection must restore: the login, the database, the protocol and the name.
 
 use crate::error::{Error, Result};
 use crate::options::{Protocol, ServerOptions};
@@ -23,6 +23,7 @@ pub struct Link {
     auth: Auth,
     /// An AUTH command that the user has run with success. It replaces the login of the command line.
     pub typed_login: Option<Vec<Vec<u8>>>,
+    client_name: Option<Vec<u8>>,
     pub wanted_database: i64,
     pub wanted_protocol: Protocol,
     connection: Option<Connection>,
@@ -65,6 +66,7 @@ impl Link {
             endpoint: server.endpoint(),
             auth: auth(server)?,
             typed_login: None,
+            client_name: server.client_name.clone(),
             wanted_database: server.database,
             wanted_protocol: server.protocol,
             connection: None,
@@ -95,8 +97,11 @@ impl Link {
         // A Unix socket has no such option.
         let _ = SockRef::from(&*connection.socket()).set_tcp_keepalive(&KEEPALIVE);
         self.connection = Some(connection);
-        let started =
-            self.log_in(console).and_then(|()| self.select(console)).and_then(|()| self.hello(console));
+        let started = self
+            .log_in(console)
+            .and_then(|()| self.select(console))
+            .and_then(|()| self.hello(console))
+            .and_then(|()| self.set_name(console));
         if matches!(started, Err(Error::Connection(_))) {
             self.close();
         }
@@ -146,6 +151,14 @@ impl Link {
                 Some(refusal) => console.warn(format!("HELLO 3 failed: {refusal}")),
                 None => self.state.is_resp3 = true,
             }
+        }
+        Ok(())
+    }
+
+    fn set_name(&mut self, console: &mut Console) -> Result {
+        let Some(name) = self.client_name.clone() else { return Ok(()) };
+        if let Some(refusal) = self.connection()?.call(&[&b"CLIENT"[..], b"SETNAME", &name])?.error() {
+            console.warn(format!("CLIENT SETNAME failed: {refusal}"));
         }
         Ok(())
     }

@@ -7,5 +7,6 @@ pub mod big_keys;
 pub mod hot_keys;
 mod sampling;
 pub mod stat;
+pub mod key_stats;
 pub mod latency;
 pub mod lru;

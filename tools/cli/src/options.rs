@@ -54,6 +54,7 @@ pub struct ServerOptions {
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
     pub asks_password: bool,
+    pub client_name: Option<Vec<u8>>,
     pub database: i64,
     pub protocol: Protocol,
 }
@@ -80,6 +81,7 @@ pub enum Mode {
     Pipe,
     BigKeys,
     MemKeys,
+    KeyStats,
     HotKeys,
     Stat,
     Scan,
@@ -121,9 +123,13 @@ pub enum Debugging {
 pub struct ScanOptions {
     pub pattern: Option<Vec<u8>>,
     pub count: i64,
+    /// Where the walk begins.
+    pub cursor: u64,
     /// The SAMPLES of MEMORY USAGE.
     pub memory_samples: Option<i64>,
     pub hot_keys: usize,
+    /// The number of keys that `--keystats` lists.
+    pub largest_keys: usize,
 }
 
 pub struct ClusterCommand {
@@ -145,6 +151,7 @@ impl Default for Options {
                 user: None,
                 password: None,
                 asks_password: false,
+                client_name: None,
                 database: 0,
                 protocol: Protocol::Resp2,
             },
@@ -166,7 +173,14 @@ impl Default for Options {
             is_verbose: false,
             script: None,
             debugging: None,
-            scan: ScanOptions { pattern: None, count: 10, memory_samples: None, hot_keys: 16 },
+            scan: ScanOptions {
+                pattern: None,
+                count: 10,
+                cursor: 0,
+                memory_samples: None,
+                hot_keys: 16,
+                largest_keys: 10,
+            },
             pipe_timeout: Some(Duration::from_secs(30)),
             is_monochrome: false,
             cluster: None,

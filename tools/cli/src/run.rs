@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::interactive::{Leave, Repl, ask_password};
 use crate::link::{self, Link};
 use crate::modes::big_keys::{self, Measure};
-use crate::modes::{hot_keys, latency, lru, pipe, replication, scan, stat};
+use crate::modes::{hot_keys, key_stats, latency, lru, pipe, replication, scan, stat};
 use crate::options::{self, ClusterCommand, Mode, Options, Parsed, StdinArgument};
 use crate::output::Console;
 use crate::session::Session;
@@ -106,6 +106,7 @@ fn run_mode(console: &mut Console, options: &Options, builtin: Builtin) -> Resul
         Mode::Pipe => pipe::run(link.connection()?, console, options.pipe_timeout),
         Mode::BigKeys => big_keys::run(link.connection()?, console, options, Measure::Length),
         Mode::MemKeys => big_keys::run(link.connection()?, console, options, Measure::Memory),
+        Mode::KeyStats => key_stats::run(link.connection()?, console, options),
         Mode::HotKeys => hot_keys::run(link.connection()?, console, options),
         Mode::Stat => stat::run(&mut link, console, options.interval),
         Mode::Scan => scan::run(link.connection()?, console, options),

@@ -46,6 +46,36 @@ fn keys_are_listed_and_measured_like_stock() {
 }
 
 #[test]
+fn keystats_shows_the_largest_keys_and_the_lengths() {
+    let server = Server::start(Kind::Balas, &[]);
+    cli(
+        server.port,
+        "--pipe",
+        "setrange big 99999 x\nsetrange mid 2399 x\nrpush list a b c\nrpush other a\n",
+    );
+    let (code, output, errors) = cli(server.port, "--keystats --top 2 --cursor 0", "");
+    assert_eq!((code, errors.as_str()), (Some(0), ""));
+    let top =
+        output.split("--- Top 2 key sizes ---\n").nth(1).unwrap().lines().take_while(|line| !line.is_empty());
+    assert_eq!(top.map(|line| &line[13..]).collect::<Vec<_>>(), ["string     \"big\"", "string     \"mid\""]);
+    for expected in [
+        "100.00% keys scanned\nKeys sampled: 4\n",
+        "list       \"list\" has 3 items\n",
+        "             5B  100.0000%           4\nTotal key length is 15B (3B avg)\n",
+        "            4 items        2.00\n",
+        "            100.00K      50.00K\n",
+    ] {
+        assert!(output.contains(expected), "{expected} is not in {output}");
+    }
+}
+
+#[test]
+fn a_connection_can_have_a_name() {
+    let server = Server::start(Kind::Balas, &[]);
+    assert_eq!(cli(server.port, "--name job client getname", ""), success("job\n"));
+}
+
+#[test]
 fn a_snapshot_replaces_a_longer_file_and_can_be_loaded() {
     for diskless in ["repl-diskless-sync yes", "repl-diskless-sync no"] {
         let server = Server::start(Kind::Balas, &[diskless, "repl-diskless-sync-delay 0"]);

@@ -24,22 +24,22 @@ pub enum Measure {
     Memory,
 }
 
-struct TypeTotals {
-    name: String,
+pub struct TypeTotals {
+    pub name: String,
     /// The command that measures a key. The length of a module's value is unknown.
-    command: Option<&'static str>,
-    unit: &'static str,
-    keys: u64,
-    total_size: u64,
+    pub command: Option<&'static str>,
+    pub unit: &'static str,
+    pub keys: u64,
+    pub total_size: u64,
     /// The size and the quoted name.
-    biggest: Option<(u64, String)>,
+    pub biggest: Option<(u64, String)>,
 }
 
-struct Totals {
+pub struct Totals {
     measure: Measure,
     /// The options of MEMORY USAGE.
     memory_options: Vec<String>,
-    types: Vec<TypeTotals>,
+    pub types: Vec<TypeTotals>,
     name_bytes: u64,
 }
 
@@ -73,7 +73,7 @@ pub fn run(
 }
 
 impl Totals {
-    fn new(measure: Measure, samples: Option<i64>) -> Totals {
+    pub fn new(measure: Measure, samples: Option<i64>) -> Totals {
         let memory_options =
             samples.iter().flat_map(|count| ["SAMPLES".to_owned(), count.to_string()]).collect();
         let mut totals = Totals { measure, memory_options, types: Vec::new(), name_bytes: 0 };
@@ -91,8 +91,14 @@ impl Totals {
         self.types.len() - 1
     }
 
+    /// Adds the type if it is unknown.
+    pub fn index_of(&mut self, name: &str) -> usize {
+        let known = self.types.iter().position(|of_type| of_type.name == name);
+        known.unwrap_or_else(|| self.add_type(name.to_owned(), None, "?"))
+    }
+
     /// Returns the keys that still exist, each with the index of its type.
-    fn find_types(
+    pub fn find_types(
         &mut self,
         connection: &mut Connection,
         keys: Vec<Vec<u8>>,
@@ -109,14 +115,13 @@ impl Totals {
                 return Err(reply.error().map_or(Error::Unexpected("TYPE"), refused));
             };
             if name != b"none" {
-                let known = self.types.iter().position(|of_type| of_type.name.as_bytes() == name);
-                typed.push((key, known.unwrap_or_else(|| self.add_type(reply.text(), None, "?"))));
+                typed.push((key, self.index_of(&reply.text())));
             }
         }
         Ok(typed)
     }
 
-    fn request_size(&self, connection: &mut Connection, key: &[u8], index: usize) {
+    pub fn request_size(&self, connection: &mut Connection, key: &[u8], index: usize) {
         if self.measure == Measure::Memory {
             let options = self.memory_options.iter().map(String::as_bytes);
             connection.queue(&[&b"MEMORY"[..], b"USAGE", key].into_iter().chain(options).collect::<Vec<_>>());
@@ -146,7 +151,12 @@ impl Totals {
 }
 
 impl TypeTotals {
-    fn receive_size(&self, connection: &mut Connection, console: &mut Console, key: &[u8]) -> Result<u64> {
+    pub fn receive_size(
+        &self,
+        connection: &mut Connection,
+        console: &mut Console,
+        key: &[u8],
+    ) -> Result<u64> {
         let Some(command) = self.command else { return Ok(0) };
         if let Value::Integer(size) = connection.reply()? {
             return Ok(size.unsigned_abs());
@@ -157,7 +167,7 @@ impl TypeTotals {
     }
 
     /// Counts a key. Returns a line for the user if it is the biggest one so far.
-    fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
+    pub fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
         self.keys += 1;
         self.total_size = self.total_size.saturating_add(size);
         if size <= self.biggest.as_ref().map_or(0, |(size, _)| *size) {

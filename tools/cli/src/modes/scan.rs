@@ -55,7 +55,7 @@ pub struct Scan {
 impl Scan {
     /// From now on, Ctrl-C ends the walk.
     pub fn new(options: &Options, pages_per_pause: u64) -> Result<Scan> {
-        let mut command: Vec<Vec<u8>> = vec!["SCAN".into(), "0".into()];
+        let mut command: Vec<Vec<u8>> = vec!["SCAN".into(), options.scan.cursor.to_string().into()];
         if let Some(pattern) = &options.scan.pattern {
             command.extend(["MATCH".into(), pattern.clone()]);
         }
@@ -66,6 +66,11 @@ impl Scan {
 
     pub fn is_stopped(&self) -> bool {
         self.stop.is_made()
+    }
+
+    /// Returns the cursor after the last page, unless the walk is complete.
+    pub fn cursor(&self) -> Option<String> {
+        (self.step != Step::Complete).then(|| String::from_utf8_lossy(&self.command[1]).into_owned())
     }
 
     /// Queues the next SCAN, so that it needs no round trip of its own. Requires: the caller queues nothing after it
@@ -123,13 +128,7 @@ impl KeySearch {
         subject: &str,
     ) -> Result<KeySearch> {
         let scan = Scan::new(options, 100)?;
-        let size = connection.call(&["DBSIZE"])?;
-        if let Some(reply) = size.error() {
-            return Err(Error::Refused { context: "Couldn't determine DBSIZE", reply });
-        }
-        let total_keys = size.integer().ok_or(Error::Unexpected("DBSIZE"))?.unsigned_abs();
-        // A replica in a cluster needs this. Other servers may refuse it.
-        connection.call(&["READONLY"])?;
+        let total_keys = prepare_reads(connection)?;
         console.println(format!(
             "\n# Scanning the entire keyspace to find {subject} keys as well as\n\
              # average sizes per key type.  You can use -i 0.1 to sleep 0.1 sec\n\
@@ -166,6 +165,17 @@ impl KeySearch {
         let text = format!("Sampled {} keys in the keyspace!", self.sampled_keys);
         if self.scan.is_stopped() { self.report(console, &text) } else { console.println(text) }
     }
+}
+
+/// Makes a connection ready to read all keys, and returns their number.
+pub fn prepare_reads(connection: &mut Connection) -> Result<u64> {
+    let size = connection.call(&["DBSIZE"])?;
+    if let Some(reply) = size.error() {
+        return Err(Error::Refused { context: "Couldn't determine DBSIZE", reply });
+    }
+    // A replica in a cluster needs this. Other servers may refuse it.
+    connection.call(&["READONLY"])?;
+    Ok(size.integer().ok_or(Error::Unexpected("DBSIZE"))?.unsigned_abs())
 }
 
 /// Returns 0 if `whole` is 0.

@@ -53,7 +53,7 @@ fn row(info: &Info, previous_requests: &mut Option<u64>) -> String {
     )
 }
 
-fn human_bytes(bytes: u64) -> String {
+pub fn human_bytes(bytes: u64) -> String {
     let units = [('T', 1 << 40), ('G', 1 << 30), ('M', 1 << 20), ('K', 1 << 10)];
     match units.into_iter().find(|&(_, size)| bytes >= size) {
         Some((unit, size)) => format!("{:.2}{unit}", bytes as f64 / size as f64),

@@ -3,7 +3,7 @@
 use super::{ClusterCommand, Debugging, Mode, Options, Protocol, StdinArgument, variable};
 use crate::output::Format;
 use crate::words::{self, leading_number};
-use client::{IpFamily, Uri, UriError};
+use client::{Access, InvalidVariable, IpFamily, UriError};
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -47,6 +47,8 @@ pub enum UsageError {
     Timeout,
     #[error(transparent)]
     Uri(#[from] UriError),
+    #[error(transparent)]
+    Variable(#[from] InvalidVariable),
     #[error("Invalid quoted string specified for --quoted-pattern.")]
     QuotedPattern,
     #[error("Options {0} and {1} are mutually exclusive.")]
@@ -69,7 +71,6 @@ type Result<T> = std::result::Result<T, UsageError>;
 pub fn parse(args: Vec<OsString>) -> Result<Parsed> {
     let rest = args.into_iter().map(OsString::into_vec).collect();
     let mut parser = Parser { args: Args { rest, option: String::new() }, ..Parser::default() };
-    parser.read_default_address()?;
     loop {
         let words = parser.args.take_while(|word| !word.starts_with(b"-"));
         match &mut parser.options.cluster {
@@ -145,25 +146,12 @@ fn text(bytes: &[u8]) -> String {
 struct Parser {
     args: Args,
     options: Options,
+    access: Access,
     /// The names of the options so far.
     given: Vec<String>,
 }
 
 impl Parser {
-    /// `balas cluster run` names a node of its cluster in these variables.
-    fn read_default_address(&mut self) -> Result<()> {
-        let value = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let address = &mut self.options.server.address;
-        if let Some(host) = value("BALASCLI_HOST") {
-            address.host = host;
-        }
-        if let Some(value) = value("BALASCLI_PORT") {
-            address.port =
-                value.parse().map_err(|_| UsageError::Value { option: "BALASCLI_PORT".into(), value })?;
-        }
-        Ok(())
-    }
-
     fn take(&mut self, option: &str) -> Result<()> {
         let groups =
             [Self::server, Self::tls, Self::command, Self::output, Self::mode, Self::scan, Self::cluster];
@@ -179,14 +167,15 @@ impl Parser {
     // Each group returns whether it knows the option.
 
     fn server(&mut self, option: &str) -> Result<bool> {
-        let (server, args) = (&mut self.options.server, &mut self.args);
+        let (server, access, args) = (&mut self.options.server, &mut self.access, &mut self.args);
         match option {
-            "-h" => server.address.host = args.text()?,
-            "-p" => server.address.port = leading_number(&args.bytes()?).ok_or(UsageError::Port)?,
+            "-h" => access.host = Some(args.text()?),
+            "-p" => access.port = Some(leading_number(&args.bytes()?).ok_or(UsageError::Port)?),
             "-s" => server.socket = Some(args.path()?),
-            "-n" => server.database = args.number()?,
-            "-a" | "--pass" => server.password = Some(args.bytes()?),
-            "--user" => server.user = Some(args.bytes()?),
+            "-n" => access.database = Some(args.number()?),
+            "-a" | "--pass" => access.password = Some(args.bytes()?),
+            "--user" => access.user = Some(args.bytes()?),
+            "--name" => server.client_name = Some(args.bytes()?),
             "--askpass" => server.asks_password = true,
             "-4" => server.family = IpFamily::V4,
             "-6" => server.family = IpFamily::V6,
@@ -196,15 +185,7 @@ impl Parser {
                 server.connect_timeout =
                     Some(time.ok_or(UsageError::Timeout)?).filter(|time| !time.is_zero());
             }
-            "-u" => {
-                let uri: Uri = args.text()?.parse()?;
-                server.has_tls |= uri.has_tls;
-                server.user = uri.user.or(server.user.take());
-                server.password = uri.password.or(server.password.take());
-                server.address.host = uri.host.unwrap_or_else(|| server.address.host.clone());
-                server.address.port = uri.port.unwrap_or(server.address.port);
-                server.database = uri.database.unwrap_or(server.database);
-            }
+            "-u" => access.add_uri(args.text()?.parse()?),
             "-2" | "-3" | "--no-auth-warning" => {}
             _ => return Ok(false),
         }
@@ -212,9 +193,9 @@ impl Parser {
     }
 
     fn tls(&mut self, option: &str) -> Result<bool> {
-        let (tls, args) = (&mut self.options.server.tls, &mut self.args);
+        let (tls, args) = (&mut self.access.tls, &mut self.args);
         match option {
-            "--tls" => self.options.server.has_tls = true,
+            "--tls" => self.access.has_tls = Some(true),
             "--sni" => tls.sni = Some(args.text()?),
             "--cacert" => tls.cacert = args.text()?,
             "--cacertdir" => tls.cacertdir = args.text()?,
@@ -287,6 +268,11 @@ impl Parser {
                 self.options.scan.memory_samples = Some(args.number()?);
                 Mode::MemKeys
             }
+            "--keystats" => Mode::KeyStats,
+            "--keystats-samples" => {
+                self.options.scan.memory_samples = Some(args.number()?);
+                Mode::KeyStats
+            }
             "--hotkeys" => Mode::HotKeys,
             "--hotkeys-count" => {
                 self.options.scan.hot_keys = args.number()?;
@@ -312,6 +298,8 @@ impl Parser {
                 scan.pattern = Some(words::unquote(&args.bytes()?).ok_or(UsageError::QuotedPattern)?)
             }
             "--count" => scan.count = args.number()?,
+            "--cursor" => scan.cursor = args.number()?,
+            "--top" => scan.largest_keys = args.number()?,
             _ => return Ok(false),
         }
         Ok(true)
@@ -360,11 +348,17 @@ impl Parser {
             self.options.server.protocol = Protocol::Resp3IfPossible;
         }
         self.options.is_raw = self.has("--raw") && self.options.style.format == Format::Raw;
-        if self.options.server.password.is_none() {
-            self.options.server.password = variable("AUTH").map(OsString::into_vec);
-        } else if !self.has("--no-auth-warning") {
+        if self.access.password.is_some() && !self.has("--no-auth-warning") {
             self.options.warnings.push(PASSWORD_WARNING.to_owned());
         }
+        if self.has("-s") {
+            self.access.has_tls.get_or_insert(false);
+        }
+        self.access.add_environment()?;
+        let (server, access) = (&mut self.options.server, self.access);
+        (server.address, server.has_tls, server.tls) = (access.address(), access.uses_tls(), access.tls);
+        (server.user, server.password) = (access.user, access.password);
+        server.database = access.database.unwrap_or(0);
         if variable("CLUSTER_YES").is_some_and(|value| value == "1") {
             self.options.cluster_options.push(("--cluster-yes".to_owned(), Vec::new()));
         }
