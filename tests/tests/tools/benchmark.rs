@@ -359,6 +359,36 @@ fn the_environment_names_the_default_server() {
 }
 
 #[test]
+fn a_password_in_the_environment_is_left_out_if_the_server_needs_none() {
+    let server = Server::start(Kind::Balas, &[]);
+    let mut command = ours();
+    command.env("REDISCLI_AUTH", "unused");
+    Run::of(command, server.port, "-n 1 ping", b"").succeeds();
+}
+
+#[test]
+fn sequential_numbers_reach_each_key_equally_often() {
+    let server = Server::start(Kind::Balas, &[]);
+    Run::start(server.port, "-n 300 -r 100 -P 4 -c 5 --threads 2 --sequential incr __rand_int__").succeeds();
+    let counts: Vec<String> = (0..100).map(|key| server.ask(&["GET", &format!("{key:012}")])).collect();
+    assert_eq!(counts, ["3"; 100]);
+}
+
+#[test]
+fn a_test_can_have_a_duration_a_rate_and_a_warmup_that_is_not_counted() {
+    let server = Server::start(Kind::Balas, &[]);
+    let began = balas_tests::wait::now();
+    let out = Run::start(server.port, "--warmup 1 --duration 1 --rps 50 --threads 2 -t incr").succeeds();
+    let seconds = began.elapsed().as_secs_f64();
+    let counted = out.split(" requests completed").next().unwrap().rsplit(' ').next().unwrap();
+    let (counted, sent) = (counted.parse::<u64>().unwrap(), calls(&server, "incr"));
+    assert!(seconds >= 2.0 && 0 < counted && counted < sent, "{counted} of {sent} in {seconds} s");
+    assert!(sent as f64 <= 50.0 * seconds + 2.0, "{sent} in {seconds} s");
+    Run::start(server.port, "-n 5 --duration 1")
+        .fails_with("Options -n and --duration are mutually exclusive.");
+}
+
+#[test]
 fn the_names_of_the_stock_programs_start_it() {
     let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
     for name in ["redis-benchmark", "valkey-benchmark"] {

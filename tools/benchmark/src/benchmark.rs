@@ -3,10 +3,10 @@
 use crate::clock;
 use crate::error::{Error, name};
 use crate::load::Load;
-use crate::node::Node;
+use crate::node::{self, Node};
 use crate::options::{Format, MAX_VALUE_BYTES, Options};
 use crate::output::{ProgressLine, print, warn};
-use crate::report::{self, CSV_HEAD, Report};
+use crate::report::{self, CSV_HEAD, Measurement, Report};
 use crate::suite::{self, Test};
 use crate::topology::Topology;
 use crate::workers::Workers;
@@ -24,6 +24,9 @@ pub fn run(mut options: Options) -> Result<(), Error> {
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default()).map_err(Error::System)?;
     options.warnings.iter().for_each(warn);
     check_test_names(&options)?;
+    if !options.is_password_given && node::needs_no_password(&options.endpoint, &options.auth) {
+        options.auth.password = None;
+    }
     let topology = if options.is_cluster { find_cluster(&options)? } else { find_server(&options)? };
     if options.is_cluster && options.threads == 0 {
         options.threads = topology.masters().len();
@@ -118,14 +121,28 @@ impl Benchmark {
     }
 
     fn run_test(&mut self, Test { title, request, payload_bytes }: Test) -> Result<(), Error> {
-        let mut line = (self.options.format != Format::Csv).then(ProgressLine::default);
-        let measurement = self.spawn(request)?.measure(|previous, current| match &mut line {
-            Some(line) => line.show(&report::progress(&title, previous, current)),
+        if let Some(warmup) = self.options.warmup {
+            let options = Arc::new(self.options.lasting(warmup));
+            self.measure(options, request.clone(), &format!("Warming up {title}"))?;
+        }
+        let measurement = self.measure(self.options.clone(), request, &title)?;
+        let (options, masters) = (&*self.options, &self.topology.masters());
+        print(Report { title: &title, payload_bytes, options, masters, measurement })
+    }
+
+    fn measure(
+        &mut self,
+        options: Arc<Options>,
+        request: Vec<u8>,
+        title: &str,
+    ) -> Result<Measurement, Error> {
+        let mut line = (options.format != Format::Csv).then(ProgressLine::default);
+        let measurement = self.spawn(options, request)?.measure(|previous, current| match &mut line {
+            Some(line) => line.show(&report::progress(title, previous, current)),
             None => Ok(()),
         })?;
         line.map_or(Ok(()), ProgressLine::clear)?;
-        let (options, masters) = (&*self.options, &self.topology.masters());
-        print(Report { title: &title, payload_bytes, options, masters, measurement })
+        Ok(measurement)
     }
 
     fn idle(&mut self) -> Result<(), Error> {
@@ -135,11 +152,11 @@ impl Benchmark {
             Format::Csv => Ok(()),
             Format::Full | Format::Quiet => print(format_args!("clients: {connected}\r")),
         };
-        match self.spawn(Vec::new())?.idle(show)? {}
+        match self.spawn(self.options.clone(), Vec::new())?.idle(show)? {}
     }
 
-    fn spawn(&mut self, request: Vec<u8>) -> Result<Workers, Error> {
-        Workers::spawn(Load::new(self.options.clone(), request, self.seeds.u64(..))?, self.topology.clone())
+    fn spawn(&mut self, options: Arc<Options>, request: Vec<u8>) -> Result<Workers, Error> {
+        Workers::spawn(Load::new(options, request, self.seeds.u64(..))?, self.topology.clone())
     }
 }
 

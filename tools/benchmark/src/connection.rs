@@ -79,7 +79,7 @@ impl<'a> Connection<'a> {
         if template.has_placeholders() {
             template.fill(
                 &mut self.batch_bytes.to_mut()[self.unsent.clone()],
-                &mut self.load.rng(batch.start),
+                self.load.numbers(batch.start),
                 tag,
             );
         }

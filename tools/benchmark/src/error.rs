@@ -1,6 +1,6 @@
 //! The errors of a benchmark. Each is one line, with the words of `redis-benchmark` where it has some.
 
-use client::{ClientError, Endpoint, TlsFlagsError, UriError, printable};
+use client::{ClientError, Endpoint, InvalidVariable, TlsFlagsError, UriError, printable};
 use protocol::InvalidReply;
 use std::io;
 
@@ -12,6 +12,10 @@ pub enum Error {
     InvalidValue { option: String, value: String, expected: &'static str },
     #[error(transparent)]
     Uri(#[from] UriError),
+    #[error(transparent)]
+    Variable(#[from] InvalidVariable),
+    #[error("Options -n and --duration are mutually exclusive.")]
+    CountAndDuration,
     #[error("Could not negotiate a TLS connection: {0}")]
     TlsFiles(#[from] TlsFlagsError),
     #[error("Error: the requests would need more than {limit_gib} GiB of memory: use a smaller -d, -P or -c")]

@@ -23,6 +23,7 @@ mod latency;
 mod options;
 mod suite;
 mod template;
+mod pace;
 mod load;
 mod node;
 mod topology;

@@ -2,7 +2,8 @@
 
 use crate::error::Error;
 use crate::options::Options;
-use crate::template::Template;
+use crate::pace::Pace;
+use crate::template::{Numbers, Template};
 use fastrand::Rng;
 use protocol::reply::write_command;
 use std::ops::Range;
@@ -21,6 +22,7 @@ pub struct Load {
     /// As many copies of the request as the pipeline is long.
     pub batch_bytes: Vec<u8>,
     pub setup: Setup,
+    pub pace: Option<Pace>,
     seed: u64,
     issued: AtomicU64,
     finished: AtomicU64,
@@ -47,6 +49,7 @@ impl Load {
         Ok(Load {
             batch_bytes: template.request().repeat(options.pipeline),
             setup: Setup::of(&options),
+            pace: options.requests_per_s.map(|rate| Pace::new(rate, options.pipeline as u64)),
             options,
             template,
             seed,
@@ -65,6 +68,20 @@ impl Load {
 
     pub fn has_batches(&self) -> bool {
         self.issued.load(Relaxed) < self.options.requests
+    }
+
+    /// Lets the test end with the batches that are taken.
+    pub fn stop(&self) {
+        self.issued.fetch_max(self.options.requests, Relaxed);
+    }
+
+    /// Returns the values of `__rand_int__` for the batch that begins with request `number`.
+    pub fn numbers(&self, number: u64) -> Numbers {
+        if self.options.is_sequential {
+            Numbers::Sequential(number.wrapping_mul(self.template.numbers_per_request()))
+        } else {
+            Numbers::Random(self.rng(number))
+        }
     }
 
     /// Returns the random numbers of the batch that begins with request `number`. They do not depend on the thread

@@ -69,6 +69,13 @@ fn ping(endpoint: &Endpoint, auth: &Auth) -> Result<Value, ClientError> {
     Connection::open(endpoint, &auth.socket)?.call(&["PING"])
 }
 
+/// Whether the server refuses the password of the default user because that has none.
+pub fn needs_no_password(endpoint: &Endpoint, auth: &Auth) -> bool {
+    auth.user.is_none()
+        && auth.password.is_some()
+        && matches!(log_in(endpoint, auth), Err(Error::Refused(_, text)) if text.starts_with("ERR "))
+}
+
 /// Opens a connection that waits for its replies, and authenticates it.
 pub fn log_in(endpoint: &Endpoint, auth: &Auth) -> Result<Connection, Error> {
     let failed = |error| Error::Connect(endpoint.clone(), error);

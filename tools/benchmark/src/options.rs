@@ -5,7 +5,7 @@
 
 use crate::error::Error;
 use crate::latency::MAX_PRECISION;
-use client::{Address, Auth, Endpoint, Timeouts, TlsFlags, Uri, UriError};
+use client::{Access, Address, Auth, Endpoint, Timeouts, UriError};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -14,6 +14,8 @@ use std::time::Duration;
 const MAX_THREADS: usize = 500;
 pub const MAX_VALUE_BYTES: usize = 1 << 30;
 const DEFAULT_PRECISION: u8 = 3;
+/// A number of requests that no test reaches, and to which batches can still be added.
+const ENDLESS: u64 = u64::MAX / 2;
 
 /// The limits for everything but the requests of a test.
 const TIMEOUTS: Timeouts =
@@ -32,20 +34,31 @@ pub enum Format {
     Csv,
 }
 
+#[derive(Clone)]
 pub struct Options {
     pub endpoint: Endpoint,
     pub auth: Auth,
+    /// The password is not from the environment.
+    pub is_password_given: bool,
     pub database: i64,
     pub resp3: bool,
     pub tracking: bool,
     pub is_cluster: bool,
 
     pub clients: usize,
+    /// [`ENDLESS`] if the test has a duration.
     pub requests: u64,
+    pub duration: Option<Duration>,
+    /// How long each test runs before it is measured.
+    pub warmup: Option<Duration>,
+    /// The limit for all clients together.
+    pub requests_per_s: Option<u64>,
     pub pipeline: usize,
     pub value_bytes: usize,
     /// The number of values of `__rand_int__`.
     pub keyspace: Option<u64>,
+    /// `__rand_int__` counts up.
+    pub is_sequential: bool,
     pub seed: Option<u64>,
     /// If false, each batch gets a new connection.
     pub keep_alive: bool,
@@ -72,15 +85,20 @@ impl Default for Options {
         Options {
             endpoint: Endpoint::Tcp(Address::local(6379)),
             auth: Auth::default(),
+            is_password_given: false,
             database: 0,
             resp3: false,
             tracking: false,
             is_cluster: false,
             clients: 50,
             requests: 100_000,
+            duration: None,
+            warmup: None,
+            requests_per_s: None,
             pipeline: 1,
             value_bytes: 3,
             keyspace: None,
+            is_sequential: false,
             seed: None,
             keep_alive: true,
             threads: 0,
@@ -100,12 +118,14 @@ impl Default for Options {
 pub fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
     let mut args = Arguments { rest: args.into_iter(), option: String::new() };
     let (mut options, mut server) = (Options::default(), ServerOptions::default());
+    let mut has_count = false;
     while let Some(arg) = args.rest.next() {
         if !arg.as_encoded_bytes().starts_with(b"-") {
             options.command = [arg].into_iter().chain(args.rest).map(OsString::into_vec).collect();
             break;
         }
         args.option = arg.to_string_lossy().into_owned();
+        has_count |= arg == "-n";
         match arg.to_str().unwrap_or_default() {
             "--help" => return Ok(Asked::Help),
             "-v" | "--version" => return Ok(Asked::Version),
@@ -113,11 +133,22 @@ pub fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
             _ => return Err(Error::InvalidOption(args.option)),
         }
     }
+    if let Some(duration) = options.duration {
+        if has_count {
+            return Err(Error::CountAndDuration);
+        }
+        options = options.lasting(duration);
+    }
     server.apply(&mut options)?;
     Ok(Asked::Run(Box::new(options)))
 }
 
 impl Options {
+    /// Returns the options of a test that ends after a time, instead of a number of requests.
+    pub fn lasting(&self, duration: Duration) -> Options {
+        Options { requests: ENDLESS, duration: Some(duration), ..self.clone() }
+    }
+
     /// Takes the current option and its value. Returns false if the option is unknown.
     fn take(&mut self, args: &mut Arguments) -> Result<bool, Error> {
         match args.option.as_str() {
@@ -126,6 +157,10 @@ impl Options {
             "--cluster" => self.is_cluster = true,
             "-c" => self.clients = args.clamped(1, u32::MAX as usize)?,
             "-n" => self.requests = args.positive()?,
+            "--duration" => self.duration = args.limit()?.map(Duration::from_secs),
+            "--warmup" => self.warmup = args.limit()?.map(Duration::from_secs),
+            "--rps" => self.requests_per_s = args.limit()?,
+            "--sequential" => self.is_sequential = true,
             "-P" => self.pipeline = args.clamped(1, u32::MAX as usize)?,
             "-d" => self.value_bytes = args.clamped(1, MAX_VALUE_BYTES)?,
             "-r" => self.keyspace = Some(args.number()?.try_into().unwrap_or(0)),
@@ -162,68 +197,48 @@ impl Options {
 /// The options that say how to reach the server. A later one replaces an earlier one, also a part of a URI.
 #[derive(Default)]
 struct ServerOptions {
-    uri: Uri,
+    access: Access,
     unix_socket: Option<PathBuf>,
-    tls: TlsFlags,
 }
 
 impl ServerOptions {
     /// Like [`Options::take`].
     fn take(&mut self, args: &mut Arguments) -> Result<bool, Error> {
         match args.option.as_str() {
-            "-h" => self.uri.host = Some(args.text()?),
-            "-p" => self.uri.port = Some(args.number()?.try_into().map_err(|_| UriError::Port)?),
+            "-h" => self.access.host = Some(args.text()?),
+            "-p" => self.access.port = Some(args.number()?.try_into().map_err(|_| UriError::Port)?),
             "-s" => self.unix_socket = Some(args.value()?.into()),
-            "-a" => self.uri.password = Some(args.value()?.into_vec()),
-            "--user" => self.uri.user = Some(args.value()?.into_vec()),
-            "--dbnum" => self.uri.database = Some(args.number()?),
-            "-u" => self.add(args.text()?.parse()?),
-            "--tls" => self.uri.has_tls = true,
-            "--sni" => self.tls.sni = Some(args.text()?),
-            "--cacert" => self.tls.cacert = args.text()?,
-            "--cacertdir" => self.tls.cacertdir = args.text()?,
-            "--insecure" => self.tls.insecure = true,
-            "--cert" => self.tls.cert = args.text()?,
-            "--key" => self.tls.key = args.text()?,
-            "--tls-ciphers" => self.tls.ciphers = args.text()?,
-            "--tls-ciphersuites" => self.tls.ciphersuites = args.text()?,
+            "-a" | "--pass" => self.access.password = Some(args.value()?.into_vec()),
+            "--user" => self.access.user = Some(args.value()?.into_vec()),
+            "--dbnum" => self.access.database = Some(args.number()?),
+            "-u" => self.access.add_uri(args.text()?.parse()?),
+            "--tls" => self.access.has_tls = Some(true),
+            "--sni" => self.access.tls.sni = Some(args.text()?),
+            "--cacert" => self.access.tls.cacert = args.text()?,
+            "--cacertdir" => self.access.tls.cacertdir = args.text()?,
+            "--insecure" => self.access.tls.insecure = true,
+            "--cert" => self.access.tls.cert = args.text()?,
+            "--key" => self.access.tls.key = args.text()?,
+            "--tls-ciphers" => self.access.tls.ciphers = args.text()?,
+            "--tls-ciphersuites" => self.access.tls.ciphersuites = args.text()?,
             _ => return Ok(false),
         }
         Ok(true)
     }
 
-    fn add(&mut self, new: Uri) {
-        let old = std::mem::take(&mut self.uri);
-        self.uri = Uri {
-            has_tls: new.has_tls || old.has_tls,
-            user: new.user.or(old.user),
-            password: new.password.or(old.password),
-            host: new.host.or(old.host),
-            port: new.port.or(old.port),
-            database: new.database.or(old.database),
-        };
-    }
-
-    /// `balas cluster run` names its first node in two environment variables, which are the defaults.
     fn apply(self, options: &mut Options) -> Result<(), Error> {
-        let Uri { has_tls, user, password, host, port, database } = self.uri;
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let host = host.or_else(|| variable("BALASCLI_HOST"));
-        let port = match (port, variable("BALASCLI_PORT")) {
-            (None, Some(value)) => Some(value.parse().map_err(|_| Error::InvalidValue {
-                option: "BALASCLI_PORT".into(),
-                value,
-                expected: "a port",
-            })?),
-            (given, _) => given,
-        };
-        let address = Address::new(host.as_deref().unwrap_or("127.0.0.1"), port.unwrap_or(6379));
-        options.endpoint = self.unix_socket.map_or(Endpoint::Tcp(address), Endpoint::Unix);
-        options.database = database.unwrap_or(0);
-        options.auth.user = user.filter(|_| password.is_some());
-        options.auth.password = password;
+        let ServerOptions { mut access, unix_socket } = self;
+        if unix_socket.is_some() {
+            access.has_tls.get_or_insert(false);
+        }
+        options.is_password_given = access.password.is_some();
+        access.add_environment()?;
+        options.endpoint = unix_socket.map_or(Endpoint::Tcp(access.address()), Endpoint::Unix);
+        options.database = access.database.unwrap_or(0);
         options.auth.socket.timeouts = TIMEOUTS;
-        options.auth.socket.tls = has_tls.then(|| self.tls.load()).transpose()?;
+        options.auth.socket.tls = access.uses_tls().then(|| access.tls.load()).transpose()?;
+        options.auth.user = access.user.filter(|_| access.password.is_some());
+        options.auth.password = access.password;
         Ok(())
     }
 }
@@ -252,6 +267,15 @@ impl Arguments {
         match self.number()? {
             number @ 1.. => Ok(number.unsigned_abs()),
             number => Err(self.invalid(number.to_string(), "at least 1")),
+        }
+    }
+
+    /// Returns `None` for 0.
+    fn limit(&mut self) -> Result<Option<u64>, Error> {
+        match self.number()? {
+            0 => Ok(None),
+            number @ 1.. => Ok(Some(number.unsigned_abs())),
+            number => Err(self.invalid(number.to_string(), "at least 0")),
         }
     }
 

@@ -11,6 +11,22 @@ const TAG: &[u8] = b"{tag}";
 /// The number of different values of twelve digits.
 pub const MAX_KEYSPACE: u64 = 1_000_000_000_000;
 
+/// The values of `__rand_int__` in a batch.
+pub enum Numbers {
+    Random(Rng),
+    /// The next one, before it is reduced to the keyspace.
+    Sequential(u64),
+}
+
+impl Numbers {
+    fn next_below(&mut self, end: u64) -> u64 {
+        match self {
+            Numbers::Random(rng) => rng.u64(..end),
+            Numbers::Sequential(next) => std::mem::replace(next, next.wrapping_add(1)) % end,
+        }
+    }
+}
+
 /// One request in RESP, with the offsets of its placeholders.
 pub struct Template {
     request: Vec<u8>,
@@ -37,15 +53,19 @@ impl Template {
         !self.tags.is_empty()
     }
 
+    pub fn numbers_per_request(&self) -> u64 {
+        self.numbers.len() as u64
+    }
+
     pub fn has_placeholders(&self) -> bool {
         self.has_tags() || !self.numbers.is_empty()
     }
 
     /// Writes new numbers and `tag` into `batch`, which consists of copies of the request.
-    pub fn fill(&self, batch: &mut [u8], rng: &mut Rng, tag: Tag) {
+    pub fn fill(&self, batch: &mut [u8], mut numbers: Numbers, tag: Tag) {
         for request in batch.chunks_exact_mut(self.request.len()) {
             for &at in &self.numbers {
-                write_digits(&mut request[at..at + RANDOM.len()], rng.u64(..self.keyspace));
+                write_digits(&mut request[at..at + RANDOM.len()], numbers.next_below(self.keyspace));
             }
             for &at in &self.tags {
                 request[at + 1..at + TAG.len() - 1].copy_from_slice(&tag);
@@ -67,7 +87,11 @@ mod tests {
 
     fn filled(request: &str, keyspace: Option<u64>, is_cluster: bool) -> String {
         let mut batch = request.repeat(2).into_bytes();
-        Template::new(request.into(), keyspace, is_cluster).fill(&mut batch, &mut Rng::with_seed(1), *b"Qi}");
+        Template::new(request.into(), keyspace, is_cluster).fill(
+            &mut batch,
+            Numbers::Random(Rng::with_seed(1)),
+            *b"Qi}",
+        );
         String::from_utf8(batch).unwrap()
     }
 

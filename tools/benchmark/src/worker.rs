@@ -27,6 +27,9 @@ const CLUSTER_DOWN_PAUSE: Duration = Duration::from_secs(1);
 /// The time for a migration to continue, if all requests of a thread are refused.
 const MIGRATION_PAUSE: Duration = Duration::from_millis(10);
 
+/// After this time, a thread that waits for its turn looks whether the test has ended.
+const DELAY_MAX: Duration = Duration::from_millis(20);
+
 /// The clients of a thread: those with the numbers `first`, `first + step` and so on.
 #[derive(Clone, Copy)]
 pub struct Share {
@@ -47,6 +50,8 @@ pub struct Worker<'a> {
     connections: Vec<Connection<'a>>,
     /// The connections that can send a batch.
     ready: Vec<usize>,
+    /// How long the next batch must wait because of `--rps`.
+    delay: Option<Duration>,
     /// The number of batches that wait for replies.
     in_flight: usize,
     /// Requests that a cluster has refused, and that are sent again.
@@ -71,6 +76,7 @@ impl<'a> Worker<'a> {
             read_buffer: vec![0; READ_BYTES],
             connections: Vec::new(),
             ready: Vec::new(),
+            delay: None,
             in_flight: 0,
             retries: Vec::new(),
             refusal: None,
@@ -132,9 +138,14 @@ impl<'a> Worker<'a> {
     /// Gives a batch to each connection that is ready. One that belongs to another master by now is replaced.
     fn send(&mut self) -> Result<(), Error> {
         let mut ready = std::mem::take(&mut self.ready);
-        for index in ready.drain(..) {
+        let mut served = 0;
+        self.delay = None;
+        for &index in &ready {
             if !Arc::ptr_eq(self.connections[index].node(), &self.master_of(index).node) {
                 self.connections[index] = self.open(index)?;
+            } else if let Some(delay) = self.wait_for_turn() {
+                self.delay = Some(delay);
+                break;
             } else if let Some(batch) = self.retries.pop().or_else(|| self.load.take_batch()) {
                 let tag = self.random_tag(index);
                 self.connections[index].send(batch, tag)?;
@@ -142,9 +153,17 @@ impl<'a> Worker<'a> {
             } else {
                 self.connections[index].retire();
             }
+            served += 1;
         }
+        ready.drain(..served);
         self.ready = ready;
         Ok(())
+    }
+
+    /// Returns the time until the next batch may be sent, or takes its turn.
+    fn wait_for_turn(&self) -> Option<Duration> {
+        let pace = self.load.pace.as_ref().filter(|_| self.retries.is_empty() && self.load.has_batches())?;
+        pace.take_turn().err().map(|delay| delay.min(DELAY_MAX))
     }
 
     fn random_tag(&mut self, index: usize) -> Tag {
@@ -157,7 +176,7 @@ impl<'a> Worker<'a> {
 
     /// Waits for events, and handles them.
     fn receive(&mut self) -> Result<(), Error> {
-        match self.poll.poll(&mut self.events, None) {
+        match self.poll.poll(&mut self.events, self.delay) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             result => result.map_err(Error::System)?,
         }

@@ -82,7 +82,8 @@ impl Workers {
             let _ = start.send(());
         }
         while running > 0 {
-            let next_tick = began + previous.elapsed + TICK;
+            let end = self.load.options.duration.filter(|&end| end > previous.elapsed);
+            let next_tick = began + (previous.elapsed + TICK).min(end.unwrap_or(Duration::MAX));
             match self.next_message(next_tick.saturating_duration_since(clock::now()))? {
                 Some(Message::Finished { latencies: part, at }) => {
                     latencies.add(&part);
@@ -90,6 +91,9 @@ impl Workers {
                 }
                 _ => {
                     let current = Sample { elapsed: clock::now() - began, tally: self.load.tally() };
+                    if self.load.options.duration.is_some_and(|duration| current.elapsed >= duration) {
+                        self.load.stop();
+                    }
                     show(std::mem::replace(&mut previous, current), current)?;
                     self.check_progress()?;
                 }
