@@ -1,6 +1,8 @@
 //! `balas`: one program with several roles. The first argument or the name of the program selects the role.
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
 
+mod help;
+
 use node::command::table::Mode;
 use node::config::bytes::{bytes_of, text_of};
 use node::{complain, say};
@@ -32,7 +34,16 @@ fn run() -> ExitCode {
     if called.starts_with("valkey-") {
         node::os::identity::set(node::config::Identity::Valkey, false);
     }
+    if role_by_name(called).is_none() {
+        help::expand_words(&mut args, |name| {
+            role_by_word(&mut vec![name.into()]).is_some_and(|role| role != "server")
+        });
+    }
     let role = role_by_name(called).or_else(|| role_by_word(&mut args)).unwrap_or("server");
+    if let Some(text) = help::text(role, &args) {
+        say!("{text}");
+        return ExitCode::SUCCESS;
+    }
     match role {
         "cluster" | "completions" | "top" => administer(role, args),
         "cli" => cli::run(tool_args(&args), BUILTIN),
@@ -72,7 +83,7 @@ fn passwords(args: &[String]) -> Vec<String> {
         let before = at.checked_sub(1).map_or("", |before| &args[before]);
         let has_name_and_value = arg.split_once('=').is_some_and(|(name, _)| OPTIONS.contains(&name))
             || arg.starts_with("-a") && arg != "-a";
-        OPTIONS.contains(&before) || before == "-u" && arg.contains('@') || has_name_and_value
+        OPTIONS.contains(&before) || has_name_and_value || arg.contains("://") && arg.contains('@')
     };
     args.iter().enumerate().filter(|(at, arg)| is_secret(*at, arg)).map(|(_, arg)| arg.clone()).collect()
 }
@@ -118,11 +129,7 @@ fn serve(args: &[String], mode: Mode) -> ExitCode {
         }
         Ok(server_args::Asked::Help) => {
             // As in Redis, `--help` writes to stderr and returns an error.
-            complain!(
-                "{}\n\nCommands (each has --help):\n{}",
-                server_args::HELP,
-                admin::subcommands_help().trim_end()
-            );
+            complain!("{}", help::overview());
             return ExitCode::FAILURE;
         }
         Ok(server_args::Asked::TestMemory { megabytes }) => return process::memory_test::run(megabytes),

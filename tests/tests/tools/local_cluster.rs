@@ -48,6 +48,33 @@ fn run_gives_the_command_a_cluster_and_returns_its_exit_code() {
 }
 
 #[test]
+fn all_tools_take_the_address_the_password_and_tls_in_the_same_ways() {
+    let (folder, program) = (TempFolder::new(), Kind::Balas.program());
+    let script = r#"set -ex
+        balas=$0
+        tools() {
+            "$balas" cli "$@" ping | grep PONG
+            "$balas" benchmark "$@" -n 1 -c 1 -q ping
+            "$balas" cluster check "$@"
+        }
+        tools
+        "$balas" top --once -i 0.5
+        ca=$BALASCLI_CACERT
+        unset BALASCLI_HOST BALASCLI_PORT BALASCLI_TLS BALASCLI_CACERT REDISCLI_AUTH VALKEYCLI_AUTH
+        tools -h "$BALAS_HOST" -p "$BALAS_PORT" --pass se@cret --tls --cacert "$ca"
+        tools -u "$BALAS_URL" --cacert "$ca"
+        "$balas" cluster status "$BALAS_URL" --cacert "$ca"
+        "$balas" cluster status --dir "$BALAS_DIR"
+        ln -s "$BALAS_DIR" balas-cluster
+        "$balas" cluster fix
+        "$balas" cluster check -p "$BALAS_PORT" --cacert "$ca""#;
+    let run =
+        ["cluster", "run", "--nodes", "3", "--replicas", "0", "--tls", "-a", "se@cret", "--", "sh", "-c"];
+    let output = balas(&folder, &run).arg(script).arg(program).output().unwrap();
+    assert_output(text(output), 1, "the options for TLS need --tls");
+}
+
+#[test]
 fn runs_at_the_same_time_leave_nothing_behind_however_they_end() {
     let folder = TempFolder::new();
     let runs: Vec<(Child, Vec<u16>)> = std::thread::scope(|scope| {
@@ -141,6 +168,16 @@ fn help_and_completions_name_the_subcommands() {
     for command in ["cli", "benchmark", "check-aof", "cluster run", "cluster rebalance", "sentinel up"] {
         assert_output(run(&["--help"]), 1, &format!("\n  {command}  "));
     }
+    let (code, overview) = run(&["help"]);
+    assert_eq!(code, Some(0));
+    let names = overview.split_once("(each has --help):\n").unwrap().1.lines().map(|line| line[..26].trim());
+    for name in names.filter(|name| !["server", "sentinel FILE"].contains(name)) {
+        let words: Vec<&str> = name.split(' ').collect();
+        assert_output(run(&[&words[..], &["--help"]].concat()), 0, "Usage: ");
+    }
+    assert_output(run(&["help", "cluster", "check"]), 0, "Usage: balas cluster check");
+    assert_output(run(&["top", "-h"]), 0, "Usage: balas top");
+    assert_output(run(&["version"]), 0, "build=balas-");
     assert_output(run(&["sentinel", "--help"]), 0, "failover-test");
     for shell in ["bash", "zsh", "fish"] {
         assert_output(run(&["completions", shell]), 0, "remove-node");

@@ -9,6 +9,7 @@ mod manager;
 mod problems;
 mod pty;
 mod resizing;
+mod roles;
 mod sentinel;
 mod sync_replication;
 mod top;

@@ -1,22 +1,25 @@
 //! The arguments of `balas cluster …`, `balas sentinel …` and `balas top`. The doc comments of the arguments are the
 //! text of `--help`.
 
+mod connection;
 pub mod resize;
+pub mod roles;
 mod sentinel;
 pub mod top;
 
-use crate::error::Error;
+use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand, ValueHint};
 use clap_complete::Shell;
-use client::{Address, Auth, Tls, TlsFlags};
+use client::Address;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-pub use sentinel::{Logins, SentinelCommand, SentinelFailoverTest, SentinelUp};
+pub use connection::{Login, Password, Place, Seed};
+pub use sentinel::{Logins, SentinelCommand, SentinelFailoverTest, SentinelSeed, SentinelUp};
 
 /// The default folder of a cluster.
-const DEFAULT_DIR: &str = "./balas-cluster";
+pub const DEFAULT_DIR: &str = "./balas-cluster";
 
 #[derive(Parser)]
 #[command(name = "balas", disable_version_flag = true)]
@@ -58,6 +61,10 @@ pub enum ClusterCommand {
     Create(Create),
     #[command(flatten)]
     Resize(resize::ResizeCommand),
+    /// Promotes the replicas with the newest data when masters are lost and no failover happens
+    Recover(roles::Recover),
+    /// Restarts or upgrades one node after the other with your command. Masters hand over first
+    Restart(roles::Restart),
     /// Tells whether all slots are covered and all nodes agree
     Check(Inspect),
     /// Shows each node: role, slots, memory, keys, hit rate, replication lag
@@ -125,7 +132,8 @@ pub struct Up {
 
 #[derive(Args)]
 #[command(
-    after_help = "The command gets BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL and BALAS_DIR."
+    after_help = "The command gets BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL and BALAS_DIR. \
+                  The tools of balas need no address, password or options for TLS in it."
 )]
 pub struct Run {
     #[command(flatten)]
@@ -137,11 +145,11 @@ pub struct Run {
 
 #[derive(Args)]
 pub struct Inspect {
-    #[command(flatten)]
-    pub seed: Seed,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub seed: Seed,
 }
 
 #[derive(Args)]
@@ -163,15 +171,6 @@ pub struct Create {
 }
 
 #[derive(Args)]
-pub struct Seed {
-    /// Any node of the cluster
-    #[arg(value_name = "HOST:PORT")]
-    pub node: Address,
-    #[command(flatten)]
-    pub login: Login,
-}
-
-#[derive(Args)]
 pub struct FailoverTest {
     #[command(flatten)]
     pub folder: Folder,
@@ -179,96 +178,6 @@ pub struct FailoverTest {
     pub password: Password,
     #[command(flatten)]
     pub program: Program,
-}
-
-#[derive(Args)]
-pub struct Password {
-    /// The nodes' password [default: REDISCLI_AUTH]
-    #[arg(short = 'a', long = "pass", value_name = "PASSWORD")]
-    given: Option<String>,
-}
-
-impl Password {
-    pub fn given(&self) -> Option<&str> {
-        self.given.as_deref()
-    }
-
-    /// Returns the password for connections: the argument, or else `from_config`, or else `REDISCLI_AUTH`.
-    pub fn or(&self, from_config: Option<String>) -> Option<String> {
-        let from_environment = || std::env::var("REDISCLI_AUTH").ok().filter(|password| !password.is_empty());
-        self.given.clone().or(from_config).or_else(from_environment)
-    }
-}
-
-/// How to connect to nodes that do not belong to a folder.
-#[derive(Args)]
-pub struct Login {
-    #[command(flatten)]
-    password: Password,
-    /// The ACL user of the nodes [default: default]
-    #[arg(long, value_name = "NAME")]
-    user: Option<String>,
-    #[command(flatten)]
-    tls: TlsArgs,
-}
-
-impl Login {
-    pub fn auth(&self) -> Result<Auth, Error> {
-        Ok(Auth::new(self.password.or(None), self.tls.load()?).with_user(self.user.clone()))
-    }
-}
-
-/// The options have the names and the meaning of those of `redis-cli`.
-#[derive(Args)]
-#[command(next_help_heading = "TLS")]
-struct TlsArgs {
-    /// Connect with TLS
-    #[arg(long)]
-    tls: bool,
-    /// The certificates that may sign those of the nodes [default: those that this system trusts]
-    #[arg(long, value_name = "FILE", requires = "tls")]
-    cacert: Option<String>,
-    /// The same, as a folder that was prepared with 'openssl rehash'
-    #[arg(long, value_name = "DIR", requires = "tls")]
-    cacertdir: Option<String>,
-    /// Accept every certificate
-    #[arg(long, requires = "tls")]
-    insecure: bool,
-    /// The certificate of this client, for nodes that require one
-    #[arg(long, value_name = "FILE", requires = "tls", requires = "key")]
-    cert: Option<String>,
-    /// The private key of --cert
-    #[arg(long, value_name = "FILE", requires = "cert")]
-    key: Option<String>,
-    /// The cipher suites for TLS 1.2, as a list of OpenSSL
-    #[arg(long, value_name = "LIST", requires = "tls")]
-    tls_ciphers: Option<String>,
-    /// The cipher suites for TLS 1.3
-    #[arg(long, value_name = "LIST", requires = "tls")]
-    tls_ciphersuites: Option<String>,
-    /// The host name to ask for (SNI), for nodes behind a proxy
-    #[arg(long, value_name = "HOST", requires = "tls")]
-    sni: Option<String>,
-}
-
-impl TlsArgs {
-    fn load(&self) -> Result<Option<Tls>, Error> {
-        if !self.tls {
-            return Ok(None);
-        }
-        let text = |option: &Option<String>| option.clone().unwrap_or_default();
-        let flags = TlsFlags {
-            cacert: text(&self.cacert),
-            cacertdir: text(&self.cacertdir),
-            cert: text(&self.cert),
-            key: text(&self.key),
-            ciphers: text(&self.tls_ciphers),
-            ciphersuites: text(&self.tls_ciphersuites),
-            sni: self.sni.clone(),
-            insecure: self.insecure,
-        };
-        flags.load().map(Some).map_err(|error| Error::Usage(error.to_string()))
-    }
 }
 
 #[derive(Args)]
@@ -329,11 +238,27 @@ pub fn is_sentinel_command(word: &str) -> bool {
 /// Parses the arguments, which begin with the subcommand. If they are invalid or ask for help, prints the text
 /// and returns the exit code.
 pub fn parse(args: Vec<OsString>) -> Result<Command, ExitCode> {
-    Command::try_parse_from(["balas".into()].into_iter().chain(args)).map_err(|error| {
+    let parse = |args: &[OsString]| Command::try_parse_from([&["balas".into()], args].concat());
+    let parsed = parse(&args).or_else(|error| {
+        let retried = with_host_option(&args).filter(|_| error.kind() == ErrorKind::DisplayHelp);
+        match retried.map(|args| parse(&args)) {
+            Some(Err(other)) if other.kind() == ErrorKind::UnknownArgument => Err(error),
+            Some(result) => result,
+            None => Err(error),
+        }
+    });
+    parsed.map_err(|error| {
         // Printing fails only if the output is closed.
         let _ = error.print();
         if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
     })
+}
+
+/// As in `redis-cli`, `-h` names the host if a value follows it. Otherwise, it asks for help.
+fn with_host_option(args: &[OsString]) -> Option<Vec<OsString>> {
+    let at =
+        args.windows(2).position(|pair| pair[0] == "-h" && !pair[1].as_encoded_bytes().starts_with(b"-"))?;
+    Some([&args[..at], &["--host".into()], &args[at + 1..]].concat())
 }
 
 #[cfg(test)]
@@ -349,11 +274,11 @@ mod tests {
     fn invalid_arguments_are_errors() {
         let parse = |line: &str| parse(line.split(' ').map(OsString::from).collect());
         for line in
-            ["cluster", "cluster check", "cluster check here", "cluster up --port 70000", "cluster create"]
+            ["cluster", "cluster restart", "cluster check here", "cluster up --port 70000", "cluster create"]
         {
             assert!(parse(line).is_err(), "{line}");
         }
-        for line in ["--cacert f", "--tls --cert f", "--tls --key f"] {
+        for line in ["-p 1", "--dir d", "--tls --cert f", "--tls --key f"] {
             assert!(parse(&format!("cluster check h:1 {line}")).is_err(), "{line}");
         }
         assert!(matches!(parse("cluster check h:1 -a x"), Ok(Command::Cluster(ClusterCommand::Check(_)))));

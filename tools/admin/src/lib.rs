@@ -39,6 +39,7 @@ mod problems;
 mod prompt;
 mod table;
 mod node;
+mod locate;
 mod migration;
 mod plan;
 pub mod survey;
@@ -61,7 +62,11 @@ pub use error::Error;
 /// Returns 0 if the command has succeeded. `check`, `status` and `test` succeed only if the cluster is healthy.
 /// Otherwise prints the reason to stderr and returns 1.
 pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode) -> ExitCode {
-    let result = match args::parse(args) {
+    let command = match args::parse(args) {
+        Ok(command) => locate::first_node(command),
+        Err(code) => return code,
+    };
+    let result = match command {
         Ok(Command::Cluster(command)) => cluster::run(command),
         Ok(Command::Sentinel(command)) => sentinel::run(command).map(|()| ExitCode::SUCCESS),
         Ok(Command::Top(args)) => return top(&args),
@@ -69,7 +74,7 @@ pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode) -> ExitCode {
             print_line!("{}", args::completion_script(shell).trim_end());
             Ok(ExitCode::SUCCESS)
         }
-        Err(code) => return code,
+        Err(error) => Err(error),
     };
     result.inspect_err(|error| print_error!("balas: {error}")).unwrap_or(ExitCode::FAILURE)
 }

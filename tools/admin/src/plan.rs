@@ -2,6 +2,8 @@
 //! an existing cluster. Plans are values: nothing here talks to a node.
 
 pub mod load;
+pub mod machines;
+pub mod recovery;
 pub mod repair;
 pub mod transfers;
 

@@ -1,6 +1,6 @@
 //! The arguments of the commands that change a running cluster.
 
-use super::Login;
+use super::Seed;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
 
@@ -10,7 +10,7 @@ pub enum ResizeCommand {
     AddNode(AddNode),
     /// Moves the slots and replicas of a node to other masters, and removes it from the cluster
     RemoveNode(RemoveNode),
-    /// Moves slots until all masters have equal shares of the slots, keys, memory or CPU time
+    /// Moves slots until all masters have equal shares of the slots, keys, memory or CPU time, or spreads the masters
     Rebalance(Rebalance),
     /// Finishes interrupted migrations, gives every slot an owner, and moves stray keys to their owner
     Fix(Fix),
@@ -21,9 +21,6 @@ pub struct AddNode {
     /// The new node
     #[arg(value_name = "NEW_HOST:PORT")]
     pub node: Address,
-    /// Any node of the cluster
-    #[arg(value_name = "HOST:PORT")]
-    pub seed: Address,
     /// Make it a replica of the master with the fewest replicas
     #[arg(long, group = "role")]
     pub replica: bool,
@@ -39,20 +36,14 @@ pub struct AddNode {
 
 #[derive(Args)]
 pub struct RemoveNode {
-    /// The node to remove: its address, or the beginning of its ID
+    /// The node to remove: its address, or the beginning of its ID. An address is also the default of HOST:PORT
     pub node: String,
-    /// Any node of the cluster [default: NODE]
-    #[arg(value_name = "HOST:PORT")]
-    pub seed: Option<Address>,
     #[command(flatten)]
     pub change: Change,
 }
 
 #[derive(Args)]
 pub struct Rebalance {
-    /// Any node of the cluster
-    #[arg(value_name = "HOST:PORT")]
-    pub seed: Address,
     /// Give a master WEIGHT shares instead of one. NODE is its address, or the beginning of its ID
     #[arg(long, value_name = "NODE=WEIGHT", value_parser = weight)]
     pub weight: Vec<(String, f32)>,
@@ -62,6 +53,9 @@ pub struct Rebalance {
     /// How long `--by cpu` watches the masters
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub measure_for: u64,
+    /// Move no slots, but spread the masters evenly over the machines, with failovers
+    #[arg(long, conflicts_with_all = ["weight", "by", "measure_for", "key_by_key"])]
+    pub roles: bool,
     #[command(flatten)]
     pub change: Change,
 }
@@ -78,9 +72,6 @@ pub enum Measure {
 
 #[derive(Args)]
 pub struct Fix {
-    /// Any node of the cluster
-    #[arg(value_name = "HOST:PORT")]
-    pub seed: Address,
     /// Give the slots of masters that do not answer to other masters. Their keys are lost
     #[arg(long)]
     pub abandon_unreachable: bool,
@@ -97,7 +88,7 @@ pub struct Change {
     #[arg(long)]
     pub key_by_key: bool,
     #[command(flatten)]
-    pub login: Login,
+    pub seed: Seed,
 }
 
 fn weight(text: &str) -> Result<(String, f32), &'static str> {

@@ -1,6 +1,6 @@
 //! The arguments of `balas sentinel …`.
 
-use super::{Login, Password};
+use super::{Login, Password, Place};
 use crate::error::Error;
 use clap::{Args, Subcommand};
 use client::{Address, Auth};
@@ -8,9 +8,6 @@ use std::path::PathBuf;
 
 /// The default folder of a master with replicas and Sentinels.
 const DEFAULT_DIR: &str = "./balas-sentinel";
-
-/// The address of a Sentinel on this machine.
-const DEFAULT_SENTINEL: &str = "127.0.0.1:26379";
 
 #[derive(Subcommand)]
 pub enum SentinelCommand {
@@ -70,10 +67,17 @@ pub struct SentinelFolder {
 }
 
 #[derive(Args)]
+#[command(
+    mut_arg("seed_address", |arg| arg.help("Any Sentinel, also as a URI: redis://HOST:PORT, or rediss:// for TLS")),
+    mut_arg("host", |arg| arg.help("The host of the Sentinel, also as -h HOST [default: 127.0.0.1]")),
+    mut_arg("port", |arg| arg.help("The port of the Sentinel [default: 26379]"))
+)]
 pub struct SentinelSeed {
-    /// Any Sentinel
-    #[arg(value_name = "HOST:PORT", default_value = DEFAULT_SENTINEL)]
+    /// Set from `place` when the arguments are parsed.
+    #[arg(skip)]
     pub sentinel: Address,
+    #[command(flatten)]
+    pub place: Place,
     #[command(flatten)]
     pub login: SentinelLogin,
 }
@@ -97,14 +101,14 @@ pub struct SentinelFailoverTest {
 #[derive(Args)]
 pub struct SentinelLogin {
     /// The Sentinels' password [default: that of the nodes]
-    #[arg(long, value_name = "PASSWORD")]
+    #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
     sentinel_pass: Option<String>,
     /// The ACL user of the Sentinels [default: default]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = "Connection")]
     sentinel_user: Option<String>,
     // The last field, because the options that follow it would be under its heading for TLS.
     #[command(flatten)]
-    servers: Login,
+    pub servers: Login,
 }
 
 /// The passwords, users and certificates for both kinds of nodes.

@@ -1,5 +1,6 @@
 //! The arguments of `balas top`. They are in this crate, because it makes the help and the completions of the program.
 
+use super::Place;
 use super::sentinel::SentinelLogin;
 use clap::{Args, ValueEnum};
 use client::Address;
@@ -7,8 +8,8 @@ use std::time::Duration;
 
 #[derive(Args)]
 pub struct Top {
-    /// Any master, replica or Sentinel
-    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
+    /// Set from `place` when the arguments are parsed.
+    #[arg(skip)]
     pub node: Address,
     /// The time between two updates, from 0.5 to 3600
     #[arg(short, long, value_name = "SECONDS", default_value = "1", value_parser = interval)]
@@ -22,6 +23,8 @@ pub struct Top {
     /// Print one line of JSON and exit
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub place: Place,
     #[command(flatten)]
     pub login: SentinelLogin,
 }

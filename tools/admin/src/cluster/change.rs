@@ -1,8 +1,10 @@
-//! What `add-node`, `remove-node`, `rebalance` and `fix` have in common: they wait until the cluster is steady, finish
+//! What the commands that change a cluster have in common: they wait until the cluster is steady, finish
 //! what an earlier command has left open, show their plan, and carry it out with a progress bar.
 
 use super::progress::Bar;
+use crate::args::Seed;
 use crate::args::resize::Change;
+use crate::clock::Stopwatch;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
@@ -21,8 +23,11 @@ use std::collections::BTreeMap;
 /// The number of slot ranges that a line of a plan shows.
 const RANGES_SHOWN: usize = 4;
 
-/// The number of looks at the cluster, about half a second, after which the user is told what the command waits for.
-const QUIET_ATTEMPTS: usize = 15;
+/// The time after which the user is told what the command waits for.
+const QUIET_MS: u64 = 500;
+
+/// The time after which the user is told of another reason.
+const REPEAT_MS: u64 = 5000;
 
 pub struct Changer<'a> {
     pub cluster: Cluster,
@@ -34,14 +39,14 @@ pub struct Changer<'a> {
 }
 
 impl<'a> Changer<'a> {
-    pub fn connect(seed: &Address, args: &Change, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
-        Ok(Changer {
-            cluster: Cluster::load(seed, &args.login.auth()?)?,
-            is_dry_run: args.dry_run,
-            leaving: None,
-            interrupt,
-            options: KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() },
-        })
+    pub fn connect(args: &Change, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+        let options = KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() };
+        Ok(Changer { options, ..Changer::at(&args.seed, args.dry_run, interrupt)? })
+    }
+
+    pub fn at(seed: &Seed, is_dry_run: bool, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+        let cluster = Cluster::load(&seed.node, &seed.login.auth()?)?;
+        Ok(Changer { cluster, is_dry_run, leaving: None, interrupt, options: KeyOptions::default() })
     }
 
     /// Waits for failovers to end, and repairs the slots that have an owner. Fails if a slot has none.
@@ -57,12 +62,20 @@ impl<'a> Changer<'a> {
 
     /// Waits until `obstacle` returns nothing. Prints the reason if that takes more than a moment.
     pub fn wait(&mut self, obstacle: fn(&mut Cluster) -> Option<String>) -> Result<(), Error> {
-        let mut attempts = 0;
-        steady::wait_until(&mut self.cluster, steady::PATIENCE_MS, self.interrupt, |cluster| {
-            attempts += 1;
+        self.wait_at_most(steady::PATIENCE_MS, obstacle)
+    }
+
+    pub fn wait_at_most(
+        &mut self,
+        timeout_ms: u64,
+        mut obstacle: impl FnMut(&mut Cluster) -> Option<String>,
+    ) -> Result<(), Error> {
+        let (watch, mut due_ms, mut printed) = (Stopwatch::start(), QUIET_MS, String::new());
+        steady::wait_until(&mut self.cluster, timeout_ms, self.interrupt, |cluster| {
             obstacle(cluster).inspect(|text| {
-                if attempts == QUIET_ATTEMPTS {
+                if watch.elapsed_ms() >= due_ms && *text != printed {
                     print_line!("Waiting: {text}");
+                    (due_ms, printed) = (watch.elapsed_ms() + REPEAT_MS, text.clone());
                 }
             })
         })

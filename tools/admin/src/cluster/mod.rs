@@ -9,8 +9,11 @@ mod dashboard;
 mod failover;
 mod progress;
 mod rebalance;
+mod recover;
 mod report;
 mod resize;
+mod restart;
+mod roles;
 mod run;
 mod smoke;
 mod status;
@@ -36,6 +39,8 @@ pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         }
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),
+        ClusterCommand::Recover(args) => recover::run(&args),
+        ClusterCommand::Restart(args) => restart::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Check(args) => check::run(&args),
         ClusterCommand::Status(args) => status::run(&args),
         ClusterCommand::Test(args) => smoke::run(&args.node, &args.login.auth()?),

@@ -21,7 +21,10 @@ struct Loads {
 }
 
 pub fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.seed, &args.change, interrupt)?;
+    let changer = &mut Changer::connect(&args.change, interrupt)?;
+    if args.roles {
+        return super::roles::run(changer);
+    }
     let ids = args.weight.iter().map(|(name, weight)| Ok((changer.require(name)?.id.clone(), *weight)));
     let given: Vec<(String, f32)> = ids.collect::<Result<_, Error>>()?;
     changer.prepare()?;

@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
 use crate::operations::{creator, membership, steady};
-use crate::plan::{MASTERS_MIN, transfers};
+use crate::plan::{MASTERS_MIN, recovery, transfers};
 use crate::survey::InSyncStatus;
 use client::Address;
 
@@ -23,7 +23,7 @@ pub fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.seed, &args.change, interrupt)?;
+    let changer = &mut Changer::connect(&args.change, interrupt)?;
     changer.prepare()?;
     let mut member = creator::connect(&args.node, &changer.cluster.auth)?;
     let is_known = changer.cluster.find(&member.node.id).is_some();
@@ -115,10 +115,7 @@ fn join(changer: &mut Changer<'_>, mut member: Member, as_master: bool) -> Resul
 }
 
 fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
-    let seed = args.seed.clone().or_else(|| args.node.parse().ok());
-    let seed = seed
-        .ok_or_else(|| Error::Usage("after the ID, give the HOST:PORT of any node of the cluster".into()))?;
-    let changer = &mut Changer::connect(&seed, &args.change, interrupt)?;
+    let changer = &mut Changer::connect(&args.change, interrupt)?;
     let Some(node) = changer.lookup(&args.node)?.cloned() else { return finish_removal(changer, &args.node) };
     if changer.cluster.nodes().count() == 1 && node.slots.is_empty() {
         print_line!("{} belongs to no cluster.", node.address);
@@ -188,12 +185,17 @@ fn finish_removal(changer: &Changer<'_>, name: &str) -> Result<(), Error> {
 }
 
 fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
-    let changer = &mut Changer::connect(&args.seed, &args.change, interrupt)?;
+    let changer = &mut Changer::connect(&args.change, interrupt)?;
     if args.abandon_unreachable {
         require_no_copy(&mut changer.cluster)?;
     } else {
+        let cluster = &changer.cluster;
+        let no_election = recovery::advice(&cluster.members[0].view, |node| cluster.find(&node.id).is_some());
+        no_election.inspect(|advice| print_line!("{advice}."));
         changer.wait(steady::obstacle).inspect_err(|_| {
-            if steady::missing_master(&mut changer.cluster).is_some() {
+            if require_no_copy(&mut changer.cluster).is_err() {
+                print_line!("If the master is gone for good, 'balas cluster recover' promotes its replica.");
+            } else if steady::missing_master(&mut changer.cluster).is_some() {
                 print_line!("If the master is gone for good, --abandon-unreachable gives up its keys.");
             }
         })?;
@@ -215,8 +217,10 @@ fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
         let replicas = cluster.replicas_of(&absent.node.id).into_iter();
         let replicas = replicas.map(|replica| (replica, cluster.members[replica].in_sync().status));
         if let Some((replica, status)) = replicas.min_by_key(|(_, status)| *status != InSyncStatus::Member) {
-            let mut reason =
-                format!("has the keys of {}: send it CLUSTER FAILOVER TAKEOVER first", absent.node.address);
+            let mut reason = format!(
+                "has the keys of {}: promote it first, with 'balas cluster recover' or CLUSTER FAILOVER TAKEOVER",
+                absent.node.address
+            );
             if status == InSyncStatus::Outside {
                 reason += ". It is outside the in-sync set, so this can lose acknowledged writes";
             }

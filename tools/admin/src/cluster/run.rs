@@ -40,23 +40,31 @@ pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     Ok(code.map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
 
-fn variables(folder: &DeploymentFolder) -> Vec<(&'static str, String)> {
+fn variables(folder: &DeploymentFolder) -> Vec<(String, String)> {
     let addresses = folder.addresses();
     let first = &addresses[0];
     let scheme = if folder.has_tls() { "rediss" } else { "redis" };
     let login =
         folder.password().map(|password| format!(":{}@", utf8_percent_encode(&password, NON_ALPHANUMERIC)));
-    let mut variables = vec![
+    let variables = [
         ("BALAS_NODES", addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",")),
         ("BALAS_HOST", first.host.clone()),
         ("BALAS_PORT", first.port.to_string()),
         ("BALAS_URL", format!("{scheme}://{}{first}", login.unwrap_or_default())),
         ("BALAS_DIR", folder.path.display().to_string()),
-        // The defaults of `balas cli` and `balas benchmark`.
+        // The defaults of all tools.
         ("BALASCLI_HOST", first.host.clone()),
         ("BALASCLI_PORT", first.port.to_string()),
+        ("BALASCLI_TLS", if folder.has_tls() { "yes" } else { "no" }.to_owned()),
     ];
-    variables.extend(folder.password().map(|password| ("REDISCLI_AUTH", password)));
+    let mut variables = Vec::from(variables.map(|(name, value)| (name.to_owned(), value)));
+    if let Some(password) = folder.password() {
+        variables.extend(["REDISCLI_AUTH", "VALKEYCLI_AUTH"].map(|name| (name.to_owned(), password.clone())));
+    }
+    if folder.has_tls() {
+        let files = folder.nodes[0].files_for_clients().into_iter();
+        variables.extend(files.map(|(option, path)| (format!("BALASCLI_{}", option.to_uppercase()), path)));
+    }
     variables
 }
 

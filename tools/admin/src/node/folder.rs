@@ -123,6 +123,17 @@ impl NodeFolder {
         self.setting("http-port")?.parse().ok()
     }
 
+    /// Returns the files that a client needs for TLS, each with the name of its option.
+    pub fn files_for_clients(&self) -> Vec<(&'static str, String)> {
+        let TlsOptions { cert_file, key_file, ca_file, ca_folder, .. } = self.client_files();
+        let mut files = vec![("cacert", ca_file), ("cacertdir", ca_folder)];
+        if !matches!(self.setting("tls-auth-clients").as_deref(), Some("no" | "optional")) {
+            files.extend([("cert", cert_file), ("key", key_file)]);
+        }
+        files.retain(|(_, path)| !path.is_empty());
+        files
+    }
+
     /// Returns the files with which clients can connect to this node: its own ones.
     fn client_files(&self) -> TlsOptions {
         let file = |name| {
@@ -272,14 +283,9 @@ impl DeploymentFolder {
         let cluster = if node.role == Role::ClusterNode { "-c " } else { "" };
         let mut options = format!("balas cli {cluster}-p {}", node.port);
         if self.has_tls() {
-            let TlsOptions { cert_file, key_file, ca_file, ca_folder, .. } = node.client_files();
-            let mut files = vec![("--cacert", ca_file), ("--cacertdir", ca_folder)];
-            if !matches!(node.setting("tls-auth-clients").as_deref(), Some("no" | "optional")) {
-                files.extend([("--cert", cert_file), ("--key", key_file)]);
-            }
             options.push_str(" --tls");
-            for (name, path) in files.into_iter().filter(|(_, path)| !path.is_empty()) {
-                options.push_str(&format!(" {name} {}", shell_word(&path)));
+            for (name, path) in node.files_for_clients() {
+                options.push_str(&format!(" --{name} {}", shell_word(&path)));
             }
         }
         options + if auth.password.is_some() { " -a PASSWORD" } else { "" }

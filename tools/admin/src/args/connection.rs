@@ -1,0 +1,176 @@
+//! The arguments that say where a node is, and how to connect to it.
+
+use crate::error::Error;
+use clap::Args;
+use client::{Access, Address, Auth, Tls, TlsFlags, Uri};
+use std::path::PathBuf;
+
+const HEADING: &str = "Connection";
+
+/// The first node of a command for a cluster.
+#[derive(Args)]
+pub struct Seed {
+    /// Set from `place` when the arguments are parsed.
+    #[arg(skip)]
+    pub node: Address,
+    #[command(flatten)]
+    pub place: Place,
+    #[command(flatten)]
+    pub login: Login,
+}
+
+#[derive(Args)]
+pub struct Place {
+    /// Any node, also as a URI: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
+    #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri"])]
+    seed_address: Option<Access>,
+    /// The host of the node, also as -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
+    #[arg(long, help_heading = HEADING)]
+    host: Option<String>,
+    /// The port of the node [default: BALASCLI_PORT, or 6379]
+    #[arg(short, long, help_heading = HEADING)]
+    port: Option<u16>,
+    /// The node as a URI
+    #[arg(short, long, help_heading = HEADING)]
+    uri: Option<Uri>,
+    /// Use the nodes that 'up' has made in DIR, with their password and certificates
+    #[arg(long = "dir", value_name = "DIR", conflicts_with_all = ["seed_address", "host", "port", "uri"], help_heading = HEADING)]
+    pub nodes_dir: Option<PathBuf>,
+}
+
+impl Place {
+    /// Returns the address as far as it is given, and the other parts of a URI.
+    pub fn access(&self) -> Access {
+        let mut access = self.seed_address.clone().unwrap_or_default();
+        if let Some(uri) = &self.uri {
+            access.add_uri(uri.clone());
+        }
+        Access { host: self.host.clone().or(access.host), port: self.port.or(access.port), ..access }
+    }
+
+    pub fn is_given(&self) -> bool {
+        let has_option = self.host.is_some() || self.port.is_some() || self.uri.is_some();
+        has_option || self.seed_address.is_some() || self.nodes_dir.is_some()
+    }
+}
+
+fn address_or_uri(text: &str) -> Result<Access, String> {
+    let mut access = Access::default();
+    if text.contains("://") {
+        access.add_uri(text.parse::<Uri>().map_err(|error| error.to_string())?);
+    } else {
+        let Address { host, port } = text.parse()?;
+        (access.host, access.port) = (Some(host), Some(port));
+    }
+    Ok(access)
+}
+
+#[derive(Args)]
+pub struct Password {
+    /// The nodes' password [default: REDISCLI_AUTH]
+    #[arg(short = 'a', long = "pass", value_name = "PASSWORD", help_heading = HEADING)]
+    given: Option<String>,
+}
+
+impl Password {
+    pub fn given(&self) -> Option<&str> {
+        self.given.as_deref()
+    }
+
+    /// Returns the password for connections: the argument, or else `from_config`, or else that of the environment.
+    pub fn or(&self, from_config: Option<String>) -> Option<String> {
+        let from_environment = || String::from_utf8(Access::password_of_environment()?).ok();
+        self.given.clone().or(from_config).or_else(from_environment)
+    }
+}
+
+#[derive(Args)]
+pub struct Login {
+    #[command(flatten)]
+    password: Password,
+    /// The ACL user of the nodes [default: BALASCLI_USER, or default]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    user: Option<String>,
+    /// What a URI or the folder of the nodes says. Options replace it, and it replaces the environment.
+    #[arg(skip)]
+    pub defaults: Access,
+    /// The certificates of the folder, for use without `--tls`.
+    #[arg(skip)]
+    pub folder_tls: Option<Tls>,
+    #[command(flatten)]
+    tls: TlsArgs,
+}
+
+impl Login {
+    pub fn auth(&self) -> Result<Auth, Error> {
+        let defaults = self.defaults.clone();
+        let mut access = Access {
+            user: self.user.clone().map(String::into_bytes).or(defaults.user),
+            password: self.password.given().map(Vec::from).or(defaults.password),
+            has_tls: self.tls.tls.then_some(true).or(defaults.has_tls),
+            tls: self.tls.flags(),
+            ..defaults
+        };
+        let has_tls_options = access.tls != TlsFlags::default();
+        access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
+        let tls = if self.folder_tls.is_some() && !has_tls_options {
+            self.folder_tls.clone()
+        } else if access.uses_tls() {
+            Some(access.tls.load().map_err(|error| Error::Usage(error.to_string()))?)
+        } else if has_tls_options {
+            return Err(Error::Usage("the options for TLS need --tls".into()));
+        } else {
+            None
+        };
+        Ok(Auth { user: access.user, password: access.password, ..Auth::new(None, tls) })
+    }
+}
+
+/// The options have the names and the meaning of those of `redis-cli`.
+#[derive(Args)]
+#[command(next_help_heading = "TLS")]
+struct TlsArgs {
+    /// Connect with TLS [default: BALASCLI_TLS]
+    #[arg(long)]
+    tls: bool,
+    /// The certificates that may sign those of the nodes [default: BALASCLI_CACERT, or those that this system trusts]
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<String>,
+    /// The same, as a folder that was prepared with 'openssl rehash' [default: BALASCLI_CACERTDIR]
+    #[arg(long, value_name = "DIR")]
+    cacertdir: Option<String>,
+    /// Accept every certificate
+    #[arg(long)]
+    insecure: bool,
+    /// The certificate of this client, for nodes that require one [default: BALASCLI_CERT]
+    #[arg(long, value_name = "FILE", requires = "key")]
+    cert: Option<String>,
+    /// The private key of --cert [default: BALASCLI_KEY]
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<String>,
+    /// The cipher suites for TLS 1.2, as a list of OpenSSL
+    #[arg(long, value_name = "LIST")]
+    tls_ciphers: Option<String>,
+    /// The cipher suites for TLS 1.3
+    #[arg(long, value_name = "LIST")]
+    tls_ciphersuites: Option<String>,
+    /// The host name to ask for (SNI), for nodes behind a proxy
+    #[arg(long, value_name = "HOST")]
+    sni: Option<String>,
+}
+
+impl TlsArgs {
+    fn flags(&self) -> TlsFlags {
+        let text = |option: &Option<String>| option.clone().unwrap_or_default();
+        TlsFlags {
+            cacert: text(&self.cacert),
+            cacertdir: text(&self.cacertdir),
+            cert: text(&self.cert),
+            key: text(&self.key),
+            ciphers: text(&self.tls_ciphers),
+            ciphersuites: text(&self.tls_ciphersuites),
+            sni: self.sni.clone(),
+            insecure: self.insecure,
+        }
+    }
+}

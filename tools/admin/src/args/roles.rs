@@ -1,0 +1,43 @@
+//! The arguments of the commands that promote replicas.
+
+use super::Seed;
+use clap::Args;
+
+#[derive(Args)]
+pub struct Recover {
+    /// Promote this replica instead of the one with the newest data: its address, or the beginning of its ID
+    #[arg(long, value_name = "NODE")]
+    pub promote: Vec<String>,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub seed: Seed,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+The command gets the node in BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID, for example:
+  balas cluster restart 10.0.0.1:6379 --command 'ssh $BALAS_HOST sudo systemctl restart balas'")]
+pub struct Restart {
+    /// The shell command that restarts one node
+    #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub command: String,
+    /// Restart only these nodes: their addresses, or the beginnings of their IDs
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    pub only: Vec<String>,
+    /// How long to wait for the command, and then for the node to load its data and to catch up
+    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub timeout: u64,
+    /// Restart a node even if its shard refuses commands meanwhile, because it has too few replicas
+    #[arg(long)]
+    pub allow_outage: bool,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub seed: Seed,
+}

@@ -1,0 +1,229 @@
+//! `recover`: replaces lost masters that the cluster does not replace by itself.
+//!
+//! 1. Wait until all nodes that answer say that these masters have failed.
+//! 2. Show their replicas, the one to promote, and what may be lost, and ask the user.
+//! 3. Plan again, because the answer may have taken long, and promote the replicas if the plan still holds.
+//!
+//! It keeps no state, so running it again continues it.
+
+use super::change::Changer;
+use crate::args::roles::Recover;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::operations::cluster::Cluster;
+use crate::operations::steady;
+use crate::operations::takeover::{self, Loss, LostShard, Promotion};
+use crate::plan::recovery::{self, Candidate, Link};
+use crate::prompt;
+use crate::survey::InSyncStatus;
+use crate::table::{self, Align, Table};
+use client::topology::Node;
+
+const SPLIT_WARNING: &str = "\
+Make sure that the lost masters do not run. If they are only cut off, two parts of the cluster can accept writes,
+and those of one part are lost when they meet again.";
+
+pub fn run(args: &Recover) -> Result<(), Error> {
+    // Ctrl-C ends the process, also at the question. Nothing has to be undone.
+    let interrupt = &Interrupt::default();
+    let changer = &mut Changer::at(&args.seed, args.dry_run, interrupt)?;
+    let named = args.promote.iter().map(|name| changer.require(name).cloned());
+    let named: Vec<Node> = named.collect::<Result<_, _>>()?;
+    changer.wait(takeover::doubt)?;
+    let mut loss = Loss::of(&mut changer.cluster)?;
+    if loss.shards.is_empty() {
+        print_line!("All {} masters with slots answer, so there is nothing to recover.", loss.masters);
+        return Ok(());
+    }
+    check_named(&changer.cluster, &loss, &named)?;
+    print_plan(&loss, &named);
+    let confirmed = promotions(&loss, &named);
+    if args.dry_run {
+        changer.conclude("");
+        return Ok(());
+    }
+    if !confirmed.is_empty() {
+        let noun = if confirmed.len() == 1 { "replica" } else { "replicas" };
+        if !args.yes && !prompt::confirm(&format!("Promote {} {noun}?", confirmed.len())) {
+            return Err(Error::Usage("nothing has changed. Answer 'yes', or give --yes".into()));
+        }
+        changer.wait(takeover::doubt)?;
+        loss = Loss::of(&mut changer.cluster)?;
+        let current = promotions(&loss, &named);
+        if !current.iter().all(|promotion| confirmed.contains(promotion)) {
+            return Err(Error::Unhealthy(
+                "the plan does not fit the cluster any more: run the command again".into(),
+            ));
+        }
+        takeover::promote(&mut changer.cluster, &current, loss.can_elect(), interrupt)?;
+        changer.wait_at_most(steady::PATIENCE_MS, |cluster| unsettled(cluster, &current))?;
+    }
+    conclude(changer, &loss)
+}
+
+/// Fails if `--promote` names a node that cannot replace a lost master. An earlier run may have promoted it.
+fn check_named(cluster: &Cluster, loss: &Loss, named: &[Node]) -> Result<(), Error> {
+    for node in named.iter().filter(|node| cluster.find_master(&node.id).is_none()) {
+        let shard = loss.shards.iter().find(|shard| shard.candidates.iter().any(|other| other.id == node.id));
+        let shard =
+            shard.ok_or_else(|| Error::refused(&node.address, "is no running replica of a lost master"))?;
+        if choice(shard, named).is_some_and(|chosen| chosen.id != node.id) {
+            return Err(Error::Usage(format!("--promote names two replicas of {}", name(&shard.master))));
+        }
+    }
+    Ok(())
+}
+
+fn choice<'a>(shard: &'a LostShard, named: &[Node]) -> Option<&'a Candidate> {
+    let wanted = shard.candidates.iter().find(|candidate| named.iter().any(|node| node.id == candidate.id));
+    wanted.or_else(|| recovery::best(&shard.candidates, shard.master_offset))
+}
+
+fn promotions(loss: &Loss, named: &[Node]) -> Vec<Promotion> {
+    let promotion = |shard: &LostShard| {
+        Some(Promotion { replica: choice(shard, named)?.id.clone(), master: shard.master.id.clone() })
+    };
+    loss.shards.iter().filter_map(promotion).collect()
+}
+
+/// A node has no address if another one answers there.
+fn name(node: &Node) -> String {
+    if node.is("noaddr") { format!("node {}", node.id) } else { node.address.to_string() }
+}
+
+fn print_plan(loss: &Loss, named: &[Node]) {
+    let effect = if loss.can_elect() {
+        "The others can elect a replica, but have not done so."
+    } else {
+        "The others are no majority, so they cannot elect a replica."
+    };
+    print_line!("Masters that do not answer: {} of {}. {effect}", loss.shards.len(), loss.masters);
+    for shard in &loss.shards {
+        print_line!("\nSlots {} of {}", shard.master.slots_text(), name(&shard.master));
+        if !shard.candidates.is_empty() {
+            print_line!("{}", candidates_table(shard).to_string().trim_end());
+        }
+        let chosen = choice(shard, named);
+        match chosen {
+            Some(chosen) => print_line!("  Promote {}. {}", chosen.address, risk(shard, chosen)),
+            None if shard.candidates.is_empty() => print_line!("  No replica answers."),
+            None => print_line!("  No replica has data of this shard. --promote accepts an empty one."),
+        }
+        for replica in &shard.absent_replicas {
+            let set = chosen.and_then(|chosen| chosen.set.as_ref());
+            let is_listed = set.is_some_and(|set| set.ids.contains(&replica.id));
+            let data = if is_listed { "is in the in-sync set" } else { "may have newer data" };
+            print_line!("  The replica {} does not answer, and {data}.", name(replica));
+        }
+    }
+    print_line!("\n{SPLIT_WARNING}");
+}
+
+fn candidates_table(shard: &LostShard) -> Table {
+    let mut columns = vec![
+        ("replica", Align::Left),
+        ("keys", Align::Right),
+        ("offset", Align::Right),
+        ("link to master", Align::Left),
+    ];
+    columns.extend(
+        shard
+            .candidates
+            .iter()
+            .any(|candidate| candidate.set.is_some())
+            .then_some(("in-sync set", Align::Left)),
+    );
+    let mut table = Table::new(&columns);
+    for candidate in &shard.candidates {
+        let link = match candidate.link {
+            Link::Silent { for_s } => format!("silent for {for_s} s"),
+            Link::Down { for_s } => format!("down for {for_s} s"),
+            Link::NeverUp => "none since its start".to_owned(),
+        };
+        let membership = if candidate.is_member(&shard.candidates) { "member" } else { "outside" };
+        let Candidate { address, keys, offset, .. } = candidate;
+        table.row([address.to_string(), keys.to_string(), offset.to_string(), link, membership.to_owned()]);
+    }
+    table
+}
+
+/// Says which writes can be lost.
+fn risk(shard: &LostShard, chosen: &Candidate) -> String {
+    if chosen.is_blank(shard.master_offset) {
+        return "It has no data: all keys of this shard are lost.".into();
+    }
+    let mut text = if chosen.is_member(&shard.candidates) {
+        "It is in the in-sync set, so no acknowledged write is lost,\n  unless the master has continued without it after \
+         their link broke."
+    } else if shard.candidates.iter().any(|candidate| candidate.set.is_some()) {
+        "It is outside the in-sync set, so acknowledged writes can be lost.\n  To keep them, start the master instead."
+    } else {
+        "Replication is asynchronous, so the last writes of the master can be lost."
+    }
+    .to_owned();
+    let newest =
+        shard.candidates.iter().filter(|other| other.is_ahead_of(chosen)).map(|other| other.offset).max();
+    // The offset of a replica that has restarted can belong to another history.
+    let announced = (chosen.link != Link::NeverUp).then_some(shard.master_offset);
+    if let Some(offset) = newest.max(announced).filter(|&offset| offset > chosen.offset) {
+        text += &format!(
+            "\n  It lacks at least {} of the replication stream.",
+            table::bytes(offset - chosen.offset)
+        );
+    }
+    text
+}
+
+/// Describes a node that does not know the new masters.
+fn unsettled(cluster: &mut Cluster, promotions: &[Promotion]) -> Option<String> {
+    cluster.members.iter().find_map(|member| {
+        let mut old = promotions.iter().filter_map(|promotion| member.view.by_id(&promotion.master));
+        let old = old.find(|old| old.slot_count() > 0 && cluster.find(&old.id).is_none())?;
+        Some(format!("{} does not know the successor of {}", member.node.address, name(old)))
+    })
+}
+
+/// Describes a node that does not serve its slots.
+fn outage(cluster: &mut Cluster) -> Option<String> {
+    steady::disagreement(cluster).or_else(|| {
+        let has_all_slots = cluster.uncovered().is_empty();
+        cluster.members.iter_mut().find_map(|member| {
+            let is_down = has_all_slots && !member.is_state_ok().unwrap_or(false);
+            is_down.then(|| format!("{} says that the cluster is down", member.node.address))
+        })
+    })
+}
+
+/// Waits until the cluster serves, and says what remains to do. Fails if a shard still has no master.
+fn conclude(changer: &mut Changer<'_>, before: &Loss) -> Result<(), Error> {
+    let left = Loss::of(&mut changer.cluster)?.shards;
+    if left.is_empty() {
+        changer.wait(outage)?;
+    }
+    let cluster = &mut changer.cluster;
+    let claims = cluster.claims();
+    for shard in &before.shards {
+        let Some(owner) = shard.master.each_slot().find_map(|slot| claims[usize::from(slot)]) else {
+            continue;
+        };
+        let member = &mut cluster.members[owner];
+        let too_few = member.in_sync().status == InSyncStatus::TooFew;
+        let limit = if too_few { " It refuses writes until it has min-sync-replicas replicas." } else { "" };
+        print_line!("{} is the master of slots {}.{limit}", member.node.address, member.node.slots_text());
+    }
+    if !left.is_empty() {
+        let slots: Vec<String> = left.iter().map(|shard| shard.master.slots_text()).collect();
+        return Err(Error::Unhealthy(format!(
+            "slots {} have no master. Start a node that has their keys, or give these up with \
+             'balas cluster fix --abandon-unreachable'",
+            slots.join(" ")
+        )));
+    }
+    if !cluster.open_slots().is_empty() || !cluster.uncovered().is_empty() {
+        print_line!("Some slots are open or have no owner: run 'balas cluster fix'.");
+    }
+    print_line!(
+        "Start the lost nodes, which become replicas, or remove them with 'balas cluster remove-node'."
+    );
+    Ok(())
+}

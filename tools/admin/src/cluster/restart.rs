@@ -1,0 +1,271 @@
+//! `restart`: restarts one node after the other with a command of the user, the replicas first.
+//!
+//! ```text
+//!  replica                   command ──▶ new run ID ──▶ linked, caught up, in the in-sync set
+//!  master    hands over ──▶  the same steps, as a replica                                      ──▶ takes its slots back
+//! ```
+//!
+//! Each step begins and ends with a cluster that has no [obstacle](handover::obstacle), and looks at the roles anew.
+
+use super::change::Changer;
+use crate::args::roles::Restart;
+use crate::clock::wait_for;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::operations::cluster::Cluster;
+use crate::operations::{handover, membership, replicas, steady};
+use crate::survey::InSyncStatus;
+use client::topology::Node;
+use client::{Address, Info};
+use std::collections::BTreeMap;
+use std::process::Command;
+
+/// So many characters of a node ID name it in the advice to continue.
+const SHORT_ID_LEN: usize = 8;
+
+struct Rollout<'a> {
+    changer: Changer<'a>,
+    args: &'a Restart,
+    timeout_ms: u64,
+    /// The IDs of the nodes that have not been restarted, in their order.
+    left: Vec<String>,
+}
+
+pub fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
+    let mut changer = Changer::at(&args.seed, args.dry_run, interrupt)?;
+    let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
+    let only: Vec<String> = only.collect::<Result<_, Error>>()?;
+    let timeout_ms = args.timeout * 1000;
+    changer.wait_at_most(timeout_ms.min(steady::PATIENCE_MS), handover::obstacle)?;
+    let mut nodes: Vec<Node> =
+        changer.cluster.nodes().filter(|node| only.is_empty() || only.contains(&node.id)).cloned().collect();
+    nodes.sort_by_key(|node| (node.is_master(), node.address.clone()));
+    let left = nodes.iter().map(|node| node.id.clone()).collect();
+    let mut rollout = Rollout { changer, args, timeout_ms, left };
+    for node in &nodes {
+        rollout.check_redundancy(rollout.member(&node.id)?)?;
+        variables(rollout.changer.cluster.as_known(rollout.member(&node.id)?))?;
+    }
+    for (step, node) in (1..).zip(&nodes) {
+        let role = if node.is_master() { "master" } else { "replica" };
+        print_line!("[{step}/{}] Restart the {role} {}.", nodes.len(), node.address);
+        if !args.dry_run {
+            rollout.step(&node.id).inspect_err(|_| rollout.print_rest())?;
+        }
+    }
+    rollout.changer.conclude("The restart is complete, and all nodes agree.");
+    Ok(())
+}
+
+impl Rollout<'_> {
+    fn step(&mut self, id: &str) -> Result<(), Error> {
+        self.changer.interrupt.check()?;
+        let member = self.member(id)?;
+        self.check_redundancy(member)?;
+        let successor = self.successor(member);
+        if let Some(successor) = successor {
+            print_line!("  {} takes over.", self.changer.cluster.node(successor).address);
+            self.promote(successor)?;
+            let old = self.member(id)?;
+            membership::wait_for_clients_to_leave(
+                &mut self.changer.cluster.members[old],
+                self.changer.interrupt,
+            )?;
+            self.wait_until_dispensable(id)?;
+        }
+        self.restart(id)?;
+        let member = self.member(id)?;
+        if successor.is_some() && !self.changer.cluster.node(member).is_master() {
+            print_line!("  It takes its slots back.");
+            self.promote(member)?;
+            self.changer.wait_at_most(self.timeout_ms, handover::obstacle)?;
+        }
+        Ok(())
+    }
+
+    fn member(&self, id: &str) -> Result<usize, Error> {
+        let cluster = &self.changer.cluster;
+        cluster.find(id).ok_or_else(|| match cluster.absent.iter().find(|absent| absent.node.id == id) {
+            Some(absent) => Error::Unhealthy(absent.error.to_string()),
+            None => Error::Unhealthy(format!("node {id} has left the cluster")),
+        })
+    }
+
+    /// Waits until the shard of a former master works without it.
+    fn wait_until_dispensable(&mut self, id: &str) -> Result<(), Error> {
+        self.changer
+            .wait_at_most(self.timeout_ms, |cluster| handover::obstacle_without(cluster, Some(id)))?;
+        let node = self.changer.cluster.node(self.member(id)?);
+        if node.is_master() {
+            Err(Error::refused(&node.address, "has become the master again"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn promote(&mut self, replica: usize) -> Result<(), Error> {
+        handover::promote(&mut self.changer.cluster, replica, self.timeout_ms, self.changer.interrupt)
+    }
+
+    /// Returns the replica that replaces a master with slots, if possible one that has been restarted.
+    fn successor(&self, member: usize) -> Option<usize> {
+        let cluster = &self.changer.cluster;
+        let master = Some(cluster.node(member)).filter(|node| node.slot_count() > 0)?;
+        let rank = |node: &Node| (node.is("nofailover"), self.left.contains(&node.id), node.address.clone());
+        cluster.replicas_of(&master.id).into_iter().min_by_key(|&replica| rank(cluster.node(replica)))
+    }
+
+    /// Fails if clients would get errors while a member is away.
+    fn check_redundancy(&mut self, member: usize) -> Result<(), Error> {
+        let cluster = &mut self.changer.cluster;
+        let node = cluster.node(member).clone();
+        let master = cluster.successor(&node.id).filter(|&master| cluster.node(master).slot_count() > 0);
+        let Some(master) = master.filter(|_| !self.args.allow_outage) else { return Ok(()) };
+        let reason = match cluster.replicas_of(&cluster.node(master).id).len() {
+            0 => "has no replica, so its slots would not be served during its restart".to_owned(),
+            replicas => match lacking_replicas(cluster, master, member, replicas) {
+                Some(directive) => format!("cannot be away: {directive} would make its shard refuse writes"),
+                None => return Ok(()),
+            },
+        };
+        Err(Error::refused(
+            &node.address,
+            format!("{reason}. Add a replica, or accept that with --allow-outage"),
+        ))
+    }
+
+    /// Runs the command, and waits until the node is back and has caught up.
+    fn restart(&mut self, id: &str) -> Result<(), Error> {
+        let (interrupt, member) = (self.changer.interrupt, self.member(id)?);
+        let node = self.changer.cluster.as_known(member).clone();
+        let before = infos(&mut self.changer.cluster);
+        let old = before.get(id).ok_or_else(|| Error::refused(&node.address, "does not answer INFO"))?;
+        run_command(&self.args.command, &node, self.timeout_ms, interrupt)?;
+        self.changer.wait_at_most(self.timeout_ms, |cluster| {
+            let info = cluster.find(id).and_then(|member| cluster.members[member].client.info().ok());
+            if info.is_some_and(|info| info.text("run_id") == old.text("run_id")) {
+                return Some(format!("{} has not restarted", node.address));
+            }
+            handover::obstacle(cluster)
+        })?;
+        self.left.retain(|other| other != id);
+        let member = self.member(id)?;
+        let cluster = &mut self.changer.cluster;
+        let after = infos(cluster);
+        let run_id = |infos: &BTreeMap<String, Info>, id: &str| {
+            infos.get(id).map(|info| info.text("run_id").to_owned())
+        };
+        if let Some(other) = cluster.nodes().find(|other| {
+            other.id != id
+                && before.contains_key(&other.id)
+                && run_id(&before, &other.id) != run_id(&after, &other.id)
+        }) {
+            return Err(Error::refused(
+                &other.address,
+                "has restarted, too. The command must restart only one node",
+            ));
+        }
+        if let Some(master) = cluster.successor(id).filter(|&master| master != member) {
+            let address = [cluster.node(member).address.clone()];
+            replicas::wait_caught_up(
+                &mut cluster.members[master].client,
+                &address,
+                &cluster.auth,
+                self.timeout_ms,
+                interrupt,
+            )?;
+        }
+        match after.get(id).map(version).filter(|new| *new != version(old)) {
+            Some(new) => print_line!("  It is back with {new}, and had {}.", version(old)),
+            None => print_line!("  It is back."),
+        }
+        Ok(())
+    }
+
+    fn print_rest(&self) {
+        let ids: Vec<&str> = self.left.iter().map(|id| id.get(..SHORT_ID_LEN).unwrap_or(id)).collect();
+        if !ids.is_empty() {
+            print_line!("To continue, run the same command with --only {}", ids.join(","));
+        }
+    }
+}
+
+/// Returns the directive that needs more replicas than remain when `leaving` is away. Directives that the user may not
+/// read count as 0.
+fn lacking_replicas(
+    cluster: &mut Cluster,
+    master: usize,
+    leaving: usize,
+    replicas: usize,
+) -> Option<&'static str> {
+    let in_sync = cluster.members[master].in_sync();
+    let is_counted = leaving == master || in_sync.set.contains(&cluster.node(leaving).id);
+    let mut setting = |name: &str| {
+        let reply = cluster.members[master].request(&["CONFIG", "GET", name]).ok();
+        reply.and_then(|reply| Info::from_pairs(&reply).number(name)).unwrap_or(0) as usize
+    };
+    if setting("min-replicas-to-write") >= replicas && setting("min-replicas-max-lag") > 0 {
+        return Some("min-replicas-to-write");
+    }
+    let members = in_sync.set.len().saturating_sub(usize::from(is_counted));
+    (in_sync.status != InSyncStatus::Off && setting("min-sync-replicas") > members)
+        .then_some("min-sync-replicas")
+}
+
+/// Returns the INFO of the members that answer, by their IDs.
+fn infos(cluster: &mut Cluster) -> BTreeMap<String, Info> {
+    cluster
+        .members
+        .iter_mut()
+        .filter_map(|member| Some((member.node.id.clone(), member.client.info().ok()?)))
+        .collect()
+}
+
+/// Returns a text such as `Valkey 9.1.0`.
+fn version(info: &Info) -> String {
+    let fields = [("Balas", "balas_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
+    let known = fields.into_iter().find(|(_, field)| !info.text(field).is_empty());
+    known.map_or("an unknown version".into(), |(name, field)| {
+        format!("{name} {}", client::printable(info.text(field)))
+    })
+}
+
+/// Returns the environment of the command. The names come from the nodes, and may reach a shell without quotes, so they
+/// must be plain.
+fn variables(node: &Node) -> Result<Vec<(&'static str, String)>, Error> {
+    let Address { host, port } = &node.address;
+    let hostname = node.hostname.as_ref().unwrap_or(host);
+    let is_plain = |name: &str| {
+        !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:%".contains(c))
+    };
+    if let Some(name) = [host, hostname, &node.id].into_iter().find(|name| !is_plain(name)) {
+        return Err(Error::refused(
+            &node.address,
+            format!("has the name '{name}', which a command cannot use safely"),
+        ));
+    }
+    Ok(vec![
+        ("BALAS_HOST", host.clone()),
+        ("BALAS_PORT", port.to_string()),
+        ("BALAS_HOSTNAME", hostname.clone()),
+        ("BALAS_NODE_ID", node.id.clone()),
+        // The defaults of all tools.
+        ("BALASCLI_HOST", host.clone()),
+        ("BALASCLI_PORT", port.to_string()),
+    ])
+}
+
+/// After a timeout or a signal, the command keeps running. Ending it could leave the node stopped.
+fn run_command(command: &str, node: &Node, timeout_ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
+    interrupt.check()?;
+    let child = Command::new("sh").args(["-c", command]).envs(variables(node)?).spawn();
+    let mut child = child.map_err(|error| Error::file("start", "sh", error))?;
+    let status = wait_for("the command", timeout_ms, interrupt, || {
+        child.try_wait().map_err(|error| Error::file("wait for", "sh", error))
+    })?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(Error::Unhealthy(format!("the command for {} has failed ({status})", node.address)))
+    }
+}

@@ -1,0 +1,175 @@
+//! How the shards lie on machines, and the failovers that spread their masters. A machine is the host of an address.
+
+use super::MASTERS_MIN;
+use super::recovery::is_majority;
+use client::topology::{Node, View};
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+
+/// A master with slots, and its replicas that have not failed.
+pub struct Shard<'a> {
+    pub master: &'a Node,
+    pub replicas: Vec<&'a Node>,
+}
+
+pub fn shards(view: &View) -> Vec<Shard<'_>> {
+    let masters = view.members().filter(|node| node.slot_count() > 0);
+    let works = |replica: &&Node| !replica.is_suspected() && !replica.is("noaddr");
+    masters
+        .map(|master| Shard { master, replicas: view.replicas_of(&master.id).filter(works).collect() })
+        .collect()
+}
+
+fn machine(node: &Node) -> &str {
+    &node.address.host
+}
+
+/// Returns the number of masters on each machine of the shards.
+pub fn masters_per_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> BTreeMap<&'a str, usize> {
+    let nodes = shards.iter().flat_map(|shard| shard.replicas.iter().copied().chain([shard.master]));
+    let mut counts: BTreeMap<&str, usize> = nodes.map(|node| (machine(node), 0)).collect();
+    masters.iter().for_each(|master| *counts.entry(machine(master)).or_default() += 1);
+    counts
+}
+
+/// Returns for each shard the node that should be its master, so that no other choice is more even. A master is replaced
+/// only if that is necessary, and never by a replica with `cluster-replica-no-failover`.
+pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
+    let mut masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
+    loop {
+        let counts = masters_per_machine(shards, &masters);
+        let chains = counts.keys().filter_map(|from| relief(shards, &masters, &counts, from));
+        let Some(chain) = chains.min_by_key(Vec::len) else { return masters };
+        chain.into_iter().for_each(|(shard, node)| masters[shard] = node);
+    }
+}
+
+/// Returns the shortest chain of failovers that takes a master from the machine `from`, and adds one to a machine with
+/// at least two fewer. The machines between them lose one and get one.
+fn relief<'a>(
+    shards: &[Shard<'a>],
+    masters: &[&'a Node],
+    counts: &BTreeMap<&str, usize>,
+    from: &str,
+) -> Option<Vec<(usize, &'a Node)>> {
+    let (mut queue, mut seen) = (VecDeque::from([(from, Vec::new())]), vec![from]);
+    while let Some((here, chain)) = queue.pop_front() {
+        if counts[here] + 2 <= counts[from] {
+            return Some(chain);
+        }
+        for (index, shard) in shards.iter().enumerate().filter(|(index, _)| machine(masters[*index]) == here)
+        {
+            let replicas = shard.replicas.iter().copied().filter(|replica| !replica.is("nofailover"));
+            for node in [shard.master].into_iter().chain(replicas) {
+                if !seen.contains(&machine(node)) {
+                    seen.push(machine(node));
+                    queue.push_back((machine(node), [&chain[..], &[(index, node)]].concat()));
+                }
+            }
+        }
+    }
+    None
+}
+
+/// Returns a machine whose loss leaves no majority of the masters, with the number of its masters.
+fn decisive<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> Option<(&'a str, usize)> {
+    let (host, count) = masters_per_machine(shards, masters).into_iter().max_by_key(|(_, count)| *count)?;
+    (masters.len() >= MASTERS_MIN && !is_majority(masters.len() - count, masters.len()))
+        .then_some((host, count))
+}
+
+/// Returns a sentence for each way in which the loss of one machine would stop the cluster, or lose keys. A cluster on
+/// one loopback address has none, because it is not meant to survive that.
+pub fn warnings(view: &View) -> Vec<String> {
+    let shards = shards(view);
+    let masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
+    if let [host] = masters_per_machine(&shards, &masters).into_keys().collect::<Vec<_>>()[..] {
+        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let text = format!("all nodes are on {host}, so none survives the loss of that machine");
+        return Vec::from_iter((!is_loopback && view.members().count() > 1).then_some(text));
+    }
+    let mut warnings = Vec::new();
+    if let Some((host, count)) = decisive(&shards, &masters) {
+        let remedy = match decisive(&shards, &spread(&shards)) {
+            None => "'balas cluster rebalance --roles' spreads them",
+            Some(_) => "Failovers cannot correct this: it needs nodes on more machines",
+        };
+        warnings.push(format!(
+            "{count} of {} masters are on {host}, so no replica is elected if that machine fails. {remedy}",
+            masters.len()
+        ));
+    }
+    let is_confined = |shard: &&Shard<'_>| {
+        !shard.replicas.is_empty()
+            && shard.replicas.iter().all(|replica| machine(replica) == machine(shard.master))
+    };
+    let confined: Vec<String> =
+        shards.iter().filter(is_confined).map(|shard| shard.master.address.to_string()).collect();
+    if !confined.is_empty() {
+        warnings.push(format!(
+            "all replicas of {} are on the machine of their master, and fail with it. Give each such master a replica \
+             on another machine, with 'balas cluster add-node --replica-of' or CLUSTER REPLICATE",
+            confined.join(", ")
+        ));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::Address;
+
+    /// Each word is a shard, and each letter the machine of one of its nodes. The master comes first.
+    fn view(layout: &str) -> View {
+        let mut lines = Vec::new();
+        for (shard, hosts) in layout.split(' ').enumerate() {
+            for (at, host) in hosts.chars().enumerate() {
+                let (role, slots) = if at == 0 {
+                    ("master -".to_owned(), shard.to_string())
+                } else {
+                    (format!("slave {shard}-0"), String::new())
+                };
+                lines.push(format!(
+                    "{shard}-{at} {host}:{}@1 {role} 0 0 1 connected {slots}",
+                    10 * shard + at + 10
+                ));
+            }
+        }
+        View::parse(&lines.join("\n"), &Address::local(1)).unwrap()
+    }
+
+    /// Returns the numbers of masters on the machines afterwards, and the number of failovers.
+    fn spread_of(layout: &str) -> (Vec<usize>, usize) {
+        let view = view(layout);
+        let (shards, masters) = (shards(&view), spread(&shards(&view)));
+        let failovers = masters.iter().filter(|node| !node.is_master()).count();
+        (masters_per_machine(&shards, &masters).into_values().collect(), failovers)
+    }
+
+    #[test]
+    fn masters_are_spread_with_few_failovers() {
+        assert_eq!(spread_of("ab bc ca"), (vec![1, 1, 1], 0));
+        assert_eq!(spread_of("ab ac bc"), (vec![1, 1, 1], 1));
+        // The free machine can be reached only through another one.
+        assert_eq!(spread_of("ab ab bc"), (vec![1, 1, 1], 2));
+        assert_eq!(spread_of("abc abc abc abc abc abc"), (vec![2, 2, 2], 4));
+        assert_eq!(spread_of("aa aa bc"), (vec![2, 1, 0], 0));
+    }
+
+    #[test]
+    fn warnings_name_the_remedy() {
+        let only = |layout| match &warnings(&view(layout))[..] {
+            [warning] => warning.clone(),
+            other => panic!("{layout}: {other:?}"),
+        };
+        assert_eq!(warnings(&view("ab bc ca")), [""; 0]);
+        assert_eq!(warnings(&view("aab bc ca")), [""; 0]);
+        assert!(
+            only("ab ac bc").starts_with("2 of 3 masters are on a,") && only("ab ac bc").contains("--roles")
+        );
+        assert!(only("ab ab ba ba").ends_with("more machines"));
+        assert!(only("aa bb ca").starts_with("all replicas of a:10, b:20 are"));
+        assert!(only("aa aa aa").starts_with("all nodes are on a,"));
+    }
+}

@@ -1,0 +1,229 @@
+//! Which masters are lost, and which of their replicas has the newest data.
+
+use client::topology::{Node, View};
+use client::{Address, Info};
+use protocol::SLOT_COUNT;
+use protocol::lineage::{Lineage, Relation, Term};
+use std::cmp::Reverse;
+
+/// Returns the masters that own slots, in the order of their slots. If the views differ, the greatest configuration
+/// epoch decides, as it does in the cluster.
+pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
+    let mut by_slot: Vec<Option<&Node>> = vec![None; SLOT_COUNT];
+    for node in views.into_iter().flat_map(|view| &view.nodes) {
+        for slot in node.each_slot() {
+            let owner = &mut by_slot[usize::from(slot)];
+            if owner.is_none_or(|owner| owner.config_epoch < node.config_epoch) {
+                *owner = Some(node);
+            }
+        }
+    }
+    let mut owners: Vec<&Node> = Vec::new();
+    for node in by_slot.into_iter().flatten() {
+        if !owners.iter().rev().any(|known| known.id == node.id) {
+            owners.push(node);
+        }
+    }
+    owners
+}
+
+/// Whether so many of the masters with slots can elect a replica.
+pub fn is_majority(part: usize, masters: usize) -> bool {
+    2 * part > masters
+}
+
+/// Returns a sentence that points to `recover`, if the masters that answer cannot elect a replica that answers.
+pub fn advice(view: &View, answers: impl Fn(&Node) -> bool) -> Option<String> {
+    let (running, lost): (Vec<&Node>, Vec<&Node>) =
+        owners([view]).into_iter().partition(|master| answers(master));
+    let masters = running.len() + lost.len();
+    let has_replica = lost.iter().any(|master| view.replicas_of(&master.id).any(&answers));
+    (has_replica && !is_majority(running.len(), masters)).then(|| {
+        format!(
+            "Only {} of {masters} masters can vote, so no replica is elected. Start the others, or keep the keys with \
+             'balas cluster recover', which promotes the best replicas by CLUSTER FAILOVER TAKEOVER",
+            running.len()
+        )
+    })
+}
+
+/// The link of a replica to its master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Link {
+    Silent {
+        for_s: u64,
+    },
+    Down {
+        for_s: u64,
+    },
+    /// The replica has had none since its start.
+    NeverUp,
+}
+
+impl Link {
+    pub fn of(info: &Info) -> Link {
+        if info.text("master_link_status") == "up" {
+            return Link::Silent { for_s: info.number("master_last_io_seconds_ago").unwrap_or(0) };
+        }
+        info.number("master_link_down_since_seconds").map_or(Link::NeverUp, |for_s| Link::Down { for_s })
+    }
+
+    fn age_s(self) -> u64 {
+        match self {
+            Link::Silent { for_s } | Link::Down { for_s } => for_s,
+            Link::NeverUp => u64::MAX,
+        }
+    }
+}
+
+/// What a replica knows about the in-sync set of its shard.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KnownSet {
+    /// It is in the set, and has not lost data in a restart.
+    pub is_member: bool,
+    /// The IDs of the replicas in the set.
+    pub ids: Vec<String>,
+}
+
+/// A replica of a lost master.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    pub id: String,
+    pub address: Address,
+    pub keys: u64,
+    pub offset: u64,
+    pub link: Link,
+    /// `None` if the shard is asynchronous.
+    pub set: Option<KnownSet>,
+    lineage: Lineage,
+    may_fail_over: bool,
+}
+
+impl Candidate {
+    pub fn of(node: &Node, info: &Info, set: Option<KnownSet>) -> Candidate {
+        let offset = info.number("slave_repl_offset").unwrap_or(0);
+        let earlier = info.number("second_repl_offset");
+        let earlier = earlier.map(|next| Term::new(info.text("master_replid2"), next.saturating_sub(1)));
+        // Redis keeps its IDs when a full sync has deleted the data, but not its offset.
+        let earlier = earlier.filter(|term| term.end <= offset);
+        let terms = earlier.into_iter().chain([Term::new(info.text("master_replid"), offset)]).collect();
+        Candidate {
+            id: node.id.clone(),
+            address: node.address.clone(),
+            keys: info.keys(),
+            offset,
+            link: Link::of(info),
+            set,
+            lineage: Lineage { terms, ..Lineage::default() },
+            may_fail_over: !node.is("nofailover"),
+        }
+    }
+
+    /// Whether it has received nothing of its shard, or has lost it. `master_offset` is the last one that is known. A
+    /// replica of Redis without data has the offset 1.
+    pub fn is_blank(&self, master_offset: u64) -> bool {
+        self.keys == 0 && self.offset <= 1 && (self.link == Link::NeverUp || master_offset > 1)
+    }
+
+    /// Whether it is in the in-sync set. A replica with more data can know that it has been dropped.
+    pub fn is_member(&self, all: &[Candidate]) -> bool {
+        let has_seen_drop = |other: &Candidate| {
+            other.is_ahead_of(self) && other.set.as_ref().is_some_and(|set| !set.ids.contains(&self.id))
+        };
+        self.set.as_ref().is_some_and(|set| set.is_member) && !all.iter().any(has_seen_drop)
+    }
+
+    /// Offsets of different histories say nothing about each other.
+    pub fn is_ahead_of(&self, other: &Candidate) -> bool {
+        self.lineage.compare(&other.lineage) == Relation::Ahead
+    }
+
+    fn is_better_than(&self, other: &Candidate, all: &[Candidate]) -> bool {
+        if self.is_member(all) != other.is_member(all) {
+            return self.is_member(all);
+        }
+        let recency = |of: &Candidate| (Reverse(of.link.age_s()), of.keys);
+        let preference = |of: &Candidate| (of.may_fail_over, Reverse(of.id.clone()));
+        match self.lineage.compare(&other.lineage) {
+            Relation::Ahead => true,
+            Relation::Behind => false,
+            Relation::Equal => preference(self) > preference(other),
+            Relation::Diverged | Relation::Unrelated => {
+                (recency(self), preference(self)) > (recency(other), preference(other))
+            }
+        }
+    }
+}
+
+/// Returns the replica to promote: a member of the in-sync set if there is one, and among those the one with the newest
+/// data. Returns `None` if none has data of the shard.
+pub fn best(all: &[Candidate], master_offset: u64) -> Option<&Candidate> {
+    let with_data = all.iter().filter(|candidate| !candidate.is_blank(master_offset));
+    with_data.reduce(|best, other| if other.is_better_than(best, all) { other } else { best })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn view(text: &str) -> View {
+        View::parse(text, &Address::local(1)).unwrap()
+    }
+
+    /// `fields` are those of INFO, separated by spaces.
+    fn replica(id: &str, replid: &str, offset: u64, fields: &str) -> Candidate {
+        let node = &view(&format!("{id} h:1@2 slave m 0 0 1 connected")).nodes[0];
+        let info = format!("master_replid:{replid} slave_repl_offset:{offset} {fields}").replace(' ', "\n");
+        Candidate::of(node, &Info::parse(&info), None)
+    }
+
+    fn with_set(candidate: Candidate, is_member: bool, ids: &[&str]) -> Candidate {
+        let ids = ids.iter().map(|&id| id.to_owned()).collect();
+        Candidate { set: Some(KnownSet { is_member, ids }), ..candidate }
+    }
+
+    /// The result must not depend on the order.
+    fn winner(a: &Candidate, b: &Candidate) -> Option<String> {
+        let [first, second] =
+            [[a, b], [b, a]].map(|all| best(&all.map(Clone::clone), 100).map(|c| c.id.clone()));
+        assert_eq!(first, second);
+        first
+    }
+
+    const LINKED: &str = "db0:keys=5 master_link_down_since_seconds:9";
+
+    #[test]
+    fn offsets_count_only_within_one_history() {
+        let newest = replica("b", "R", 500, LINKED);
+        assert_eq!(winner(&replica("a", "R", 400, LINKED), &newest).unwrap(), "b");
+        // It has restarted with the files of another time.
+        assert_eq!(winner(&replica("a", "X", 9000, "db0:keys=70"), &newest).unwrap(), "b");
+        let successor = replica("c", "S", 510, "db0:keys=1 master_replid2:R second_repl_offset:501");
+        assert_eq!(winner(&successor, &newest).unwrap(), "c");
+    }
+
+    #[test]
+    fn a_replica_without_data_is_never_chosen() {
+        let (restarted, flushed) =
+            (replica("a", "X", 0, ""), replica("b", "R", 1, "master_link_down_since_seconds:1"));
+        assert_eq!(winner(&restarted, &flushed), None);
+        // The shard has no keys.
+        assert_eq!(winner(&restarted, &replica("c", "R", 90, "")).unwrap(), "c");
+    }
+
+    #[test]
+    fn a_member_wins_unless_it_has_missed_its_drop() {
+        let member = with_set(replica("b", "R", 400, LINKED), true, &["b"]);
+        let ahead = replica("a", "R", 500, LINKED);
+        assert_eq!(winner(&with_set(ahead.clone(), false, &["b"]), &member).unwrap(), "b");
+        assert_eq!(winner(&with_set(ahead, false, &[]), &member).unwrap(), "a");
+    }
+
+    #[test]
+    fn the_greatest_epoch_decides_between_views() {
+        let old = view("a h:1@2 master - 0 0 1 connected 0-9\nb h:2@2 master - 0 0 2 connected 10-19");
+        let new = view("c h:3@2 master - 0 0 3 connected 0-9\nb h:2@2 master - 0 0 2 connected 10-19");
+        let ids: Vec<&str> = owners([&old, &new]).iter().map(|node| node.id.as_str()).collect();
+        assert_eq!(ids, ["c", "b"]);
+    }
+}
