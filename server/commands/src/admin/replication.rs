@@ -9,7 +9,7 @@ use node::data::Loading;
 use node::os::log;
 use node::replication;
 use node::replication::failover::Plan;
-use node::replication::{Master, Replication, master_check};
+use node::replication::{Master, Replication, backup_pause, master_check};
 use persistence::{Dialect, Fork};
 use protocol::number::{parse_i64, parse_u64};
 use std::sync::atomic::Ordering;
@@ -265,7 +265,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
 }
 
 /// The options of REPLCONF that are accepted, and need no action here.
-const IGNORED_OPTIONS: [&str; 3] = ["rdb-only", "rdb-no-compress", "rdb-no-checksum"];
+const IGNORED_OPTIONS: [&str; 2] = ["rdb-no-compress", "rdb-no-checksum"];
 
 fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut reply = "OK";
@@ -293,6 +293,9 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if is("history") {
             return report_history(cx, value);
         }
+        if is("backup-pause") {
+            return backup_pause(cx, value);
+        }
         let handshake = cx.session.replica.get_or_insert_default();
         if is("listening-port") {
             let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
@@ -310,6 +313,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             handshake.dialect = Some(Dialect::of_server(Fork::Valkey, value).ok_or_else(unknown)?);
         } else if is("capa") {
             capability(handshake, value);
+        } else if is("rdb-only") {
+            handshake.snapshot_only = value == b"1";
         } else if is("rdb-filter-only") {
             handshake.functions_only = rdb_filter(value)?;
         } else if !IGNORED_OPTIONS.into_iter().any(is) {
@@ -329,6 +334,37 @@ fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     check_can_sync(cx)?;
     let node_id = cx.batch.routing.as_ref().map(|routing| routing.myself().id.as_str());
     cx.reply.simple(&cx.server.replication.report_lineage(replid, node_id));
+    Ok(())
+}
+
+/// REPLCONF BACKUP-PAUSE: holds writes for at most so many milliseconds, and replies with the replication ID and offset.
+/// With 0, ends the pause of this connection, and replies whether it has lasted until now.
+fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
+    let timeout_ms = parse_i64(value).filter(|ms| (0..=backup_pause::MAX_MS).contains(ms));
+    let timeout_ms = timeout_ms.ok_or(ReplyError::TIMEOUT_NOT_INTEGER)?;
+    let (server, client) = (cx.server, cx.session.id);
+    if timeout_ms == 0 {
+        cx.reply.integer(server.replication.end_backup_pause(client).into());
+        return Ok(());
+    }
+    if !cx.may_wait() {
+        return Err(ReplyError::fixed("ERR Command not allowed inside a transaction"));
+    }
+    if cx.exclusive.is_none() {
+        return Err(cx.request_exclusive());
+    }
+    if cx.batch.loading != Loading::No {
+        return Err(ReplyError::LOADING);
+    }
+    if server.data.is_replica() {
+        return Err(ReplyError::fixed("READONLY A replica has no writes to pause"));
+    }
+    if !server.replication.begin_backup_pause(cx.proof(), client, timeout_ms) {
+        return Err(ReplyError::fixed("TRYAGAIN Writes are already paused for a backup"));
+    }
+    cx.reply.array(2);
+    cx.reply.text(&server.data.history().ids().replid);
+    cx.reply.integer(server.data.log().end() as i64);
     Ok(())
 }
 

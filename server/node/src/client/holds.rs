@@ -22,6 +22,8 @@ pub enum HoldOwner {
     Sentinels,
     /// The in-sync replicas. This hold begins when [their lease](cluster_bus::Machine::serves_until_ms) ends.
     Members,
+    /// `balas backup`, until the snapshots of all shards have begun.
+    Backup,
 }
 
 /// Which commands wait. Expiry and eviction are writes.
@@ -60,13 +62,14 @@ pub struct Summary {
 }
 
 impl HoldOwner {
-    const ALL: [HoldOwner; 6] = [
+    const ALL: [HoldOwner; 7] = [
         HoldOwner::ClientPause,
         HoldOwner::Failover,
         HoldOwner::Shutdown,
         HoldOwner::Lease,
         HoldOwner::Sentinels,
         HoldOwner::Members,
+        HoldOwner::Backup,
     ];
 
     fn bit(self) -> u8 {

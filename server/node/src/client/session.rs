@@ -164,6 +164,8 @@ pub struct ReplicaHandshake {
     pub psync2: bool,
     /// The replica needs only the functions, not the keys.
     pub functions_only: bool,
+    /// A tool that needs only the snapshot, not the writes after it.
+    pub snapshot_only: bool,
     /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,

@@ -13,7 +13,8 @@
 //!  file       waiting ──▶ snapshot is written to a file ──▶ file is sent ─────────────────────────▶ online
 //! ```
 //!
-//! An online replica receives the write log, from the offset of the snapshot on.
+//! An online replica receives the write log, from the offset of the snapshot on. A tool that wants only the snapshot
+//! (`REPLCONF rdb-only 1`) gets a new one at once, and no log is kept for it.
 //!
 //! **Invariant:** while a snapshot is being sent, only the `snapshot` thread writes to the sockets of its replicas.
 //! Before that, the [`Feed`] of each replica sends empty lines, to show that the master is alive. After that, it sends
@@ -76,10 +77,19 @@ pub struct Waiting {
     pub kind: Kind,
     /// The replica has sent PSYNC, so it expects `+FULLRESYNC` before the snapshot. After SYNC, it does not.
     pub expects_fullresync: bool,
+    /// It does not want the writes after the snapshot.
+    pub snapshot_only: bool,
     /// Its address in the log file.
     pub label: String,
     /// When it began to wait, by [`clock::steady_ms`].
     pub since_ms: i64,
+}
+
+impl Waiting {
+    /// Whether it waits for more replicas, up to `repl-diskless-sync-delay`.
+    fn may_be_delayed(&self) -> bool {
+        self.kind.diskless && !self.snapshot_only
+    }
 }
 
 /// The full syncs of this node as a master.
@@ -147,6 +157,7 @@ impl Replication {
             && self.can_continue(replica.kind.newest_dialect(), offset)
             && !replica.kind.diskless
             && replica.expects_fullresync
+            && !replica.snapshot_only
             && !running.cancelled
         {
             log::notice("Waiting for end of BGSAVE for SYNC");
@@ -155,7 +166,7 @@ impl Replication {
             return Some(offset);
         }
         let settings = self.data.settings();
-        if replica.kind.diskless && settings.repl_diskless_sync_delay_seconds > 0 {
+        if replica.may_be_delayed() && settings.repl_diskless_sync_delay_seconds > 0 {
             log::notice("Delay next BGSAVE for diskless SYNC");
         }
         self.full_syncs.waiting.lock().push(replica);
@@ -175,7 +186,7 @@ impl Replication {
             let diskless = waiting.iter().filter(|replica| replica.kind.diskless);
             let is_enough = enough > 0 && diskless.count() >= enough;
             let is_due = |replica: &Waiting| {
-                !replica.kind.diskless || is_enough || clock::steady_ms() - replica.since_ms >= delay_ms
+                !replica.may_be_delayed() || is_enough || clock::steady_ms() - replica.since_ms >= delay_ms
             };
             waiting.iter().any(is_due)
         };
@@ -300,6 +311,7 @@ impl Replication {
         group.retain(|replica| {
             let Some(feed) = feed_of(exclusive, replica.client) else { return false };
             match self.data.log().cursor_at(offset) {
+                _ if replica.snapshot_only => feed.set_state(state),
                 Ok(cursor) => feed.start_snapshot(cursor, state),
                 Err(_) => result = Err(io::Error::other("the log has moved")),
             }

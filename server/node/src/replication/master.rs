@@ -106,7 +106,8 @@ impl Replication {
             Kind { diskless, functions_only, recipient: handshake.map_or(Recipient::OwnFiles, recipient) };
         let label = label(handshake, &conn.session.peer);
         let (client, since_ms) = (conn.session.id, clock::steady_ms());
-        let waiting = Waiting { client, socket, kind, expects_fullresync, label, since_ms };
+        let snapshot_only = handshake.is_some_and(|said| said.snapshot_only);
+        let waiting = Waiting { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
         if let Some(offset) = self.request_full_sync(waiting) {
             // The log may have dropped this offset if the other replicas are gone. Then this replica must
             // reconnect.

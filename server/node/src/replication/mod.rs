@@ -13,6 +13,7 @@
 //! A replica appends its master's stream unchanged to its own write log. So its offset is that of the master,
 //! and it can serve partial resyncs after a failover.
 
+pub mod backup_pause;
 mod connect;
 mod dialects;
 pub mod failover;
@@ -91,6 +92,7 @@ pub struct Replication {
     pub failover: failover::Failover,
     failovers: Mutex<cluster_bus::Failovers>,
     pub full_syncs: full_sync::FullSyncs,
+    backup_pause: Mutex<Option<backup_pause::Pause>>,
 }
 
 /// The state of the connection to the master.
@@ -150,6 +152,7 @@ impl Replication {
             failover: Default::default(),
             failovers: Mutex::default(),
             full_syncs: Default::default(),
+            backup_pause: Mutex::default(),
         }
     }
 
@@ -196,8 +199,10 @@ impl Replication {
         self.replicas.lock().values().cloned().collect()
     }
 
-    /// Forgets a connection that is closed or killed, if it belongs to a replica, to the master or to a Sentinel.
+    /// Forgets a connection that is closed or killed, if it belongs to a replica, to the master, to a Sentinel or to a
+    /// backup.
     pub fn connection_ended(self: &Arc<Self>, conn: &Conn) {
+        self.end_backup_pause(conn.session.id);
         if !conn.may_close_in_order() {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }
