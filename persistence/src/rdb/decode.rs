@@ -50,7 +50,7 @@ impl Value {
 }
 
 /// What a file tells about the type and the encoding of a value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Form {
     /// The type byte.
     pub kind: u8,
@@ -60,7 +60,7 @@ pub struct Form {
 
 impl Form {
     /// Describes a form that no type decodes. Returns `None` if no server has it.
-    fn unsupported(self) -> Option<Unsupported> {
+    pub(super) fn unsupported(self) -> Option<Unsupported> {
         match (self.kind, self.module_id.map(module::name)) {
             (_, Some(name)) if name == module::VECTOR_SET => Some(Unsupported::VectorSet),
             (_, Some(name)) => Some(Unsupported::Module(name)),

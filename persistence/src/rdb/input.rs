@@ -88,6 +88,20 @@ impl<R: Read> Input<R> {
         Ok(bytes)
     }
 
+    /// Passes the next `len` bytes to `take`, in pieces.
+    pub fn pass(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
+        while len > 0 {
+            if self.at == self.buffer.len() {
+                self.fill()?;
+            }
+            let count = len.min((self.buffer.len() - self.at) as u64) as usize;
+            take(&self.buffer[self.at..self.at + count]);
+            self.at += count;
+            len -= count as u64;
+        }
+        Ok(())
+    }
+
     fn reserve(&self, bytes: &mut Vec<u8>, extra: usize) -> Result<(), RdbError> {
         bytes.try_reserve_exact(extra).map_err(|_| self.corrupt("length out of range"))
     }

@@ -3,6 +3,7 @@
 //! ```text
 //!  keyspace ──▶ Encoder (entry ▶ bytes, in any thread) ──▶ Writer (header … chunks … checksum) ──▶ file, socket
 //!  keyspace ◀── Sink ◀── load ◀── Reader (bytes ▶ events)  ◀───────────────────────────────────── file, socket
+//!  RESTORE  ◀── RawForm ◀── Scanner (bytes ▶ keys with encoded values) ◀──────────────────────── file, socket
 //! ```
 //!
 //! **Invariant:** damaged or malicious input cannot cause a panic or a huge allocation. Memory for a string is
@@ -19,11 +20,14 @@ pub mod functions;
 mod input;
 pub mod library;
 mod load;
+mod raw;
 mod reader;
+mod scan;
 mod skip;
 mod strings;
 mod supplement;
 pub mod types;
+mod walk;
 mod writer;
 mod ziplist;
 
@@ -34,5 +38,7 @@ pub use encode::{Access, EncodeOptions, Encoder};
 pub use error::{RdbError, Unsupported};
 pub use feature::{Feature, Features, UnfitKey};
 pub use load::{LoadError, LoadReport, Sink, load};
+pub use raw::{Footprint, RawForm, Recipient};
 pub use reader::{Checksum, Doing, Event, LoadedEntry, ReadOptions, Reader, Usage, has_magic};
+pub use scan::{Body, RawKey, Scanned, Scanner};
 pub use writer::{ReplicationInfo, SavedBy, Writer};

@@ -144,7 +144,7 @@ impl Doing {
 
 /// Reads one RDB file. It may read more bytes than that, which [`Reader::into_parts`] returns.
 pub struct Reader<R> {
-    input: Input<R>,
+    pub(super) input: Input<R>,
     options: ReadOptions,
     version: u32,
     /// The oldest dialect that has this version.
@@ -159,11 +159,21 @@ pub struct Reader<R> {
 
 /// The attributes of a key, which are stored before it.
 #[derive(Default)]
-struct Attributes {
-    expire_at_ms: Option<i64>,
-    usage: Usage,
+pub(super) struct Attributes {
+    pub expire_at_ms: Option<i64>,
+    pub usage: Usage,
     /// The AUX field that completes the value.
-    supplement: Option<Vec<u8>>,
+    pub supplement: Option<Vec<u8>>,
+}
+
+/// The beginning of a key, or another record.
+pub(super) enum Head {
+    /// The key and its value follow in the input.
+    Key {
+        kind: u8,
+        attributes: Attributes,
+    },
+    Other(Event),
 }
 
 impl<R: Read> Reader<R> {
@@ -244,13 +254,21 @@ impl<R: Read> Reader<R> {
     /// Returns the next event. Must not be called after an error or [`Event::Eof`].
     #[expect(clippy::should_implement_trait, reason = "an iterator would go on after the end")]
     pub fn next(&mut self) -> Result<Event, RdbError> {
+        match self.head()? {
+            Head::Key { kind, attributes } => self.entry(kind, attributes),
+            Head::Other(event) => Ok(event),
+        }
+    }
+
+    #[inline]
+    pub(super) fn head(&mut self) -> Result<Head, RdbError> {
         self.start()?;
         let mut attributes = Attributes::default();
         loop {
             self.doing = Doing::ReadType;
             let code = self.input.u8()?;
             if is_value_kind(code, self.dialect) {
-                return self.entry(code, attributes);
+                return Ok(Head::Key { kind: code, attributes });
             }
             match code {
                 opcode::EXPIRETIME | opcode::EXPIRETIME_MS | opcode::FREQ | opcode::IDLE => {
@@ -263,7 +281,7 @@ impl<R: Read> Reader<R> {
                 }
                 _ => match self.record(code)? {
                     Event::Aux { name, value } if name == SUPPLEMENT => attributes.supplement = Some(value),
-                    event => return Ok(event),
+                    event => return Ok(Head::Other(event)),
                 },
             }
         }

@@ -10,7 +10,7 @@ use super::input::Input;
 use crate::lzf;
 
 /// A length, or the encoding of a string without a length.
-enum LenOrEncoding {
+pub(super) enum LenOrEncoding {
     Len(u64),
     Encoding(u8),
 }
@@ -32,7 +32,7 @@ impl Stored {
 }
 
 impl<R: Read> Input<R> {
-    fn len_or_encoding(&mut self) -> Result<LenOrEncoding, RdbError> {
+    pub(super) fn len_or_encoding(&mut self) -> Result<LenOrEncoding, RdbError> {
         let first = self.u8()?;
         let low = first & 0x3F;
         Ok(match first >> 6 {

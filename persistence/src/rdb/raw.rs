@@ -1,0 +1,223 @@
+//! Checks the values of a [`Scanner`](super::Scanner), and turns them into what another server accepts: a payload for
+//! RESTORE, or the commands that build a large collection.
+
+use std::io::{self, Read, Write};
+
+use keyspace::types::Limits;
+use keyspace::{Type, with_type};
+
+use super::decode::{Decoder, Form, Value};
+use super::dialect::Dialect;
+use super::dump::dump_as;
+use super::encode::put_len;
+use super::error::RdbError;
+use super::feature::Features;
+use super::format::{FOOTER_BYTES, kind};
+use super::input::Input;
+use super::supplement::{self, SUPPLEMENT};
+use super::types::Codec;
+use super::types::hash::FIELD_EXPIRY;
+use super::walk::{Layout, Walk};
+use crate::crc64::crc64;
+use crate::rebuild;
+
+/// A part of a large collection gets no further item when it has this size.
+const PART_BYTES: u64 = 128 << 10;
+const COPY_BYTES: usize = 64 << 10;
+
+/// The server that gets a value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Recipient {
+    /// It reads all dialects.
+    Balas,
+    Stock(Dialect),
+}
+
+/// How a value is encoded in its file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RawForm {
+    pub(super) form: Form,
+    /// The dialect of the file.
+    pub(super) dialect: Dialect,
+}
+
+/// The memory that a key needs.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Footprint {
+    /// In Balas.
+    pub bytes: u64,
+    /// The elements that are not in a listpack or intset. Other servers need a block of memory for each.
+    pub unpacked_elements: u64,
+}
+
+impl Footprint {
+    pub fn include(&mut self, other: Footprint) {
+        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.unpacked_elements += other.unpacked_elements;
+    }
+}
+
+impl RawForm {
+    /// Returns the oldest dialect that has this form.
+    fn oldest_dialect(self) -> Dialect {
+        match self.form.kind {
+            ..kind::SET_LISTPACK => Dialect::Redis70,
+            kind::SET_LISTPACK | kind::STREAM_LISTPACKS_3 => Dialect::Redis72,
+            _ if self.dialect == Dialect::Valkey9 => Dialect::Valkey9,
+            _ if self.has_expiring_fields() => Dialect::Redis74,
+            _ => Dialect::Redis88,
+        }
+    }
+
+    /// Whether Balas has this type.
+    pub fn is_supported(self) -> bool {
+        Type::ALL.iter().any(|of| with_type!(of, T => T::decodes(self.form)))
+    }
+
+    /// Whether it is a hash with fields that expire. Such a key ends with its last field.
+    pub fn has_expiring_fields(self) -> bool {
+        (kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX).contains(&self.form.kind)
+    }
+
+    /// Tells what a key in this form has that a server cannot hold: "has fields that expire, which need …". Whether a stock
+    /// server has a module is unknown.
+    pub fn refusal(self, recipient: Recipient) -> Option<String> {
+        let is_read = |dialect: Dialect| dialect.reads(self.oldest_dialect());
+        match recipient {
+            Recipient::Stock(dialect) if self.has_expiring_fields() && !FIELD_EXPIRY.fits(dialect) => {
+                Some(format!("has {}, which need {}", FIELD_EXPIRY.what, FIELD_EXPIRY.servers()))
+            }
+            Recipient::Stock(dialect) if is_read(dialect) => None,
+            _ if self.is_supported() => None,
+            _ => Some(format!("has the type '{}'", self.form.unsupported()?.type_name()?)),
+        }
+    }
+
+    /// Decodes and validates a value. Returns `None` for an empty collection.
+    fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
+        let (limits, mut input) = (&Limits::default(), Input::with_buffer(value, value.len()));
+        let mut value = Decoder { input: &mut input, limits, dialect: self.dialect }.value(self.form.kind)?;
+        if let Some(value) = value.as_mut().filter(|_| !supplement.is_empty()) {
+            supplement::apply(&mut Input::with_buffer(supplement, supplement.len()), value, limits)?;
+        }
+        Ok(value)
+    }
+
+    /// Validates a value or a part of one. Returns `None` for an empty collection, which no server loads.
+    ///
+    /// Requires: the form [is supported](RawForm::is_supported).
+    pub fn check(self, key: &[u8], value: &[u8], supplement: &[u8]) -> Result<Option<Footprint>, RdbError> {
+        let Some(value) = self.decode(value, supplement)? else { return Ok(None) };
+        let unpacked_elements = match &value {
+            Value::Object(object) if matches!(object.encoding_name(), "hashtable" | "skiplist") => {
+                object.len() as u64
+            }
+            _ => 0,
+        };
+        Ok(Some(Footprint { bytes: value.into_entry(key, None).memory_bytes() as u64, unpacked_elements }))
+    }
+
+    /// Reads a [large collection](super::Body::Parts), and passes it to `take` as small values of the same form.
+    pub fn for_each_part<E: From<RdbError>>(
+        self,
+        value: &mut dyn Read,
+        take: &mut dyn FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut input = Input::new(value);
+        let Some(Layout::Items { head: fields, item }) = Layout::of(self.form.kind, self.dialect) else {
+            return Err(input.corrupt("The value has no parts").into());
+        };
+        let (mut head, mut items) = (Vec::new(), Vec::new());
+        Walk::new(&mut input, &mut head, u64::MAX).fields(fields)?;
+        let mut left = input.len()?;
+        while left > 0 {
+            items.clear();
+            let (mut walk, mut count) = (Walk::new(&mut input, &mut items, u64::MAX), 0);
+            while count < left && walk.bytes < PART_BYTES {
+                walk.fields(item)?;
+                count += 1;
+            }
+            left -= count;
+            let mut part = head.clone();
+            put_len(&mut part, count);
+            part.extend_from_slice(&items);
+            take(&part)?;
+        }
+        Ok(())
+    }
+
+    /// Appends the commands that add a part to its collection.
+    pub fn append_commands(self, out: &mut Vec<u8>, key: &[u8], part: &[u8]) -> Result<(), RdbError> {
+        if let Some(value) = self.decode(part, &[])? {
+            rebuild::entry(out, &value.into_entry(key, None));
+        }
+        Ok(())
+    }
+
+    /// Returns the dialect into which a value must be converted for a server, or `None` if it can be sent as it is.
+    pub fn conversion(self, recipient: Recipient, supplement: &[u8]) -> Option<Dialect> {
+        let Recipient::Stock(dialect) = recipient else { return None };
+        let has_better_form = !supplement.is_empty() && dialect == Dialect::Redis88;
+        (has_better_form || !dialect.reads(self.oldest_dialect())).then_some(dialect)
+    }
+
+    /// Returns the payload of a value for a server of another dialect.
+    pub fn converted_payload(
+        self,
+        value: &[u8],
+        supplement: &[u8],
+        to: Dialect,
+    ) -> Result<Vec<u8>, RdbError> {
+        let unfit =
+            || RdbError::Corrupt { offset: 0, what: "The value has no form in the dialect of the server" };
+        let entry = self.decode(value, supplement)?.ok_or_else(unfit)?.into_entry(&[], None);
+        let dialect = to.form_for(Features::of(&entry.value())).ok_or_else(unfit)?;
+        Ok(dump_as(entry.value(), dialect, true))
+    }
+
+    /// Appends the payload of a value.
+    pub fn append_payload(self, out: &mut Vec<u8>, value: &[u8], supplement: &[u8]) {
+        let start = out.len();
+        out.push(self.form.kind);
+        out.extend_from_slice(value);
+        self.append_tail(out, supplement);
+        let crc = crc64(0, &out[start..]);
+        out.extend_from_slice(&crc.to_le_bytes());
+    }
+
+    /// Appends what is between the value and the checksum of a payload.
+    fn append_tail(self, out: &mut Vec<u8>, supplement: &[u8]) {
+        if !supplement.is_empty() {
+            out.extend_from_slice(SUPPLEMENT);
+            out.extend_from_slice(supplement);
+        }
+        out.extend_from_slice(&self.oldest_dialect().version().to_le_bytes());
+    }
+
+    /// Returns the length of the payload of a value that has `value_len` bytes in its file.
+    pub fn payload_len(value_len: u64, supplement: &[u8]) -> u64 {
+        let supplement_len = if supplement.is_empty() { 0 } else { SUPPLEMENT.len() + supplement.len() };
+        1 + value_len + (supplement_len + FOOTER_BYTES) as u64
+    }
+
+    /// Like [`RawForm::append_payload`], for a value that is not in memory.
+    pub fn write_payload(
+        self,
+        out: &mut dyn Write,
+        value: &mut dyn Read,
+        supplement: &[u8],
+    ) -> io::Result<()> {
+        let (kind, mut tail) = ([self.form.kind], Vec::new());
+        self.append_tail(&mut tail, supplement);
+        let mut all = kind.as_slice().chain(value).chain(tail.as_slice());
+        let (mut piece, mut crc) = (vec![0; COPY_BYTES], 0);
+        loop {
+            let len = all.read(&mut piece)?;
+            if len == 0 {
+                return out.write_all(&u64::to_le_bytes(crc));
+            }
+            crc = crc64(crc, &piece[..len]);
+            out.write_all(&piece[..len])?;
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Finds the end of a value and of its items without decoding them, and copies their bytes.
+
+use std::io::Read;
+
+use super::dialect::Dialect;
+use super::encode::put_len;
+use super::error::{RdbError, Unsupported};
+use super::format::{array, encoding, kind, length, module};
+use super::input::Input;
+use super::strings::LenOrEncoding;
+
+#[derive(Clone, Copy)]
+pub enum Field {
+    Len,
+    String,
+    Bytes(u64),
+    /// A length byte and text, or one of three bytes for special scores.
+    TextDouble,
+}
+
+/// The parts of a value.
+#[derive(Clone, Copy)]
+pub enum Layout {
+    Fields(&'static [Field]),
+    /// `head`, a count, and so many items. Any run of the items is a value of the same type.
+    Items {
+        head: &'static [Field],
+        item: &'static [Field],
+    },
+    Stream,
+    Module,
+    Array,
+}
+
+const TIME: Field = Field::Bytes(8);
+const RAW_STREAM_ID: Field = Field::Bytes(16);
+
+impl Layout {
+    /// Returns `None` for the one type whose end cannot be found.
+    ///
+    /// Requires: `kind` is the type of a value in `dialect`.
+    pub fn of(kind: u8, dialect: Dialect) -> Option<Layout> {
+        use Field::{Bytes, Len, String, TextDouble};
+        let items = |item| Layout::Items { head: &[], item };
+        Some(match kind {
+            kind::LIST | kind::SET | kind::LIST_QUICKLIST => items(&[String]),
+            kind::LIST_QUICKLIST_2 => items(&[Len, String]),
+            kind::ZSET => items(&[String, TextDouble]),
+            kind::ZSET_2 => items(&[String, Bytes(8)]),
+            kind::HASH => items(&[String, String]),
+            kind::HASH_2 if dialect == Dialect::Valkey9 => items(&[String, String, TIME]),
+            kind::HASH_METADATA_PRE_GA => items(&[Len, String, String]),
+            kind::HASH_METADATA => Layout::Items { head: &[TIME], item: &[Len, String, String] },
+            kind::HASH_LISTPACK_EX => Layout::Fields(&[TIME, String]),
+            kind::STREAM_LISTPACKS
+            | kind::STREAM_LISTPACKS_2
+            | kind::STREAM_LISTPACKS_3
+            | kind::STREAM_LISTPACKS_4
+            | kind::STREAM_LISTPACKS_5 => Layout::Stream,
+            kind::MODULE_2 => Layout::Module,
+            kind::ARRAY => Layout::Array,
+            kind::MODULE_PRE_GA => return None,
+            _ => Layout::Fields(&[String]),
+        })
+    }
+}
+
+/// Reads the parts of a value.
+pub struct Walk<'w, R> {
+    input: &'w mut Input<R>,
+    /// Gets the bytes that are read, as long as `bytes` is at most `copied_bytes_max`.
+    pub copy: &'w mut Vec<u8>,
+    copied_bytes_max: u64,
+    /// The size of what was read, with strings at their uncompressed length.
+    pub bytes: u64,
+    /// The greatest size of an item.
+    pub item_bytes_max: u64,
+    pub module_id: Option<u64>,
+}
+
+impl<'w, R: Read> Walk<'w, R> {
+    pub fn new(input: &'w mut Input<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
+        Walk { input, copy, copied_bytes_max, bytes: 0, item_bytes_max: 0, module_id: None }
+    }
+
+    pub fn is_copied(&self) -> bool {
+        self.bytes <= self.copied_bytes_max
+    }
+
+    pub fn value(&mut self, kind: u8, dialect: Dialect) -> Result<(), RdbError> {
+        match Layout::of(kind, dialect) {
+            Some(Layout::Fields(fields)) => self.fields(fields),
+            Some(Layout::Items { head, item }) => self.fields(head).and_then(|()| self.items(item)),
+            Some(Layout::Stream) => self.stream(kind),
+            Some(Layout::Module) => self.module(),
+            Some(Layout::Array) => self.array(),
+            None => {
+                let what = Unsupported::ModulePreRelease;
+                Err(RdbError::Unsupported { offset: self.input.offset(), key: None, what })
+            }
+        }
+    }
+
+    pub fn fields(&mut self, fields: &[Field]) -> Result<(), RdbError> {
+        fields.iter().try_for_each(|field| match *field {
+            Field::Len => self.len().map(drop),
+            Field::String => self.string(),
+            Field::Bytes(len) => self.stored(len, len),
+            Field::TextDouble => {
+                let len = self.input.u8()?;
+                self.note(&[len]);
+                if len < 253 { self.stored(len.into(), len.into()) } else { Ok(()) }
+            }
+        })
+    }
+
+    /// Reads a count, and so many items.
+    fn items(&mut self, item: &[Field]) -> Result<(), RdbError> {
+        for _ in 0..self.len()? {
+            let before = self.bytes;
+            self.fields(item)?;
+            self.item_bytes_max = self.item_bytes_max.max(self.bytes - before);
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, bytes: &[u8]) {
+        self.bytes = self.bytes.saturating_add(bytes.len() as u64);
+        if self.is_copied() {
+            self.copy.extend_from_slice(bytes);
+        }
+    }
+
+    fn note_len(&mut self, len: u64) -> u64 {
+        self.bytes = self.bytes.saturating_add(1);
+        if self.is_copied() {
+            put_len(self.copy, len);
+        }
+        len
+    }
+
+    pub fn len(&mut self) -> Result<u64, RdbError> {
+        let len = self.input.len()?;
+        Ok(self.note_len(len))
+    }
+
+    /// Reads `len` bytes, which stand for `decoded_len`.
+    fn stored(&mut self, len: u64, decoded_len: u64) -> Result<(), RdbError> {
+        self.bytes = self.bytes.saturating_add(len.max(decoded_len));
+        let (is_copied, copy) = (self.is_copied(), &mut *self.copy);
+        self.input.pass(len, |piece| copy.extend_from_slice(if is_copied { piece } else { &[] }))
+    }
+
+    fn string(&mut self) -> Result<(), RdbError> {
+        let encoding = match self.input.len_or_encoding()? {
+            LenOrEncoding::Len(len) => {
+                self.note_len(len);
+                return self.stored(len, len);
+            }
+            LenOrEncoding::Encoding(encoding) => encoding,
+        };
+        self.note(&[length::ENCODED << 6 | encoding]);
+        let (len, decoded_len) = match encoding {
+            encoding::INT8 => (1, 1),
+            encoding::INT16 => (2, 2),
+            encoding::INT32 => (4, 4),
+            encoding::LZF => (self.len()?, self.len()?),
+            _ => return Err(self.input.corrupt("Unknown RDB string encoding type")),
+        };
+        self.stored(len, decoded_len)
+    }
+
+    /// The codec of streams describes the parts.
+    fn stream(&mut self, kind: u8) -> Result<(), RdbError> {
+        use Field::{Len, String};
+        let has_marks = kind >= kind::STREAM_LISTPACKS_2;
+        self.items(&[String, String])?;
+        self.fields(if has_marks { &[Len; 8] } else { &[Len; 3] })?;
+        for _ in 0..self.len()? {
+            self.fields(if has_marks { &[String, Len, Len, Len] } else { &[String, Len, Len] })?;
+            self.items(&[RAW_STREAM_ID, TIME, Len])?;
+            for _ in 0..self.len()? {
+                self.fields(if kind >= kind::STREAM_LISTPACKS_3 {
+                    &[String, TIME, TIME]
+                } else {
+                    &[String, TIME]
+                })?;
+                self.items(&[RAW_STREAM_ID])?;
+            }
+            if kind >= kind::STREAM_LISTPACKS_5 {
+                self.items(&[RAW_STREAM_ID])?;
+            }
+        }
+        if kind >= kind::STREAM_LISTPACKS_4 {
+            self.fields(&[Len, Len])?;
+            for _ in 0..self.len()? {
+                self.string()?;
+                self.items(&[String, Len, Len])?;
+            }
+            self.fields(&[Len, Len])?;
+        }
+        Ok(())
+    }
+
+    fn module(&mut self) -> Result<(), RdbError> {
+        self.module_id = Some(self.len()?);
+        self.module_data()
+    }
+
+    /// Reads what follows the ID of a module.
+    pub fn module_data(&mut self) -> Result<(), RdbError> {
+        loop {
+            let field = match self.len()? {
+                module::EOF => return Ok(()),
+                module::SINT | module::UINT => Field::Len,
+                module::FLOAT => Field::Bytes(4),
+                module::DOUBLE => Field::Bytes(8),
+                module::STRING => Field::String,
+                _ => return Err(self.input.corrupt("Invalid module value")),
+            };
+            self.fields(&[field])?;
+        }
+    }
+
+    pub fn array(&mut self) -> Result<(), RdbError> {
+        let (count, has_insert_index) = (self.len()?, self.len()? != 0);
+        if has_insert_index {
+            self.len()?;
+        }
+        for _ in 0..count {
+            let _index = self.len()?;
+            match self.len()? {
+                array::STRING | array::SHORT_STRING => self.string()?,
+                array::INT | array::DOUBLE => self.stored(8, 8)?,
+                _ => return Err(self.input.corrupt("Invalid array element")),
+            }
+        }
+        Ok(())
+    }
+}
