@@ -45,7 +45,7 @@ fn run() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     match role {
-        "cluster" | "completions" | "top" => administer(role, args),
+        "backup" | "cluster" | "completions" | "restore" | "top" => administer(role, args),
         "cli" => cli::run(tool_args(&args), BUILTIN),
         "benchmark" => benchmark::run(tool_args(&args)),
         // Otherwise, the argument is the configuration file of a Sentinel.
@@ -106,8 +106,19 @@ fn role_by_name(called: &str) -> Option<&'static str> {
 
 /// Returns the role in the first argument, and removes the argument.
 fn role_by_word(args: &mut Vec<String>) -> Option<&'static str> {
-    const ROLES: [&str; 9] =
-        ["server", "sentinel", "check-rdb", "check-aof", "cli", "benchmark", "cluster", "completions", "top"];
+    const ROLES: [&str; 11] = [
+        "server",
+        "sentinel",
+        "check-rdb",
+        "check-aof",
+        "cli",
+        "benchmark",
+        "cluster",
+        "completions",
+        "top",
+        "backup",
+        "restore",
+    ];
     let role = ROLES.into_iter().find(|role| args.first().is_some_and(|arg| arg == role))?;
     // A configuration file with such a name must be given with a path, like `./server`.
     args.remove(0);

@@ -2,6 +2,7 @@
 //! text of `--help`.
 
 mod connection;
+pub mod backup;
 pub mod resize;
 pub mod roles;
 mod sentinel;
@@ -35,6 +36,10 @@ pub enum Command {
     Sentinel(SentinelCommand),
     /// Shows a node, a cluster or a Sentinel group live: load, memory, lag, problems
     Top(top::Top),
+    /// Saves a server, a Sentinel group or a cluster as RDB files, or verifies such a backup
+    Backup(backup::Backup),
+    /// Loads a backup or RDB files into a running server or cluster
+    Restore(backup::Restore),
     /// Prints the script that completes the commands of balas in a shell
     Completions { shell: Shell },
 }

@@ -1,8 +1,9 @@
 //! The commands `balas cluster …` and `balas sentinel …`, which create, change, check and test clusters, and masters
 //! with Sentinels. `manager` is `balas cli --cluster`; it changes clusters with the same `operations` as `cluster`.
-//! `survey` finds and asks the nodes for all of them, for `balas top` and for the dashboard.
+//! `survey` finds and asks the nodes for all of them, for `balas top` and for the dashboard. `backup` has `balas backup` and
+//! `balas restore`.
 //!
-//! This crate does not use the server's code. It starts nodes as processes, reads their folders and sends them
+//! This crate uses none of the server's code but TLS and the RDB format. It starts nodes as processes, reads their folders and sends them
 //! commands, so it works with Redis nodes, too.
 //!
 //! ```text
@@ -46,6 +47,7 @@ pub mod survey;
 mod operations;
 mod cluster;
 mod sentinel;
+mod backup;
 pub mod manager;
 
 use args::Command;
@@ -56,8 +58,8 @@ pub use args::top::{Top, View};
 pub use args::{is_sentinel_command, subcommands_help};
 pub use error::Error;
 
-/// Runs `balas cluster …`, `balas sentinel …` or `balas completions …`, and passes the arguments of `balas top` to
-/// `top`. `args` begin with the subcommand.
+/// Runs `balas cluster …`, `balas sentinel …`, `balas backup`, `balas restore` or `balas completions …`, and passes the
+/// arguments of `balas top` to `top`. `args` begin with the subcommand.
 ///
 /// Returns 0 if the command has succeeded. `check`, `status` and `test` succeed only if the cluster is healthy.
 /// Otherwise prints the reason to stderr and returns 1.
@@ -69,6 +71,8 @@ pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode) -> ExitCode {
     let result = match command {
         Ok(Command::Cluster(command)) => cluster::run(command),
         Ok(Command::Sentinel(command)) => sentinel::run(command).map(|()| ExitCode::SUCCESS),
+        Ok(Command::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
+        Ok(Command::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Top(args)) => return top(&args),
         Ok(Command::Completions { shell }) => {
             print_line!("{}", args::completion_script(shell).trim_end());

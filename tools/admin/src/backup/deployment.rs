@@ -1,0 +1,177 @@
+//! Finds the shards behind an address: of a server, of a Sentinel, or of a node of a cluster.
+
+use crate::args::Logins;
+use crate::args::backup::Access;
+use crate::error::Error;
+use crate::survey::sentinel::address_of;
+use client::topology::{SlotRange, View};
+use client::{Address, Auth, Client, ClientError, Info, attribute, printable};
+use protocol::Slot;
+use std::time::Duration;
+
+pub const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Server,
+    Sentinel,
+    Cluster,
+}
+
+pub struct Deployment {
+    pub seed: Address,
+    pub kind: Kind,
+    logins: Logins,
+    master_name: Option<String>,
+    /// The nodes of a cluster, which are asked if the seed does not answer.
+    members: Vec<Address>,
+}
+
+pub struct Shard {
+    /// For [`Kind::Server`], this is the seed, whatever its role.
+    pub master: Address,
+    pub slots: Vec<SlotRange>,
+}
+
+pub struct Layout {
+    /// The masters that have slots, in the order of these.
+    pub shards: Vec<Shard>,
+    /// The CLUSTER NODES from which they come.
+    pub view: Option<View>,
+}
+
+impl Deployment {
+    pub fn find(seed: &Address, access: &Access) -> Result<Deployment, Error> {
+        let logins = access.login.load()?;
+        let info = match Client::open(seed, &logins.servers).and_then(|mut client| client.info()) {
+            Err(error)
+                if matches!(error.cause, ClientError::Reply(_))
+                    && logins.servers.command() != logins.sentinels.command() =>
+            {
+                Client::open(seed, &logins.sentinels)
+                    .and_then(|mut client| client.info())
+                    .map_err(|_| error)?
+            }
+            info => info?,
+        };
+        let is = |mode| [info.text("redis_mode"), info.text("server_mode")].contains(&mode);
+        let kind = [("cluster", Kind::Cluster), ("sentinel", Kind::Sentinel)]
+            .into_iter()
+            .find(|(mode, _)| is(*mode));
+        let kind = kind.map_or(Kind::Server, |(_, kind)| kind);
+        if access.master.is_some() && kind != Kind::Sentinel {
+            return Err(Error::Usage(format!(
+                "--master needs the address of a Sentinel, and {seed} is none"
+            )));
+        }
+        Ok(Deployment {
+            seed: seed.clone(),
+            kind,
+            logins,
+            master_name: access.master.clone(),
+            members: Vec::new(),
+        })
+    }
+
+    /// The login for servers.
+    pub fn auth(&self) -> &Auth {
+        &self.logins.servers
+    }
+
+    pub fn layout(&mut self) -> Result<Layout, Error> {
+        let master = match self.kind {
+            Kind::Server => self.seed.clone(),
+            Kind::Sentinel => self.monitored_master()?,
+            Kind::Cluster => return self.cluster_layout(),
+        };
+        Ok(Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None })
+    }
+
+    fn monitored_master(&self) -> Result<Address, Error> {
+        let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
+        let masters: Vec<Info> = reply.items().iter().map(Info::from_pairs).collect();
+        let is_wanted = |master: &&Info| match &self.master_name {
+            Some(name) => master.text("name") == name,
+            None => masters.len() == 1,
+        };
+        masters.iter().find(is_wanted).map(address_of).ok_or_else(|| {
+            let names: Vec<String> = masters.iter().map(|master| printable(master.text("name"))).collect();
+            Error::Usage(match names.is_empty() {
+                true => format!("{} monitors no master", self.seed),
+                false => format!("give --master with one of these names: {}", names.join(", ")),
+            })
+        })
+    }
+
+    fn cluster_layout(&mut self) -> Result<Layout, Error> {
+        let ask = |address: &Address| {
+            let mut view = view_of(&mut Client::open(address, self.auth())?)?;
+            // A node may not be reachable at the address that it announces.
+            view.nodes
+                .iter_mut()
+                .filter(|node| node.is("myself"))
+                .for_each(|node| node.address = address.clone());
+            Ok::<View, Error>(view)
+        };
+        let view = ask(&self.seed)
+            .or_else(|error| self.members.iter().find_map(|node| ask(node).ok()).ok_or(error))?;
+        self.members = view.members().map(|node| node.address.clone()).collect();
+        let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
+        let mut shards: Vec<Shard> =
+            masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
+        shards.sort_by_key(|shard| shard.slots[0]);
+        if shards.is_empty() {
+            return Err(Error::Usage(format!("the cluster of {} has no master with slots", self.seed)));
+        }
+        Ok(Layout { shards, view: Some(view) })
+    }
+}
+
+pub fn view_of(client: &mut Client) -> Result<View, Error> {
+    let text = client.request(&["CLUSTER", "NODES"])?.text();
+    View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))
+}
+
+/// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
+pub fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
+    match view.myself().and_then(|node| node.open_slots.first()) {
+        Some(_) => Err(Error::refused(
+            address,
+            "moves slots key by key. If no tool is at work, run 'balas cluster fix'",
+        )),
+        None => Ok(()),
+    }
+}
+
+pub fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
+    if info.text("role") == "master" { Ok(()) } else { Err(Error::refused(address, "is a replica")) }
+}
+
+/// Returns the replicas in the INFO of a master. Leaves out tools, which have the port 0.
+pub fn online_replicas(info: &Info) -> Vec<Address> {
+    let replicas = info.numbered("slave").filter_map(|(_, line)| {
+        let value = |name| attribute(line, ',', name);
+        let address = Address::new(value("ip")?, value("port")?.parse().ok()?);
+        (address.port != 0 && value("state")? == "online").then_some(address)
+    });
+    replicas.collect()
+}
+
+pub fn set_timeout(client: &mut Client, timeout: Duration) -> Result<(), Error> {
+    let result = client.connection().socket().set_timeout(Some(timeout));
+    result.map_err(|error| ClientError::Lost(error).at(client.address()).into())
+}
+
+/// Calls `work` for all items at once, each in a thread. Of the errors, prefers one that is not [`Error::Interrupted`].
+pub fn in_parallel<T: Send, U: Send>(
+    items: impl IntoIterator<Item = T>,
+    work: impl Fn(T) -> Result<U, Error> + Sync,
+) -> Result<Vec<U>, Error> {
+    let mut results: Vec<Result<U, Error>> = std::thread::scope(|scope| {
+        let work = &work;
+        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(move || work(item))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a thread does not panic")).collect()
+    });
+    results.sort_by_key(|result| matches!(result, Err(Error::Interrupted)));
+    results.into_iter().collect()
+}

@@ -1,0 +1,49 @@
+//! `balas backup` and `balas restore`. `docs/internals/backup.md` has the reasons, and the format of the manifest.
+//!
+//! ```text
+//!  nodes ──▶ save ──▶ RDB files, manifest ──▶ archive ──▶ contents ──▶ restore ──▶ nodes
+//!    ▲                                        opens       verifies,                  ▲
+//!    │                                                    counts                     │
+//!    ╰────────────────────────── deployment: finds the shards ───────────────────────╯
+//! ```
+
+mod archive;
+mod contents;
+mod deployment;
+mod manifest;
+mod patience;
+mod progress;
+mod records;
+mod restore;
+mod save;
+
+use crate::args::backup::Backup;
+use crate::error::Error;
+use archive::Archive;
+use contents::Contents;
+use progress::counted;
+use records::Selection;
+use std::path::Path;
+
+pub use restore::run as restore;
+
+pub fn run(args: &Backup) -> Result<(), Error> {
+    match (&args.verify, &args.node, &args.directory) {
+        (Some(directory), ..) => verify(directory),
+        (None, Some(node), Some(directory)) => save::run(node, directory, args),
+        _ => unreachable!("the parser requires one of these"),
+    }
+}
+
+fn verify(directory: &Path) -> Result<(), Error> {
+    let archive = Archive::of_backup(directory)?;
+    print_line!("{}", archive.description());
+    let contents = Contents::verify(&archive, &Selection { pattern: None, now_ms: patience::unix_ms() })?;
+    print_line!(
+        "The backup is intact: {}, of which {} expired, and {}.",
+        counted(contents.keys + contents.expired_keys, "key", "keys"),
+        counted(contents.expired_keys, "has", "have"),
+        counted(contents.libraries.len() as u64, "function library", "function libraries"),
+    );
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! Reads the keys and functions of an RDB file, and tells which keys are wanted.
+
+use crate::error::Error;
+use client::topology::SlotRange;
+use persistence::rdb::{Checksum, Event, RawKey, RdbError, Scanned, Scanner};
+use protocol::{SLOT_COUNT, Slot, glob};
+use std::io::Read;
+
+/// While a restore is unfinished, its target has this key in database 0. It is never restored itself.
+pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";
+
+#[derive(Clone)]
+pub struct SlotSet(Vec<bool>);
+
+impl SlotSet {
+    pub fn all() -> SlotSet {
+        SlotSet(vec![true; SLOT_COUNT])
+    }
+
+    pub fn of(ranges: impl IntoIterator<Item = SlotRange>) -> SlotSet {
+        let mut slots = vec![false; SLOT_COUNT];
+        ranges.into_iter().flat_map(SlotRange::slots).for_each(|slot| slots[usize::from(slot)] = true);
+        SlotSet(slots)
+    }
+
+    pub fn contains(&self, slot: Slot) -> bool {
+        self.0[slot.index()]
+    }
+
+    pub fn is_all(&self) -> bool {
+        !self.0.contains(&false)
+    }
+
+    fn remove(&mut self, first: u64, last: u64) {
+        self.0.iter_mut().zip(0..).for_each(|(has, slot)| *has &= !(first..=last).contains(&slot));
+    }
+}
+
+pub struct Key<'k> {
+    pub db: u64,
+    pub slot: Slot,
+    pub raw: RawKey<'k>,
+}
+
+pub enum Record<'k> {
+    Key(Key<'k>),
+    /// The code of a function library.
+    Library(Vec<u8>),
+    /// The name of a module with data that belongs to no key.
+    ModuleData(String),
+}
+
+pub enum ReadError {
+    File(RdbError),
+    /// The error of the function that gets the records.
+    Visitor(Error),
+}
+
+impl From<RdbError> for ReadError {
+    fn from(error: RdbError) -> ReadError {
+        ReadError::File(error)
+    }
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> ReadError {
+        ReadError::Visitor(error)
+    }
+}
+
+pub struct End {
+    pub checksum: Checksum,
+    pub offset: u64,
+}
+
+/// Passes the records of a file to `visit`. Leaves out the keys of other slots, and of those that Valkey was importing.
+pub fn read(
+    file: &mut dyn Read,
+    mut slots: SlotSet,
+    mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+) -> Result<End, ReadError> {
+    let (mut scanner, mut db) = (Scanner::new(file), 0);
+    let checksum = loop {
+        match scanner.scan()? {
+            Scanned::Key(raw) => {
+                let slot = Slot::of(&raw.key);
+                if slots.contains(slot) {
+                    visit(Record::Key(Key { db, slot, raw }))?;
+                }
+            }
+            Scanned::Other(Event::SelectDb(selected)) => db = selected,
+            Scanned::Other(Event::Function(code)) => visit(Record::Library(code))?,
+            Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
+            Scanned::Other(Event::SlotImport { ranges, .. }) => {
+                ranges.into_iter().for_each(|(first, last)| slots.remove(first, last));
+            }
+            Scanned::Other(Event::Eof(checksum)) => break checksum,
+            Scanned::Other(_) => {}
+        }
+    };
+    Ok(End { checksum, offset: scanner.offset() })
+}
+
+/// Which keys are restored.
+pub struct Selection {
+    pub pattern: Option<Vec<u8>>,
+    /// Keys that have expired by this Unix time are left out.
+    pub now_ms: i64,
+}
+
+impl Selection {
+    pub fn matches(&self, key: &Key<'_>) -> bool {
+        (key.db != 0 || key.raw.key != CHECKPOINT_KEY)
+            && self
+                .pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, &key.raw.key))
+    }
+
+    pub fn has_expired(&self, key: &Key<'_>) -> bool {
+        key.raw.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
+    }
+}

@@ -1,0 +1,46 @@
+//! How far a restore has come. It is a key in the target, so it needs no writable backup, is found from any machine, and is lost
+//! together with the keys.
+
+use super::target::{Batch, Target};
+use crate::backup::contents::Position;
+use crate::backup::records::CHECKPOINT_KEY;
+use crate::error::Error;
+use client::Value;
+use protocol::Slot;
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// See [`super::Job::id`].
+    pub job: String,
+    /// The run IDs of the masters that have got the keys.
+    pub masters: Vec<String>,
+    /// The target has the keys up to and including this one.
+    pub done: Position,
+    /// Their number.
+    pub keys: u64,
+}
+
+impl Checkpoint {
+    /// A key with another content counts as an ordinary one.
+    pub fn read(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
+        // Unlike GET, MGET accepts every type.
+        let reply = call(target, &[b"MGET", CHECKPOINT_KEY])?;
+        Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
+    }
+
+    pub fn write(&self, target: &mut Target) -> Result<(), Error> {
+        let text = serde_json::to_vec(self).expect("the fields are texts and numbers");
+        call(target, &[b"SET", CHECKPOINT_KEY, &text]).map(drop)
+    }
+
+    pub fn remove(target: &mut Target) -> Result<(), Error> {
+        call(target, &[b"DEL", CHECKPOINT_KEY]).map(drop)
+    }
+}
+
+fn call(target: &mut Target, command: &[&[u8]]) -> Result<Value, Error> {
+    let mut batch = Batch::default();
+    batch.push(Slot::of(CHECKPOINT_KEY), command);
+    Ok(target.exchange(&batch)?.swap_remove(0))
+}

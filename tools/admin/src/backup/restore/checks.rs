@@ -1,0 +1,115 @@
+//! The reasons to refuse a restore before it changes anything.
+
+use super::target::{Master, Target};
+use super::{Job, Mode};
+use crate::backup::contents::{Contents, SlotUse};
+use crate::backup::progress::counted;
+use crate::error::Error;
+use crate::table;
+use client::{Info, printable};
+use persistence::Dialect;
+use persistence::rdb::{Recipient, library};
+use protocol::Slot;
+
+/// `is_unfinished`: the keys are from a restore with other files or options.
+pub fn no_keys(target: &Target, mode: Mode, is_unfinished: bool) -> Result<(), Error> {
+    if mode != Mode::Refuse || target.keys() == 0 {
+        return Ok(());
+    }
+    let origin = if is_unfinished { ", and an unfinished restore with other files or options" } else { "" };
+    Err(Error::Usage(format!(
+        "the target has {}{origin}. Give --replace to delete them first, or --merge to keep those that the backup lacks",
+        counted(target.keys(), "key", "keys")
+    )))
+}
+
+/// Checks that the target has the slots, databases and types of the keys, and accepts their sizes.
+pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
+    let contents = &job.contents;
+    target.retry(Target::check_no_open_slots)?;
+    let mut used = Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0);
+    used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
+    for master in &mut target.masters {
+        if let Some(reason) = refusal(master, job)? {
+            return Err(Error::Usage(format!("{} cannot take these files: {reason}", master.address())));
+        }
+    }
+    Ok(())
+}
+
+fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
+    let Contents { forms, last_db, longest_payload: (len, longest), libraries, .. } = &job.contents;
+    let unfit = forms.iter().find_map(|(form, key)| Some((key, form.refusal(master.recipient)?)));
+    if let Some((key, reason)) = unfit {
+        return Ok(Some(format!("the key '{}' {reason}. --match can select other keys", printable(key))));
+    }
+    let is_redis =
+        matches!(master.recipient, Recipient::Stock(_)) && master.info.text("valkey_version").is_empty();
+    let mut libraries = libraries.iter().filter(|_| is_redis && job.selection.pattern.is_none());
+    if let Some((name, _)) = libraries.find(|(_, code)| library::needs_server_global(code)) {
+        return Ok(Some(format!(
+            "the function library '{}' needs Valkey. --match '*' leaves it out",
+            printable(name)
+        )));
+    }
+    match master.select(*last_db) {
+        Err(error) if error.is_reply() => {
+            return Ok(Some(format!("they have keys in database {last_db} ({error})")));
+        }
+        selected => selected?,
+    }
+    for name in ["proto-max-bulk-len", "client-query-buffer-limit"] {
+        // The user may not be allowed to ask.
+        let limit = master
+            .client
+            .request(&["CONFIG", "GET", name])
+            .ok()
+            .and_then(|reply| Info::from_pairs(&reply).number(name));
+        if limit.is_some_and(|limit| limit < *len) {
+            return Ok(Some(format!("the key '{}' needs a {name} above {len}", printable(longest))));
+        }
+    }
+    Ok(None)
+}
+
+pub fn memory(target: &Target, job: &Job) -> Result<(), Error> {
+    for master in &target.masters {
+        let slots = master.slots.iter().flat_map(|range| range.slots());
+        let needs = slots.map(|slot| needed_bytes(&job.contents.slots[usize::from(slot)], master));
+        let needed = needs.fold(0, u64::saturating_add);
+        let Some((name, free)) = free_bytes(&master.info, job.replaces_all()) else { continue };
+        if needed > free {
+            return Err(Error::Usage(format!(
+                "{} needs at least {} for its keys, and has {} free ({name}). Raise the limit, add shards, or give --no-memory-check",
+                master.address(),
+                table::bytes(needed),
+                table::bytes(free),
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The estimate is rather too low, so that the backup of a full server fits into an equal one.
+fn needed_bytes(slot: &SlotUse, master: &Master) -> u64 {
+    // What a key, and an element of a large collection, need beyond their bytes in Balas.
+    let (per_key, per_element) = match master.recipient {
+        Recipient::Balas => (8, 0),
+        Recipient::Stock(Dialect::Redis70 | Dialect::Redis72) => (56, 24),
+        Recipient::Stock(_) => (16, 8),
+    };
+    slot.memory.bytes.saturating_add(slot.keys * per_key + slot.memory.unpacked_elements * per_element)
+}
+
+/// Returns the lowest limit of a node, and what is left of it.
+fn free_bytes(info: &Info, is_emptied: bool) -> Option<(&'static str, u64)> {
+    let number = |name| info.number(name).unwrap_or(0);
+    let limits =
+        ["maxmemory", "container_memory_limit", "total_system_memory"].map(|name| (name, number(name)));
+    let (name, limit) = limits.into_iter().filter(|(_, limit)| *limit > 0).min_by_key(|(_, limit)| *limit)?;
+    let used = match is_emptied {
+        true => number("used_memory_startup"),
+        false => number("used_memory").saturating_sub(number("mem_not_counted_for_evict")),
+    };
+    Some((name, limit.saturating_sub(used)))
+}

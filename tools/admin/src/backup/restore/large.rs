@@ -1,0 +1,100 @@
+//! Sends a value that is too large to keep in memory. After an error, it is sent again from its beginning.
+
+use super::load::{PAYLOAD_AT, UNREPLICATED_BYTES_MAX, with_command};
+use super::target::{Master, Target};
+use crate::backup::archive::RdbFile;
+use crate::backup::records::{Key, ReadError};
+use crate::error::Error;
+use client::Value;
+use persistence::rdb::{Body, RawForm, RawKey};
+use protocol::reply::write_command;
+use protocol::{Reply, Resp};
+use std::io::{self, Read, Write};
+
+pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), ReadError> {
+    let owner = target.owner_of(key.slot)?;
+    let master = &mut target.masters[owner];
+    master.select(key.db)?;
+    match key.raw.body {
+        Body::Parts => send_parts(master, file, &key.raw),
+        _ => send_whole(master, file, &key.raw),
+    }
+}
+
+/// Builds a collection with many short commands, so that the server goes on serving, and no limit for one command applies.
+fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
+    master.client.request(&[b"UNLINK", &raw.key[..]]).map_err(Error::from)?;
+    let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
+    raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
+        commands.clear();
+        raw.form.append_commands(&mut commands, &raw.key, part)?;
+        write_command(&mut commands, [&b"PING"[..]].into_iter());
+        if std::mem::replace(&mut is_running, true) {
+            read_until_pong(master)?;
+        }
+        unreplicated_bytes += commands.len();
+        if unreplicated_bytes >= UNREPLICATED_BYTES_MAX {
+            unreplicated_bytes = 0;
+            master.wait_for_replicas()?;
+        }
+        Ok(master.write(&commands)?)
+    })?;
+    read_until_pong(master)?;
+    if let Some(at_ms) = raw.expire_at_ms {
+        master
+            .client
+            .request(&[b"PEXPIREAT", &raw.key[..], at_ms.to_string().as_bytes()])
+            .map_err(Error::from)?;
+    }
+    Ok(())
+}
+
+fn read_until_pong(master: &mut Master) -> Result<(), Error> {
+    while !matches!(master.reply()?, Value::Status(text) if text == b"PONG") {}
+    Ok(())
+}
+
+/// Sends one RESTORE, whose payload comes straight from the file unless it must be converted.
+fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
+    let (mut value, unread) =
+        (file.section(raw.range.clone()), |error| Error::file("read", &file.path, error));
+    if let Some(dialect) = raw.form.conversion(master.recipient, &raw.supplement) {
+        let mut bytes = Vec::new();
+        value.read_to_end(&mut bytes).map_err(unread)?;
+        let payload = raw.form.converted_payload(&bytes, &raw.supplement, dialect)?;
+        with_command(raw, &payload, |command| master.client.request(command)).map_err(Error::from)?;
+        return Ok(());
+    }
+    let (mut head, mut tail) = (Vec::new(), b"\r\n".to_vec());
+    with_command(raw, &[], |command| {
+        let (mut head, mut tail) = (Reply::new(&mut head, Resp::V2), Reply::new(&mut tail, Resp::V2));
+        head.array(command.len());
+        command[..PAYLOAD_AT].iter().for_each(|word| head.bulk(word));
+        head.bulk_head(RawForm::payload_len(raw.range.end - raw.range.start, &raw.supplement) as usize);
+        command[PAYLOAD_AT + 1..].iter().for_each(|word| tail.bulk(word));
+    });
+    master.write(&head)?;
+    let mut out = ToMaster { master, error: None };
+    raw.form
+        .write_payload(&mut out, &mut value, &raw.supplement)
+        .map_err(|error| out.error.take().unwrap_or_else(|| unread(error)))?;
+    master.write(&tail)?;
+    Ok(master.reply().map(drop)?)
+}
+
+/// Keeps the error of the connection apart from those of the file.
+struct ToMaster<'m> {
+    master: &'m mut Master,
+    error: Option<Error>,
+}
+
+impl Write for ToMaster<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.error = self.master.write(bytes).err();
+        if self.error.is_some() { Err(io::ErrorKind::Other.into()) } else { Ok(bytes.len()) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

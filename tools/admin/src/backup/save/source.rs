@@ -1,0 +1,211 @@
+//! Chooses the node from which a shard is read: a replica that follows its master closely, or else the master.
+
+use super::pause;
+use crate::backup::deployment::{Shard, online_replicas, set_timeout};
+use crate::backup::patience::sleep;
+use crate::clock::Stopwatch;
+use crate::error::Error;
+use client::{Address, Auth, Client, Info};
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::Duration;
+
+/// A replica is not used if it needs longer to get the writes that its master has.
+const LAG_MS_MAX: u64 = 250;
+
+/// A point in a replication stream.
+#[derive(Clone)]
+pub struct Position {
+    pub id: String,
+    pub offset: u64,
+}
+
+impl Position {
+    fn of(info: &Info) -> Position {
+        Position {
+            id: info.text("master_replid").to_owned(),
+            offset: info.number("master_repl_offset").unwrap_or(0),
+        }
+    }
+
+    fn includes(&self, other: &Position) -> bool {
+        self.id == other.id && self.offset >= other.offset
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Deadline {
+    watch: Stopwatch,
+    limit_ms: u64,
+}
+
+impl Deadline {
+    pub fn after(limit_ms: u64) -> Deadline {
+        Deadline { watch: Stopwatch::start(), limit_ms }
+    }
+
+    pub fn elapsed_ms(&self) -> u64 {
+        self.watch.elapsed_ms()
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.elapsed_ms() >= self.limit_ms
+    }
+
+    pub fn missed_by(&self, node: &Address) -> Error {
+        Error::refused(
+            node,
+            format!("was not ready for its snapshot within {} ms (--max-pause)", self.limit_ms),
+        )
+    }
+}
+
+/// A connection that is ready for PSYNC.
+pub struct Source {
+    pub client: Client,
+    info: Info,
+    is_replica: bool,
+    /// The snapshot must have all writes up to here.
+    needed: Position,
+}
+
+pub struct Choice {
+    auth: Auth,
+    uses_replicas: bool,
+    /// The nodes whose snapshots have failed.
+    avoided: Mutex<BTreeSet<Address>>,
+    /// An earlier attempt has failed.
+    pub has_failed: bool,
+}
+
+pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
+    if info.text("balas_version").is_empty() {
+        return Ok(false);
+    }
+    match client.request(&pause::END) {
+        Err(error) if error.cause.code() == "ERR" => Ok(false),
+        reply => Ok(reply.map(|_| true)?),
+    }
+}
+
+impl Choice {
+    pub fn new(auth: Auth, uses_replicas: bool) -> Choice {
+        Choice { auth, uses_replicas, avoided: Mutex::default(), has_failed: false }
+    }
+
+    /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
+    pub fn blaming<T>(&self, node: Address, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        step().inspect_err(|error| {
+            if !matches!(error, Error::Interrupted) {
+                self.avoided.lock().expect("no thread panics").insert(node);
+            }
+        })
+    }
+
+    /// With `is_paused`, the snapshot must be able to begin at once.
+    pub fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
+        let mut master = Client::open(&shard.master, &self.auth)?;
+        let info = master.info()?;
+        let needed = Position::of(&info);
+        let mut replicas = online_replicas(&info);
+        replicas.retain(|_| self.uses_replicas && info.text("role") == "master");
+        let replica =
+            replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
+        let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
+        source.introduce(self.has_failed)?;
+        Ok(source)
+    }
+
+    fn replica(
+        &self,
+        address: &Address,
+        needed: &Position,
+        is_paused: bool,
+    ) -> Result<Option<Source>, Error> {
+        if self.avoided.lock().expect("no thread panics").contains(address) {
+            return Ok(None);
+        }
+        let mut client = Client::open(address, &self.auth)?;
+        let info = client.info()?;
+        // A writable replica can have other keys than its master.
+        let is_copy = info.text("master_link_status") == "up" && info.text("slave_read_only") != "0";
+        let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
+        if !is_copy || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?) {
+            return Ok(None);
+        }
+        source.catch_up(needed.clone(), Deadline::after(LAG_MS_MAX))?;
+        set_timeout(&mut source.client, self.auth.socket.timeouts.io.unwrap_or(Duration::MAX))?;
+        Ok(Some(source))
+    }
+}
+
+impl Source {
+    pub fn address(&self) -> &Address {
+        self.client.address()
+    }
+
+    pub fn keys(&self) -> u64 {
+        self.info.keys()
+    }
+
+    pub fn is_busy(&self) -> bool {
+        ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"]
+            .into_iter()
+            .any(|name| self.info.text(name) == "1")
+    }
+
+    /// Asks for a snapshot without the writes after it.
+    ///
+    /// Other servers wait for `repl-diskless-sync-delay` before they stream a snapshot, so they are first asked for a file.
+    /// Their disk may be the reason for a failure.
+    fn introduce(&mut self, has_failed: bool) -> Result<(), Error> {
+        let is_streamed = can_pause(&mut self.client, &self.info)? || has_failed;
+        // Without its own version, Valkey can choose an older format, which does not hold all keys.
+        let version = Some(self.info.text("valkey_version"));
+        let version =
+            version.filter(|version| !version.is_empty() && self.info.text("balas_version").is_empty());
+        let options = [
+            Some(("rdb-only", "1")),
+            is_streamed.then_some(("capa", "eof")),
+            version.map(|v| ("version", v)),
+        ];
+        for (name, value) in options.into_iter().flatten() {
+            match self.client.request(&["REPLCONF", name, value]) {
+                // Old servers do not know every option.
+                Err(error) if error.cause.code() != "ERR" => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the node has the writes of its master up to a position.
+    pub fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
+        self.needed = position;
+        set_timeout(&mut self.client, Duration::from_millis(deadline.limit_ms))?;
+        while self.is_replica {
+            let reply = self.client.request(&["INFO", "replication"]);
+            if reply
+                .as_ref()
+                .is_ok_and(|text| Position::of(&Info::parse(&text.text())).includes(&self.needed))
+            {
+                break;
+            }
+            if deadline.is_over() {
+                return Err(deadline.missed_by(self.address()));
+            }
+            reply?;
+            sleep(1);
+        }
+        Ok(())
+    }
+
+    /// Fails if a snapshot at this position lacks writes. A stock server can share one that has begun earlier.
+    pub fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
+        // A master gets a new ID with its first replica.
+        match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
+            true => Ok(()),
+            false => Err(Error::refused(self.address(), "offers a snapshot that lacks recent writes")),
+        }
+    }
+}
