@@ -1,5 +1,6 @@
-//! The tools of Balas: `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
+//! The tools of Balas: `backup`, `restore`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
 
+mod backup;
 mod benchmark;
 mod benchmark_cluster;
 mod cli;
@@ -9,6 +10,7 @@ mod manager;
 mod problems;
 mod pty;
 mod resizing;
+mod restore;
 mod roles;
 mod sentinel;
 mod sync_replication;

@@ -1,0 +1,245 @@
+//! `balas backup`, and what `balas restore` makes of its files.
+
+use super::manager::{balas, command};
+use balas_tests::cluster::{Cluster, start_migration};
+use balas_tests::dataset::{Dataset, assert_same, cluster_dataset, dataset, fill, fill_server};
+use balas_tests::folder::TempFolder;
+use balas_tests::load::Router;
+use balas_tests::operate::wait_for;
+use balas_tests::output::{assert_output, text};
+use balas_tests::sentinel::Group;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+pub const LIBRARY: &str =
+    "#!lua name=greetings\nredis.register_function('hello', function() return 'hi' end)";
+
+/// One key for each of three shards, in their order.
+const ORDERED: [&str; 3] = ["order:{b}", "order:{c}", "order:{a}"];
+
+/// A process that does not outlive its test.
+pub struct Tool(Option<Child>);
+
+impl Tool {
+    pub fn start(line: &str) -> Tool {
+        Tool(Some(command(Kind::Balas, line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
+    }
+
+    pub fn finish(mut self) -> (Option<i32>, String) {
+        text(self.0.take().unwrap().wait_with_output().unwrap())
+    }
+}
+
+impl Drop for Tool {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+}
+
+pub fn formed(kind: Kind, masters: usize) -> Cluster {
+    let cluster = Cluster::start(&vec![kind; masters], &[]);
+    cluster.form(masters);
+    cluster
+}
+
+fn fill_cluster(cluster: &Cluster, count: usize) -> Dataset {
+    let mut router = Router::new(cluster.ports());
+    fill("data", count, |key, argv| router.call(key, argv));
+    cluster_dataset(cluster)
+}
+
+/// Restores a backup into a new server, and returns its keys.
+fn restored(directory: &str) -> Dataset {
+    let server = Server::start(Kind::Balas, &[]);
+    assert_output(balas(&format!("restore {directory} {}", server.address())), 0, "The restore is complete");
+    dataset(&mut server.client())
+}
+
+/// Sets the flag also if the test fails.
+struct SetAtEnd<'s>(&'s AtomicBool);
+
+impl Drop for SetAtEnd<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
+    let (cluster, folder) = (Cluster::of_six(&[]), TempFolder::new());
+    let expected = fill_cluster(&cluster, 12);
+    assert_eq!(ORDERED.map(|key| cluster.owner_of(key)), [0, 1, 2]);
+    cluster.nodes[..3]
+        .iter()
+        .for_each(|node| assert_eq!(node.ask(&["FUNCTION", "LOAD", LIBRARY]), "greetings"));
+    cluster.nodes.iter().for_each(|node| node.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "100"]));
+    let (is_done, mut router) = (AtomicBool::new(false), Router::new(cluster.ports()));
+    let mut count = move || ORDERED.map(|key| assert!(!router.call(key, &["INCR", key]).is_error()));
+    count();
+    std::thread::scope(|scope| {
+        let _end = SetAtEnd(&is_done);
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                count();
+            }
+        });
+        for (number, options) in ["", " --from-masters"].repeat(3).into_iter().enumerate() {
+            let line = format!(
+                "backup {} {}{options}",
+                cluster.nodes[4].address(),
+                folder.file(&number.to_string())
+            );
+            assert_output(balas(&line), 0, "All shards are of one moment");
+        }
+    });
+    assert!(cluster.nodes[3..].iter().any(|replica| replica.info_number("sync_full") > 0));
+    let mut all = Dataset::new();
+    for number in 0..6 {
+        all = restored(&folder.file(&number.to_string()));
+        let [first, second, third] = ORDERED.map(|key| all[key].value.to_string().parse::<u64>().unwrap());
+        assert!(first >= second && second >= third && third + 1 >= first, "{first}, {second}, {third}");
+    }
+    let mut unchanged = all.clone();
+    unchanged.retain(|key, _| !ORDERED.contains(&key.as_str()));
+    assert_same("the backup", &expected, &unchanged);
+
+    let last = folder.file("5");
+    assert_output(balas(&format!("backup --verify {last}")), 0, &format!("intact: {} keys", all.len()));
+    for (kind, masters) in
+        [(Kind::Balas, 4), (Kind::Valkey9, 2)].into_iter().filter(|(kind, _)| kind.is_installed())
+    {
+        let target = formed(kind, masters);
+        let done = format!("Restored {0} keys and 1 function library. The target has {0} keys.", all.len());
+        assert_output(balas(&format!("restore {last} {}", target.nodes[0].address())), 0, &done);
+        assert_same("the restored cluster", &all, &cluster_dataset(&target));
+        target.nodes.iter().for_each(|node| assert_eq!(node.ask_line("FCALL hello 0"), "hi"));
+    }
+}
+
+#[test]
+fn a_killed_backup_leaves_nothing_behind_and_a_failed_node_is_replaced() {
+    let (mut cluster, folder) = (Cluster::of_six(&[]), TempFolder::new());
+    let (expected, seed, directory) =
+        (fill_cluster(&cluster, 12), cluster.nodes[0].address(), folder.file("b"));
+    let line = format!("backup {seed} {directory}");
+    let start_slowly = |cluster: &Cluster| {
+        let slow = [&cluster.nodes[1], &cluster.nodes[4]];
+        slow.iter().for_each(|node| node.ok(&["CONFIG", "SET", "rdb-key-save-delay", "10000000"]));
+        let tool = Tool::start(&line);
+        wait_until("a snapshot runs", SOON, || {
+            slow.iter().any(|node| node.info("rdb_bgsave_in_progress") == "1")
+        });
+        tool
+    };
+    let tool = start_slowly(&cluster);
+    assert_output(balas(&line), 1, "another backup is writing");
+    drop(tool);
+    cluster.nodes.iter().for_each(|node| wait_for(node, "rdb_bgsave_in_progress", "0"));
+    assert_output(balas(&format!("restore {directory} {seed} --replace")), 1, "no complete backup");
+    assert_same("the cluster", &expected, &cluster_dataset(&cluster));
+
+    let tool = start_slowly(&cluster);
+    cluster.nodes[1].ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
+    cluster.nodes[4].kill();
+    assert_output(tool.finish(), 0, "All shards are of one moment");
+    assert_same("the backup", &expected, &restored(&directory));
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 4);
+    assert_output(balas(&line), 1, "already has manifest.json");
+}
+
+#[test]
+fn the_pause_of_a_backup_ends_with_its_connection_or_its_time() {
+    let server = Server::start(Kind::Balas, &["io-threads 2"]);
+    let (mut tool, mut other, mut writer) = (server.client(), server.client(), server.client());
+    assert!(other.call_line("REPLCONF backup-pause 10001").is_error());
+    assert_eq!(tool.call_line("REPLCONF backup-pause 10000").items().len(), 2);
+    assert!(other.call_line("REPLCONF backup-pause 1").to_string().starts_with("-TRYAGAIN"));
+    assert_eq!(other.call_line("REPLCONF backup-pause 0").as_i64(), Some(0));
+    other.ok(&["CLIENT", "UNPAUSE"]);
+    writer.send(&["INCR", "n"]);
+    wait_for(&server, "blocked_clients", "1");
+    assert_eq!(other.call_line("EXISTS n").as_i64(), Some(0));
+    let connected = server.info_number("connected_clients");
+    drop(tool);
+    wait_until("the connection is closed", SOON, || server.info_number("connected_clients") < connected);
+    assert_eq!(writer.receive().as_i64(), Some(1));
+
+    assert_eq!(other.call_line("REPLCONF backup-pause 20").items().len(), 2);
+    assert_eq!(writer.call_line("INCR n").as_i64(), Some(2));
+    assert_eq!(other.call_line("REPLCONF backup-pause 0").as_i64(), Some(0));
+}
+
+#[test]
+fn writes_beyond_the_buffer_limit_do_not_end_a_backup() {
+    let limits = [
+        "client-output-buffer-limit replica 64kb 0 0",
+        "repl-backlog-size 16kb",
+        "rdb-key-save-delay 10000000",
+    ];
+    let (server, folder) = (Server::start(Kind::Balas, &limits), TempFolder::new());
+    fill_server(&mut server.client(), "data", 1);
+    let expected = dataset(&mut server.client());
+    let tool = Tool::start(&format!("backup {} {} --wait 0", server.address(), folder.file("b")));
+    wait_for(&server, "repl_backlog_active", "1");
+    (0..10).for_each(|_| server.ok(&["SET", "later", &"x".repeat(100_000)]));
+    server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
+    assert_output(tool.finish(), 0, "Saved 14 keys");
+    assert_same("the backup", &expected, &restored(&folder.file("b")));
+}
+
+#[test]
+fn a_migration_gives_a_right_backup_or_an_error() {
+    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let (expected, [source, target]) = (fill_cluster(&cluster, 40), [&cluster.nodes[0], &cluster.nodes[1]]);
+    let backup = |name: &str| balas(&format!("backup {} {} --wait 0", source.address(), folder.file(name)));
+    start_migration(0, source, target);
+    assert_output(backup("open"), 1, "moves slots key by key");
+    assert_eq!(std::fs::read_dir(folder.join("open")).unwrap().count(), 0);
+    cluster.nodes.iter().for_each(|node| node.ok(&["CLUSTER", "SETSLOT", "0", "STABLE"]));
+
+    for (number, (from, to)) in [(source, target), (target, source)].into_iter().enumerate() {
+        let directory = folder.file(&number.to_string());
+        let tool = Tool::start(&format!("backup {} {directory}", source.address()));
+        from.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "4000", "NODE", &to.id()]);
+        assert_output(tool.finish(), 0, &format!("Saved {} keys", expected.len()));
+        assert_same("the backup", &expected, &restored(&directory));
+        wait_until("the slots have moved", SOON, || {
+            cluster.nodes.iter().all(|node| !node.ask_line("INFO everything").contains("slot_migration0:"))
+        });
+        cluster.wait_ok();
+    }
+}
+
+#[test]
+fn stock_clusters_and_sentinel_groups_are_saved() {
+    if !Kind::Stock.is_installed() {
+        return;
+    }
+    let (cluster, folder) = (formed(Kind::Stock, 2), TempFolder::new());
+    let expected = fill_cluster(&cluster, 8);
+    for (name, options) in [("together", ""), ("serial", " --one-by-one")] {
+        let line = format!("backup {} {}{options}", cluster.nodes[0].address(), folder.file(name));
+        assert_output(balas(&line), 0, "Each shard is of its own moment");
+        assert_same(name, &expected, &restored(&folder.file(name)));
+    }
+
+    let group = Group::start(&[Kind::Stock; 2], &[Kind::Balas], &[]);
+    let sentinel = group.sentinels[0].address();
+    assert_output(balas(&format!("restore {} {sentinel}", folder.file("serial"))), 0, "is complete");
+    assert_output(
+        balas(&format!("backup {sentinel} {}", folder.file("group"))),
+        0,
+        &group.servers[1].address(),
+    );
+    assert_same("the group", &expected, &restored(&folder.file("group")));
+
+    // The backup of one shard replaces only its own slots.
+    let (one, seed) = (folder.file("one"), cluster.nodes[1].address());
+    assert_output(balas(&format!("backup {seed} {one} --only-node")), 0, "only 8192 of the 16384 slots");
+    assert_output(balas(&format!("restore {one} {seed} --replace")), 0, "only 8192 of the 16384 slots");
+    assert_same("the cluster", &expected, &cluster_dataset(&cluster));
+}

@@ -1,0 +1,213 @@
+//! `balas restore`: its checks, its options, values of all forms and sizes, and interruptions.
+
+use super::backup::{LIBRARY, Tool, formed};
+use super::manager::balas;
+use balas_tests::dataset::{assert_same, cluster_dataset, dataset, fill_server};
+use balas_tests::folder::TempFolder;
+use balas_tests::output::assert_output;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::fs;
+
+/// Returns the directory of a new backup.
+fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
+    assert_output(balas(&format!("backup {} {}", server.address(), folder.file(name))), 0, "Saved");
+    folder.file(name)
+}
+
+fn run_all(server: &Server, lines: &[&str]) {
+    let mut client = server.client();
+    lines.iter().for_each(|line| assert!(!client.call_line(line).is_error(), "{line}"));
+}
+
+/// Sets `count` keys that begin with `prefix`.
+fn populate(server: &Server, prefix: &str, count: usize) {
+    let pairs = (0..count).flat_map(|n| [format!("{prefix}{n}"), n.to_string()]);
+    server.ok(&["MSET".to_owned()].into_iter().chain(pairs).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_damaged_backup_or_an_unfit_target_changes_nothing() {
+    let ([source, target], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    fill_server(&mut source.client(), "data", 3);
+    run_all(&source, &["SETRANGE large 4000000 x", "SELECT 9", "SET other 1"]);
+    let directory = save(&source, &folder, "b");
+    target.ok(&["SET", "old", "1"]);
+    let refused = |sources: &str, options: &str, reason: &str| {
+        assert_output(balas(&format!("restore {sources} {}{options}", target.address())), 1, reason);
+        assert_eq!(target.call(&["KEYS", "*"]).texts(), ["old"]);
+    };
+    refused(&directory, "", "the target has 1 key. Give --replace");
+
+    let file = format!("{directory}/shard-1.rdb");
+    let intact = fs::read(&file).unwrap();
+    let mut changed = intact.clone();
+    changed[intact.windows(5).position(|bytes| bytes == b"short").unwrap()] ^= 1;
+    let mut unchecked = changed.clone();
+    unchecked[intact.len() - 8..].fill(0);
+    for (bytes, reason, plain_reason) in [
+        (&changed[..], "wrong RDB checksum", Some("wrong RDB checksum")),
+        (&unchecked[..], "its SHA-256 is not that in the manifest", None),
+        (&intact[..intact.len() / 2], "and the manifest says", Some("unexpected end")),
+        (
+            &[&intact[..], b"*1\r\n$8\r\nFLUSHALL\r\n"].concat()[..],
+            "and the manifest says",
+            Some("more data follows"),
+        ),
+    ] {
+        fs::write(&file, bytes).unwrap();
+        assert_output(balas(&format!("backup --verify {directory}")), 1, reason);
+        refused(&directory, " --replace", reason);
+        plain_reason.into_iter().for_each(|reason| refused(&file, " --replace", reason));
+    }
+    fs::remove_file(&file).unwrap();
+    refused(&directory, " --replace", "shard-1.rdb: No such file");
+    fs::write(&file, intact).unwrap();
+
+    let limit = target.info_number("used_memory") + 2_000_000;
+    target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    refused(&directory, " --replace", "free (maxmemory)");
+    assert_output(
+        balas(&format!("restore {directory} {} --replace --match o* --dry-run", target.address())),
+        0,
+        "take 1 key",
+    );
+    assert_eq!(target.call(&["KEYS", "*"]).texts(), ["old"]);
+    let small = Server::start(Kind::Balas, &["databases 2"]);
+    assert_output(balas(&format!("restore {directory} {}", small.address())), 1, "keys in database 9");
+    assert_eq!(small.ask_line("DBSIZE"), "0");
+}
+
+#[test]
+fn keys_are_merged_replaced_or_selected() {
+    let ([source, target], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    run_all(&source, &["MSET user:1 saved cart:1 saved", "SELECT 3", "SET user:3 saved"]);
+    source.call(&["FUNCTION", "LOAD", LIBRARY]);
+    let directory = save(&source, &folder, "b");
+    for (sources, options, values, has_library) in [
+        (directory.clone(), "--merge --match user:*", "saved live live live", false),
+        (directory.clone(), "--replace --match user:*", "saved - live live", false),
+        (directory.clone(), "--merge", "saved live saved live", true),
+        (format!("{directory}/shard-1.rdb {directory}/shard-1.rdb"), "--replace", "saved - saved -", true),
+    ] {
+        run_all(
+            &target,
+            &["FLUSHALL", "FUNCTION FLUSH", "MSET user:1 live user:2 live cart:1 live cart:2 live"],
+        );
+        assert_output(balas(&format!("restore {sources} {} {options}", target.address())), 0, "is complete");
+        let mut client = target.client();
+        let found = client.call_line("MGET user:1 user:2 cart:1 cart:2");
+        let found = found.items().iter().map(|value| String::from_utf8_lossy(value.bytes().unwrap_or(b"-")));
+        assert_eq!(found.collect::<Vec<_>>().join(" "), values, "{options}");
+        assert_eq!(client.call_line("FCALL hello 0").is_error(), !has_library, "{options}");
+        client.ok(&["SELECT", "3"]);
+        assert_eq!(client.ask(&["GET", "user:3"]), "saved");
+    }
+}
+
+#[test]
+fn evicted_keys_are_an_error_and_expired_ones_are_none() {
+    let (source, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
+    run_all(&source, &["DEBUG SET-ACTIVE-EXPIRE 0", "DEBUG POPULATE 500 key 10000", "SET gone 1 PX 1"]);
+    let directory = save(&source, &folder, "b");
+    let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
+    let line = format!("restore {directory} {} --replace --no-memory-check", target.address());
+    assert_output(balas(&line), 0, "Restored 500 keys; 1 more has expired");
+    target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") - 2_500_000).to_string()]);
+    assert_output(balas(&line), 1, "It has evicted them");
+}
+
+#[test]
+fn values_of_all_forms_and_sizes_reach_all_servers() {
+    let kinds = [Kind::Balas, Kind::Redis8, Kind::Valkey9, Kind::Stock];
+    if !kinds.into_iter().all(Kind::is_installed) {
+        return;
+    }
+    let (servers, folder) = (Server::start_all(&kinds, &[]), TempFolder::new());
+    let mut client = servers[0].client();
+    fill_server(&mut client, "data", 1);
+    let long = "element ".repeat(1000);
+    for n in 0..200 {
+        let (member, score) = (format!("{n}{long}"), format!("{n}.5"));
+        client.call(&["RPUSH", "large:list", &member]);
+        client.call(&["SADD", "large:set", &member]);
+        client.call(&["ZADD", "large:zset", &score, &member]);
+        client.call(&["HSET", "large:hash", &score, &member]);
+        client.call(&["HSET", "timed:large", &score, &member]);
+        client.call(&["XADD", "large:stream", "*", "field", &member]);
+    }
+    let lines = [
+        "SETRANGE large:string 2000000 end",
+        "EXPIRE large:list 100000",
+        "EXPIRE large:string 100000",
+        "HSET timed:small 1.5 a 2.5 b",
+        "HPEXPIREAT timed:small 9999999999999 FIELDS 1 1.5",
+        "HPEXPIREAT timed:large 9999999999999 FIELDS 1 1.5",
+        "XADD stream 1-1 a b",
+        "XGROUP CREATE stream group 0",
+        "XREADGROUP GROUP group reader STREAMS stream >",
+    ];
+    run_all(&servers[0], &lines);
+    let (expected, pending) = (dataset(&mut client), client.call_line("XPENDING stream group"));
+    // Each server gets the files of the one before it.
+    for (from, to) in [(0, 1), (1, 2), (2, 1), (1, 0)] {
+        let directory = save(&servers[from], &folder, &format!("{from}-{to}"));
+        assert_output(
+            balas(&format!("restore {directory} {} --replace", servers[to].address())),
+            0,
+            "is complete",
+        );
+        let mut client = servers[to].client();
+        assert_same(&format!("{:?}", kinds[to]), &expected, &dataset(&mut client));
+        assert_eq!(client.call_line("XPENDING stream group"), pending);
+        for key in ["timed:small", "timed:large"] {
+            let times = client.call_line(&format!("HPEXPIRETIME {key} FIELDS 2 1.5 2.5"));
+            assert_eq!(times.texts(), ["9999999999999", "-1"], "{key} in {:?}", kinds[to]);
+        }
+    }
+    let line = format!("restore {} {}", folder.file("1-0"), servers[3].address());
+    assert_output(balas(&line), 1, "has fields that expire, which need Redis 7.4 or Valkey 9");
+    assert_output(
+        balas(&format!("{line} --match [^t]*")),
+        0,
+        &format!("Restored {} keys", expected.len() - 2),
+    );
+}
+
+#[test]
+fn a_killed_restore_continues_unless_a_master_has_lost_its_keys() {
+    let (source, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let mut cluster = formed(Kind::Balas, 2);
+    // The second master gets keys only from the last file, and the first one has the checkpoint.
+    let first = cluster.owner_of("balas:restore");
+    let tag = |master| ["{a}", "{b}"].into_iter().find(|tag| cluster.owner_of(tag) == master).unwrap();
+    let files = [(first, 9000), (1 - first, 10)].map(|(master, count)| {
+        source.ok(&["FLUSHALL"]);
+        populate(&source, tag(master), count);
+        save(&source, &folder, &master.to_string()) + "/shard-1.rdb"
+    });
+    let line = format!("restore {} {}", files.join(" "), cluster.nodes[first].address());
+    for (restarts, expected) in
+        [(false, "Continuing an unfinished restore after 9000 keys"), (true, "begins again")]
+    {
+        cluster.nodes.iter().for_each(|node| node.ok(&["FLUSHALL"]));
+        cluster.nodes[1 - first].ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+        let tool = Tool::start(&line);
+        wait_until("the restore waits", SOON, || cluster.nodes[1 - first].info("blocked_clients") == "1");
+        drop(tool);
+        cluster.nodes[1 - first].ok(&["CLIENT", "UNPAUSE"]);
+        assert_output(
+            balas(&format!("{line} --match *")),
+            1,
+            "an unfinished restore with other files or options",
+        );
+        if restarts {
+            cluster.nodes[1 - first].restart();
+            cluster.wait_ok();
+        }
+        let output = balas(&line);
+        assert_output(output.clone(), 0, expected);
+        assert_output(output, 0, "Restored 9010 keys. The target has 9010 keys.");
+    }
+    assert_eq!(cluster_dataset(&cluster).len(), 9010);
+}
