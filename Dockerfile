@@ -28,10 +28,11 @@ RUN packages="busybox ca-certificates netcat-openbsd" && \
 RUN mkdir /opt/busybox && busybox --install -s /opt/busybox && ln -sf "$(command -v busybox)" /bin/sh
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/busybox
 
-# The user has the name and the numbers that it has in redis:7-alpine.
+# The user has the name and the numbers that it has in redis:7-alpine. Through its group, root can write /data without
+# capabilities.
 RUN groupadd --gid 1000 redis && \
     useradd --system --uid 999 --gid redis --home-dir /data --shell /usr/sbin/nologin redis && \
-    install -d -o redis -g redis /data && \
+    install -d -m 775 -o redis -g root /data && \
     for role in server sentinel cli benchmark check-rdb check-aof; do \
         ln -s balas "/usr/local/bin/redis-$role" && ln -s balas "/usr/local/bin/valkey-$role"; \
     done

@@ -22,6 +22,15 @@ if [ "$(id -u)" != 0 ]; then
     exec "$@"
 fi
 
+# With `cap_drop: ALL`, root cannot become another user. Nor can it use the files of one.
+if ! setpriv --reuid redis --regid redis --init-groups true 2>/dev/null; then
+    foreign=$(find . -maxdepth 2 -user redis \( ! -readable -o ! -writable \) -print -quit 2>/dev/null || true)
+    if [ -n "$foreign" ]; then
+        echo "Warning: without capabilities, root cannot write $(realpath -s "$foreign"). Start the container as the user redis." >&2
+    fi
+    exec setpriv --no-new-privs -- "$@"
+fi
+
 # A read-only mount, or one of a network file system, keeps its owner. The server reports it if it needs such a file.
 if [ "$(pwd -P)" != / ]; then
     find . ! -user redis -exec chown --no-dereference redis {} + || true

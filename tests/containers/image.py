@@ -1,6 +1,7 @@
 """What users of the official Redis image rely on."""
 
 import itertools
+from functools import partial
 
 from engine import Engine, expect, step, wait_until
 
@@ -79,6 +80,29 @@ class Image:
         expect("SAVE", self.shell(server, "redis-cli save"), "OK")
         self.expect_user(self.start(["--read-only"]), 999)
 
+    def root_without_capabilities(self) -> None:
+        limits = ["--cap-drop", "ALL", "--read-only"]
+        # With CHOWN alone, root could give its files away, but not follow them.
+        for options in [limits, [*limits, "--cap-add", "CHOWN"]]:
+            server = self.start(options, "--appendonly", "yes")
+            self.expect_user(server, 0)
+            expect("SET and SAVE", self.shell(server, "redis-cli set k v; redis-cli save"), "OK\nOK")
+            self.engine.stop(server)
+            self.engine.run("start", server)
+            wait_until("the key is back", partial(self.shell, server, "redis-cli get k | grep -x v"))
+        self.expect_user(self.start([*limits, "--cap-add", "SETUID", "--cap-add", "SETGID"]), 999)
+
+    def files_that_root_cannot_read(self) -> None:
+        for saved in ["--appendonly no", "--appendonly yes"]:
+            fill = f"redis-server {saved} & until redis-cli set k v | grep -q OK; do sleep 0.1; done"
+            volume = self.volume(f"{fill}; redis-cli shutdown; wait; chown -R redis .")
+            script = f"timeout 60 docker-entrypoint.sh {saved} 2>&1; echo exit $?"
+            output = self.once([*volume, "--cap-drop", "ALL"], "sh", "-c", script)
+            expect("the advice", "Start the container as the user redis" in output, True)
+            expect("the end of the server", output.splitlines()[-1], "exit 1")
+            server = self.start([*volume, "--cap-drop", "ALL", "--user", "redis"], *saved.split())
+            expect("the key", self.shell(server, "redis-cli get k"), "v")
+
     def read_only_mount(self) -> None:
         option, mount = self.volume("echo 'port 7002' >/data/conf/redis.conf; chmod a+r /data/conf/*", "/data/conf")
         self.expect_user(self.start([option, f"{mount}:ro"], "conf/redis.conf", port=7002), 999)
@@ -108,6 +132,8 @@ def test(engine: Engine) -> None:
         ("a server that is started without the entry point", image.without_entry_point),
         ("existing volumes", image.existing_volumes),
         ("another user, no capabilities, a read-only file system", image.restricted),
+        ("root without capabilities", image.root_without_capabilities),
+        ("root without capabilities, and the files of `redis`", image.files_that_root_cannot_read),
         ("a read-only mount in /data", image.read_only_mount),
         ("a Sentinel whose file belongs to root", image.sentinel_with_file_of_root),
         ("the names of Redis' programs, and the tools of scripts", image.programs),
