@@ -1,12 +1,15 @@
+# docs/kubernetes.md describes the chart. values.schema.json refuses every value that is not listed here.
+
 image:
   # Build the image with the Dockerfile, and push it to a registry that your cluster can reach.
   repository: balas
   # The default is the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
+  # Such as [{name: my-registry}].
   pullSecrets: []
 
-# The shape of a new cluster. Later changes only add or remove pods: see docs/containers.md.
+# Raise them to add shards or replicas.
 masters: 3
 replicasPerMaster: 1
 # Confirms that the pods which an upgrade removes have left the cluster.
@@ -25,27 +28,55 @@ auth:
   # The name of a secret with the key `password`.
   existingSecret: ""
 
-# Lines of redis.conf.
-config: |
-  appendonly yes
-  cluster-node-timeout 5000
+# Encrypts the connections of clients, replicas, the cluster bus and the HTTP port. The ports keep their numbers.
+tls:
+  enabled: false
+  # The name of a secret with these three keys, as cert-manager writes it. The certificate must be valid for servers and clients.
+  existingSecret: ""
+  certKey: tls.crt
+  keyKey: tls.key
+  caKey: ca.crt
+  # Whether clients need a certificate, besides the password.
+  authClients: false
+
+# What redirects name: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. The default is `hostname` with TLS, because a
+# certificate cannot list the addresses of pods.
+endpointType: ""
+clusterDomain: cluster.local
+
+# Lines of redis.conf. They follow those of the chart, such as `appendonly yes` and `cluster-node-timeout 5000`, and override them.
+config: ""
 
 # On port 9121, each pod serves the dashboard, which needs the password, and /metrics, which needs it only with
 # `http-metrics-login yes` in `config`.
 metrics:
-  # The annotations prometheus.io/scrape and prometheus.io/port. They are left out if there is a ServiceMonitor.
+  # The annotations prometheus.io/scrape, port and scheme. They are left out if there is a ServiceMonitor.
   annotations: true
   # For the Prometheus Operator.
   serviceMonitor:
     enabled: false
     labels: {}
-    # Further fields of the endpoint, such as interval, basicAuth, scheme and tlsConfig.
+    # Further fields of the endpoint, such as interval and basicAuth. With TLS, scheme and tlsConfig have defaults.
     endpoint: {}
 
+# Lets the pods reach only each other and DNS, and lets only the listed peers reach them.
+networkPolicy:
+  enabled: false
+  # Who may connect to port 6379, in the form of `from` in a NetworkPolicy. The default is every pod of the namespace.
+  clients:
+    - podSelector: {}
+  # The same for port 9121.
+  monitoring: []
+  # Further rules for `egress`, for example for MIGRATE to another cluster.
+  extraEgress: []
+
+# These cannot change after the installation, because Kubernetes refuses that.
 storage:
   size: 8Gi
   # The default class if empty.
   className: ""
+  labels: {}
+  annotations: {}
 
 # With a memory limit, add `maxmemory 75%` to `config`.
 resources:
@@ -53,13 +84,43 @@ resources:
     cpu: 100m
     memory: 128Mi
 
-# The time for the handover to a replica, and for saving the data.
+# How long a pod that is to stop waits for the other nodes of its shard to be ready. 0 turns the wait off.
+shardWaitSeconds: 86400
+# The time for the handover to a replica, and for saving the data. The grace period of a pod is the sum of both.
 terminationGracePeriodSeconds: 60
 
+# For all objects and pods.
+commonLabels: {}
+commonAnnotations: {}
+# For the pods of the nodes.
+podLabels: {}
+podAnnotations: {}
+# For the service of the clients.
+service:
+  labels: {}
+  annotations: {}
+# For the pods of the jobs. A sidecar that never ends must be turned off here.
+job:
+  podLabels: {}
+  podAnnotations: {}
+  resources:
+    requests:
+      cpu: 10m
+      memory: 32Mi
+
+priorityClassName: ""
+serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
-# By default, the pods prefer different machines.
+# Unless it has a podAntiAffinity, the pods prefer different machines.
 affinity: {}
+# A constraint without a labelSelector selects the pods of the nodes.
+topologySpreadConstraints: []
+
+# For the pods of the nodes, for example with an ACL file.
+extraVolumes: []
+extraVolumeMounts: []
+extraEnv: []
 
 podSecurityContext:
   runAsNonRoot: true

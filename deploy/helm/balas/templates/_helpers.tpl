@@ -7,34 +7,87 @@
 {{- mul .Values.masters (add1 .Values.replicasPerMaster) -}}
 {{- end }}
 
+{{/* What follows the name of a pod in its host name. */}}
+{{- define "balas.nodeDomain" -}}
+{{- printf "%s-nodes.%s.svc.%s" (include "balas.name" .) .Release.Namespace .Values.clusterDomain -}}
+{{- end }}
+
+{{- define "balas.endpointType" -}}
+{{- .Values.endpointType | default (ternary "hostname" "ip" (not (empty .Values.tls.enabled))) -}}
+{{- end }}
+
 {{- define "balas.secretName" -}}
 {{- .Values.auth.existingSecret | default (include "balas.name" .) -}}
 {{- end }}
 
-{{- define "balas.labels" -}}
+{{/* Selects all pods of the release. */}}
+{{- define "balas.selector" -}}
 app.kubernetes.io/name: balas
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
-{{/* Selects the pods of the nodes, but not that of the job. */}}
+{{/* Selects the pods of the nodes, but not those of the jobs. */}}
 {{- define "balas.nodeSelector" -}}
-app.kubernetes.io/name: balas
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{ include "balas.selector" . }}
 app.kubernetes.io/component: node
 {{- end }}
 
-{{/* What the pods of the nodes and of the job have in common. */}}
+{{/*
+The labels and annotations of an object or a pod. The argument has `root`, and can have `component`, `labels` and `annotations`.
+No value can replace a label that a selector needs.
+*/}}
+{{- define "balas.metadata" -}}
+{{- $own := include "balas.selector" .root | fromYaml }}
+{{- with .component }}
+{{- $_ := set $own "app.kubernetes.io/component" . }}
+{{- else }}
+{{- $_ := set $own "app.kubernetes.io/managed-by" .root.Release.Service }}
+{{- end -}}
+labels: {{- merge $own (.labels | default dict) (.root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
+{{- with merge dict (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* What the pods of the nodes and of the jobs have in common. */}}
 {{- define "balas.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-imagePullSecrets: {{- toYaml .Values.image.pullSecrets | nindent 2 }}
-nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
-tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 {{- end }}
 
-{{/* What their containers have in common. */}}
+{{/* What the pods of the jobs have in common. */}}
+{{- define "balas.jobPod" -}}
+metadata:
+  {{- $job := .Values.job }}
+  {{- include "balas.metadata" (dict "root" . "component" "job" "labels" $job.podLabels "annotations" $job.podAnnotations) | nindent 2 }}
+spec:
+  {{- include "balas.pod" . | nindent 2 }}
+  restartPolicy: Never
+  # A job can be interrupted at any time, and must not run beside that of the next upgrade.
+  terminationGracePeriodSeconds: 1
+  {{- with dig "nodeAffinity" nil (.Values.affinity | default dict) }}
+  affinity:
+    nodeAffinity: {{- toYaml . | nindent 6 }}
+  {{- end }}
+{{- end }}
+
+{{/* What all containers have in common. */}}
 {{- define "balas.container" -}}
 image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -43,10 +96,35 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
-env:
-  - name: REDISCLI_AUTH
-    valueFrom:
-      secretKeyRef:
-        name: {{ include "balas.secretName" . }}
-        key: password
+{{- end }}
+
+{{/* The variables with which the tools connect to a node. */}}
+{{- define "balas.login" -}}
+- name: REDISCLI_AUTH
+  valueFrom:
+    secretKeyRef:
+      name: {{ include "balas.secretName" . }}
+      key: password
+{{- if .Values.tls.enabled }}
+- name: BALAS_TLS_OPTIONS
+  value: --tls --cacert /etc/balas-tls/ca.crt --cert /etc/balas-tls/tls.crt --key /etc/balas-tls/tls.key
+{{- end }}
+{{- end }}
+
+{{- define "balas.tlsVolume" -}}
+- name: tls
+  secret:
+    secretName: {{ .Values.tls.existingSecret | quote }}
+    {{- if dig "fsGroup" nil (.Values.podSecurityContext | default dict) }}
+    # 0440
+    defaultMode: 288
+    {{- end }}
+    items:
+      - { key: {{ quote .Values.tls.certKey }}, path: tls.crt }
+      - { key: {{ quote .Values.tls.keyKey }}, path: tls.key }
+      - { key: {{ quote .Values.tls.caKey }}, path: ca.crt }
+{{- end }}
+
+{{- define "balas.tlsMount" -}}
+- { name: tls, mountPath: /etc/balas-tls, readOnly: true }
 {{- end }}

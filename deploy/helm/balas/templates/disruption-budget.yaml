@@ -3,7 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "balas.name" . }}
-  labels: {{- include "balas.labels" . | nindent 4 }}
+  {{- include "balas.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

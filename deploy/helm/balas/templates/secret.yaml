@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "balas.name" . }}
-  labels: {{- include "balas.labels" . | nindent 4 }}
+  {{- include "balas.metadata" (dict "root" .) | nindent 2 }}
 data:
   password: {{ .Values.auth.password | default $kept | default (randAlphaNum 32) | b64enc | quote }}
 {{- end }}

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "balas.name" . }}
-  labels: {{- include "balas.labels" . | nindent 4 }}
+  {{- include "balas.metadata" (dict "root" . "labels" .Values.service.labels "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   selector: {{- include "balas.nodeSelector" . | nindent 4 }}
   ports:
@@ -14,7 +14,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "balas.name" . }}-nodes
-  labels: {{- include "balas.labels" . | nindent 4 }}
+  {{- include "balas.metadata" (dict "root" .) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

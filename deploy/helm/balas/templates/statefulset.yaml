@@ -1,45 +1,47 @@
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
-{{- if and (gt (dig "spec" "replicas" 0 $installed | int) (include "balas.nodeCount" . | int)) (not .Values.allowFewerPods) }}
-{{- fail "This would remove pods that may have slots. Run 'balas cluster remove-node' for them, then set allowFewerPods=true." }}
+{{- $selector := dict "matchLabels" (include "balas.nodeSelector" . | fromYaml) }}
+{{- $annotations := dict "checksum/config" (include "balas.config" . | sha256sum) }}
+{{- $annotations = merge $annotations (.Values.podAnnotations | default dict) }}
+{{- if and .Values.metrics.annotations (not .Values.metrics.serviceMonitor.enabled) }}
+{{- $scheme := ternary "https" "http" (not (empty .Values.tls.enabled)) }}
+{{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9121" "prometheus.io/scheme" $scheme) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "balas.name" . }}
-  labels: {{- include "balas.labels" . | nindent 4 }}
+  {{- include "balas.metadata" (dict "root" .) | nindent 2 }}
 spec:
   serviceName: {{ include "balas.name" . }}-nodes
   replicas: {{ include "balas.nodeCount" . }}
   # A replica is not ready without its master, which may have a higher number. So no pod waits for another to start.
   podManagementPolicy: Parallel
-  # A former master is ready for a moment before it learns that it has become a replica.
+  # Gives clients the time to learn of one handover before the next.
   minReadySeconds: 10
-  selector:
-    matchLabels: {{- include "balas.nodeSelector" . | nindent 6 }}
+  selector: {{- toYaml $selector | nindent 4 }}
   template:
     metadata:
-      labels: {{- include "balas.nodeSelector" . | nindent 8 }}
-      annotations:
-        checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum }}
-        {{- if and .Values.metrics.annotations (not .Values.metrics.serviceMonitor.enabled) }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9121"
-        {{- end }}
+      {{- include "balas.metadata" (dict "root" . "component" "node" "labels" .Values.podLabels "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "balas.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ add .Values.shardWaitSeconds .Values.terminationGracePeriodSeconds }}
       affinity:
-        {{- if .Values.affinity }}
-        {{- toYaml .Values.affinity | nindent 8 }}
-        {{- else }}
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "balas.nodeSelector" . | nindent 20 }}
+                labelSelector: {{- toYaml $selector | nindent 18 }}
         {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $selector) | toYaml | indent 10 | trim }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: balas
           {{- include "balas.container" . | nindent 10 }}
@@ -50,6 +52,20 @@ spec:
             - $(REDISCLI_AUTH)
             - --masterauth
             - $(REDISCLI_AUTH)
+            # From this name, the job learns which pods share a machine.
+            - --cluster-announce-human-nodename
+            - $(POD_NAME)/$(MACHINE_NAME)
+            {{- if eq (include "balas.endpointType" .) "hostname" }}
+            - --cluster-announce-hostname
+            - $(POD_NAME).{{ include "balas.nodeDomain" . }}
+            {{- end }}
+          env:
+            {{- include "balas.login" . | nindent 12 }}
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: MACHINE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - { name: redis, containerPort: 6379 }
             - { name: bus, containerPort: 16379 }
@@ -59,23 +75,50 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
           readinessProbe:
             exec:
               command: [sh, /etc/balas/ready.sh]
-            periodSeconds: 2
-            timeoutSeconds: 3
+            periodSeconds: 3
+            # Longer than the timeouts in the script. If it were killed, its children would stay as zombies of the server.
+            timeoutSeconds: 10
             failureThreshold: 2
+          {{- with int .Values.shardWaitSeconds }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [timeout, {{ quote . }}, sh, /etc/balas/stop.sh]
+          {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: config, mountPath: /etc/balas, readOnly: true }
+            {{- if .Values.tls.enabled }}
+            {{- include "balas.tlsMount" . | nindent 12 }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           configMap:
             name: {{ include "balas.name" . }}
+        {{- if .Values.tls.enabled }}
+        {{- include "balas.tlsVolume" . | nindent 8 }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
+    # It cannot be changed, so it has no common labels or annotations.
     - metadata:
         name: data
+        {{- with .Values.storage.labels }}
+        labels: {{- toYaml . | nindent 10 }}
+        {{- end }}
+        {{- with .Values.storage.annotations }}
+        annotations: {{- toYaml . | nindent 10 }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}

@@ -1,0 +1,24 @@
+# shellcheck shell=sh
+# What ready.sh and stop.sh have in common. They run in the container of a node.
+
+# Sends a command to the host $1 and the port $2, and prints the reply, or nothing after a timeout.
+ask() {
+    host=$1 port=$2
+    shift 2
+    # shellcheck disable=SC2086
+    timeout 4 redis-cli ${BALAS_TLS_OPTIONS-} -h "$host" -p "$port" "$@" 2>/dev/null | tr -d '\r'
+}
+
+# Asks the HTTP port of this node for the path $2, for at most $1 seconds. The option -T crashes the wget of Debian's BusyBox.
+probe() {
+    timeout "$1" wget -q -Y off -O /dev/null "http://127.0.0.1:${NODE_HTTP_PORT:-9121}$2"
+}
+
+# Succeeds if the INFO in $1 is that of a master that serves keys, or of a replica that can be elected.
+has_current_data() {
+    case $1 in
+    *loading:1* | *master_link_status:down* | *in_sync_status:outside* | *in_sync_status:waiting*) return 1 ;;
+    *loading:0*) return 0 ;;
+    *) return 1 ;;
+    esac
+}

@@ -1,0 +1,23 @@
+#!/bin/sh
+# The readiness probe. A node is ready when it belongs to a cluster, has loaded its data and, if it is a replica, can take over.
+# The state of the cluster is excluded, because an update that would repair it waits for ready pods.
+set -u
+# shellcheck source-path=SCRIPTDIR
+. "${0%/*}/common.sh"
+
+fail() {
+    echo "$1"
+    exit 1
+}
+
+probe 4 '/readyz?exclude=cluster' || exit 1
+info=$(printf 'cluster info\ninfo persistence replication\n' | ask 127.0.0.1 "${NODE_PORT:-6379}")
+case $info in
+*cluster_known_nodes:1[!0-9]* | *cluster_slots_assigned:0*)
+    fail "The node belongs to no cluster. The job of the chart adds it, at each 'helm upgrade'."
+    ;;
+*cluster_known_nodes:*) ;;
+*) fail "The node does not answer CLUSTER INFO." ;;
+esac
+# For /readyz, a replica may be without its master during a failover. The disruption budget must not count it.
+has_current_data "$info" || fail "The node is a replica that is not in sync, or a master that waits for its replicas."

@@ -1,0 +1,89 @@
+#!/bin/sh
+# The preStop hook. It delays SIGTERM until the shard can do without this node, which serves its clients meanwhile.
+#
+# A StatefulSet whose pods start in parallel updates a pod even if one with a lower number is not ready, and some versions of
+# Kubernetes ignore its minReadySeconds. So only the node can know that it may stop.
+set -u
+# shellcheck source-path=SCRIPTDIR
+. "${0%/*}/common.sh"
+
+# A node that waits has a subscriber of this channel, so that the others can see it.
+CHANNEL=balas:stopping
+# The looks in a row that must show that the whole cluster stops. One could have been misled by a slow network.
+LOOKS=3
+own_port=${NODE_PORT:-6379}
+
+ask_own() {
+    ask 127.0.0.1 "$own_port" "$@"
+}
+
+# The output of a hook is not kept, so this writes to the log of the node.
+log() {
+    ask_own eval 'redis.log(redis.LOG_WARNING, ARGV[1])' 0 "$1" >/dev/null
+}
+
+# Prints the field $1 of the INFO in $2.
+field() {
+    echo "$2" | sed -n "s/^$1://p"
+}
+
+info_of() {
+    ask "$1" "$2" info server persistence replication
+}
+
+# Prints the number of other nodes in this shard that have its data.
+ready_peers() {
+    own=$(info_of 127.0.0.1 "$own_port")
+    master=$own count=0
+    if [ "$(field role "$own")" = slave ]; then
+        master=$(info_of "$(field master_host "$own")" "$(field master_port "$own")")
+        if [ "$(field role "$master")" = master ] && has_current_data "$master"; then count=1; else master=; fi
+    fi
+    for replica in $(echo "$master" | sed -n 's/^slave[0-9]*:ip=\([^,]*\),port=\([0-9]*\),state=online.*/\1:\2/p'); do
+        info=$(info_of "${replica%:*}" "${replica##*:}")
+        if has_current_data "$info" && [ "$(field run_id "$info")" != "$(field run_id "$own")" ]; then
+            count=$((count + 1))
+        fi
+    done
+    echo "$count"
+}
+
+# Succeeds if the CLUSTER NODES in $1 are those of a master without slots.
+is_unused() {
+    echo "$1" | awk '$3 ~ /myself/ && $3 ~ /master/ && NF == 8 { found = 1 } END { exit !found }'
+}
+
+# Succeeds if most masters in the CLUSTER NODES in $1 are gone or wait to stop. No replica can be elected then, and none may
+# return, as after `helm uninstall`.
+is_cluster_stopping() {
+    masters=0 staying=0
+    for master in $(echo "$1" | awk '$3 ~ /master/ && NF > 8 { sub(/@.*/, "", $2); print $2 }'); do
+        masters=$((masters + 1))
+        if [ "$(ask "${master%:*}" "${master##*:}" pubsub numsub "$CHANNEL" | tail -n 1)" = 0 ]; then
+            staying=$((staying + 1))
+        fi
+    done
+    [ $((2 * staying)) -lt "$masters" ]
+}
+
+subscriber='' looks=0
+trap '[ -z "$subscriber" ] || kill "$subscriber" 2>/dev/null' EXIT
+# A node that is stuck or gone is of no use to its shard.
+while probe 30 /healthz; do
+    # An upgrade can change this file meanwhile.
+    needed=$(cat "${0%/*}/needed-peers")
+    nodes=$(ask_own cluster nodes)
+    if is_unused "$nodes" || [ "$(ready_peers)" -ge "$needed" ]; then break; fi
+    if [ -z "$subscriber" ]; then
+        log "The pod is to stop, and waits until $needed other node(s) of its shard are ready. SHUTDOWN ends the wait."
+        # shellcheck disable=SC2086
+        redis-cli ${BALAS_TLS_OPTIONS-} -h 127.0.0.1 -p "$own_port" subscribe "$CHANNEL" >/dev/null 2>&1 &
+        subscriber=$!
+    fi
+    if is_cluster_stopping "$nodes"; then looks=$((looks + 1)); else looks=0; fi
+    if [ "$looks" -ge "$LOOKS" ]; then
+        log "Most masters are gone or about to stop, so the pod stops, too."
+        break
+    fi
+    sleep 1
+done

@@ -1,0 +1,29 @@
+{{/* The redis.conf of all nodes. A change restarts the pods, so it must not depend on their number. */}}
+{{- define "balas.config" -}}
+appendonly yes
+cluster-enabled yes
+cluster-node-timeout 5000
+cluster-preferred-endpoint-type {{ include "balas.endpointType" . }}
+http-port 9121
+# Pods get new addresses when they start. With this name, the nodes find each other again.
+cluster-seeds {{ include "balas.name" . }}-nodes
+# A master lets its replica take over before it stops.
+shutdown-on-sigterm failover
+{{- if eq (toString .Values.replicationMode) "sync" }}
+replication-mode sync
+min-sync-replicas {{ int .Values.minSyncReplicas }}
+{{- end }}
+{{- if .Values.tls.enabled }}
+port 0
+tls-port 6379
+tls-cert-file /etc/balas-tls/tls.crt
+tls-key-file /etc/balas-tls/tls.key
+tls-ca-cert-file /etc/balas-tls/ca.crt
+tls-auth-clients {{ if .Values.tls.authClients }}yes{{ else }}no{{ end }}
+tls-replication yes
+tls-cluster yes
+{{- end }}
+{{- with .Values.config }}
+{{ . }}
+{{- end }}
+{{- end }}
