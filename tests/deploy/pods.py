@@ -1,0 +1,142 @@
+"""Runs the containers of a rendered chart as processes, with folders as their volumes and with free ports."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from support import BALAS, PATIENCE_SECONDS, ROOT, Release, reserve_port, wait_until
+
+# It has characters that shells and configuration files treat specially.
+PASSWORD = 'a "pass" word#\\1'
+
+
+class Namespace(ExitStack):
+    """The volumes and processes of a release, until the end of a `with` block."""
+
+    def __init__(self, machines: str) -> None:
+        super().__init__()
+        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="balas-pods-")))
+        self.machines = machines
+        self.pods: list[Pod] = []
+        for name in ["bin", "balas", "balas-tls"]:
+            (self.folder / name).mkdir()
+        for name in ["balas", "redis-server", "redis-cli"]:
+            (self.folder / "bin" / name).symlink_to(BALAS)
+        openssl = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=cache"
+        tls = self.folder / "balas-tls"
+        subprocess.run(f"{openssl} -keyout tls.key -out tls.crt".split(), cwd=tls, capture_output=True, check=True)
+        shutil.copy(tls / "tls.crt", tls / "ca.crt")
+
+    def apply(self, release: Release) -> None:
+        """Updates the files, and starts the pods that are missing."""
+        self.release = release
+        for name, text in release.files.items():
+            (self.folder / "balas" / name).write_text(self.localize(text))
+        first = len(self.pods)
+        self.pods += [Pod(self, n) for n in range(first, release.find("StatefulSet")["spec"]["replicas"])]
+        for pod in self.pods[first:]:
+            pod.start()
+
+    def localize(self, text: str) -> str:
+        return text.replace("/etc/balas", f"{self.folder}/balas")
+
+    def environment(self, container: Any, fields: dict[str, str]) -> dict[str, str]:
+        variables = {"PATH": f"{self.folder}/bin:{ROOT}/deploy/image:{os.environ['PATH']}"}
+        for variable in container["env"]:
+            if "value" in variable:
+                variables[variable["name"]] = self.localize(variable["value"])
+            elif field := variable["valueFrom"].get("fieldRef"):
+                variables[variable["name"]] = fields[field["fieldPath"]]
+            else:
+                variables[variable["name"]] = PASSWORD
+        return variables
+
+    def spawn(self, command: list[str], env: dict[str, str], log: Path) -> "subprocess.Popen[bytes]":
+        """Starts a process in the folder of its log. It and its children end with the namespace."""
+        with log.open("ab") as file:
+            process = subprocess.Popen(
+                command, env=env, cwd=log.parent, stdout=file, stderr=file, start_new_session=True
+            )
+        self.callback(kill, process)
+        return process
+
+    def start_job(self) -> "subprocess.Popen[bytes]":
+        (container,) = self.release.job["spec"]["template"]["spec"]["containers"]
+        addresses = {f"{pod.name}.cache-balas-nodes:6379": pod.address for pod in self.pods}
+        command = [addresses.get(word, word) for word in container["args"]]
+        (self.folder / "job.log").unlink(missing_ok=True)
+        return self.spawn(command, self.environment(container, {}), self.folder / "job.log")
+
+    def job_log(self) -> str:
+        return (self.folder / "job.log").read_text()
+
+    def run_job(self) -> None:
+        """Runs the job, and waits until all pods are ready."""
+        job = self.start_job()
+        try:
+            job.wait(PATIENCE_SECONDS)
+        finally:
+            assert job.returncode == 0, self.job_log()
+        for pod in self.pods:
+            wait_until(f"{pod.name} is ready", pod.is_ready)
+
+    def shards(self) -> list[list["Pod"]]:
+        """Returns the pods of each shard, with the master first."""
+        roles = {pod: pod.cli("role").split() for pod in self.pods}
+        masters = [pod for pod in self.pods if roles[pod][0] == "master"]
+        return [[m, *(pod for pod in self.pods if roles[pod][::2][:2] == ["slave", m.port])] for m in masters]
+
+
+def kill(process: "subprocess.Popen[bytes]") -> None:
+    if process.poll() is None:
+        os.killpg(process.pid, 9)
+        process.wait()
+
+
+class Pod:
+    def __init__(self, namespace: Namespace, number: int) -> None:
+        self.namespace = namespace
+        self.name = f"cache-balas-{number}"
+        self.machine = namespace.machines[number]
+        self.volume = namespace.folder / self.name
+        ports = [str(namespace.enter_context(reserve_port()).getsockname()[1]) for _ in range(3)]
+        self.port, self.bus_port, self.http_port = ports
+        self.address = f"127.0.0.1:{self.port}"
+        (self.container,) = namespace.release.pod["spec"]["containers"]
+        self.env = namespace.environment(self.container, {"metadata.name": self.name, "spec.nodeName": self.machine})
+        self.env |= {"NODE_PORT": self.port, "NODE_HTTP_PORT": self.http_port}
+
+    def start(self) -> None:
+        self.volume.mkdir(exist_ok=True)
+        words = map(self.namespace.localize, self.container["args"])
+        command = [re.sub(r"\$\((\w+)\)", lambda name: self.env[name[1]], word) for word in words]
+        command += ["--tls-port" if "BALAS_TLS_OPTIONS" in self.env else "--port", self.port, "--bind", "127.0.0.1"]
+        command += ["--cluster-port", self.bus_port, "--http-port", self.http_port, "--cluster-seeds", ""]
+        self.process = self.namespace.spawn(command, self.env, self.volume / "log")
+        wait_until(f"{self.name} answers", lambda: self.cli("ping") == "PONG")
+
+    def log(self) -> str:
+        return (self.volume / "log").read_text()
+
+    def execute(self, *command: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+        words = list(map(self.namespace.localize, command))
+        return subprocess.run(words, env=self.env, input=stdin, capture_output=True, text=True, check=False)
+
+    def cli(self, *arguments: str, stdin: str = "") -> str:
+        tls = self.env.get("BALAS_TLS_OPTIONS", "").split()
+        return self.execute("redis-cli", *tls, "-p", self.port, *arguments, stdin=stdin).stdout.strip()
+
+    def is_ready(self) -> bool:
+        return self.execute(*self.container["readinessProbe"]["exec"]["command"]).returncode == 0
+
+    def start_stop_hook(self) -> "subprocess.Popen[bytes]":
+        command = list(map(self.namespace.localize, self.container["lifecycle"]["preStop"]["exec"]["command"]))
+        return self.namespace.spawn(command, self.env, self.volume / "log")
+
+    def is_waiting_to_stop(self) -> bool:
+        return self.cli("pubsub", "numsub", "balas:stopping").endswith("1")

@@ -1,0 +1,64 @@
+"""Renders the chart, and waits for conditions."""
+
+import json
+import os
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+CHART = ROOT / "deploy/helm/balas"
+BALAS = os.environ["BALAS_BIN"]
+PATIENCE_SECONDS = 120
+
+
+class Refused(Exception):
+    """Helm has refused the values."""
+
+
+class Release:
+    """The objects of the release `cache` in the namespace `shop`."""
+
+    def __init__(self, **values: Any) -> None:
+        command = [os.environ.get("BALAS_HELM", "helm"), "template", "cache", str(CHART), "-n", "shop", "-f", "-"]
+        result = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            raise Refused(result.stderr)
+        self.objects: list[Any] = [found for found in yaml.safe_load_all(result.stdout) if found]
+
+    def find(self, kind: str, name: str = "cache-balas") -> Any:
+        """Returns the first object of a kind whose name begins with `name`."""
+        return next(o for o in self.objects if o["kind"] == kind and o["metadata"]["name"].startswith(name))
+
+    @property
+    def pod(self) -> Any:
+        return self.find("StatefulSet")["spec"]["template"]
+
+    @property
+    def job(self) -> Any:
+        return self.find("Job", "cache-balas-form")
+
+    @property
+    def files(self) -> dict[str, str]:
+        return dict(self.find("ConfigMap")["data"])
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            raise AssertionError(f"waited in vain until {what}")
+        time.sleep(0.1)
+
+
+def reserve_port() -> socket.socket:
+    """Returns a socket that keeps a free port from others. A server can listen on it, because it sets SO_REUSEADDR."""
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    return reservation

@@ -1,0 +1,175 @@
+"""What the chart renders, and what it refuses."""
+
+import json
+import unittest
+from typing import Any
+
+import yaml
+
+from support import CHART, Refused, Release
+
+TLS = {"enabled": True, "existingSecret": "certificates"}
+NODES = {
+    "app.kubernetes.io/name": "balas",
+    "app.kubernetes.io/instance": "cache",
+    "app.kubernetes.io/component": "node",
+}
+
+
+def pods(release: Release) -> list[Any]:
+    return [found["spec"]["template"] for found in release.objects if "template" in found.get("spec", {})]
+
+
+class Values(unittest.TestCase):
+    def test_the_schema_lists_exactly_the_values(self) -> None:
+        schema = json.loads((CHART / "values.schema.json").read_text())
+        values = yaml.safe_load((CHART / "values.yaml").read_text())
+
+        def compare(path: str, rule: Any, value: Any) -> None:
+            self.assertIs(rule["additionalProperties"], False, path)
+            self.assertEqual(set(rule["properties"]), set(value), path)
+            for name, inner in rule["properties"].items():
+                if "properties" in inner and value[name]:
+                    compare(f"{path}.{name}", inner, value[name])
+
+        compare("", schema, values | {"global": {}, "enabled": True})
+
+    def test_wrong_values_are_refused_by_name(self) -> None:
+        cases: list[tuple[dict[str, Any], str]] = [
+            ({"replicas": 2}, "replicas"),
+            ({"tls": {"enable": True}}, "enable"),
+            ({"resources": {"limit": {"memory": "1Gi"}}}, "limit"),
+            ({"podAnnotations": {"port": 1}}, "podAnnotations"),
+            ({"masters": 2}, "masters"),
+            ({"tls": {"enabled": True}}, "needs tls.existingSecret"),
+            ({"tls": {"existingSecret": "certificates"}}, "without tls.enabled"),
+            ({"minSyncReplicas": 2}, "minSyncReplicas"),
+        ]
+        for values, text in cases:
+            with self.subTest(values), self.assertRaisesRegex(Refused, text):
+                Release(**values)
+
+    def test_config_follows_the_defaults(self) -> None:
+        lines = Release(config="maxmemory 75%\ncluster-node-timeout 9000\n").files["redis.conf"].splitlines()
+        self.assertEqual(lines[-2:], ["maxmemory 75%", "cluster-node-timeout 9000"])
+        self.assertIn("appendonly yes", lines)
+
+    def test_only_a_new_configuration_restarts_the_pods(self) -> None:
+        before, larger = Release(), Release(masters=4, replicasPerMaster=2)
+        self.assertEqual(larger.pod, before.pod)
+        self.assertNotEqual(Release(config="maxmemory 1gb").pod, before.pod)
+        self.assertEqual(larger.find("StatefulSet")["spec"]["replicas"], 12)
+        # A job cannot be changed, and with --wait, a hook would wait for the pods that it has to add.
+        self.assertNotEqual(larger.job["metadata"]["name"], before.job["metadata"]["name"])
+        self.assertNotIn("annotations", larger.job["metadata"])
+
+    def test_a_pod_has_time_to_stop_after_its_wait(self) -> None:
+        pod = Release(shardWaitSeconds=2_000_000, terminationGracePeriodSeconds=30).pod["spec"]
+        (container,) = pod["containers"]
+        self.assertEqual(container["lifecycle"]["preStop"]["exec"]["command"][:2], ["timeout", "2000000"])
+        self.assertEqual(pod["terminationGracePeriodSeconds"], 2_000_030)
+        self.assertEqual(container["livenessProbe"]["terminationGracePeriodSeconds"], 30)
+        self.assertNotIn("lifecycle", Release(shardWaitSeconds=0).pod["spec"]["containers"][0])
+
+    def test_a_policy_without_peers_admits_only_the_release(self) -> None:
+        policy = Release(networkPolicy={"enabled": True, "clients": []}).find("NetworkPolicy")["spec"]
+        self.assertEqual(policy["ingress"], [{"from": [{"podSelector": policy["podSelector"]}]}])
+
+    def test_names_fit_into_63_characters(self) -> None:
+        longest_name = 48
+        for found in Release().objects:
+            self.assertLessEqual(len(found["metadata"]["name"]) - len("cache-balas") + longest_name, 63)
+
+
+class Production(unittest.TestCase):
+    """A release that sets everything."""
+
+    release: Release
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        spread = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
+        cls.release = Release(
+            tls=TLS | {"authClients": True, "caKey": "root.pem"},
+            commonLabels={"team": "shop", "app.kubernetes.io/name": "other"},
+            commonAnnotations={"owner": "shop"},
+            podLabels={"tier": "cache", "app.kubernetes.io/component": "other"},
+            podAnnotations={"backup": "true"},
+            service={"labels": {"public": "no"}, "annotations": {"mode": "Auto"}},
+            job={"podLabels": {"sidecar": "false"}, "podAnnotations": {"inject": "disabled"}},
+            priorityClassName="high",
+            serviceAccountName="cache",
+            affinity={"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}},
+            topologySpreadConstraints=[spread, spread | {"labelSelector": {"matchLabels": {"team": "shop"}}}],
+            extraVolumes=[{"name": "users", "secret": {"secretName": "users"}}],
+            extraVolumeMounts=[{"name": "users", "mountPath": "/etc/users"}],
+            extraEnv=[{"name": "TZ", "value": "UTC"}],
+            metrics={"serviceMonitor": {"enabled": True, "endpoint": {"interval": "5s"}}},
+            networkPolicy={"enabled": True, "monitoring": [{"namespaceSelector": {}}], "extraEgress": [{"to": []}]},
+        )
+
+    def test_labels_and_annotations(self) -> None:
+        for found in self.release.objects + pods(self.release):
+            self.assertEqual(found["metadata"]["labels"]["team"], "shop")
+            self.assertEqual(found["metadata"]["annotations"]["owner"], "shop")
+        for found, label, annotation in [
+            (self.release.pod, "tier", "backup"),
+            (self.release.find("Service"), "public", "mode"),
+            (self.release.job["spec"]["template"], "sidecar", "inject"),
+        ]:
+            self.assertIn(label, found["metadata"]["labels"])
+            self.assertIn(annotation, found["metadata"]["annotations"])
+
+    def test_selectors_find_the_nodes_and_no_job(self) -> None:
+        selected = [pod for pod in pods(self.release) if NODES.items() <= pod["metadata"]["labels"].items()]
+        self.assertEqual(selected, [self.release.pod])
+        self.assertEqual(self.release.find("Service")["spec"]["selector"], NODES)
+        self.assertEqual(self.release.find("PodDisruptionBudget")["spec"]["selector"], {"matchLabels": NODES})
+
+    def test_what_kubernetes_cannot_change_is_as_in_earlier_releases(self) -> None:
+        spec = self.release.find("StatefulSet")["spec"]
+        self.assertEqual(spec["selector"], {"matchLabels": NODES})
+        self.assertEqual((spec["serviceName"], spec["podManagementPolicy"]), ("cache-balas-nodes", "Parallel"))
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
+        self.assertEqual(spec["volumeClaimTemplates"], [{"metadata": {"name": "data"}, "spec": claim}])
+
+    def test_scheduling(self) -> None:
+        for pod in pods(self.release):
+            self.assertEqual((pod["spec"]["priorityClassName"], pod["spec"]["serviceAccountName"]), ("high", "cache"))
+            self.assertIn("nodeAffinity", pod["spec"]["affinity"])
+        spec = self.release.pod["spec"]
+        self.assertIn("podAntiAffinity", spec["affinity"])
+        selectors = [constraint["labelSelector"]["matchLabels"] for constraint in spec["topologySpreadConstraints"]]
+        self.assertEqual(selectors, [NODES, {"team": "shop"}])
+
+    def test_extra_volumes_and_variables(self) -> None:
+        spec = self.release.pod["spec"]
+        self.assertEqual([volume["name"] for volume in spec["volumes"]], ["config", "tls", "users"])
+        (container,) = spec["containers"]
+        self.assertEqual([mount["name"] for mount in container["volumeMounts"]], ["data", "config", "tls", "users"])
+        self.assertIn({"name": "TZ", "value": "UTC"}, container["env"])
+
+    def test_tls_has_host_names_that_a_certificate_can_list(self) -> None:
+        domain = "cache-balas-nodes.shop.svc.cluster.local"
+        self.assertIn(f"$(POD_NAME).{domain}", self.release.pod["spec"]["containers"][0]["args"])
+        self.assertIn("cluster-preferred-endpoint-type hostname\n", self.release.files["redis.conf"])
+        (endpoint,) = self.release.find("ServiceMonitor")["spec"]["endpoints"]
+        self.assertEqual((endpoint["port"], endpoint["scheme"], endpoint["interval"]), ("http", "https", "5s"))
+        wanted = {
+            "serverName": f"cache-balas-0.{domain}",
+            "ca": {"secret": {"name": "certificates", "key": "root.pem"}},
+            "cert": {"secret": {"name": "certificates", "key": "tls.crt"}},
+            "keySecret": {"name": "certificates", "key": "tls.key"},
+        }
+        self.assertEqual(endpoint["tlsConfig"], wanted)
+
+    def test_network_policy(self) -> None:
+        policy = self.release.find("NetworkPolicy")["spec"]
+        for pod in pods(self.release):
+            self.assertLessEqual(policy["podSelector"]["matchLabels"].items(), pod["metadata"]["labels"].items())
+        own = [{"podSelector": policy["podSelector"]}]
+        clients = {"from": [{"podSelector": {}}], "ports": [{"port": 6379}]}
+        monitoring = {"from": [{"namespaceSelector": {}}], "ports": [{"port": 9121}]}
+        self.assertEqual(policy["ingress"], [{"from": own}, clients, monitoring])
+        dns = {"ports": [{"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}]}
+        self.assertEqual(policy["egress"], [{"to": own}, dns, {"to": []}])

@@ -1,0 +1,78 @@
+"""The roles that balas-plan-shards gives to nodes. Here, the address and the ID of a node are its number."""
+
+import random
+import subprocess
+import unittest
+from collections import Counter
+
+from support import ROOT
+
+MASTERS = {0: "0-5460", 2: "5461-10922", 4: "10923-16382 16383 [5-<-0]"}
+REPLICAS = {1: 0, 3: 2, 5: 4}
+
+
+def plan(
+    machines: str, per_master: int, slots: dict[int, str] | None = None, replicas: dict[int, int] | None = None
+) -> list[str]:
+    """Returns the plan for nodes whose machines are the letters of `machines`."""
+    lines = ""
+    for node, machine in enumerate(machines):
+        master = (replicas or {}).get(node, "-")
+        lines += f"{node} {machine} {node} :0@0 myself {master} 0 0 0 connected {(slots or {}).get(node, '')}\n"
+    command = [str(ROOT / "deploy/image/balas-plan-shards"), str(per_master)]
+    return subprocess.run(command, input=lines, capture_output=True, text=True, check=True).stdout.splitlines()
+
+
+def shards_of(lines: list[str]) -> list[list[int]]:
+    """Returns the members of each new shard, with the master first."""
+    shards = {words[1]: [int(words[1])] for words in map(str.split, lines) if words[0] == "master"}
+    for words in map(str.split, lines):
+        if words[0] == "replica":
+            shards[words[2]].append(int(words[1]))
+    return list(shards.values())
+
+
+class Plan(unittest.TestCase):
+    def test_shards_are_neighbours_if_the_machines_allow_it(self) -> None:
+        self.assertEqual(shards_of(plan("abcdef", 1)), [[0, 1], [2, 3], [4, 5]])
+
+    def test_a_shard_shares_no_machine_unless_it_must(self) -> None:
+        seed = 1
+        print(f"seed {seed}")
+        choices = random.Random(seed)
+        for _ in range(100):
+            masters, per_master = choices.randint(3, 6), choices.randint(0, 2)
+            machines = "".join(choices.choices("abcde"[: choices.randint(1, 5)], k=masters * (per_master + 1)))
+            with self.subTest(machines=machines, per_master=per_master):
+                shards = shards_of(plan(machines, per_master))
+                self.assertEqual([len(shard) for shard in shards], [per_master + 1] * masters)
+                self.assertEqual(sorted(node for shard in shards for node in shard), list(range(len(machines))))
+                doubled = sum(len(shard) - len({machines[node] for node in shard}) for shard in shards)
+                self.assertEqual(doubled, sum(max(0, count - masters) for count in Counter(machines).values()))
+
+    def test_three_machines_get_one_master_each(self) -> None:
+        for machines in ["aabbcc", "abcabc", "abcbac", "abccba", "bacabc", "aabcbc"]:
+            self.assertEqual(sorted(machines[shard[0]] for shard in shards_of(plan(machines, 1))), ["a", "b", "c"])
+
+    def test_a_complete_cluster_stays_as_it_is(self) -> None:
+        self.assertEqual(plan("abcabc", 1, MASTERS, REPLICAS), [])
+        self.assertEqual(plan("aabcbc", 1, MASTERS, REPLICAS), ["warning 0 and its replica 1 are both on a."])
+
+    def test_more_masters(self) -> None:
+        self.assertEqual(plan("abcabcad", 1, MASTERS, REPLICAS), ["master 7", "replica 6 7", "slots"])
+        self.assertEqual(plan("abcabcad", 1, MASTERS, REPLICAS | {6: 7}), ["slots"])
+
+    def test_more_replicas(self) -> None:
+        wanted = ["replica 6 4", "replica 7 2", "replica 8 0"]
+        self.assertEqual(plan("abcabcabc", 2, MASTERS, REPLICAS), wanted)
+
+    def test_a_node_without_its_files_returns_to_its_shard(self) -> None:
+        self.assertEqual(plan("abcabc", 1, MASTERS, {1: 0, 5: 4}), ["replica 3 2"])
+
+    def test_a_shape_that_needs_other_roles_is_reported(self) -> None:
+        self.assertEqual(plan("abcabc", 0, MASTERS, REPLICAS), ["warning the cluster has 3 masters instead of 6."])
+
+    def test_there_is_no_plan_during_a_failover(self) -> None:
+        for slots, replicas in [(MASTERS | {1: "0-5460"}, {3: 2, 5: 4}), (MASTERS, REPLICAS | {1: 9})]:
+            with self.assertRaises(subprocess.CalledProcessError):
+                plan("abcabc", 1, slots, replicas)

@@ -1,0 +1,115 @@
+"""The job, the readiness probe and the preStop hook of the chart, with real nodes."""
+
+import shutil
+import unittest
+from typing import Any
+
+from pods import Namespace, Pod, kill
+from support import PATIENCE_SECONDS, Release, wait_until
+
+CONFIG = "repl-diskless-sync-delay 0"
+KEYS = [str(key) for key in range(100, 200)]
+
+
+class Pods(unittest.TestCase):
+    def install(self, machines: str, **values: Any) -> Namespace:
+        namespace = Namespace(machines)
+        self.addCleanup(namespace.close)
+        namespace.apply(Release(**values))
+        self.assertFalse(namespace.pods[0].is_ready())
+        namespace.run_job()
+        masters = [shard[0] for shard in namespace.shards()]
+        self.assertEqual(self.ask_for_each_key(masters, "set {0} {0}"), ["OK"] * len(KEYS))
+        return namespace
+
+    def ask_for_each_key(self, masters: list[Pod], command: str) -> list[str]:
+        """Returns the sorted replies without redirects. To follow these would take a TLS handshake each."""
+        commands = "".join(command.format(key) + "\n" for key in KEYS)
+        replies = [line for master in masters for line in master.cli(stdin=commands).splitlines()]
+        return sorted(line for line in replies if line and not line.startswith("MOVED"))
+
+    def expect_shards(self, namespace: Namespace, count: int) -> None:
+        """Each shard has its share of the slots, its keys, and two pods on different machines."""
+        shards = namespace.shards()
+        self.assertEqual([len({pod.machine for pod in shard}) for shard in shards], [2] * count)
+        for master, _ in shards:
+            (own,) = (line for line in master.cli("cluster", "nodes").splitlines() if "myself" in line)
+            ranges = [list(map(int, word.split("-"))) for word in own.split()[8:]]
+            self.assertAlmostEqual(sum(ends[-1] - ends[0] + 1 for ends in ranges), 16384 / count, delta=1)
+            self.assertIn(f"cluster_known_nodes:{2 * count}\n", master.cli("cluster", "info"))
+        self.assertEqual(self.ask_for_each_key([shard[0] for shard in shards], "get {0}"), KEYS)
+
+    def test_a_synchronous_cluster_with_tls_grows_and_takes_back_an_empty_pod(self) -> None:
+        values = {
+            "config": CONFIG,
+            "replicationMode": "sync",
+            "tls": {"enabled": True, "existingSecret": "certificates", "authClients": True},
+            "endpointType": "ip",
+        }
+        namespace = self.install("aabbccab", **values)
+        self.expect_shards(namespace, 3)
+        self.assertNotIn("PONG", namespace.pods[0].execute("redis-cli", "-p", namespace.pods[0].port, "ping").stdout)
+
+        namespace.apply(Release(masters=4, **values))
+        self.assertFalse(namespace.pods[7].is_ready())
+        interrupted = namespace.start_job()
+        wait_until("the job adds a pod", lambda: "Add " in namespace.job_log())
+        kill(interrupted)
+        namespace.run_job()
+        self.expect_shards(namespace, 4)
+        for master, _ in namespace.shards():
+            self.assertIn("in_sync_status:replicated", master.cli("info", "replication"))
+
+        lost = namespace.shards()[1][0]
+        kill(lost.process)
+        shutil.rmtree(lost.volume)
+        lost.start()
+        self.assertFalse(lost.is_ready())
+        namespace.run_job()
+        self.expect_shards(namespace, 4)
+
+    def test_a_pod_stops_only_when_its_shard_can_do_without_it(self) -> None:
+        namespace = self.install("abcabc", config=CONFIG)
+        (master, replica), (second, second_replica), (third, third_replica) = namespace.shards()
+        for pod in [master, replica]:
+            self.assertEqual(pod.start_stop_hook().wait(PATIENCE_SECONDS), 0)
+            self.assertNotIn("The pod is to stop", pod.log())
+
+        # A master waits for its replica, and serves meanwhile.
+        increased = [str(int(key) + 1) for key in KEYS]
+        kill(replica.process)
+        hook = master.start_stop_hook()
+        wait_until("the master waits", master.is_waiting_to_stop)
+        self.assertEqual(self.ask_for_each_key([master, second, third], "incr {0}"), increased)
+        self.assertIsNone(hook.poll())
+        replica.start()
+        self.assertEqual(hook.wait(PATIENCE_SECONDS), 0)
+        master.process.terminate()
+        master.process.wait(PATIENCE_SECONDS)
+        self.assertEqual(replica.cli("role").split()[0], "master")
+        self.assertEqual(self.ask_for_each_key([replica, second, third], "get {0}"), increased)
+        master, replica = replica, master
+        replica.start()
+        wait_until("the former master is ready", replica.is_ready)
+
+        # A replica waits while it has the only copy.
+        kill(second.process)
+        hooks = {second_replica: second_replica.start_stop_hook()}
+        wait_until("the replica has taken over", lambda: second_replica.cli("role").startswith("master"))
+        wait_until("the replica waits", second_replica.is_waiting_to_stop)
+        self.assertIsNone(hooks[second_replica].poll())
+
+        # Nobody waits when everything is being deleted.
+        kill(replica.process)
+        kill(third_replica.process)
+        hooks |= {pod: pod.start_stop_hook() for pod in [master, third]}
+
+        def have_all_stopped() -> bool:
+            ended = [pod for pod, hook in hooks.items() if hook.poll() == 0]
+            for pod in ended:
+                kill(pod.process)
+            return len(ended) == len(hooks)
+
+        wait_until("all pods have stopped", have_all_stopped)
+        for pod in hooks:
+            self.assertIn("Most masters are gone or about to stop", pod.log())

@@ -1,0 +1,58 @@
+"""The systemd unit must allow the system calls of the server."""
+
+import grp
+import os
+import re
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from pods import kill
+from support import BALAS, PATIENCE_SECONDS, ROOT, wait_until
+
+
+def allowed_calls() -> set[str]:
+    listing = subprocess.check_output(["systemd-analyze", "syscall-filter"], text=True, stderr=subprocess.DEVNULL)
+    blocks = (re.sub(r"#.*", "", block).split() for block in listing.split("\n\n"))
+    groups = {words[0]: words[1:] for words in blocks if words}
+
+    def expand(names: list[str]) -> set[str]:
+        return {call for name in names for call in (expand(groups[name]) if name in groups else [name])}
+
+    allowed: set[str] = set()
+    unit = (ROOT / "configs/systemd/balas.service").read_text()
+    for negation, names in re.findall(r"^SystemCallFilter=(~?)(.*)", unit, re.MULTILINE):
+        allowed = allowed - expand(names.split()) if negation else allowed | expand(names.split())
+    return allowed
+
+
+class Unit(unittest.TestCase):
+    def test_the_filter_allows_what_a_server_calls(self) -> None:
+        temporary = tempfile.TemporaryDirectory(prefix="balas-unit-")
+        self.addCleanup(temporary.cleanup)
+        folder = Path(temporary.name)
+        (folder / "users.acl").touch()
+        (folder / "redis.conf").write_text(
+            f"port 0\nunixsocket socket\nunixsocketgroup {grp.getgrgid(os.getgid()).gr_name}\nunixsocketperm 770\n"
+            "appendonly yes\naclfile users.acl\nlogfile log\npidfile pid\nio-threads 2\n"
+        )
+        command = ["strace", "-f", "-qq", "-o", "calls", BALAS, "server", "./redis.conf"]
+        server = subprocess.Popen(command, cwd=folder, start_new_session=True)
+        self.addCleanup(kill, server)
+
+        def cli(*words: str) -> str:
+            command = [BALAS, "cli", "-s", "socket", *words]
+            return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout.strip()
+
+        wait_until("the server answers", lambda: cli("set", "k", "v") == "OK")
+        for words in ["save", "config rewrite", "acl save", "config set maxclients 100", "memory purge", "flushall"]:
+            self.assertEqual(cli(*words.split()), "OK", words)
+        cli("bgrewriteaof")
+        wait_until("the AOF is rewritten", lambda: "aof_rewrite_in_progress:0" in cli("info"))
+        cli("shutdown")
+        self.assertEqual(server.wait(PATIENCE_SECONDS), 0)
+
+        calls = set(re.findall(r"^\d+ +(\w+)\(", (folder / "calls").read_text(), re.MULTILINE))
+        self.assertTrue(calls & {"chown", "fchownat"}, calls)
+        self.assertEqual(calls - allowed_calls(), set())
