@@ -115,7 +115,7 @@ class Pod:
         self.volume.mkdir(exist_ok=True)
         words = map(self.namespace.localize, self.container["args"])
         command = [re.sub(r"\$\((\w+)\)", lambda name: self.env[name[1]], word) for word in words]
-        command += ["--tls-port" if "BALAS_TLS_OPTIONS" in self.env else "--port", self.port, "--bind", "127.0.0.1"]
+        command += ["--tls-port" if "BALASCLI_TLS" in self.env else "--port", self.port, "--bind", "127.0.0.1"]
         command += ["--cluster-port", self.bus_port, "--http-port", self.http_port, "--cluster-seeds", ""]
         self.process = self.namespace.spawn(command, self.env, self.volume / "log")
         wait_until(f"{self.name} answers", lambda: self.cli("ping") == "PONG")
@@ -128,8 +128,7 @@ class Pod:
         return subprocess.run(words, env=self.env, input=stdin, capture_output=True, text=True, check=False)
 
     def cli(self, *arguments: str, stdin: str = "") -> str:
-        tls = self.env.get("BALAS_TLS_OPTIONS", "").split()
-        return self.execute("redis-cli", *tls, "-p", self.port, *arguments, stdin=stdin).stdout.strip()
+        return self.execute("redis-cli", "-p", self.port, *arguments, stdin=stdin).stdout.strip()
 
     def is_ready(self) -> bool:
         return self.execute(*self.container["readinessProbe"]["exec"]["command"]).returncode == 0

@@ -48,7 +48,8 @@ class Pods(unittest.TestCase):
         }
         namespace = self.install("aabbccab", **values)
         self.expect_shards(namespace, 3)
-        self.assertNotIn("PONG", namespace.pods[0].execute("redis-cli", "-p", namespace.pods[0].port, "ping").stdout)
+        first = namespace.pods[0]
+        self.assertNotIn("PONG", first.execute("env", "BALASCLI_TLS=no", "redis-cli", "-p", first.port, "ping").stdout)
 
         namespace.apply(Release(masters=4, **values))
         self.assertFalse(namespace.pods[7].is_ready())

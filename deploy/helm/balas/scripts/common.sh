@@ -5,8 +5,7 @@
 ask() {
     host=$1 port=$2
     shift 2
-    # shellcheck disable=SC2086
-    timeout 4 redis-cli ${BALAS_TLS_OPTIONS-} -h "$host" -p "$port" "$@" 2>/dev/null | tr -d '\r'
+    timeout 4 redis-cli -h "$host" -p "$port" "$@" 2>/dev/null | tr -d '\r'
 }
 
 # Asks the HTTP port of this node for the path $2, for at most $1 seconds. The option -T crashes the wget of Debian's BusyBox.

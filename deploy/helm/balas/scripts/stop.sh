@@ -76,8 +76,7 @@ while probe 30 /healthz; do
     if is_unused "$nodes" || [ "$(ready_peers)" -ge "$needed" ]; then break; fi
     if [ -z "$subscriber" ]; then
         log "The pod is to stop, and waits until $needed other node(s) of its shard are ready. SHUTDOWN ends the wait."
-        # shellcheck disable=SC2086
-        redis-cli ${BALAS_TLS_OPTIONS-} -h 127.0.0.1 -p "$own_port" subscribe "$CHANNEL" >/dev/null 2>&1 &
+        redis-cli -h 127.0.0.1 -p "$own_port" subscribe "$CHANNEL" >/dev/null 2>&1 &
         subscriber=$!
     fi
     if is_cluster_stopping "$nodes"; then looks=$((looks + 1)); else looks=0; fi

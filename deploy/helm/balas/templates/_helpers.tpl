@@ -106,8 +106,10 @@ securityContext:
       name: {{ include "balas.secretName" . }}
       key: password
 {{- if .Values.tls.enabled }}
-- name: BALAS_TLS_OPTIONS
-  value: --tls --cacert /etc/balas-tls/ca.crt --cert /etc/balas-tls/tls.crt --key /etc/balas-tls/tls.key
+- { name: BALASCLI_TLS, value: "yes" }
+- { name: BALASCLI_CACERT, value: /etc/balas-tls/ca.crt }
+- { name: BALASCLI_CERT, value: /etc/balas-tls/tls.crt }
+- { name: BALASCLI_KEY, value: /etc/balas-tls/tls.key }
 {{- end }}
 {{- end }}
 
