@@ -35,10 +35,11 @@ const COLUMNS: [Column; 26] = [
     Column::figure("P99"),
     Column::figure("CPU").optional(5),
     Column::figure("CONNS").optional(7),
-    Column::figure("ERR/S").optional(3),
-    Column::figure("EVIC/S").optional(6),
     Column::figure("UP").optional(10),
     Column::text("VERSION").optional(11),
+    // New columns come last, because scripts read the plain text by position.
+    Column::figure("ERR/S").optional(3),
+    Column::figure("EVIC/S").optional(6),
 ];
 
 /// The columns of synchronous replication.
@@ -153,6 +154,8 @@ fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: Medium) -> Row 
     ];
     cells.extend(figure_cells(&node.figures, trend(node, medium), sync_cells(node)));
     cells.push(or_blank(node.version.clone()));
+    let rates = [node.figures.errors_per_s, node.figures.evictions_per_s];
+    cells.extend(rates.map(|rate| Cell::figure(rate, format::count)));
     Row {
         cells,
         banner: banner(node),
@@ -166,7 +169,7 @@ fn figure_cells(
     figures: &Figures,
     trend: Cell,
     [mode, status, waits, unacknowledged]: [Cell; 4],
-) -> [Cell; 20] {
+) -> [Cell; 18] {
     let (input, output) = (figures.net_in_bytes_per_s, figures.net_out_bytes_per_s);
     [
         Cell::whole(figures.memory_bytes, format::bytes),
@@ -186,8 +189,6 @@ fn figure_cells(
         Cell::whole(figures.p99_us, format::micros),
         Cell::figure(figures.cpu, format::percent),
         Cell::whole(figures.clients, format::count),
-        Cell::figure(figures.errors_per_s, format::count),
-        Cell::figure(figures.evictions_per_s, format::count),
         Cell::whole(figures.uptime_s, format::seconds),
     ]
 }
