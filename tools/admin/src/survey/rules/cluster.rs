@@ -1,6 +1,7 @@
 //! The problems in the views of the nodes of a cluster, and what `balas cluster check` makes of all problems.
 
 use super::{bus_links, slots};
+use crate::plan::machines;
 use crate::survey::layout::{Layout, listed};
 use crate::survey::overview::{Problem, Severity, Verdict};
 use crate::survey::probe::{SAME_POLL_MS, Sample};
@@ -101,5 +102,7 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
     }
     let views = samples().filter_map(|(_, sample)| sample.view.as_deref());
     let note = bus_links::warning(views, &view.nodes).map(|text| Severity::Note.problem(text));
-    problems.into_iter().map(|problem| problem.with(Verdict::Unsettled)).chain(note).collect()
+    let risks = machines::warnings(view).into_iter().map(|text| Severity::Warning.problem(text));
+    let risks = risks.map(|problem| problem.with(Verdict::Passes));
+    problems.into_iter().map(|problem| problem.with(Verdict::Unsettled)).chain(risks).chain(note).collect()
 }
