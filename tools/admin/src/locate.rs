@@ -17,6 +17,12 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
         Command::Sentinel(SentinelCommand::Status(seed) | SentinelCommand::Check(seed)) => sentinel(seed)?,
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => sentinel(&mut args.seed)?,
         Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
+        Command::Backup(args) if args.verify => {}
+        Command::Backup(args) => args.access.node = any_node(&args.place, &mut args.access.login.servers)?,
+        Command::Restore(args) => {
+            let place = Place::after(&mut args.sources, args.place.clone())?;
+            args.access.node = any_node(&place, &mut args.access.login.servers)?;
+        }
         Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
         | Command::Completions { .. } => {}
     }
@@ -52,7 +58,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
 fn cluster_node(seed: &mut Seed) -> Result<(), Error> {
     let mut access = seed.place.access();
     access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
-    let folder = match &seed.place.nodes_dir {
+    let folder = match &seed.place.options.nodes_dir {
         Some(dir) => Some(DeploymentFolder::open(dir, Deployment::Cluster)?),
         None if seed.place.is_given() || access.host.is_some() || access.port.is_some() => None,
         None => DeploymentFolder::find(Path::new(args::DEFAULT_DIR), Deployment::Cluster)?,
@@ -67,7 +73,7 @@ fn cluster_node(seed: &mut Seed) -> Result<(), Error> {
 /// The address in the environment is that of a server, so it is not used.
 fn sentinel(seed: &mut SentinelSeed) -> Result<(), Error> {
     let login = &mut seed.login.servers;
-    seed.sentinel = match &seed.place.nodes_dir {
+    seed.sentinel = match &seed.place.options.nodes_dir {
         Some(dir) => in_folder(&DeploymentFolder::open(dir, Deployment::Sentinel)?, login)?,
         None => {
             login.defaults = seed.place.access();
@@ -80,7 +86,7 @@ fn sentinel(seed: &mut SentinelSeed) -> Result<(), Error> {
 
 /// Returns the node of a command that works with any deployment.
 fn any_node(place: &Place, login: &mut Login) -> Result<Address, Error> {
-    if let Some(dir) = &place.nodes_dir {
+    if let Some(dir) = &place.options.nodes_dir {
         let sentinels = DeploymentFolder::open(dir, Deployment::Sentinel);
         return in_folder(&sentinels.or_else(|_| DeploymentFolder::open(dir, Deployment::Cluster))?, login);
     }

@@ -1,5 +1,6 @@
 //! The arguments of `balas backup` and `balas restore`.
 
+use super::connection::{Place, PlaceOptions};
 use super::sentinel::SentinelLogin;
 use clap::Args;
 use client::Address;
@@ -8,18 +9,17 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 #[command(
-    override_usage = "balas backup [OPTIONS] <HOST:PORT> <DIRECTORY>\n       balas backup --verify <DIRECTORY>"
+    allow_missing_positional = true,
+    override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup --verify <DIRECTORY>"
 )]
 pub struct Backup {
-    /// A server, a Sentinel, or any node of a cluster
-    #[arg(value_name = "HOST:PORT", required_unless_present = "verify")]
-    pub node: Option<Address>,
+    #[command(flatten)]
+    pub place: Place,
     /// Where the files are written. It must not hold a backup
-    #[arg(required_unless_present = "verify")]
-    pub directory: Option<PathBuf>,
-    /// Check the backup in this directory, without a server
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["node", "directory"])]
-    pub verify: Option<PathBuf>,
+    pub directory: PathBuf,
+    /// Check the backup in DIRECTORY, without a server
+    #[arg(long, conflicts_with = "seed_address")]
+    pub verify: bool,
     /// Read from the masters, not from their replicas
     #[arg(long)]
     pub from_masters: bool,
@@ -37,13 +37,11 @@ pub struct Backup {
 }
 
 #[derive(Args)]
+#[command(override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... [HOST:PORT]")]
 pub struct Restore {
-    /// The directory of a backup, or RDB files
+    /// The directory of a backup, or RDB files. Then a master, a Sentinel or any node of a cluster, also as a URI
     #[arg(required = true, value_name = "DIRECTORY|FILE")]
     pub sources: Vec<PathBuf>,
-    /// A master, a Sentinel, or any node of a cluster
-    #[arg(required = true, value_name = "HOST:PORT")]
-    pub node: Address,
     /// First delete the keys of the target; with --match, only those that match
     #[arg(long)]
     pub replace: bool,
@@ -60,12 +58,17 @@ pub struct Restore {
     #[arg(long)]
     pub no_memory_check: bool,
     #[command(flatten)]
+    pub place: PlaceOptions,
+    #[command(flatten)]
     pub access: Access,
 }
 
 /// How both commands reach the nodes.
 #[derive(Args)]
 pub struct Access {
+    /// Set when the arguments are parsed.
+    #[arg(skip)]
+    pub node: Address,
     /// The name of the master, if HOST:PORT is a Sentinel [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,

@@ -22,8 +22,15 @@ pub struct Seed {
 #[derive(Args)]
 pub struct Place {
     /// Any node, also as a URI: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
-    #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri"])]
+    #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri", "nodes_dir"])]
     seed_address: Option<Access>,
+    #[command(flatten)]
+    pub options: PlaceOptions,
+}
+
+/// The ways to name a node with options.
+#[derive(Args, Clone)]
+pub struct PlaceOptions {
     /// The host of the node, also as -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
     #[arg(long, help_heading = HEADING)]
     host: Option<String>,
@@ -34,23 +41,44 @@ pub struct Place {
     #[arg(short, long, help_heading = HEADING)]
     uri: Option<Uri>,
     /// Use the nodes that 'up' has made in DIR, with their password and certificates
-    #[arg(long = "dir", value_name = "DIR", conflicts_with_all = ["seed_address", "host", "port", "uri"], help_heading = HEADING)]
+    #[arg(long = "dir", value_name = "DIR", conflicts_with_all = ["host", "port", "uri"], help_heading = HEADING)]
     pub nodes_dir: Option<PathBuf>,
 }
 
 impl Place {
+    /// For a command with a list of paths, which may end with an address. Takes that address from the list.
+    pub fn after(paths: &mut Vec<PathBuf>, options: PlaceOptions) -> Result<Place, Error> {
+        let mut place = Place { seed_address: None, options };
+        if let [_, .., last] = &paths[..]
+            && !last.exists()
+            && let Some(Ok(address)) = last.to_str().map(address_or_uri)
+        {
+            if place.is_given() {
+                return Err(Error::Usage("the address is given twice".into()));
+            }
+            place.seed_address = Some(address);
+            paths.pop();
+        }
+        Ok(place)
+    }
+
     /// Returns the address as far as it is given, and the other parts of a URI.
     pub fn access(&self) -> Access {
         let mut access = self.seed_address.clone().unwrap_or_default();
-        if let Some(uri) = &self.uri {
+        let PlaceOptions { host, port, uri, .. } = &self.options;
+        if let Some(uri) = uri {
             access.add_uri(uri.clone());
         }
-        Access { host: self.host.clone().or(access.host), port: self.port.or(access.port), ..access }
+        Access { host: host.clone().or(access.host), port: port.or(access.port), ..access }
     }
 
     pub fn is_given(&self) -> bool {
-        let has_option = self.host.is_some() || self.port.is_some() || self.uri.is_some();
-        has_option || self.seed_address.is_some() || self.nodes_dir.is_some()
+        let PlaceOptions { host, port, uri, nodes_dir } = &self.options;
+        self.seed_address.is_some()
+            || host.is_some()
+            || port.is_some()
+            || uri.is_some()
+            || nodes_dir.is_some()
     }
 }
 

@@ -41,8 +41,8 @@ pub struct Layout {
 }
 
 impl Deployment {
-    pub fn find(seed: &Address, access: &Access) -> Result<Deployment, Error> {
-        let logins = access.login.load()?;
+    pub fn find(access: &Access) -> Result<Deployment, Error> {
+        let (seed, logins) = (&access.node, access.login.load()?);
         let info = match Client::open(seed, &logins.servers).and_then(|mut client| client.info()) {
             Err(error)
                 if matches!(error.cause, ClientError::Reply(_))

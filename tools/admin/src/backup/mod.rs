@@ -28,11 +28,7 @@ use std::path::Path;
 pub use restore::run as restore;
 
 pub fn run(args: &Backup) -> Result<(), Error> {
-    match (&args.verify, &args.node, &args.directory) {
-        (Some(directory), ..) => verify(directory),
-        (None, Some(node), Some(directory)) => save::run(node, directory, args),
-        _ => unreachable!("the parser requires one of these"),
-    }
+    if args.verify { verify(&args.directory) } else { save::run(args) }
 }
 
 fn verify(directory: &Path) -> Result<(), Error> {

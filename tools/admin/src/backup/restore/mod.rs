@@ -62,7 +62,7 @@ impl Job {
 pub fn run(args: &Restore) -> Result<(), Error> {
     let (watch, archive) = (Stopwatch::start(), Archive::open(&args.sources)?);
     print_line!("{}", archive.description());
-    let mut target = Target::open(Deployment::find(&args.node, &args.access)?, args.access.wait)?;
+    let mut target = Target::open(Deployment::find(&args.access)?, args.access.wait)?;
     let mode = match (args.replace, args.merge) {
         (true, _) => Mode::Replace,
         (_, true) => Mode::Merge,

@@ -46,8 +46,9 @@ struct Saver<'s> {
     choice: Choice,
 }
 
-pub fn run(seed: &Address, path: &Path, args: &Backup) -> Result<(), Error> {
-    let deployment = Deployment::find(seed, &args.access)?;
+pub fn run(args: &Backup) -> Result<(), Error> {
+    let (seed, path) = (&args.access.node, &args.directory);
+    let deployment = Deployment::find(&args.access)?;
     if args.only_node && deployment.kind == Kind::Sentinel {
         return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
     }
