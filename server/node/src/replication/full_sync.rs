@@ -309,7 +309,7 @@ impl Replication {
         let offset = self.data.log().end();
         let mut result = Ok(offset);
         group.retain(|replica| {
-            let Some(feed) = feed_of(exclusive, replica.client) else { return false };
+            let Some(feed) = self.feed_of(replica.client) else { return false };
             match self.data.log().cursor_at(offset) {
                 _ if replica.snapshot_only => feed.set_state(state),
                 Ok(cursor) => feed.start_snapshot(cursor, state),
@@ -321,6 +321,11 @@ impl Replication {
             (running.offset, running.dialect) = (Some(offset), dialect);
         }
         if group.is_empty() { Err(io::Error::other("the replicas are gone")) } else { result }
+    }
+
+    /// Does not look for the connection: while its PSYNC ends, that is in the cell of no IO thread.
+    fn feed_of(&self, client: u64) -> Option<Arc<Feed>> {
+        self.feeds.load().iter().find(|feed| feed.client == client).cloned()
     }
 
     /// Returns the reply to PSYNC that announces a full sync.
@@ -414,14 +419,14 @@ impl Replication {
         }
         let mut group = group.into_inner();
         {
-            let mut exclusive = self.data.gate().enter_exclusive();
+            let _exclusive = self.data.gate().enter_exclusive();
             // Without an offset, no other replica can join.
             if let Some(running) = &mut *self.full_syncs.running.lock() {
                 running.offset = None;
                 group.append(&mut running.joined);
             }
             for &Waiting { client, .. } in &group {
-                if let Some(feed) = feed_of(&mut exclusive, client) {
+                if let Some(feed) = self.feed_of(client) {
                     feed.set_state(FeedState::Snapshot);
                     self.set_replica_state(client, ReplicaState::ReceivesFile);
                 }
@@ -436,10 +441,6 @@ impl Replication {
         fanout.finish(FeedState::Online);
         Ok(())
     }
-}
-
-fn feed_of<'e>(exclusive: &'e mut Exclusive<'_>, client: u64) -> Option<&'e Feed> {
-    exclusive.threads.iter_mut().find_map(|thread| thread.get_mut(client))?.feed.as_deref()
 }
 
 fn snapshot_format(kind: Kind) -> SnapshotFormat {
@@ -471,9 +472,9 @@ impl Fanout<'_> {
 
     /// Gives the sockets back to the feeds, which continue in `state`.
     fn finish(&self, state: FeedState) {
-        let mut exclusive = self.replication.data.gate().enter_exclusive();
+        let _exclusive = self.replication.data.gate().enter_exclusive();
         for Receiver { replica, .. } in &self.receivers {
-            if let Some(feed) = feed_of(&mut exclusive, replica.client) {
+            if let Some(feed) = self.replication.feed_of(replica.client) {
                 feed.set_state(state);
                 self.replication.set_replica_state(replica.client, ReplicaState::Online);
             }
