@@ -6,10 +6,19 @@ use keyspace::{Entry, ValueRef, with_value};
 use crate::aof::commands::command;
 use crate::pieces::Pieces;
 use crate::rdb::types::{Codec, string};
+use crate::rdb::{RawForm, RdbError};
 
 /// Appends the commands that create an entry.
 pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
     parts_in_pieces(&mut Pieces::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
+}
+
+/// Appends the commands that add a part of [`RawForm::for_each_part`] to its collection.
+pub fn raw_part(out: &mut Vec<u8>, key: &[u8], form: RawForm, part: &[u8]) -> Result<(), RdbError> {
+    if let Some(value) = form.decode(part, &[])? {
+        entry(out, &value.into_entry(key, None));
+    }
+    Ok(())
 }
 
 /// Like [`entry`], for the parts of a large entry whose slot is no longer locked.

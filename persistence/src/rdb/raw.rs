@@ -19,7 +19,6 @@ use super::types::Codec;
 use super::types::hash::FIELD_EXPIRY;
 use super::walk::{Layout, Walk};
 use crate::crc64::crc64;
-use crate::rebuild;
 
 /// A part of a large collection gets no further item when it has this size.
 const PART_BYTES: u64 = 128 << 10;
@@ -94,7 +93,7 @@ impl RawForm {
     }
 
     /// Decodes and validates a value. Returns `None` for an empty collection.
-    fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
+    pub(crate) fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
         let (limits, mut input) = (&Limits::default(), Input::with_buffer(value, value.len()));
         let mut value = Decoder { input: &mut input, limits, dialect: self.dialect }.value(self.form.kind)?;
         if let Some(value) = value.as_mut().filter(|_| !supplement.is_empty()) {
@@ -142,14 +141,6 @@ impl RawForm {
             put_len(&mut part, count);
             part.extend_from_slice(&items);
             take(&part)?;
-        }
-        Ok(())
-    }
-
-    /// Appends the commands that add a part to its collection.
-    pub fn append_commands(self, out: &mut Vec<u8>, key: &[u8], part: &[u8]) -> Result<(), RdbError> {
-        if let Some(value) = self.decode(part, &[])? {
-            rebuild::entry(out, &value.into_entry(key, None));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use crate::backup::records::{Key, ReadError};
 use crate::error::Error;
 use client::Value;
 use persistence::rdb::{Body, RawForm, RawKey};
+use persistence::rebuild;
 use protocol::reply::write_command;
 use protocol::{Reply, Resp};
 use std::io::{self, Read, Write};
@@ -27,7 +28,7 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
     raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
         commands.clear();
-        raw.form.append_commands(&mut commands, &raw.key, part)?;
+        rebuild::raw_part(&mut commands, &raw.key, raw.form, part)?;
         write_command(&mut commands, [&b"PING"[..]].into_iter());
         if std::mem::replace(&mut is_running, true) {
             read_until_pong(master)?;
