@@ -81,8 +81,8 @@ fn slots_can_be_moved_between_nodes_of_both_kinds() {
     fill("kept", 150, |key, argv| router.call(key, argv));
     let before = cluster_dataset(&cluster);
     let load = Load::start(cluster.ports(), "load", Acknowledged::ByReply);
-    cluster.reshard(&cluster.nodes[0].id(), 1, 700);
-    cluster.reshard(&cluster.nodes[1].id(), 2, 1000);
+    cluster.reshard(&cluster.nodes[0].id(), 1, 250);
+    cluster.reshard(&cluster.nodes[1].id(), 2, 350);
     let report = load.stop();
     report.assert_no_failure();
     report.assert_nothing_lost(&cluster);

@@ -154,8 +154,8 @@ fn rebalance_evens_out_a_load_and_says_what_is_in_its_way() {
     target.ok(&["CONFIG", "SET", "maxmemory", "1"]);
     let drain = format!("--by keys --weight {}=0", source.address());
     assert_output(rebalance(&drain), 1, "Ran out of memory");
-    assert_output(balas(&format!("cluster check {}", source.address())), 0, "healthy");
     target.ok(&["CONFIG", "SET", "maxmemory", "0"]);
+    assert_output(balas(&format!("cluster check {}", source.address())), 0, "healthy");
     assert_output(rebalance(&drain), 0, "has given away its last slot, and has become a replica");
     assert_eq!(target.call(&["DBSIZE"]).as_i64(), Some(20));
 }
