@@ -1,7 +1,7 @@
 //! Encodes a key as the commands that create it, for the base of an AOF with `aof-use-rdb-preamble no`.
 
 use keyspace::table::Item;
-use keyspace::{Entry, ValueRef, with_value};
+use keyspace::{Entry, Type, ValueRef, with_value};
 
 use crate::aof::commands::command;
 use crate::pieces::Pieces;
@@ -13,12 +13,19 @@ pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
     parts_in_pieces(&mut Pieces::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
 }
 
-/// Appends the commands that add a part of [`RawForm::for_each_part`] to its collection.
-pub fn raw_part(out: &mut Vec<u8>, key: &[u8], form: RawForm, part: &[u8]) -> Result<(), RdbError> {
-    if let Some(value) = form.decode(part, &[])? {
-        entry(out, &value.into_entry(key, None));
-    }
-    Ok(())
+/// Appends the commands that add a part of [`RawForm::for_each_part`] to its collection. Returns its type and the
+/// number of its elements, if it has any.
+pub fn raw_part(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    form: RawForm,
+    part: &[u8],
+) -> Result<Option<(Type, usize)>, RdbError> {
+    let Some(made) = form.decode(part, &[])?.map(|value| value.into_entry(key, None)) else {
+        return Ok(None);
+    };
+    entry(out, &made);
+    Ok(made.value().object().map(|object| (object.type_of(), object.len())))
 }
 
 /// Like [`entry`], for the parts of a large entry whose slot is no longer locked.

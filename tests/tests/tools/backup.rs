@@ -243,3 +243,16 @@ fn stock_clusters_and_sentinel_groups_are_saved() {
     assert_output(balas(&format!("restore {one} {seed} --replace")), 0, "only 8192 of the 16384 slots");
     assert_same("the cluster", &expected, &cluster_dataset(&cluster));
 }
+
+#[test]
+fn a_backup_writes_no_file_on_a_stock_server_and_needs_a_directory() {
+    let (server, folder) = (Server::start(Kind::Stock, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    server.ok(&["SET", "key", "1"]);
+    assert_output(balas(&format!("backup {}", server.address())), 1, "give a directory after the address");
+    assert_output(
+        balas(&format!("backup -u redis://{} {}", server.address(), folder.file("b"))),
+        0,
+        "Saved 1 key",
+    );
+    assert!(server.log().contains("with target: replicas sockets") && server.info("rdb_saves") == "0");
+}

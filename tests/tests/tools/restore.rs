@@ -123,7 +123,7 @@ fn values_of_all_forms_and_sizes_reach_all_servers() {
     if !kinds.into_iter().all(Kind::is_installed) {
         return;
     }
-    let (servers, folder) = (Server::start_all(&kinds, &[]), TempFolder::new());
+    let (servers, folder) = (Server::start_all(&kinds, &["repl-diskless-sync-delay 0"]), TempFolder::new());
     let mut client = servers[0].client();
     fill_server(&mut client, "data", 1);
     let long = "element ".repeat(1000);
@@ -210,4 +210,35 @@ fn a_killed_restore_continues_unless_a_master_has_lost_its_keys() {
         assert_output(output, 0, "Restored 9010 keys. The target has 9010 keys.");
     }
     assert_eq!(cluster_dataset(&cluster).len(), 9010);
+}
+
+#[test]
+fn a_target_that_cannot_take_all_keys_keeps_its_own() {
+    let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
+    run_all(&server, &["DEBUG POPULATE 5000 key 1000", "ACL SETUSER few on nopass ~* +@all -restore"]);
+    run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall"]);
+    let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
+    assert_output(
+        balas(&format!("restore {} --dry-run", folder.file("b"))),
+        1,
+        "give the address of the target",
+    );
+    assert_output(balas(&format!("{line} --user few -a x")), 1, "RESTORE of the key");
+    server.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
+    assert_output(balas(&line), 1, "Raise the limit until the restore has ended");
+    assert_eq!(server.ask_line("DBSIZE"), "5000");
+    run_all(&server, &["CONFIG SET maxmemory 0", "SET new 1"]);
+    assert_output(balas(&format!("{line} --user careful -a x")), 0, "The target has 5000 keys");
+}
+
+#[test]
+fn a_collection_that_is_evicted_half_way_is_an_error() {
+    let (source, folder) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempFolder::new());
+    let mut client = source.client();
+    (0..600).for_each(|n| drop(client.call(&["SADD", "large", &format!("{n:10000}")])));
+    let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
+    target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") + 4_000_000).to_string()]);
+    let line = format!("restore {} {} --no-memory-check", save(&source, &folder, "b"), target.address());
+    assert_output(balas(&line), 1, "of the 600 elements of 'large'");
+    assert_eq!(target.ask_line("EXISTS large"), "0");
 }

@@ -18,10 +18,20 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => sentinel(&mut args.seed)?,
         Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
         Command::Backup(args) if args.verify => {}
-        Command::Backup(args) => args.access.node = any_node(&args.place, &mut args.access.login.servers)?,
+        Command::Backup(args) => {
+            if !args.place.is_given() && Place::address_in(&args.directory).is_some() {
+                return Err(Error::Usage("give a directory after the address".into()));
+            }
+            args.access.node = any_node(&args.place, &mut args.access.login.servers)?;
+        }
         Command::Restore(args) => {
             let place = Place::after(&mut args.sources, args.place.clone())?;
             args.access.node = any_node(&place, &mut args.access.login.servers)?;
+            // An empty variable of a script must not send a restore to the usual port.
+            let named = &args.access.login.servers.defaults;
+            if !place.is_given() && named.host.is_none() && named.port.is_none() {
+                return Err(Error::Usage("give the address of the target after the files".into()));
+            }
         }
         Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
         | Command::Completions { .. } => {}

@@ -37,7 +37,7 @@ pub struct Backup {
 }
 
 #[derive(Args)]
-#[command(override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... [HOST:PORT]")]
+#[command(override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>")]
 pub struct Restore {
     /// The directory of a backup, or RDB files. Then a master, a Sentinel or any node of a cluster, also as a URI
     #[arg(required = true, value_name = "DIRECTORY|FILE")]

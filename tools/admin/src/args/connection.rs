@@ -3,7 +3,7 @@
 use crate::error::Error;
 use clap::Args;
 use client::{Access, Address, Auth, Tls, TlsFlags, Uri};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const HEADING: &str = "Connection";
 
@@ -50,8 +50,7 @@ impl Place {
     pub fn after(paths: &mut Vec<PathBuf>, options: PlaceOptions) -> Result<Place, Error> {
         let mut place = Place { seed_address: None, options };
         if let [_, .., last] = &paths[..]
-            && !last.exists()
-            && let Some(Ok(address)) = last.to_str().map(address_or_uri)
+            && let Some(address) = Place::address_in(last)
         {
             if place.is_given() {
                 return Err(Error::Usage("the address is given twice".into()));
@@ -60,6 +59,12 @@ impl Place {
             paths.pop();
         }
         Ok(place)
+    }
+
+    /// Returns the address that stands in the place of a path. A file that exists is none.
+    pub fn address_in(path: &Path) -> Option<Access> {
+        let text = path.to_str().filter(|text| text.contains("://") || !text.contains('/'))?;
+        address_or_uri(text).ok().filter(|_| !path.exists())
     }
 
     /// Returns the address as far as it is given, and the other parts of a URI.

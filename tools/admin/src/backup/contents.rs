@@ -22,6 +22,7 @@ pub type Position = (usize, u64);
 #[derive(Clone, Copy, Default)]
 pub struct SlotUse {
     pub keys: u64,
+    pub expiring_keys: u64,
     pub memory: Footprint,
 }
 
@@ -134,6 +135,7 @@ impl Contents {
         };
         let slot = &mut self.slots[key.slot.index()];
         slot.keys += 1;
+        slot.expiring_keys += u64::from(raw.expire_at_ms.is_some());
         slot.memory.include(memory);
         self.keys += 1;
         self.last_db = self.last_db.max(key.db);

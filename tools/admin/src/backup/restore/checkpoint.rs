@@ -19,6 +19,8 @@ pub struct Checkpoint {
     pub done: Position,
     /// Their number.
     pub keys: u64,
+    /// When that was, by the clock of the target.
+    pub unix_ms: i64,
 }
 
 impl Checkpoint {
@@ -29,7 +31,8 @@ impl Checkpoint {
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    pub fn write(&self, target: &mut Target) -> Result<(), Error> {
+    pub fn write(&mut self, target: &mut Target) -> Result<(), Error> {
+        self.unix_ms = target.now_ms();
         let text = serde_json::to_vec(self).expect("the fields are texts and numbers");
         call(target, &[b"SET", CHECKPOINT_KEY, &text]).map(drop)
     }

@@ -4,12 +4,16 @@ use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::{Contents, SlotUse};
 use crate::backup::progress::counted;
+use crate::backup::records::CHECKPOINT_KEY;
 use crate::error::Error;
 use crate::table;
 use client::{Info, printable};
 use persistence::Dialect;
 use persistence::rdb::{Recipient, library};
 use protocol::Slot;
+
+/// What a master needs for the commands that wait, and for its replicas and its AOF.
+const BUFFER_BYTES: u64 = 4 << 20;
 
 /// `is_unfinished`: the keys are from a restore with other files or options.
 pub fn no_keys(target: &Target, mode: Mode, is_unfinished: bool) -> Result<(), Error> {
@@ -52,6 +56,14 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
             printable(name)
         )));
     }
+    // The empty payload is refused, but only after the name of the command and the rights of the user are checked.
+    for key in forms.iter().map(|(_, key)| &key[..]).chain([CHECKPOINT_KEY]) {
+        if let Err(error) = master.client.request(&[b"RESTORE", key, b"0", b""])
+            && (error.cause.code() == "NOPERM" || error.to_string().contains("unknown command"))
+        {
+            return Ok(Some(format!("RESTORE of the key '{}' is refused ({})", printable(key), error.cause)));
+        }
+    }
     match master.select(*last_db) {
         Err(error) if error.is_reply() => {
             return Ok(Some(format!("they have keys in database {last_db} ({error})")));
@@ -76,11 +88,13 @@ pub fn memory(target: &Target, job: &Job) -> Result<(), Error> {
     for master in &target.masters {
         let slots = master.slots.iter().flat_map(|range| range.slots());
         let needs = slots.map(|slot| needed_bytes(&job.contents.slots[usize::from(slot)], master));
-        let needed = needs.fold(0, u64::saturating_add);
+        let keys_bytes = needs.fold(0, u64::saturating_add);
+        let needed = keys_bytes.saturating_add(keys_bytes.min(BUFFER_BYTES));
         let Some((name, free)) = free_bytes(&master.info, job.replaces_all()) else { continue };
         if needed > free {
             return Err(Error::Usage(format!(
-                "{} needs at least {} for its keys, and has {} free ({name}). Raise the limit, add shards, or give --no-memory-check",
+                "{} needs about {} while it gets its keys, and has {} free ({name}). Raise the limit until the restore has ended, add \
+                 shards, or give --no-memory-check",
                 master.address(),
                 table::bytes(needed),
                 table::bytes(free),
@@ -90,15 +104,17 @@ pub fn memory(target: &Target, job: &Job) -> Result<(), Error> {
     Ok(())
 }
 
-/// The estimate is rather too low, so that the backup of a full server fits into an equal one.
 fn needed_bytes(slot: &SlotUse, master: &Master) -> u64 {
-    // What a key, and an element of a large collection, need beyond their bytes in Balas.
-    let (per_key, per_element) = match master.recipient {
-        Recipient::Balas => (8, 0),
-        Recipient::Stock(Dialect::Redis70 | Dialect::Redis72) => (56, 24),
-        Recipient::Stock(_) => (16, 8),
+    // What a key, its expiry and an element of a large collection need beyond the bytes of an entry of Balas.
+    let (per_key, per_expiry, per_element) = match master.recipient {
+        Recipient::Balas => (18, 12, 0),
+        Recipient::Stock(Dialect::Redis70 | Dialect::Redis72 | Dialect::Redis74) => (64, 40, 48),
+        Recipient::Stock(Dialect::Redis88) => (44, 32, 32),
+        Recipient::Stock(_) => (24, 24, 16),
     };
-    slot.memory.bytes.saturating_add(slot.keys * per_key + slot.memory.unpacked_elements * per_element)
+    let overhead =
+        slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element;
+    slot.memory.bytes.saturating_add(overhead)
 }
 
 /// Returns the lowest limit of a node, and what is left of it.

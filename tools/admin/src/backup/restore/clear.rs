@@ -17,9 +17,7 @@ const FREEING_MS_MAX: u64 = 600_000;
 pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
     let (slots, pattern) = (job.archive.slots(), job.selection.pattern.as_deref().unwrap_or(b"*"));
     in_parallel(&mut target.masters, |master| {
-        if job.replaces_all() {
-            master.client.request(&["FLUSHALL", "ASYNC"])?;
-        } else {
+        if !(job.replaces_all() && flush(master)?) {
             for (db, _) in master.client.info()?.numbered("db") {
                 master.select(db.into())?;
                 delete_matching(master, pattern, &slots)?;
@@ -28,6 +26,14 @@ pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
         wait_until_freed(master)
     })
     .map(drop)
+}
+
+/// Returns false if FLUSHALL is renamed or forbidden.
+fn flush(master: &mut Master) -> Result<bool, Error> {
+    match master.client.request(&["FLUSHALL", "ASYNC"]) {
+        Err(error) if ["ERR", "NOPERM"].contains(&error.cause.code()) => Ok(false),
+        reply => Ok(reply.map(|_| true)?),
+    }
 }
 
 fn delete_matching(master: &mut Master, pattern: &[u8], slots: &SlotSet) -> Result<(), Error> {

@@ -42,6 +42,9 @@ pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
         expired => text += &format!("; {} expired", counted(expired, "more has", "more have")),
     }
     print_line!("{text}. The target has {}.", counted(present, "key", "keys"));
+    if was_empty && present > sent {
+        print_line!("Clients have written to the target meanwhile, so restored keys may have changed, too.");
+    }
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use super::target::{Master, Target};
 use crate::backup::archive::RdbFile;
 use crate::backup::records::{Key, ReadError};
 use crate::error::Error;
-use client::Value;
+use client::{Value, printable};
 use persistence::rdb::{Body, RawForm, RawKey};
 use persistence::rebuild;
 use protocol::reply::write_command;
@@ -26,9 +26,12 @@ pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Re
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
     master.client.request(&[b"UNLINK", &raw.key[..]]).map_err(Error::from)?;
     let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
+    let (mut type_name, mut elements) = ("", 0);
     raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
         commands.clear();
-        rebuild::raw_part(&mut commands, &raw.key, raw.form, part)?;
+        if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part)? {
+            (type_name, elements) = (of.name(), elements + len);
+        }
         write_command(&mut commands, [&b"PING"[..]].into_iter());
         if std::mem::replace(&mut is_running, true) {
             read_until_pong(master)?;
@@ -41,6 +44,10 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         Ok(master.write(&commands)?)
     })?;
     read_until_pong(master)?;
+    // Fields may have expired meanwhile.
+    if !raw.form.has_expiring_fields() {
+        check_complete(master, &raw.key, type_name, elements)?;
+    }
     if let Some(at_ms) = raw.expire_at_ms {
         master
             .client
@@ -48,6 +55,28 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
             .map_err(Error::from)?;
     }
     Ok(())
+}
+
+/// A collection that is evicted between two parts would be created again, without its earlier elements.
+fn check_complete(master: &mut Master, key: &[u8], type_name: &str, elements: usize) -> Result<(), Error> {
+    let command = match type_name {
+        "list" => "LLEN",
+        "set" => "SCARD",
+        "zset" => "ZCARD",
+        _ => "HLEN",
+    };
+    match master.client.request(&[command.as_bytes(), key])? {
+        Value::Integer(found) if found < elements as i64 => {
+            master.client.request(&[b"UNLINK", key])?;
+            Err(Error::Unhealthy(format!(
+                "{} has kept only {found} of the {elements} elements of '{}', so this key is deleted. It has evicted it, or \
+                 clients have changed it",
+                master.address(),
+                printable(key)
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn read_until_pong(master: &mut Master) -> Result<(), Error> {

@@ -27,6 +27,7 @@ use target::Target;
 
 /// How often the keys are sent if masters are replaced meanwhile.
 const PASSES_MAX: usize = 3;
+const CHECKPOINT_AGE_MS_MAX: i64 = 600_000;
 
 /// What happens to the keys that the target has.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,6 +54,13 @@ impl Job {
         hex(&hash.finalize())
     }
 
+    /// With `--replace` and `--merge`, the saved values must win, also over those that clients have written since an old
+    /// checkpoint.
+    fn continues(&self, checkpoint: &Checkpoint) -> bool {
+        let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
+        checkpoint.job == self.id() && (is_recent || self.mode == Mode::Refuse)
+    }
+
     /// Whether no key of the target stays.
     fn replaces_all(&self) -> bool {
         self.mode == Mode::Replace && self.selection.pattern.is_none() && self.archive.slots().is_all()
@@ -63,6 +71,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let (watch, archive) = (Stopwatch::start(), Archive::open(&args.sources)?);
     print_line!("{}", archive.description());
     let mut target = Target::open(Deployment::find(&args.access)?, args.access.wait)?;
+    print_line!("The target is {}.", args.access.node);
     let mode = match (args.replace, args.merge) {
         (true, _) => Mode::Replace,
         (_, true) => Mode::Merge,
@@ -80,7 +89,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
 
     target.reconnect()?;
     let found = Checkpoint::read(&mut target)?;
-    let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| checkpoint.job == job.id()));
+    let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| job.continues(checkpoint)));
     if found.is_none() {
         checks::no_keys(&target, mode, is_unfinished)?;
     }
@@ -133,8 +142,13 @@ fn write(target: &mut Target, job: &Job, mut found: Option<Checkpoint>) -> Resul
 
 /// The libraries come before the deletion, because a server can refuse them.
 fn begin(target: &mut Target, job: &Job) -> Result<Checkpoint, Error> {
-    let checkpoint =
-        Checkpoint { job: job.id(), masters: target.run_ids(), done: Position::default(), keys: 0 };
+    let mut checkpoint = Checkpoint {
+        job: job.id(),
+        masters: target.run_ids(),
+        done: Position::default(),
+        keys: 0,
+        unix_ms: 0,
+    };
     for (name, code) in job.contents.libraries.iter().filter(|_| job.selection.pattern.is_none()) {
         let load = |target: &mut Target| target.call_all(&[b"FUNCTION", b"LOAD", b"REPLACE", code]);
         target.retry(load).map_err(|error| {

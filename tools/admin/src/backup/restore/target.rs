@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICA_WAIT_MS: &str = "5000";
 
 const BATCH_COMMANDS: usize = 8192;
-const BATCH_BYTES: usize = 2 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// Commands with one key each, for one database.
 #[derive(Default)]

@@ -23,7 +23,8 @@ const SILENCE_MS_MAX: u64 = 60_000;
 const TICK: Duration = Duration::from_millis(20);
 const LINE_BYTES_MAX: usize = 4096;
 const MARK_LEN: usize = 40;
-const KEYS_PER_UPDATE: u64 = 1024;
+/// The progress bar moves after so many bytes.
+const BYTES_PER_UPDATE: u64 = 64 << 10;
 
 /// What the downloads of one attempt share.
 pub struct Transfers<'t> {
@@ -178,12 +179,13 @@ struct Copying<'c> {
 impl Copying<'_> {
     /// Copies the whole snapshot. Returns `None` if it has a format that only newer servers know.
     fn count_keys(&mut self, slots: SlotSet) -> Result<Option<u64>, Error> {
-        let (transfers, mut keys) = (self.link.transfers, 0);
+        let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);
         let end = records::read(self, slots, |record| {
-            if let Record::Key(_) = record {
+            if let Record::Key(key) = record {
                 keys += 1;
-                if keys % KEYS_PER_UPDATE == 0 {
-                    transfers.bar.inc(KEYS_PER_UPDATE);
+                if key.raw.range.end >= next_offset {
+                    transfers.bar.inc(keys - shown_keys);
+                    (shown_keys, next_offset) = (keys, key.raw.range.end + BYTES_PER_UPDATE);
                 }
             }
             Ok(())

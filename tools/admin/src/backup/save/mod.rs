@@ -62,14 +62,17 @@ pub fn run(args: &Backup) -> Result<(), Error> {
             Err(Failure::Busy(node)) => {
                 patience.wait_without_limit(&Error::refused(&node, "is writing another snapshot"));
             }
-            Err(Failure::Early(error)) => patience.wait(error)?,
+            Err(Failure::Early(error)) => patience.wait(error).inspect_err(|error| {
+                if saver.deployment.kind == Kind::Cluster && !args.only_node && is_passing(error) {
+                    print_error!("With --only-node, each node that answers can be saved on its own.");
+                }
+            })?,
             Err(Failure::Late(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX || !is_passing(&error) || args.access.wait == 0 {
                     return Err(error);
                 }
                 patience.wait_without_limit(&error);
-                saver.choice.has_failed = true;
             }
         }
     };

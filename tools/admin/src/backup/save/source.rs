@@ -74,8 +74,6 @@ pub struct Choice {
     uses_replicas: bool,
     /// The nodes whose snapshots have failed.
     avoided: Mutex<BTreeSet<Address>>,
-    /// An earlier attempt has failed.
-    pub has_failed: bool,
 }
 
 pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
@@ -90,7 +88,7 @@ pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
 
 impl Choice {
     pub fn new(auth: Auth, uses_replicas: bool) -> Choice {
-        Choice { auth, uses_replicas, avoided: Mutex::default(), has_failed: false }
+        Choice { auth, uses_replicas, avoided: Mutex::default() }
     }
 
     /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
@@ -112,7 +110,7 @@ impl Choice {
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
         let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
-        source.introduce(self.has_failed)?;
+        source.introduce()?;
         Ok(source)
     }
 
@@ -156,19 +154,14 @@ impl Source {
 
     /// Asks for a snapshot without the writes after it.
     ///
-    /// Other servers wait for `repl-diskless-sync-delay` before they stream a snapshot, so they are first asked for a file.
-    /// Their disk may be the reason for a failure.
-    fn introduce(&mut self, has_failed: bool) -> Result<(), Error> {
-        let is_streamed = can_pause(&mut self.client, &self.info)? || has_failed;
+    /// It is streamed, although other servers first wait for `repl-diskless-sync-delay`. A file would replace their dump.rdb,
+    /// and if it could not be written, they would refuse writes.
+    fn introduce(&mut self) -> Result<(), Error> {
         // Without its own version, Valkey can choose an older format, which does not hold all keys.
         let version = Some(self.info.text("valkey_version"));
         let version =
             version.filter(|version| !version.is_empty() && self.info.text("balas_version").is_empty());
-        let options = [
-            Some(("rdb-only", "1")),
-            is_streamed.then_some(("capa", "eof")),
-            version.map(|v| ("version", v)),
-        ];
+        let options = [Some(("rdb-only", "1")), Some(("capa", "eof")), version.map(|v| ("version", v))];
         for (name, value) in options.into_iter().flatten() {
             match self.client.request(&["REPLCONF", name, value]) {
                 // Old servers do not know every option.
