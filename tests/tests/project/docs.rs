@@ -1,4 +1,5 @@
-//! The pages in `docs/`, README.md and SECURITY.md must name only files and headings that exist, and describe all directives.
+//! The pages in `docs/`, README.md and SECURITY.md must name only files and headings that exist. `tests/recipes` runs
+//! their commands.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -109,5 +110,16 @@ fn the_links_in_the_pages_have_a_target() {
                 assert!(found, "{} links to {link}, which has no such heading", page.display());
             }
         }
+    }
+}
+
+#[test]
+fn the_index_links_to_every_page_for_users() {
+    let docs = root().join("docs");
+    let index = read(&docs.join("README.md"));
+    let is_for_users = |page: &PathBuf| page.parent() == Some(&docs) && !page.ends_with("README.md");
+    for page in pages_in(&docs).into_iter().filter(is_for_users) {
+        let name = page.file_name().expect("a file").to_string_lossy();
+        assert!(index.contains(&format!("]({name})")), "docs/README.md does not link to {name}");
     }
 }
