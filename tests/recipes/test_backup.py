@@ -1,0 +1,39 @@
+"""docs/backup.md."""
+
+from manual import section
+from support import KEYS, GroupRecipe, Recipe
+
+PAGE = "docs/backup.md"
+
+
+class Cluster(GroupRecipe):
+    def test_each_way_to_restore(self) -> None:
+        nodes = self.cluster()
+        node = nodes["10.0.0.1:6379"]
+        self.follow(*section(PAGE, "Make a backup"), at=node)
+        replace, merge = section(PAGE, "Restore a backup")
+
+        self.write(node, {"user:1": "changed", "order:1": "changed", "later": "write"})
+        self.follow(merge, at=node)
+        self.assert_keys(node, KEYS | {"order:1": "changed", "later": "write"})
+        self.follow(replace, at=node)
+        self.assert_keys(node, KEYS | {"later": ""})
+
+        # The key `b` is in the first shard, whose other node then has newer data than the backup, and is the master.
+        self.write(node, {"b": "write"})
+        self.must("balas cli -e cluster failover", nodes["10.0.0.3:6380"])
+        self.wait_for(node, role="slave", master_link_status="up")
+        self.follow(*section(PAGE, "Restore by replacing files"), at=node)
+        self.wait_for(nodes["10.0.0.3:6380"], role="slave", master_link_status="up")
+        self.wait_for_cluster(node)
+        self.assert_keys(node, KEYS | {"b": ""})
+
+
+class OneServer(Recipe):
+    def test_replacing_files_without_a_dump(self) -> None:
+        node = self.server('appendonly yes\nsave ""')
+        self.follow(*section(PAGE, "Make a backup"), at=node)
+        self.must("balas cli -e flushall", node)
+        self.follow(*section(PAGE, "Restore by replacing files"), at=node)
+        self.wait_for(node, loading="0")
+        self.assert_keys(node)

@@ -1,0 +1,46 @@
+"""The recipes that change a running deployment."""
+
+from manual import section
+from support import GroupRecipe, Recipe
+
+# Stands in for the login at a machine, and for its service manager.
+SSH = """#!/bin/sh
+[ "$*" = "$BALAS_HOST sudo systemctl restart balas" ] && cd "$HOME/$BALAS_HOST-$BALAS_PORT" &&
+    balas cli -e shutdown && balas redis.conf --daemonize yes
+"""
+
+
+class Cluster(GroupRecipe):
+    def test_synchronous_replication_and_an_upgrade(self) -> None:
+        nodes = list(self.cluster().values())
+        self.follow(*section("docs/sync-replication.md", "Turn it on"))
+
+        before = [self.info(node) for node in nodes]
+        (self.programs / "ssh").write_text(SSH)
+        (self.programs / "ssh").chmod(0o755)
+        self.follow(*section("docs/upgrading.md", "A cluster"))
+        for old, new in zip(before, map(self.info, nodes), strict=True):
+            self.assertNotEqual(new["run_id"], old["run_id"])
+            self.assertEqual((new["role"], new["replication_mode"]), (old["role"], "sync"))
+        self.assert_keys(nodes[0])
+
+    def test_adding_and_removing_nodes(self) -> None:
+        node = self.cluster()["10.0.0.1:6379"]
+        self.cluster_node(4)
+        replica = self.cluster_node(5)
+        add, remove = section("docs/resharding.md", "Add or remove a node")
+        self.follow(add, *section("docs/resharding.md", "Even out the load"))
+        self.assertEqual(self.info(replica)["master_host"], "10.0.0.4")
+        self.follow(remove)
+        self.assertEqual(len(self.wait_for_cluster(node)), 7)
+        self.assert_keys(node)
+
+
+class OneServer(Recipe):
+    def test_a_master_with_a_replica(self) -> None:
+        self.server()
+        replica = self.prepare(2)
+        self.start(replica)
+        self.follow(*section("docs/operations.md", "A master with a replica"))
+        self.assert_keys(replica)
+        self.assertIn("replicaof 10.0.0.1 6379", (replica.directory / "redis.conf").read_text())

@@ -1,0 +1,34 @@
+"""The README's tour, and the defaults in the tables of docs/configuration.md."""
+
+import re
+import sys
+
+from manual import ROOT, section
+from support import Protection, Recipe
+
+
+class Readme(Recipe):
+    protections = (Protection.NONE,)
+    further_protections = ()
+
+    def test_the_tour_and_a_client(self) -> None:
+        _install, start = section("README.md", "Balas")
+        tour, stop = section("README.md", "A first tour")
+        self.follow(start, tour)
+
+        [example] = section("docs/clients.md", "An example", "python")
+        self.assertEqual(self.must(sys.executable, typed=example.text), "['ada', '1']")
+        self.record(example)
+
+        self.follow(stop)
+        self.assertIn("Connection refused", self.shell("balas cli -p 7000 ping")[1])
+
+    def test_the_defaults_of_directives(self) -> None:
+        page = (ROOT / "docs/configuration.md").read_text()
+        rows = re.findall(r"^\| (`[^|]*`) \| `([^`]*)` \|", page.split("## Redis or Valkey")[0], re.MULTILINE)
+        defaults = {name: default for names, default in rows for name in re.findall("`([^`]*)`", names)}
+        self.assertGreater(len(defaults), 20)
+        node = self.server()
+        for name, default in defaults.items():
+            expected = str(int(default[:-2]) << 20) if default.endswith("mb") else default
+            self.assertEqual(self.must(f"balas cli config get {name}", node).split(), [name, expected])
