@@ -22,6 +22,11 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
             if !args.place.is_given() && Place::address_in(&args.directory).is_some() {
                 return Err(Error::Usage("give a directory after the address".into()));
             }
+            if args.directory == Path::new("-") {
+                return Err(Error::Usage(
+                    "a backup is a directory. 'balas cli --rdb -' writes one node to stdout".into(),
+                ));
+            }
             args.access.node = any_node(&args.place, &mut args.access.login.servers)?;
         }
         Command::Restore(args) => {

@@ -127,6 +127,14 @@ impl Deployment {
     }
 }
 
+/// Returns the login for a node that a backup can do without, if it does not answer within a second.
+pub fn impatient(auth: &Auth) -> Auth {
+    let mut auth = auth.clone();
+    let timeouts = &mut auth.socket.timeouts;
+    (timeouts.connect, timeouts.io) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(1)));
+    auth
+}
+
 pub fn view_of(client: &mut Client) -> Result<View, Error> {
     let text = client.request(&["CLUSTER", "NODES"])?.text();
     View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))

@@ -2,7 +2,8 @@
 
 use super::source::can_pause;
 use crate::backup::deployment::{
-    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, in_parallel, view_of,
+    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient, in_parallel,
+    view_of,
 };
 use crate::error::Error;
 use client::topology::{Direction, SlotRange, View};
@@ -81,8 +82,9 @@ impl Owners {
         let nodes = self.view.iter().flat_map(View::members);
         let masters = nodes.filter(|node| node.is_master() && node.slots.is_empty() && !node.is_suspected());
         in_parallel(masters, |node| {
-            let view =
-                Client::open(&node.address, &self.auth).ok().and_then(|mut client| view_of(&mut client).ok());
+            let view = Client::open(&node.address, &impatient(&self.auth))
+                .ok()
+                .and_then(|mut client| view_of(&mut client).ok());
             let has_slots = view.is_some_and(|view| view.myself().is_some_and(|node| !node.slots.is_empty()));
             if has_slots { Err(disagrees(&node.address)) } else { Ok(()) }
         })

@@ -1,7 +1,7 @@
 //! Chooses the node from which a shard is read: a replica that follows its master closely, or else the master.
 
 use super::pause;
-use crate::backup::deployment::{Shard, online_replicas, set_timeout};
+use crate::backup::deployment::{Shard, impatient, online_replicas, set_timeout};
 use crate::backup::patience::sleep;
 use crate::clock::Stopwatch;
 use crate::error::Error;
@@ -55,7 +55,10 @@ impl Deadline {
     pub fn missed_by(&self, node: &Address) -> Error {
         Error::refused(
             node,
-            format!("was not ready for its snapshot within {} ms (--max-pause)", self.limit_ms),
+            format!(
+                "was not ready for its snapshot within {} ms (--max-pause; --one-by-one needs no pause)",
+                self.limit_ms
+            ),
         )
     }
 }
@@ -123,7 +126,7 @@ impl Choice {
         if self.avoided.lock().expect("no thread panics").contains(address) {
             return Ok(None);
         }
-        let mut client = Client::open(address, &self.auth)?;
+        let mut client = Client::open(address, &impatient(&self.auth))?;
         let info = client.info()?;
         // A writable replica can have other keys than its master.
         let is_copy = info.text("master_link_status") == "up" && info.text("slave_read_only") != "0";
