@@ -13,7 +13,7 @@ from connection import HOST, Command, Connection, pipelines
 from data import HASH, STRING, Data, Expiry, Layout, encoded_creation
 from scenario import Part, Scenario
 from server import started
-from snapshots import FullSync, Rewrite, Save
+from snapshots import Backup, FullSync, Rewrite, Save
 from stage import HANG_SECONDS, Action, Stage
 
 
@@ -46,9 +46,12 @@ class ExpiryWave(Part):
             what = f"the fields of further hashes, {self.layout.elements_per_key} in each,"
         return f"{what} expire at once{', while a client reads them' if self.is_read else ''}"
 
+    def adds_expiring_fields(self) -> bool:
+        return self.is_of_fields
+
     def fits(self, scenario: Scenario) -> bool:
         # The wave has ended when nothing has an expiry.
-        return scenario.data.expiry is Expiry.NONE
+        return scenario.data.expiry is Expiry.NONE and not (self.is_of_fields and scenario.has(Backup))
 
     def expirations(self, wave: Data) -> Iterator[Command]:
         fields = [b"f%d" % number for number in range(wave.layout.elements_per_key)]
@@ -188,4 +191,4 @@ class HangingNode(Part):
         return hang
 
 
-EVENTS: list[type[Part]] = [Save, Rewrite, FullSync, ExpiryWave, Deletion, LostMaster, HangingNode]
+EVENTS: list[type[Part]] = [Save, Rewrite, FullSync, Backup, ExpiryWave, Deletion, LostMaster, HangingNode]

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import ClassVar
 
-from data import Data
+from data import Data, Expiry
 from settings import Settings
 from stage import Action, Stage
 
@@ -25,6 +25,9 @@ class Part(ABC):
     @abstractmethod
     def __str__(self) -> str: ...
 
+    def adds_expiring_fields(self) -> bool:
+        return False
+
     def fits(self, scenario: "Scenario") -> bool:
         """Returns whether the part can be added to the scenario."""
         return True
@@ -43,6 +46,9 @@ class Scenario:
 
     def has(self, *kinds: type) -> bool:
         return any(isinstance(part, kinds) for part in self.clients + self.events)
+
+    def has_expiring_fields(self) -> bool:
+        return self.data.expiry is Expiry.FIELDS or any(event.adds_expiring_fields() for event in self.events)
 
     def describe(self, size: int) -> list[str]:
         return [

@@ -1,14 +1,18 @@
 """The background events that take a snapshot."""
 
 import re
+import subprocess
+import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 from typing import ClassVar
 
-from connection import Connection, ServerFailure, encode
+from connection import HOST, Connection, ServerFailure, encode
 from scenario import Part, Scenario
+from server import Server
 from stage import Action, Stage
 
 # A slow disk or link needs about this share of the run for the data.
@@ -38,6 +42,11 @@ def _key_save_delay(stage: Stage, keys: int) -> int:
     return -round(SLEEP_OVERHEAD_MICROS / micros)
 
 
+def _slow_down_snapshots(stage: Stage, admin: Connection) -> None:
+    """Belongs to the action, because other events add keys after this one is prepared."""
+    admin.call("CONFIG", "SET", "rdb-key-save-delay", _key_save_delay(stage, int(admin.info("keyspace")["keys"])))
+
+
 @dataclass(frozen=True)
 class FileSnapshot(Snapshot):
     COMMAND: ClassVar[str]
@@ -63,10 +72,7 @@ class FileSnapshot(Snapshot):
 
         def save() -> None:
             if self.is_disk_slow:
-                # Other events add keys after this one is prepared.
-                admin.call(
-                    "CONFIG", "SET", "rdb-key-save-delay", _key_save_delay(stage, int(admin.info("keyspace")["keys"]))
-                )
+                _slow_down_snapshots(stage, admin)
             admin.call(self.COMMAND)
             stage.wait_until(f"{self.COMMAND} has ended", has_ended)
             if admin.info("persistence")[self.STATUS] != "ok":
@@ -147,3 +153,46 @@ class FullSync(Snapshot):
 
         stage.companions.append(follow)
         return sync
+
+
+def _backup_command(server: Server, folder: Path) -> list[str | Path]:
+    program, address = server.program.path, ["-h", HOST, "-p", str(server.port)]
+    if server.program.is_balas:
+        return [program, "backup", *address, folder]
+    return [program.with_name(program.name.replace("-server", "-cli")), *address, "--rdb", folder / "dump.rdb"]
+
+
+@dataclass(frozen=True)
+class Backup(Snapshot):
+    """Each server is saved with its own tool. The memory and the CPU time are those of the server alone."""
+
+    is_slow: bool
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(is_slow=rng.random() < 0.6)
+
+    def __str__(self) -> str:
+        return f"a {'slow ' if self.is_slow else ''}backup over the network, with `balas backup` or the cli's `--rdb`"
+
+    def fits(self, scenario: Scenario) -> bool:
+        # `valkey-cli --rdb` fails if a field has an expiry time.
+        return super().fits(scenario) and not scenario.has_expiring_fields()
+
+    def prepare(self, stage: Stage) -> Action:
+        admin = stage.connect()
+        folder = Path(stage.cleanup.enter_context(tempfile.TemporaryDirectory(prefix="balas-compare-")))
+        command = _backup_command(stage.server, folder)
+
+        def save() -> None:
+            if self.is_slow:
+                _slow_down_snapshots(stage, admin)
+            # Variables such as REDISCLI_AUTH must not reach the tool.
+            tool = subprocess.Popen(command, env={}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            stage.cleanup.callback(tool.wait)
+            stage.cleanup.callback(tool.kill)
+            stage.wait_until("the backup has ended", lambda: tool.poll() is not None)
+            if tool.returncode != 0:
+                raise ServerFailure("the tool has failed")
+
+        return save
