@@ -1,27 +1,60 @@
 //! `bit`: operations on 32-bit integers, with the semantics of LuaBitOp 1.0.2.
 
+use crate::value::Value;
 use crate::{Lua, Result, Table};
+use std::cell::Cell;
 
 pub fn library(lua: &mut Lua) -> Result<Table> {
     let bit = lua.table(0, 0)?;
-    lua.register(bit, "tobit", |lua| unary(lua, |bits| bits))?;
-    lua.register(bit, "bnot", |lua| unary(lua, |bits| !bits))?;
-    lua.register(bit, "band", |lua| fold(lua, |a, b| a & b))?;
-    lua.register(bit, "bor", |lua| fold(lua, |a, b| a | b))?;
-    lua.register(bit, "bxor", |lua| fold(lua, |a, b| a ^ b))?;
-    lua.register(bit, "lshift", |lua| shift(lua, |bits, n| bits << n))?;
-    lua.register(bit, "rshift", |lua| shift(lua, |bits, n| bits >> n))?;
-    lua.register(bit, "arshift", |lua| shift(lua, |bits, n| (bits as i32 >> n) as u32))?;
-    lua.register(bit, "rol", |lua| shift(lua, u32::rotate_left))?;
-    lua.register(bit, "ror", |lua| shift(lua, u32::rotate_right))?;
-    lua.register(bit, "bswap", |lua| unary(lua, u32::swap_bytes))?;
+    // Each operation has a shortcut for arguments that are numbers.
+    macro_rules! register {
+        ($name:literal, $kind:ident, $operation:expr) => {
+            lua.register(bit, $name, |lua| $kind(lua, $operation))?;
+            lua.set_shortcut(bit, $name, |args, _, _| shortcuts::$kind(args, $operation).map(signed));
+        };
+    }
+    register!("tobit", unary, |bits| bits);
+    register!("bnot", unary, |bits| !bits);
+    register!("band", fold, |a, b| a & b);
+    register!("bor", fold, |a, b| a | b);
+    register!("bxor", fold, |a, b| a ^ b);
+    register!("lshift", shift, |bits, n| bits << n);
+    register!("rshift", shift, |bits, n| bits >> n);
+    register!("arshift", shift, |bits, n| (bits as i32 >> n) as u32);
+    register!("rol", shift, u32::rotate_left);
+    register!("ror", shift, u32::rotate_right);
+    register!("bswap", unary, u32::swap_bytes);
     lua.register(bit, "tohex", tohex)?;
     Ok(bit)
 }
 
+mod shortcuts {
+    use super::{Cell, Value, bits_of};
+
+    fn bits(arg: &Cell<Value>) -> Option<u32> {
+        arg.get().as_number().map(bits_of)
+    }
+
+    pub fn unary(args: &[Cell<Value>], f: impl Fn(u32) -> u32) -> Option<u32> {
+        bits(args.first()?).map(f)
+    }
+
+    pub fn fold(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
+        // The work for more arguments must be counted.
+        const ARGS_MAX: usize = 8;
+        let (first, others) = args.split_first().filter(|_| args.len() <= ARGS_MAX)?;
+        others.iter().try_fold(bits(first)?, |result, arg| Some(f(result, bits(arg)?)))
+    }
+
+    pub fn shift(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
+        let [value, count] = args else { return None };
+        Some(f(bits(value)?, bits(count)? & 31))
+    }
+}
+
 fn unary(lua: &mut Lua, f: impl Fn(u32) -> u32) -> Result<usize> {
     let bits = f(low_bits(lua, 1)?);
-    give_signed(lua, bits)
+    lua.give(signed(bits))
 }
 
 fn fold(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
@@ -30,23 +63,29 @@ fn fold(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
     for n in (2..lua.arg_count() + 1).rev() {
         bits = f(bits, low_bits(lua, n)?);
     }
-    give_signed(lua, bits)
+    lua.give(signed(bits))
 }
 
 fn shift(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
     let bits = f(low_bits(lua, 1)?, low_bits(lua, 2)? & 31);
-    give_signed(lua, bits)
+    lua.give(signed(bits))
 }
 
-/// Returns the low 32 bits of an argument. Adding 2^52 + 2^51 moves them to the low bits of the double.
+/// Returns the low 32 bits of an argument.
 #[inline]
 fn low_bits(lua: &mut Lua, n: usize) -> Result<u32> {
-    Ok((lua.check_number(n)? + 6_755_399_441_055_744.0).to_bits() as u32)
+    lua.check_number(n).map(bits_of)
+}
+
+/// Adding 2^52 + 2^51 moves the low 32 bits of a number to the low bits of the double.
+#[inline]
+fn bits_of(number: f64) -> u32 {
+    (number + 6_755_399_441_055_744.0).to_bits() as u32
 }
 
 #[inline]
-fn give_signed(lua: &mut Lua, bits: u32) -> Result<usize> {
-    lua.give(f64::from(bits as i32))
+fn signed(bits: u32) -> Value {
+    f64::from(bits as i32).into()
 }
 
 /// Returns up to eight digits, the lowest ones. A negative number of digits means upper case.

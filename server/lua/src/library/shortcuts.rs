@@ -6,11 +6,11 @@ use crate::heap::Fixed;
 use crate::heap::objects::{FunctionData, Shortcut};
 use crate::heap::strings::Strings;
 use crate::number;
-use crate::value::Value;
+use crate::value::{Table, Value};
 use std::cell::Cell;
 
 /// The library, the function and its shortcut.
-const SHORTCUTS: [(&str, &str, Shortcut); 7] = [
+const SHORTCUTS: [(&str, &str, Shortcut); 8] = [
     ("_G", "type", |args, _, fixed| Some(fixed.type_names[args.first()?.get().type_index()])),
     ("_G", "tonumber", tonumber),
     ("math", "abs", |args, _, _| Some(only_number(args)?.abs().into())),
@@ -18,13 +18,21 @@ const SHORTCUTS: [(&str, &str, Shortcut); 7] = [
     ("math", "floor", |args, _, _| Some(floor(only_number(args)?).into())),
     ("math", "max", |args, _, _| two_numbers(args).map(|(a, b)| if b > a { b } else { a }.into())),
     ("math", "min", |args, _, _| two_numbers(args).map(|(a, b)| if b < a { b } else { a }.into())),
+    ("string", "byte", byte),
 ];
 
 pub fn install(lua: &mut Lua) {
     for (library, name, faster) in SHORTCUTS {
-        let library = lua.field(lua.globals(), library).as_table();
-        if let Some(function) = library.and_then(|library| lua.field(library, name).as_function())
-            && let FunctionData::Native { shortcut, .. } = &mut lua.heap.functions[function.0]
+        if let Some(library) = lua.field(lua.globals(), library).as_table() {
+            lua.set_shortcut(library, name, faster);
+        }
+    }
+}
+
+impl Lua {
+    pub(crate) fn set_shortcut(&mut self, library: Table, name: &str, faster: Shortcut) {
+        if let Some(function) = self.field(library, name).as_function()
+            && let FunctionData::Native { shortcut, .. } = &mut self.heap.functions[function.0]
         {
             *shortcut = Some(faster);
         }
@@ -50,4 +58,10 @@ fn tonumber(args: &[Cell<Value>], strings: &Strings, _: &Fixed) -> Option<Value>
         None => value.get().as_number(),
     };
     Some(number.map_or(Value::NIL, Value::from))
+}
+
+fn byte(args: &[Cell<Value>], strings: &Strings, _: &Fixed) -> Option<Value> {
+    let [string, position] = args else { return None };
+    let position = position.get().as_number().filter(|&position| position >= 1.0)?;
+    Some(usize::from(*strings.text(string.get().as_str()?).get(position as usize - 1)?).into())
 }
