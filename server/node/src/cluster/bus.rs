@@ -1,7 +1,7 @@
 //! The bus thread: connects the state machine with sockets and a clock.
 
 use super::Cluster;
-use super::frames::{READ_BYTES, transfer};
+use super::frames::{BUFFER_BYTES, transfer};
 use super::identity::HandshakeError;
 use super::link_states::Unsent;
 use super::queues::{Outgoing, Queued, Received, send_limit_bytes};
@@ -37,7 +37,7 @@ const SAVES_PER_TICK: u32 = 2;
 const OPENING_MAX: usize = 256;
 
 /// The memory of a link without its unsent messages.
-pub const LINK_BYTES: usize = READ_BYTES + size_of::<Link>();
+pub const LINK_BYTES: usize = BUFFER_BYTES + size_of::<Link>();
 
 /// A task that the state machine has for the bus thread.
 pub(super) enum Task {

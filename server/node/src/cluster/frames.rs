@@ -7,15 +7,21 @@ use super::secure::Opened;
 use crate::os::work_memory::BUS;
 use cluster_bus::wire::Deframer;
 use snow::StatelessTransportState;
+use std::future::poll_fn;
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// A longer message closes the link.
 const FRAME_BYTES_MAX: usize = 64 << 20;
-/// The size of a link's read buffer.
-pub const READ_BYTES: usize = 16 * 1024;
-/// Up to this size, the buffer for incomplete messages is kept.
+/// The maximum size of one read.
+const READ_BYTES: usize = 16 * 1024;
+/// The size of the read buffer of an encrypted link.
+pub const BUFFER_BYTES: usize = 4 * 1024;
+/// Up to this size, the buffer for incomplete messages is not charged.
 const USUAL_BUFFER_BYTES: usize = 4 * READ_BYTES;
 /// The maximum size of one write.
 const WRITE_BYTES: usize = 32 * 1024;
@@ -49,29 +55,34 @@ async fn receive_all(
     mut receive: impl FnMut(Received),
 ) -> io::Result<()> {
     // Encrypted messages have a length before them. Without this buffer, each would need another system call.
-    let mut reader = BufReader::with_capacity(READ_BYTES, reader);
+    let mut reader = BufReader::with_capacity(if cipher.is_some() { BUFFER_BYTES } else { 1 }, reader);
     let mut deframer = Deframer::new(FRAME_BYTES_MAX);
     deframer.push(first);
-    let (mut buf, mut pieces) = (Vec::new(), 0);
-    let (window, mut _large_buffer) = (ReceiveWindow::default(), None);
+    let (window, mut pieces, mut _large_buffer) = (ReceiveWindow::default(), 0, None);
     loop {
-        let bytes = match cipher {
-            Some(cipher) => open(cipher, &mut pieces, &mut reader, &mut buf).await?,
-            None => {
-                buf.resize(READ_BYTES, 0);
-                match reader.read(&mut buf).await? {
-                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                    n => &buf[..n],
-                }
-            }
-        };
-        deframer.push(bytes);
+        match cipher {
+            Some(cipher) => deframer.push(open(cipher, &mut pieces, &mut reader, &mut Vec::new()).await?),
+            None => read_into(&mut deframer, &mut reader).await?,
+        }
         while let Some(frame) = deframer.next_frame().map_err(io::Error::other)? {
             receive(window.admit(frame).await);
         }
-        let capacity = deframer.trim(USUAL_BUFFER_BYTES);
+        // A node has two links to each other one, and most of the time they are idle.
+        let capacity = deframer.trim(0);
         _large_buffer = (capacity > USUAL_BUFFER_BYTES).then(|| BUS.charge_blocks([capacity]));
     }
+}
+
+/// Reads once. The buffer is on the stack, so the link needs none while it waits.
+async fn read_into(deframer: &mut Deframer, reader: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    poll_fn(|context| {
+        let mut room = [MaybeUninit::uninit(); READ_BYTES];
+        let mut buf = ReadBuf::uninit(&mut room);
+        ready!(Pin::new(&mut *reader).poll_read(context, &mut buf))?;
+        deframer.push(buf.filled());
+        Poll::Ready(if buf.filled().is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) })
+    })
+    .await
 }
 
 async fn send_all(
