@@ -71,8 +71,21 @@ impl<R: Read> Input<R> {
         Ok(bytes)
     }
 
+    /// Returns the next `len` bytes if they are in the buffer.
+    #[inline]
+    pub fn buffered(&mut self, len: u64) -> Option<&[u8]> {
+        let bytes = self.buffer[self.at..].get(..usize::try_from(len).ok()?)?;
+        self.at += bytes.len();
+        Some(bytes)
+    }
+
     /// Returns the next `len` bytes. Memory is allocated while they are read, so a wrong length does not exhaust it.
+    #[inline]
     pub fn bytes(&mut self, len: u64) -> Result<Vec<u8>, RdbError> {
+        self.buffered(len).map(<[u8]>::to_vec).map_or_else(|| self.unbuffered_bytes(len), Ok)
+    }
+
+    fn unbuffered_bytes(&mut self, len: u64) -> Result<Vec<u8>, RdbError> {
         let Ok(len) = usize::try_from(len) else { return Err(self.corrupt("length out of range")) };
         let offset = self.offset();
         let mut bytes = Vec::new();

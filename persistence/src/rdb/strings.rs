@@ -32,6 +32,7 @@ impl Stored {
 }
 
 impl<R: Read> Input<R> {
+    #[inline]
     pub(super) fn len_or_encoding(&mut self) -> Result<LenOrEncoding, RdbError> {
         let first = self.u8()?;
         let low = first & 0x3F;
@@ -71,8 +72,11 @@ impl<R: Read> Input<R> {
 
     fn compressed(&mut self) -> Result<Vec<u8>, RdbError> {
         let (compressed_len, len) = (self.len()?, self.len()?);
-        let compressed = self.bytes(compressed_len)?;
-        let text = usize::try_from(len).ok().and_then(|len| lzf::decompress(&compressed, len).ok());
+        let decompress = |compressed: &[u8]| lzf::decompress(compressed, usize::try_from(len).ok()?).ok();
+        let text = match self.buffered(compressed_len) {
+            Some(compressed) => decompress(compressed),
+            None => decompress(&self.bytes(compressed_len)?),
+        };
         text.ok_or_else(|| self.corrupt("Invalid LZF compressed string"))
     }
 

@@ -15,6 +15,7 @@
 mod collector;
 mod dump;
 mod format;
+mod inserter;
 mod load;
 mod pace;
 mod progress;

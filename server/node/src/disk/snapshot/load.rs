@@ -1,5 +1,6 @@
 //! Loads RDB files and streams, into the dataset or into a new one.
 
+use super::inserter::Inserter;
 use crate::config::VersionCheck;
 use crate::data::SoleAccess;
 use crate::data::imports::SlotImports;
@@ -8,7 +9,6 @@ use crate::os::{clock, log};
 use crate::script::libraries::LibrarySet;
 use keyspace::Keyspace;
 use persistence::rdb::{self, Dialect, LoadedEntry, ReadOptions, Reader, Sink};
-use protocol::Slot;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -28,6 +28,7 @@ pub struct DatasetLoader<'s> {
     replaces: bool,
     expired: u64,
     entries: u64,
+    delay_micros: i64,
     /// The expired keys that were not loaded, if the caller needs them.
     expired_keys: Option<Vec<(usize, Vec<u8>)>>,
     replication: SavedPosition,
@@ -59,6 +60,7 @@ impl<'s> DatasetLoader<'s> {
             replaces: true,
             expired: 0,
             entries: 0,
+            delay_micros: 0,
             expired_keys: None,
             replication: SavedPosition::default(),
             imports: SlotImports::default(),
@@ -70,9 +72,30 @@ impl<'s> DatasetLoader<'s> {
         DatasetLoader { drops_expired: false, ..self }
     }
 
+    /// Waits for `key-load-delay` after a key.
+    fn delay(&mut self) {
+        const KEYS_PER_LOOK: u64 = 256;
+        if self.delay_micros != 0 || self.entries.is_multiple_of(KEYS_PER_LOOK) {
+            self.delay_micros = self.disk.data.config().settings().key_load_delay_micros;
+        }
+        self.entries += 1;
+        let micros = match self.delay_micros {
+            0 => return,
+            delay if delay > 0 => delay as u64,
+            every => u64::from(self.entries.is_multiple_of(every.unsigned_abs())),
+        };
+        std::thread::sleep(Duration::from_micros(micros));
+    }
+
     /// Loads an RDB file. Then records the new keys, and updates INFO, the log and the dialect of the folder.
     pub fn load(mut self, reader: &mut Reader<impl Read>) -> Result<Loaded, rdb::LoadError<EntryError>> {
-        let report = rdb::load(reader, &mut self)?;
+        let report = std::thread::scope(|scope| {
+            let (keyspace, inserter) = (self.keyspace, Inserter::new(scope, self.replaces));
+            let mut loading = Loading { loader: &mut self, keyspace, inserter };
+            let report = rdb::load(reader, &mut loading);
+            // The keys before an error stay, as in Redis.
+            loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
+        })?;
         if let Functions::Current(sole) = self.functions {
             self.disk.data.record_load(sole);
         }
@@ -99,32 +122,30 @@ impl<'s> DatasetLoader<'s> {
     }
 }
 
-impl Sink for DatasetLoader<'_> {
+/// A [`DatasetLoader`] at work.
+struct Loading<'l, 's, 'scope, 'k> {
+    loader: &'l mut DatasetLoader<'s>,
+    keyspace: &'k Keyspace,
+    inserter: Inserter<'scope, 'k>,
+}
+
+impl Sink for Loading<'_, '_, '_, '_> {
     type Error = EntryError;
 
+    #[inline]
     fn entry(&mut self, mut entry: LoadedEntry) -> Result<(), EntryError> {
-        if self.drops_expired && entry.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) {
-            self.expired += 1;
-            self.expired_keys.iter_mut().for_each(|keys| keys.push((self.db, entry.key.to_vec())));
+        let loader = &mut *self.loader;
+        if loader.drops_expired && entry.expire_at_ms.is_some_and(|at_ms| at_ms <= loader.now_ms) {
+            loader.expired += 1;
+            loader.expired_keys.iter_mut().for_each(|keys| keys.push((loader.db, entry.key.to_vec())));
             return Ok(());
         }
-        let db = self.keyspace.db(self.db).ok_or(EntryError::Database(self.db as u64))?;
-        let mut slot = db.lock_write(Slot::of(&entry.key));
-        if !self.replaces && slot.get(&entry.key).is_some() {
-            return Err(EntryError::DuplicateKey(entry.key.to_vec()));
-        }
-        entry.value.drop_expired_state(self.now_ms);
+        let db = self.keyspace.db(loader.db).ok_or(EntryError::Database(loader.db as u64))?;
+        entry.value.drop_expired_state(loader.now_ms);
         let mut made = entry.value.into_entry(&entry.key, entry.expire_at_ms);
-        made.set_access(keyspace::access::lru(self.now_ms));
-        slot.insert_entry(made);
-        drop(slot);
-        self.entries += 1;
-        let micros = match self.disk.data.config().settings().key_load_delay_micros {
-            0 => return Ok(()),
-            delay if delay > 0 => delay as u64,
-            every => u64::from(self.entries.is_multiple_of(every.unsigned_abs())),
-        };
-        std::thread::sleep(Duration::from_micros(micros));
+        made.set_access(keyspace::access::lru(loader.now_ms));
+        self.inserter.add(db, made)?;
+        loader.delay();
         Ok(())
     }
 
@@ -133,11 +154,14 @@ impl Sink for DatasetLoader<'_> {
     }
 
     fn function(&mut self, code: Vec<u8>) -> Result<(), EntryError> {
-        let scripts = &self.disk.scripts;
+        let scripts = &self.loader.disk.scripts;
         let load = |set: &mut LibrarySet| {
-            scripts.load_library(set, &code, self.replaces, None).map(drop).map_err(EntryError::Library)
+            scripts
+                .load_library(set, &code, self.loader.replaces, None)
+                .map(drop)
+                .map_err(EntryError::Library)
         };
-        match &mut self.functions {
+        match &mut self.loader.functions {
             Functions::Staged(set) => load(set),
             Functions::Current(sole) => {
                 let mut set = LibrarySet::clone(&scripts.libraries.current());
@@ -147,8 +171,8 @@ impl Sink for DatasetLoader<'_> {
     }
 
     fn select_db(&mut self, db: u64) -> Result<(), EntryError> {
-        let found = usize::try_from(db).ok().filter(|&db| self.disk.data.keyspace().db(db).is_some());
-        self.db = found.ok_or(EntryError::Database(db))?;
+        let found = usize::try_from(db).ok().filter(|&db| self.loader.disk.data.keyspace().db(db).is_some());
+        self.loader.db = found.ok_or(EntryError::Database(db))?;
         Ok(())
     }
 
@@ -157,25 +181,30 @@ impl Sink for DatasetLoader<'_> {
         match name {
             b"redis-ver" => log::notice(&format!("Loading RDB produced by version {text}")),
             b"valkey-ver" => log::notice(&format!("Loading RDB produced by Valkey version {text}")),
-            b"cluster-asm-task" => self.imports.note_redis_task(value),
+            b"cluster-asm-task" => self.loader.imports.note_redis_task(value),
             b"ctime" => {
                 let saved_s = text.parse().unwrap_or(0);
                 log::notice(&format!(
                     "RDB age {} seconds",
-                    (self.now_ms / 1000).saturating_sub(saved_s).max(0)
+                    (self.loader.now_ms / 1000).saturating_sub(saved_s).max(0)
                 ));
             }
             b"used-mem" => {
-                self.disk.saves.loading.used_memory_bytes.store(text.parse().unwrap_or(0), Ordering::Relaxed);
+                self.loader
+                    .disk
+                    .saves
+                    .loading
+                    .used_memory_bytes
+                    .store(text.parse().unwrap_or(0), Ordering::Relaxed);
                 let megabytes = text.parse().unwrap_or(0.0) / f64::from(1 << 20);
                 log::notice(&format!("RDB memory usage when created {megabytes:.2} Mb"));
             }
             b"aof-base" if text == "1" => log::notice("RDB is base AOF"),
-            b"repl-id" => self.replication.id = Some(text),
-            b"repl-offset" => self.replication.offset = text.parse().ok(),
+            b"repl-id" => self.loader.replication.id = Some(text),
+            b"repl-offset" => self.loader.replication.offset = text.parse().ok(),
             b"repl-stream-db" => {
-                let db = text.parse().ok().filter(|&db| self.disk.data.keyspace().db(db).is_some());
-                self.replication.stream_db = db.unwrap_or(0);
+                let db = text.parse().ok().filter(|&db| self.loader.disk.data.keyspace().db(db).is_some());
+                self.loader.replication.stream_db = db.unwrap_or(0);
             }
             _ => {}
         }
@@ -183,12 +212,12 @@ impl Sink for DatasetLoader<'_> {
     }
 
     fn slot_import(&mut self, name: &[u8], ranges: &[(u64, u64)]) -> Result<(), EntryError> {
-        self.imports.begin(name, ranges.to_vec());
+        self.loader.imports.begin(name, ranges.to_vec());
         Ok(())
     }
 
     fn progress(&mut self, offset: u64) -> Result<(), EntryError> {
-        self.disk.saves.loading.loaded_bytes.store(offset, Ordering::Relaxed);
+        self.loader.disk.saves.loading.loaded_bytes.store(offset, Ordering::Relaxed);
         Ok(())
     }
 }
