@@ -24,6 +24,8 @@ pub const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
 /// The memory that is allocated for an argument when only its length has arrived. When this memory is full, it is enlarged to
 /// the whole length at once, because growing step by step takes up to twice as much.
 const AHEAD_BYTES: usize = 1 << 20;
+/// The whole length is also allocated once this fraction of it has arrived, so that little must be copied then.
+const SERIOUS_FRACTION: usize = 256;
 
 /// An argument that has arrived completely.
 #[derive(Clone)]
@@ -233,9 +235,9 @@ impl Arriving {
     /// Makes room for at least `more` bytes, which are part of the argument.
     fn make_room(&mut self, more: usize) {
         let have = self.bytes.len();
-        if self.bytes.capacity() - have < more {
-            let is_serious = have + more > AHEAD_BYTES;
-            let room = if is_serious { self.len } else { self.len.min(AHEAD_BYTES) };
+        let is_serious = have + more > AHEAD_BYTES.min(self.len / SERIOUS_FRACTION);
+        let room = if is_serious { self.len } else { self.len.min(AHEAD_BYTES) };
+        if self.bytes.capacity() < room {
             self.bytes.reserve_exact(room - have);
         }
     }
