@@ -369,12 +369,13 @@ impl Db {
         keys.iter().for_each(|&(slot, hash)| self.prefetch_entry(slot, hash));
     }
 
-    /// Prefetches members of a set, or fields of a hash. Does nothing for other types, or if the slot is locked.
+    /// Prefetches members of a set or a sorted set, or fields of a hash. Does nothing for other types, or if the slot is locked.
     pub fn prefetch_members<'m>(&self, slot: Slot, key: &[u8], members: impl Iterator<Item = &'m [u8]>) {
         let Some(data) = self.used_cell(slot).and_then(|cell| cell.0.try_lock()) else { return };
         match data.get(key).and_then(Entry::object_arc).map(Deref::deref) {
             Some(Object::Set(set)) => set.prefetch(members.map(Element::Bytes)),
             Some(Object::Hash(hash)) => hash.prefetch(members),
+            Some(Object::ZSet(zset)) => zset.prefetch(members.map(Element::Bytes)),
             _ => {}
         }
     }

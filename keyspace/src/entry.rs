@@ -21,8 +21,8 @@ use crate::mover::Mover;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::table::Item;
-use crate::types::allocated;
-use crate::types::string::{PatchedString, StringValue, extend_with_zeros, reserve};
+use crate::types::string::{PatchedString, StringValue, extend_with_zeros};
+use crate::types::{allocated, grow_for};
 use block::{Block, Stored, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
@@ -319,7 +319,7 @@ impl Entry {
             return self.edit_string(len..len + more.len(), |end| end.copy_from_slice(more));
         }
         self.string_mut(|bytes| {
-            reserve(bytes, more.len());
+            grow_for(bytes, more.len());
             bytes.extend_from_slice(more);
         })
     }

@@ -4,6 +4,7 @@
 //! in milliseconds since the Unix epoch, and a random generator.
 
 pub mod access;
+mod blocks;
 pub mod hash;
 mod linear;
 pub mod lock_order;

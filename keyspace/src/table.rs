@@ -8,7 +8,7 @@
 //!  bucket, 64 bytes       ┌────────────────┬────────┬────────┬─ … ─┬────────┬──────────┐
 //!  (one cache line)       │ 6 fingerprints │ item 0 │ item 1 │     │ item 5 │ overflow │──▶ another bucket
 //!                         └────────────────┴────────┴────────┴─ … ─┴────────┴──────────┘
-//!  buckets                first: one Vec, grown by an eighth, up to 1024 buckets; then segments of 64
+//!  buckets                first: one Vec, grown by up to a quarter, up to 1024 buckets; then segments of 64
 //! ```
 //!
 //! With `n` buckets and `level = floor(log2 n)`, the index of a hash's bucket is its low `level + 1` bits. If
@@ -29,6 +29,7 @@
 //! The last word of the cache line is the pointer to an overflow bucket. To use it for a seventh item as well
 //! would need unsafe code.
 
+use crate::blocks::allocated;
 use crate::linear::{bucket_of, depth_of};
 use std::mem;
 
@@ -350,6 +351,11 @@ impl<T: Item> Table<T> {
     }
 }
 
+/// Returns how many buckets fit into the block that the allocator uses for `buckets`.
+fn capacity_for<T>(buckets: usize) -> usize {
+    allocated(buckets * size_of::<Bucket<T>>()) / size_of::<Bucket<T>>()
+}
+
 /// Returns a byte of the hash. It distinguishes most keys of a bucket, so they need not be compared. It is
 /// never 0.
 #[inline]
@@ -430,8 +436,7 @@ impl<T> Root<T> {
     fn push_bucket(&mut self) {
         if self.first.len() < FIRST {
             if self.first.len() == self.first.capacity() {
-                let more = (self.first.len() / 8).max(1).min(FIRST - self.first.len());
-                self.first.reserve_exact(more);
+                self.first.reserve_exact(capacity_for::<T>(self.first.len() + 1) - self.first.len());
             }
             return self.first.push(Bucket::default());
         }
@@ -449,8 +454,8 @@ impl<T> Root<T> {
     fn pop_bucket(&mut self) -> Option<Bucket<T>> {
         let Some(rest) = &mut self.rest else {
             let popped = self.first.pop();
-            let wanted = self.first.len() + self.first.len() / 8;
-            if self.first.capacity() > wanted + wanted / 8 + 1 {
+            let wanted = capacity_for::<T>(self.first.len() + self.first.len() / 8 + 1);
+            if self.first.capacity() > wanted {
                 self.first.shrink_to(wanted);
             }
             return popped;
@@ -517,6 +522,7 @@ impl<T: Item> Root<T> {
     fn redistribute(&mut self, take: impl FnOnce(&mut Self) -> Bucket<T>) {
         let taken = take(self);
         self.overflows -= taken.chain_overflows() as u32;
+        taken.chain_items().for_each(T::prefetch);
         for (_, item) in taken.into_chain() {
             self.place(hash(item.key()), item);
         }

@@ -28,6 +28,7 @@ mod value_type;
 mod varint;
 pub mod zset;
 
+pub use crate::blocks::{LARGE_BYTES, allocated, counted};
 pub use limits::Limits;
 
 use std::fmt;
@@ -71,28 +72,6 @@ fn copy_text(to: &mut [u8], text: &[u8]) {
         16..32 => ends::<16>(to, text),
         _ => to.copy_from_slice(text),
     }
-}
-
-/// Returns how much memory an allocator needs for a block of `bytes`. Small sizes are multiples of 8, and
-/// there are four sizes between two powers of two (mimalloc, and jemalloc with multiples of 16).
-#[inline]
-pub const fn allocated(bytes: usize) -> usize {
-    const EVEN: usize = 64;
-    if bytes <= EVEN {
-        return bytes.next_multiple_of(8);
-    }
-    let below = (bytes - 1).ilog2();
-    bytes.next_multiple_of(1 << (below - 2))
-}
-
-/// Blocks of at least this size are *large*.
-pub const LARGE_BYTES: usize = 128 << 10;
-
-/// Returns what a block adds to the used memory: its [`allocated`] size, unless it is large. The unused end of a large
-/// block is never touched, so it takes no physical memory.
-#[inline]
-pub const fn counted(bytes: usize) -> usize {
-    if bytes < LARGE_BYTES { allocated(bytes) } else { bytes }
 }
 
 /// Property tests use the same cases in every run. `PROPTEST_RNG_SEED` selects others.

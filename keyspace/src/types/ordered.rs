@@ -238,7 +238,11 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
         match self.root.insert(item, if_present) {
             Inserted::Replaced(old) => return Some(old),
             Inserted::Added => {}
-            Inserted::Split(right) => {
+            Inserted::Split(mut right) => {
+                // In a small map, the spare places of one leaf would be much of the memory.
+                if let Node::Leaf(items) = &mut right {
+                    items.shrink_to_fit();
+                }
                 let left = mem::take(&mut self.root);
                 self.root = Node::Branch(vec![Child::of(left), Child::of(right)]);
             }

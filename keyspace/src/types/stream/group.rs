@@ -16,7 +16,7 @@ const NOBODY: ConsumerId = ConsumerId::MAX;
 const UNKNOWN: i64 = -1;
 
 /// **Invariant:** each pending entry is released, or belongs to exactly one consumer and is also in its own list.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Group {
     pub(super) last_id: StreamId,
     /// Can be [`UNKNOWN`].
@@ -138,6 +138,8 @@ impl Group {
         let id = match self.consumers.iter().position(Option::is_none) {
             Some(free) => free,
             None => {
+                // Many groups have only one.
+                self.consumers.reserve_exact(usize::from(self.consumers.is_empty()));
                 self.consumers.push(None);
                 self.consumers.len() - 1
             }

@@ -55,7 +55,8 @@ struct Inner {
     nodes: Nodes,
     /// The number of nodes that the radix tree of Redis would have.
     radix_nodes: u64,
-    groups: BTreeMap<Box<[u8]>, Group>,
+    /// Boxed, because a node of this map has room for eleven, and most streams have one.
+    groups: BTreeMap<Box<[u8]>, Box<Group>>,
     marks: StreamMarks,
     /// `None` stands for the default limits and no records.
     idempotency: Option<Box<Idempotency>>,
@@ -225,7 +226,7 @@ impl ValueType for StreamValue {
         let unshared = nodes.values().filter(|node| node.is_unique());
         nodes.len() * size_of::<(StreamId, Arc<Node>)>() * 3 / 2
             + unshared.map(|node| size_of::<Node>() + node.memory_bytes()).sum::<usize>()
-            + self.inner.groups.values().map(Group::unshared_bytes).sum::<usize>()
+            + self.inner.groups.values().map(|group| group.unshared_bytes()).sum::<usize>()
     }
 
     fn free_effort(&self) -> usize {
@@ -251,6 +252,7 @@ impl ValueType for StreamValue {
             let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
             mover.spend(number / 16);
             let group = groups.values_mut().take(MAX_TREE_LEN).nth(number)?;
+            let group = if position == (0, 0) { mover.boxed(group) } else { group };
             let (number, (index, rank)) =
                 group.defragment_leaf(mover, position).map_or((number + 1, (0, 0)), |next| (number, next));
             Some((number as u128) << 96 | (index as u128) << 64 | rank as u128)
@@ -582,20 +584,20 @@ impl StreamValue {
 
     /// Returns the groups, sorted by name.
     pub fn groups(&self) -> impl Iterator<Item = (&[u8], &Group)> {
-        self.inner.groups.iter().map(|(name, group)| (&name[..], group))
+        self.inner.groups.iter().map(|(name, group)| (&name[..], &**group))
     }
 
     /// Returns the groups, sorted by name.
     pub fn groups_mut(&mut self) -> impl Iterator<Item = &mut Group> {
-        self.inner.groups.values_mut()
+        self.inner.groups.values_mut().map(Box::as_mut)
     }
 
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.inner.groups.get(name)
+        self.inner.groups.get(name).map(Box::as_ref)
     }
 
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
-        self.inner.groups.get_mut(name)
+        self.inner.groups.get_mut(name).map(Box::as_mut)
     }
 
     /// Adds a group. Returns `false` if the name exists.
@@ -607,7 +609,7 @@ impl StreamValue {
     pub fn insert_group(&mut self, name: &[u8], group: Group) -> bool {
         match self.inner.groups.entry(name.into()) {
             btree_map::Entry::Vacant(vacant) => {
-                vacant.insert(group);
+                vacant.insert(Box::new(group));
                 true
             }
             btree_map::Entry::Occupied(_) => false,
@@ -726,7 +728,7 @@ impl StreamValue {
 }
 
 /// Moves the nodes and names of a small map of groups. A clone would also copy all consumers.
-fn move_groups(groups: &mut BTreeMap<Box<[u8]>, Group>, mover: &mut Mover) {
+fn move_groups(groups: &mut BTreeMap<Box<[u8]>, Box<Group>>, mover: &mut Mover) {
     if mover
         .must_move_tree(groups.len(), |is_sparse| groups.keys().any(|name| is_name_sparse(name, is_sparse)))
     {

@@ -48,9 +48,8 @@ impl StreamValue {
     /// order of their names, it ends at once for all but the last.
     pub fn is_referred_to(&self, id: StreamId, first: &[u8]) -> bool {
         let groups = &self.inner.groups;
-        let refers = |(_, group): (_, &Group)| group.refers_to(id);
-        groups.range::<[u8], _>((Bound::Included(first), Bound::Unbounded)).any(refers)
-            || groups.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(first))).any(refers)
+        let refer = |names| groups.range::<[u8], _>(names).any(|(_, group)| group.refers_to(id));
+        refer((Bound::Included(first), Bound::Unbounded)) || refer((Bound::Unbounded, Bound::Excluded(first)))
     }
 
     /// Acknowledges entries in all groups. Requires: the IDs are sorted.

@@ -1,7 +1,7 @@
 //! The leaves of a large sorted set: up to 64 members in order, with a separate array for each property.
 
 use crate::mover::Mover;
-use crate::prefetch::prefetch_all;
+use crate::prefetch::{prefetch, prefetch_all};
 use crate::types::{allocated, grow_for};
 
 /// A leaf with more members is split.
@@ -69,6 +69,16 @@ impl Leaf {
     /// Prefetches what [`Leaf::find`] reads first.
     pub fn prefetch(&self) {
         prefetch_all(&self.hashes);
+    }
+
+    /// Prefetches the other parts that a lookup reads. Must follow [`Leaf::prefetch`].
+    pub fn prefetch_member(&self, hash: u32) {
+        if let Some(index) = self.hashes.iter().position(|&held| held == hash) {
+            prefetch(&self.ends[index]);
+            prefetch(&self.scores[index]);
+            // Without `ends`, its place can only be estimated.
+            prefetch(self.bytes.as_ptr().wrapping_add(self.bytes.len() * index / self.hashes.len()));
+        }
     }
 
     /// Returns the index of a member.

@@ -157,8 +157,9 @@ impl Tree {
     pub fn prefetch(&self, hashes: impl Iterator<Item = u32>) {
         let mut hashes = hashes.inspect(|&hash| self.index.prefetch(hash));
         let hashes: [_; super::ZSetValue::PREFETCHED] = std::array::from_fn(|_| hashes.next());
-        let leaves = hashes.map(|hash| Some(self.leaves.get(self.index.find(hash?).next()?)));
-        leaves.into_iter().flatten().for_each(Leaf::prefetch);
+        let leaves = hashes.map(|hash| Some((self.leaves.get(self.index.find(hash?).next()?), hash?)));
+        leaves.into_iter().flatten().for_each(|(leaf, _)| leaf.prefetch());
+        leaves.into_iter().flatten().for_each(|(leaf, hash)| leaf.prefetch_member(hash));
     }
 
     /// Returns the location of a member, if it exists.

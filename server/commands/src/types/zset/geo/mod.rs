@@ -39,7 +39,9 @@ fn reply_distance(reply: &mut Reply<'_>, distance: f64) {
     let scaled = (distance * 10_000.0).round_ties_even();
     let scaled = if scaled.abs() < i64::MAX as f64 { scaled as i64 } else { i64::MIN };
     let (sign, scaled) = (if scaled < 0 { "-" } else { "" }, scaled.unsigned_abs());
-    reply.text(&format!("{sign}{}.{:04}", scaled / 10_000, scaled % 10_000));
+    let (mut whole, mut decimals) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let parts = [sign, whole.format(scaled / 10_000), ".", &decimals.format(10_000 + scaled % 10_000)[1..]];
+    reply.text(&parts.concat());
 }
 
 fn reply_point(reply: &mut Reply<'_>, point: Point) {
