@@ -1,9 +1,9 @@
 //! `--data`: measures operations on data of all types: the server's CPU time, and the longest pause that another client
-//! notices. Then measures the memory of this data.
+//! notices.
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::operations::{self, GROUPS, Group, MILLION, Operation, Step};
+use crate::operations::{GROUPS, Group, Operation};
 use crate::proc;
 use crate::script::Script;
 use crate::server::Server;
@@ -14,30 +14,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
-
-/// A large collection, or many small ones, for the measurement of memory.
-pub struct Elements {
-    pub name: &'static str,
-    /// The number of elements in all collections together.
-    count: u64,
-    /// Adds one element.
-    add: Step,
-}
-
-#[rustfmt::skip]
-pub const ELEMENTS: &[Elements] = &[
-    Elements { name: "hash of 1 M fields", count: MILLION, add: operations::BIG_HASH.1 },
-    Elements { name: "set of 1 M strings", count: MILLION, add: operations::BIG_SET.1 },
-    Elements { name: "sorted set of 1 M", count: MILLION, add: operations::BIG_ZSET.1 },
-    Elements { name: "list of 1 M", count: MILLION, add: |s, n| s.words(&format!("RPUSH l element:{n}")) },
-    Elements { name: "stream of 1 M entries", count: MILLION, add: |s, n| s.words(&format!("XADD x {}-1 user {n} action click", n + 1)) },
-    Elements { name: "set of 1 M integers", count: MILLION, add: |s, n| s.words(&format!("SADD s {}", n * 7919)) },
-    Elements { name: "100 k hashes of 20 fields", count: 2 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 20, n % 20)) },
-    Elements { name: "300 k hashes of 10 fields", count: 3 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 10, n % 10)) },
-    Elements { name: "500 k sets of 5 strings", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} member:{n}", n / 5)) },
-    Elements { name: "500 k sets of 5 integers", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 5)) },
-    Elements { name: "10 k sorted sets of 300", count: 3 * MILLION, add: |s, n| s.words(&format!("ZADD zset:{} {} member:{}", n / 300, n * 31 % 300, n % 300)) },
-];
 
 /// What one server needed for an operation.
 #[derive(Clone, Copy)]
@@ -120,14 +96,14 @@ fn print_rows(names: &[String], rows: &mut [Row]) {
     table::print(&head, &rows.iter().map(cells).collect::<Vec<_>>());
 }
 
-fn is_chosen(name: &str, only: &[String]) -> bool {
+pub fn is_chosen(name: &str, only: &[String]) -> bool {
     let name = name.to_ascii_lowercase();
     only.is_empty() || only.iter().any(|part| name.contains(&part.to_ascii_lowercase()))
 }
 
 fn fill(server: &Server, group: &Group) -> Result<(), BenchError> {
     let mut script = Script::new(server)?;
-    group.fill.iter().try_for_each(|&fill| repeat(&mut script, fill))
+    group.fill.iter().try_for_each(|&fill| script.repeat(fill))
 }
 
 /// The commands of an operation are divided into this many parts, and the servers take turns. So a machine whose speed
@@ -231,45 +207,4 @@ fn longest_pause_ms(server: &Server, client: &mut Client, has_ended: &AtomicBool
         sleep_ms(1);
     }
     Ok(longest_us as f64 / 1000.0)
-}
-
-fn repeat(script: &mut Script<'_>, (times, step): (u64, Step)) -> Result<(), BenchError> {
-    (0..times).try_for_each(|n| step(script, n))?;
-    script.flush()
-}
-
-/// The number of elements that are added before memory is measured for the first time.
-const FIRST: u64 = 1000;
-
-/// Prints the resident bytes per element of each kind of collection. Starts a new server for each of them.
-pub fn compare_memory(programs: &[&Path], base: usize, only: &[String]) -> Result<(), BenchError> {
-    println!("\nResident bytes per element");
-    let (mut rows, mut head) = (Vec::new(), vec!["values".to_owned()]);
-    for elements in ELEMENTS.iter().filter(|elements| is_chosen(elements.name, only)) {
-        let mut measured = Vec::new();
-        head.truncate(1);
-        for program in programs {
-            let server = Server::start(program)?;
-            head.extend([format!("{}: bytes", server.name), "×".into()]);
-            // The first elements also cause the allocation of tables and buffers, so they do not count.
-            let mut script = Script::new(&server)?;
-            repeat(&mut script, (500, operations::STRINGS.1))?;
-            repeat(&mut script, (FIRST, elements.add))?;
-            let first = proc::rss_bytes(server.pid());
-            (FIRST..elements.count).try_for_each(|n| (elements.add)(&mut script, n))?;
-            script.flush()?;
-            let all = proc::rss_bytes(server.pid());
-            let grown = all.zip(first).map(|(all, first)| all.saturating_sub(first));
-            measured.push(grown.map(|bytes| bytes as f64 / (elements.count - FIRST) as f64));
-            eprint!(".");
-        }
-        let mut row = vec![elements.name.to_owned()];
-        for bytes in &measured {
-            row.extend([table::number(*bytes, 1), table::ratio(*bytes, measured[base])]);
-        }
-        rows.push(row);
-    }
-    eprintln!();
-    table::print(&head, &rows);
-    Ok(())
 }

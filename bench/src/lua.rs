@@ -33,6 +33,26 @@ static MSGPACK: Lua =
     Lua::new(|| loaded("return #cmsgpack.pack(cmsgpack.unpack(redis.call('GET', KEYS[1])))"));
 static READ_LIST: Lua = Lua::new(|| loaded("return #redis.call('LRANGE', KEYS[1], 0, -1)"));
 static ADDITIONS: Lua = Lua::new(|| loaded("local s = 0 for i = 1, 10000000 do s = s + i end return s"));
+static COROUTINES: Lua = Lua::new(|| {
+    loaded(
+        "local next = coroutine.wrap(function() for i = 1, 100000 do coroutine.yield(i) end end)
+         local s = 0 for i = 1, 100000 do s = s + next() end
+         for i = 1, 5000 do s = s + select(2, coroutine.resume(coroutine.create(function(a) return a end), i)) end
+         return s",
+    )
+});
+/// The CRC-32 of a text, bit by bit.
+static BITS: Lua = Lua::new(|| {
+    loaded(
+        "local text, crc = string.rep('0123456789', 1000), -1
+         for i = 1, #text do
+           crc = bit.bxor(crc, text:byte(i))
+           for _ = 1, 8 do crc = bit.bxor(bit.rshift(crc, 1), bit.band(0xEDB88320, -bit.band(crc, 1))) end
+         end
+         return bit.tohex(bit.bnot(crc))",
+    )
+});
+static SHA_256: Lua = Lua::new(|| loaded(include_str!("sha256.lua")));
 
 /// Stores an order with 190 items as JSON, and one with 280 as MessagePack. Each has about 10 KB.
 const STORE_DOCUMENTS: &str = "local function order(count)
@@ -48,9 +68,19 @@ const JOB_OPTIONS: &[u8] = b"\x82\xa8attempts\x03\xa8priority\x00";
 
 /// Loads the scripts, and stores the data that they read.
 pub fn prepare(s: &mut Script<'_>) -> Result<(), BenchError> {
-    for lua in
-        [&RATE_LIMIT, &RELEASE_LOCK, &JOB_QUEUE, &THOUSAND_GETS, &JSON, &MSGPACK, &READ_LIST, &ADDITIONS]
-    {
+    for lua in [
+        &RATE_LIMIT,
+        &RELEASE_LOCK,
+        &JOB_QUEUE,
+        &THOUSAND_GETS,
+        &JSON,
+        &MSGPACK,
+        &READ_LIST,
+        &ADDITIONS,
+        &COROUTINES,
+        &BITS,
+        &SHA_256,
+    ] {
         s.send(&["SCRIPT", "LOAD", lua.code])?;
     }
     for n in 0..20_000 {
@@ -99,4 +129,16 @@ pub fn read_similar_strings(s: &mut Script<'_>, _: u64) -> Result<(), BenchError
 
 pub fn add_numbers(s: &mut Script<'_>, _: u64) -> Result<(), BenchError> {
     s.send(&["EVALSHA", &ADDITIONS.sha, "0"])
+}
+
+pub fn switch_coroutines(s: &mut Script<'_>, _: u64) -> Result<(), BenchError> {
+    s.send(&["EVALSHA", &COROUTINES.sha, "0"])
+}
+
+pub fn combine_bits(s: &mut Script<'_>, _: u64) -> Result<(), BenchError> {
+    s.send(&["EVALSHA", &BITS.sha, "0"])
+}
+
+pub fn hash_text(s: &mut Script<'_>, _: u64) -> Result<(), BenchError> {
+    s.send(&["EVALSHA", &SHA_256.sha, "0", &"0123456789".repeat(1000)])
 }

@@ -3,7 +3,7 @@
 use balas_bench::figures::{Figure, Figures};
 use balas_bench::server::{self, Server};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
-use balas_bench::{migration, sync, threads};
+use balas_bench::{instructions, migration, restart, shapes, sync, threads};
 use clap::Parser;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -35,7 +35,7 @@ struct Cli {
     /// Size of values
     #[arg(long, default_value_t = 64)]
     value_bytes: u32,
-    /// Number of keys: of the speed tests [default: 100000], of --memory and --bgsave [2000000], of --migration [200000 and 2000000]
+    /// Number of keys: of the speed tests [default: 100000], of --memory and --bgsave [2000000], of --restart [4000000], of --migration [200000 and 2000000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<u64>,
     /// Measure CPU time in cluster mode, with a password, maxmemory, the AOF and a replica
@@ -53,9 +53,18 @@ struct Cli {
     /// Measure latency and memory during BGSAVE instead of speed
     #[arg(long)]
     bgsave: bool,
-    /// Measure commands on data of all types, and their memory, instead of speed
+    /// Measure commands on data of all types instead of speed
     #[arg(long)]
     data: bool,
+    /// Measure the memory of data of all types instead of speed
+    #[arg(long)]
+    shapes: bool,
+    /// Measure the time for loading an RDB file, an AOF and a full sync instead of speed
+    #[arg(long)]
+    restart: bool,
+    /// Count the instructions of common commands with callgrind instead of measuring speed
+    #[arg(long)]
+    instructions: bool,
     /// Measure messages, scripts, transactions and many connections instead of speed
     #[arg(long)]
     server: bool,
@@ -71,10 +80,10 @@ struct Cli {
     /// Of --failover and --sync: cluster-node-timeout
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     node_timeout: u64,
-    /// Of --data and --migration: only what has one of these in its name
+    /// Of --data, --shapes and --migration: only what has one of these in its name
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Keep the results of --deployed, --memory, --bgsave and --failover in this file, beside its other ones
+    /// Keep the results of --deployed, --memory, --bgsave, --restart and --failover in this file, beside its other ones
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
     /// Measure nothing, and print a chart in SVG of a file of --record
@@ -112,16 +121,23 @@ fn run(args: &Cli) -> Result<(), BenchError> {
             threads::compare(balas, &programs[base..], &args.threads, &load)
         });
     }
+    let print_and_record = |figures: Vec<Figure>| {
+        table::print_figures(&figures);
+        record(args, figures)
+    };
+    // Its servers need both cores, and would inherit the core of this process.
+    if args.restart {
+        print_and_record(restart::measure(&programs, args.keys.unwrap_or(4_000_000), args.rounds)?)?;
+    }
+    if args.instructions {
+        instructions::compare(&programs)?;
+    }
     if server::can_pin() {
         println!("Servers on core {}, clients on core {}.", server::SERVER_CORE, server::CLIENT_CORE);
         server::pin_this_process();
     } else {
         println!("Not pinned: this needs taskset and two cores. Expect unsteady figures.");
     }
-    let print_and_record = |figures: Vec<Figure>| {
-        table::print_figures(&figures);
-        record(args, figures)
-    };
     if args.deployed {
         for &pipeline in &args.pipeline {
             print_and_record(deployed::measure(&programs, pipeline, args.rounds)?)?;
@@ -138,7 +154,9 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     }
     if args.data {
         data::compare_speed(&programs, &args.only, args.rounds)?;
-        data::compare_memory(&programs, base, &args.only)?;
+    }
+    if args.shapes {
+        shapes::compare(&programs, &args.only)?;
     }
     if args.server {
         serving::compare_cost(&start(&programs)?, base, args.rounds)?;
@@ -160,6 +178,9 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         || args.fragmentation
         || args.bgsave
         || args.data
+        || args.shapes
+        || args.restart
+        || args.instructions
         || args.server
         || args.failover
     {

@@ -2,10 +2,7 @@
 
 use crate::error::BenchError;
 use crate::lua;
-use crate::script::Script;
-
-/// Sends one command. The number counts the calls from 0.
-pub type Step = fn(&mut Script<'_>, u64) -> Result<(), BenchError>;
+use crate::script::{Script, Step};
 
 /// Operations that run one after the other on the same data, on a new server.
 pub struct Group {
@@ -274,6 +271,9 @@ pub const GROUPS: &[Group] = &[
         op("script: cmsgpack, 10 KB", 3000, 1, lua::recode_msgpack),
         op("script: 20,000 similar strings", 24, 1, lua::read_similar_strings),
         op("script: 10 M additions", 12, 1, lua::add_numbers),
+        op("script: 100 k switches of coroutines", 60, 1, lua::switch_coroutines),
+        op("script: CRC-32 of 10 KB with bit", 60, 1, lua::combine_bits),
+        op("script: SHA-256 of 10 KB", 60, 1, lua::hash_text),
     ] },
     Group { fill: &[(10, words!(|s, n| "SET key:{n} {n}"))], operations: &[
         op("KEYS * of 10", 2000, 1, words!(|s, _| "KEYS *")),

@@ -10,6 +10,9 @@ const WINDOW: usize = 500;
 /// The maximum number of bytes that are sent before replies are read.
 const WINDOW_BYTES: usize = 1 << 20;
 
+/// Sends one command. The number counts the calls from 0.
+pub type Step = fn(&mut Script<'_>, u64) -> Result<(), BenchError>;
+
 /// A connection that collects commands and sends them in pipelines.
 pub struct Script<'s> {
     server: &'s Server,
@@ -45,6 +48,12 @@ impl<'s> Script<'s> {
     /// Like [`Script::send`], with arguments that are separated by blanks.
     pub fn words(&mut self, words: &str) -> Result<(), BenchError> {
         self.send(&words.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Calls a step so many times, and waits for all replies.
+    pub fn repeat(&mut self, (times, step): (u64, Step)) -> Result<(), BenchError> {
+        (0..times).try_for_each(|n| step(self, n))?;
+        self.flush()
     }
 
     /// Runs SCAN or a similar command until its cursor is 0 again. The cursor is between the two parts of the command.

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-const START_TIMEOUT_MS: u64 = 10_000;
+const START_TIMEOUT_MS: u64 = 60_000;
 
 /// The core of the servers.
 pub const SERVER_CORE: usize = 0;
@@ -25,11 +25,19 @@ pub struct Setup {
     pub core: usize,
     /// Otherwise, it may use all cores.
     pub is_pinned: bool,
+    /// A program that runs the server, with its arguments.
+    pub wrapper: &'static [&'static str],
 }
 
 impl Setup {
     pub fn with(arguments: &str) -> Setup {
-        Setup { arguments: arguments.to_owned(), password: None, core: SERVER_CORE, is_pinned: true }
+        Setup {
+            arguments: arguments.to_owned(),
+            password: None,
+            core: SERVER_CORE,
+            is_pinned: true,
+            wrapper: &[],
+        }
     }
 }
 
@@ -38,6 +46,7 @@ pub struct Server {
     pub name: String,
     pub address: Address,
     auth: Auth,
+    command: Command,
     child: Child,
     dir: PathBuf,
 }
@@ -56,7 +65,17 @@ impl Server {
         fs::create_dir_all(&dir).map_err(BenchError::io(format!("creating {}", dir.display())))?;
         let output = File::create(dir.join("output.log")).map_err(BenchError::io("creating a log"))?;
         let errors = output.try_clone().map_err(BenchError::io("opening a log"))?;
-        let mut command = if setup.is_pinned { pinned(program, setup.core) } else { Command::new(program) };
+        let mut command = match setup.wrapper {
+            [] if setup.is_pinned => pinned(program, setup.core),
+            [] => Command::new(program),
+            [wrapper, arguments @ ..] => {
+                let program =
+                    std::path::absolute(program).map_err(BenchError::io(format!("finding {label}")))?;
+                let mut command = Command::new(wrapper);
+                command.args(arguments).arg(program).current_dir(&dir);
+                command
+            }
+        };
         let child = command
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(setup.arguments.split_whitespace())
@@ -74,10 +93,23 @@ impl Server {
             .spawn()
             .map_err(BenchError::io(format!("starting {label}")))?;
         let auth = Auth::new(setup.password.map(str::to_owned), None);
-        let mut server = Server { name: label, address: Address::local(port), auth, child, dir };
+        let mut server = Server { name: label, address: Address::local(port), auth, command, child, dir };
         server.wait_ready()?;
         server.name = server.own_name()?;
         Ok(server)
+    }
+
+    /// Ends the process without a snapshot, and keeps its files.
+    pub fn shut_down(&mut self) -> Result<(), BenchError> {
+        // There is no reply.
+        let _ = self.run(&["SHUTDOWN", "NOSAVE"]);
+        self.child.wait().map(drop).map_err(BenchError::io(format!("waiting for {}", self.name)))
+    }
+
+    /// Follows [`Server::shut_down`]. Returns when the server has loaded its files.
+    pub fn start_again(&mut self) -> Result<(), BenchError> {
+        self.child = self.command.spawn().map_err(BenchError::io(format!("starting {}", self.name)))?;
+        self.wait_ready()
     }
 
     fn wait_ready(&mut self) -> Result<(), BenchError> {
@@ -95,7 +127,7 @@ impl Server {
                 let output = fs::read_to_string(self.dir.join("output.log")).unwrap_or_default();
                 return Err(BenchError::Failed(format!("{} does not start: {failure}\n{output}", self.name)));
             }
-            sleep_ms(20);
+            sleep_ms(5);
         }
     }
 
@@ -110,6 +142,10 @@ impl Server {
         let own = versions.iter().find(|(_, version)| !version.is_empty());
         let program = || Path::new(&self.name).file_name().unwrap_or_default().to_string_lossy().into_owned();
         Ok(own.map_or_else(program, |(kind, version)| format!("{kind} {version}")))
+    }
+
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub fn pid(&self) -> u32 {

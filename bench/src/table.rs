@@ -41,6 +41,11 @@ pub fn ratio(value: Option<f64>, base: Option<f64>) -> String {
     }
 }
 
+/// Formats the ratio of the first value to the least of the others.
+pub fn first_to_best(values: &[Option<f64>]) -> String {
+    ratio(values[0], values[1..].iter().flatten().copied().min_by(f64::total_cmp))
+}
+
 /// Formats a number, or returns a dash if it is missing.
 pub fn number(value: Option<f64>, decimals: usize) -> String {
     value.map_or("-".to_owned(), |value| format!("{value:.decimals$}"))
