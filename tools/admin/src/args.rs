@@ -74,7 +74,7 @@ pub enum ClusterCommand {
     Check(Inspect),
     /// Shows each node: role, slots, memory, keys, hit rate, replication lag
     Status(Inspect),
-    /// Runs the smoke tests of the documented cluster
+    /// Tests the state, the slots, basic commands, the latency and the hit rate
     Test(Seed),
     /// Kills a master of the cluster in DIR, measures the outage, and brings the node back
     FailoverTest(FailoverTest),
@@ -122,7 +122,7 @@ pub struct Up {
     /// The first node's port; the others follow, each bus is 10000 above [default: 7000]
     #[arg(long)]
     pub port: Option<u16>,
-    /// Where the nodes' folders are
+    /// Where the directories of the nodes are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     /// Return once the cluster is ready, and leave it running
@@ -159,7 +159,7 @@ pub struct Inspect {
 
 #[derive(Args)]
 pub struct Folder {
-    /// Where the nodes' folders are
+    /// Where the directories of the nodes are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
 }

@@ -169,7 +169,7 @@ struct TlsArgs {
     /// The certificates that may sign those of the nodes [default: BALASCLI_CACERT, or those that this system trusts]
     #[arg(long, value_name = "FILE")]
     cacert: Option<String>,
-    /// The same, as a folder that was prepared with 'openssl rehash' [default: BALASCLI_CACERTDIR]
+    /// The same, as a directory that was prepared with 'openssl rehash' [default: BALASCLI_CACERTDIR]
     #[arg(long, value_name = "DIR")]
     cacertdir: Option<String>,
     /// Accept every certificate

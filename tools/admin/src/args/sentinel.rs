@@ -37,7 +37,7 @@ pub struct SentinelUp {
     /// The first Sentinel's port; the others follow [default: 20000 above --port]
     #[arg(long)]
     pub sentinel_port: Option<u16>,
-    /// Where the folders of the servers and Sentinels are
+    /// Where the directories of the servers and Sentinels are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     /// A redis.conf for the master and its replicas, instead of the built-in settings
@@ -61,7 +61,7 @@ pub struct SentinelUp {
 
 #[derive(Args)]
 pub struct SentinelFolder {
-    /// Where the folders of the servers and Sentinels are
+    /// Where the directories of the servers and Sentinels are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
 }
