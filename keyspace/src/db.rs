@@ -22,15 +22,16 @@ use crate::census::{Census, Counts, FirstExpiries, GROUP, GROUPS, Hidden, Visibl
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
 use crate::entry::Entry;
+use crate::linear::reversed;
 use crate::lock_order::{self, Held, Level};
 use crate::object::Object;
 use crate::prefetch::prefetch;
 use crate::reserve::Reserve;
-use crate::table::{Item, Table};
+use crate::table::{Item, POSITION_BITS, Table};
 use crate::types::listpack::Element;
 use crate::types::string::StringValue;
 
-/// The low bits of a SCAN cursor are the slot. The higher bits are the position in the slot's table.
+/// The low bits of a SCAN cursor are the slot. The higher bits are the [`reversed`] position in the slot's table.
 const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
 
 /// All databases of a node.
@@ -370,12 +371,21 @@ impl Db {
     }
 
     /// Prefetches members of a set or a sorted set, or fields of a hash. Does nothing for other types, or if the slot is locked.
-    pub fn prefetch_members<'m>(&self, slot: Slot, key: &[u8], members: impl Iterator<Item = &'m [u8]>) {
+    /// `arguments` returns the argument with this index of each command.
+    pub fn prefetch_members<'m, I: Iterator<Item = &'m [u8]>>(
+        &self,
+        slot: Slot,
+        key: &[u8],
+        arguments: impl Fn(usize) -> I,
+    ) {
         let Some(data) = self.used_cell(slot).and_then(|cell| cell.0.try_lock()) else { return };
         match data.get(key).and_then(Entry::object_arc).map(Deref::deref) {
-            Some(Object::Set(set)) => set.prefetch(members.map(Element::Bytes)),
-            Some(Object::Hash(hash)) => hash.prefetch(members),
-            Some(Object::ZSet(zset)) => zset.prefetch(members.map(Element::Bytes)),
+            Some(Object::Set(set)) => set.prefetch(arguments(2).map(Element::Bytes)),
+            Some(Object::Hash(hash)) => hash.prefetch(arguments(2)),
+            // The member can follow a score, or another member.
+            Some(Object::ZSet(zset)) => {
+                (2..=3).for_each(|index| zset.prefetch(arguments(index).map(Element::Bytes)))
+            }
             _ => {}
         }
     }
@@ -408,11 +418,12 @@ impl Db {
         taken
     }
 
-    /// Visits the keys of one bucket, for SCAN. Returns the next cursor, or 0 at the end. Cursors are less
-    /// than 2^62. The guarantees are those of [`Table::scan`].
+    /// Visits the keys of one bucket, for SCAN. Returns the next cursor, or 0 at the end. The
+    /// guarantees are those of [`Table::scan`].
     pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Slot, &Entry)) -> u64 {
         let Some(census) = self.visible_keys() else { return 0 };
-        let (mut slot, mut position) = ((cursor % SLOT_COUNT as u64) as usize, cursor >> SLOT_BITS);
+        let (mut slot, mut position) =
+            ((cursor % SLOT_COUNT as u64) as usize, reversed(cursor >> SLOT_BITS, POSITION_BITS));
         if position == 0 {
             let Some(next) = census.next(slot) else { return 0 };
             slot = next.index();
@@ -423,7 +434,7 @@ impl Db {
             false => self.lock(slot).scan(position, |entry| visit(slot, entry)),
         };
         if position != 0 {
-            return position << SLOT_BITS | slot.get() as u64;
+            return reversed(position, POSITION_BITS) << SLOT_BITS | slot.get() as u64;
         }
         census.next(slot.index() + 1).map_or(0, |next| next.get() as u64)
     }

@@ -108,7 +108,7 @@ fn a_scan_visits_each_key_once() {
         cursor = db.scan(cursor, |_, entry| {
             assert!(seen.insert(String::from_utf8(entry.key().to_vec()).unwrap()), "twice: {entry:?}");
         });
-        assert!(cursor < 1 << 62);
+        assert!(cursor < 1 << 24);
         if cursor == 0 {
             break;
         }

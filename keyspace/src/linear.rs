@@ -20,6 +20,14 @@ pub(crate) fn depth_of(index: usize, count: usize) -> u32 {
     level + u32::from(is_split)
 }
 
+/// Converts a position of a scan, which has `bits` bits, to the cursor that clients get, and back. Higher bits are ignored.
+///
+/// That cursor is less than twice the number of buckets, as in Redis. Many clients keep it in a double, or in 32 bits.
+#[inline]
+pub(crate) fn reversed(position: u64, bits: u32) -> u64 {
+    position.reverse_bits() >> (64 - bits)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

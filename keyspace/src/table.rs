@@ -60,7 +60,7 @@ const SEGMENT: usize = 64;
 /// The number of buckets whose items are prefetched together.
 const PREFETCHED: usize = 32;
 /// The number of bits of a hash that determine its position in a scan.
-const POSITION_BITS: u32 = 48;
+pub(crate) const POSITION_BITS: u32 = 48;
 /// The lowest bit of each fingerprint: one byte per place. A fingerprint of 0 means a free place.
 const LANES: u64 = 0x0000_0101_0101_0101;
 

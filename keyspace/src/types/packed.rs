@@ -21,7 +21,7 @@ mod builder;
 pub use builder::Builder;
 
 use crate::hash::hash;
-use crate::linear::{bucket_of, depth_of};
+use crate::linear::{bucket_of, depth_of, reversed};
 use crate::mover::Mover;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::ThinBytes;
@@ -401,7 +401,7 @@ impl<const PARTS: usize> Packed<PARTS> {
 
     /// Returns the positions from `cursor` to the end of its bucket.
     pub fn span(&self, cursor: u64) -> Span {
-        let start = cursor & ((1 << POSITION_BITS) - 1);
+        let start = reversed(cursor, POSITION_BITS);
         let width = if self.is_empty() { 1 << POSITION_BITS } else { self.bucket_at(start).1 };
         Span { start, end: (start & !(width - 1)) + width }
     }
@@ -469,7 +469,7 @@ pub struct Span {
 impl Span {
     /// Returns the cursor of the next step, or 0 at the end.
     pub fn next_cursor(self) -> u64 {
-        self.end & ((1 << POSITION_BITS) - 1)
+        reversed(self.end, POSITION_BITS)
     }
 }
 

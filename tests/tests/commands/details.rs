@@ -327,3 +327,29 @@ fn commands_with_many_keys_find_all_of_them() {
         assert_eq!(node.ask(&["DBSIZE"]).text(), "0");
     }
 }
+
+/// node-redis 4 keeps a cursor in a double, and `redis-cli --cluster import` in an `int`.
+#[test]
+fn the_cursors_of_scans_are_small_numbers() {
+    let server = Server::start(Kind::Balas, &[]);
+    let mut client = server.client();
+    let fill = "for n = 1, 5000 do
+                  redis.call('set', '{a}' .. n, n) redis.call('sadd', 'set', 'm' .. n)
+                  redis.call('hset', 'hash', n, n) redis.call('zadd', 'zset', n, n)
+                end";
+    client.call(&["EVAL", fill, "0"]);
+    for (command, expected) in
+        [("SCAN", 5003), ("SSCAN set", 5000), ("HSCAN hash", 10_000), ("ZSCAN zset", 10_000)]
+    {
+        let (mut cursor, mut count) = (0, 0);
+        loop {
+            let reply = client.call_line(&format!("{command} {cursor} COUNT 100"));
+            cursor = String::from_utf8_lossy(reply.items()[0].bytes().unwrap()).parse::<i32>().unwrap();
+            count += reply.items()[1].items().len();
+            if cursor == 0 {
+                break;
+            }
+        }
+        assert_eq!(count, expected, "{command}");
+    }
+}

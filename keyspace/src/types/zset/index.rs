@@ -8,7 +8,7 @@
 //!  bucket   │ entry │ entry │ entry │ entry │ entry │ entry │ entry │ overflow │      one cache line
 //! ```
 
-use crate::linear::{bucket_of, depth_of};
+use crate::linear::{bucket_of, depth_of, reversed};
 use crate::mover::Mover;
 use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
@@ -207,7 +207,7 @@ impl Index {
         }
         // A bucket contains all hashes with certain low bits. With reversed bits, they are an interval, and
         // the cursor is a position in this order.
-        let position = cursor & ((1 << POSITION_BITS) - 1);
+        let position = reversed(cursor, POSITION_BITS);
         let index = self.index_of((position as u32).reverse_bits());
         let width = 1u64 << (POSITION_BITS - depth_of(index, self.bucket_count()));
         let begin = position & !(width - 1);
@@ -219,7 +219,7 @@ impl Index {
                 visit(hash_of(entry), leaf_of(entry));
             }
         }
-        (begin + width) & ((1 << POSITION_BITS) - 1)
+        reversed(begin + width, POSITION_BITS)
     }
 
     fn place(&mut self, entry: u64) {

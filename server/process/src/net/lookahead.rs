@@ -112,7 +112,9 @@ impl Lookahead {
             if let (Some(slot), Some(key), Some(_)) =
                 (run[0].slot, run[0].argument(data, 1), run[0].argument(data, 2))
             {
-                db.prefetch_members(slot, key, run.iter().filter_map(|command| command.argument(data, 2)));
+                db.prefetch_members(slot, key, |index| {
+                    run.iter().filter_map(move |command| command.argument(data, index))
+                });
             }
         }
     }
