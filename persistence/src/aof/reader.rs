@@ -136,6 +136,11 @@ impl<R: Read> AofReader<R> {
         self.valid_up_to
     }
 
+    /// Returns the bytes of the next records, as far as they have been read.
+    pub fn ahead(&self) -> &[u8] {
+        self.input.buffer()
+    }
+
     /// Whether the last transaction has no EXEC yet.
     pub fn in_multi(&self) -> bool {
         self.in_multi

@@ -2,6 +2,7 @@
 
 use crate::exec::obeyed::{errors_in, is_about_dialect};
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
+use keyspace::Db;
 use node::client::conn::ExclusiveAccess;
 use node::client::{Session, SessionFlags};
 use node::command::spec::Flags;
@@ -20,7 +21,8 @@ use node::threads::gate::ExclusiveProof;
 use persistence::aof::{AofError, AofNames, AofReader, AofWriter, Plan, PlannedFile, Record, plan};
 use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
-use protocol::ArgVec;
+use protocol::request::{Limits, Progress, Step};
+use protocol::{ArgVec, Argv, Slot};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -183,9 +185,12 @@ impl<'a> Loader<'a> {
         let mut reader = AofReader::new(source, offset);
         let mut replies = Replies::default();
         let mut batch = Batch::begin(self.server);
-        let mut seal = None;
+        let (mut seal, mut prefetcher) = (None, Prefetcher::default());
         loop {
             let start = reader.offset();
+            if let Some(db) = self.server.data.keyspace().db(session.db) {
+                prefetcher.advance(db, start, reader.ahead());
+            }
             let argv = match reader.next() {
                 Ok(None) => return Ok(seal),
                 Ok(Some(Record::Annotation(line))) => {
@@ -315,6 +320,37 @@ pub fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAccess) -> 
         return Err(LoadError::NoAof);
     }
     found.files.iter().try_for_each(|file| loader.load_file(file, Some(&mut *exclusive)).map(|_| ()))
+}
+
+/// Prefetches the memory of the keys that the next commands probably have, as an IO thread does for a pipeline.
+#[derive(Default)]
+struct Prefetcher {
+    /// The offset of the first command that was not looked at.
+    end: u64,
+    progress: Progress,
+    keys: Vec<(Slot, u64)>,
+}
+
+impl Prefetcher {
+    /// `ahead` begins at `offset` of the file.
+    fn advance(&mut self, db: &Db, offset: u64, ahead: &[u8]) {
+        const COMMANDS: usize = 16;
+        const LIMITS: Limits = Limits { bulk_max: 4096, unauthenticated: false };
+        if offset < self.end {
+            return;
+        }
+        let mut rest = ahead;
+        self.keys.clear();
+        for _ in 0..COMMANDS {
+            self.progress.reset();
+            let Ok(Step::Command { consumed }) = self.progress.advance(rest, &LIMITS) else { break };
+            let key = Argv::new(rest, &self.progress.ranges).iter().nth(1);
+            self.keys.extend(key.map(|key| (Slot::of(key), keyspace::hash::hash(key))));
+            rest = &rest[consumed..];
+        }
+        db.prefetch_keys(&self.keys);
+        self.end = offset + (ahead.len() - rest.len()) as u64;
+    }
 }
 
 fn seconds_since(started: Instant) -> String {
