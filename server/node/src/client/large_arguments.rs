@@ -237,7 +237,7 @@ impl Arriving {
         let have = self.bytes.len();
         let is_serious = have + more > AHEAD_BYTES.min(self.len / SERIOUS_FRACTION);
         let room = if is_serious { self.len } else { self.len.min(AHEAD_BYTES) };
-        if self.bytes.capacity() < room {
+        if more > 0 && self.bytes.capacity() < room {
             self.bytes.reserve_exact(room - have);
         }
     }
