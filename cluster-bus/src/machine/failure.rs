@@ -12,6 +12,9 @@ const REPORT_VALIDITY: i64 = 2;
 const FAIL_UNDO: i64 = 2;
 /// The masters are informed about new nodes in PFAIL at most this often.
 const PFAIL_ANNOUNCEMENT_INTERVAL_MS: i64 = 1000;
+/// In a large cluster, the interval is this long for each master. On overloaded machines, the announcements would
+/// otherwise delay the replies to pings, and so cause the next announcements.
+const PFAIL_ANNOUNCEMENT_MS_PER_MASTER: i64 = 200;
 
 impl Machine {
     pub(super) fn quorum(&self) -> usize {
@@ -141,9 +144,8 @@ impl Machine {
     /// Informs the other masters about new nodes in PFAIL at once, and not only with the next ping: sends them a PONG,
     /// whose gossip contains every node in PFAIL.
     pub(super) fn announce_pfail(&mut self, cx: &mut Cx<'_>) {
-        if !self.pfail_announcement_pending
-            || cx.now_ms - self.last_pfail_announcement_ms < PFAIL_ANNOUNCEMENT_INTERVAL_MS
-        {
+        let interval_ms = PFAIL_ANNOUNCEMENT_INTERVAL_MS.max(self.state.size as i64 * PFAIL_ANNOUNCEMENT_MS_PER_MASTER);
+        if !self.pfail_announcement_pending || cx.now_ms - self.last_pfail_announcement_ms < interval_ms {
             return;
         }
         self.pfail_announcement_pending = false;
