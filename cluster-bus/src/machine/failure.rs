@@ -144,7 +144,8 @@ impl Machine {
     /// Informs the other masters about new nodes in PFAIL at once, and not only with the next ping: sends them a PONG,
     /// whose gossip contains every node in PFAIL.
     pub(super) fn announce_pfail(&mut self, cx: &mut Cx<'_>) {
-        let interval_ms = PFAIL_ANNOUNCEMENT_INTERVAL_MS.max(self.state.size as i64 * PFAIL_ANNOUNCEMENT_MS_PER_MASTER);
+        let interval_ms =
+            PFAIL_ANNOUNCEMENT_INTERVAL_MS.max(self.state.size as i64 * PFAIL_ANNOUNCEMENT_MS_PER_MASTER);
         if !self.pfail_announcement_pending || cx.now_ms - self.last_pfail_announcement_ms < interval_ms {
             return;
         }
