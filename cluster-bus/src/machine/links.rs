@@ -207,15 +207,8 @@ impl Machine {
         let Some(entry) = self.links.get_mut(link) else { return };
         (entry.up, entry.endpoints) = (true, Some(endpoints));
         let Some(idx) = entry.node else { return self.send_heartbeat(cx, link, Heartbeat::Ping) };
-        let node = &self.nodes[idx];
-        let pending_since_ms = node.ping_sent_ms;
-        let kind = if node.has(NodeFlags::MEET) { Heartbeat::Meet } else { Heartbeat::Ping };
-        self.send_heartbeat(cx, link, kind);
-        let node = &mut self.nodes[idx];
-        // If an older ping has no reply yet, the node timeout counts from that ping.
-        if pending_since_ms != 0 {
-            node.ping_sent_ms = pending_since_ms;
-        }
+        let kind = if self.nodes[idx].has(NodeFlags::MEET) { Heartbeat::Meet } else { Heartbeat::Ping };
+        self.ping_again(cx, link, idx, kind);
     }
 
     pub(super) fn link_overflowed(&mut self, cx: &mut Cx<'_>, link: LinkId) {

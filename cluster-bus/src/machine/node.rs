@@ -41,6 +41,8 @@ pub(crate) struct Node {
     pub replicas: Vec<NodeIdx>,
     /// When the oldest ping without a reply was sent, or 0 if there is none.
     pub ping_sent_ms: i64,
+    /// When a ping without a reply was last sent again.
+    pub ping_repeated_ms: i64,
     pub pong_received_ms: i64,
     pub data_received_ms: i64,
     /// Since when the last process of this node had been missing it.
@@ -96,6 +98,7 @@ impl Node {
             master: None,
             replicas: Vec::new(),
             ping_sent_ms: 0,
+            ping_repeated_ms: 0,
             pong_received_ms: 0,
             data_received_ms: 0,
             missed_before_ms: None,

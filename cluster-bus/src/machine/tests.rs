@@ -368,6 +368,21 @@ fn lost_pings_are_repeated_although_lease_messages_arrive() {
     }
 }
 
+/// It connects again after each node timeout, and sends a ping.
+#[test]
+fn the_node_timeout_counts_from_the_first_ping_to_a_node_that_receives_nothing() {
+    let mut cluster = Cluster::connected(4, 3);
+    cluster.replica_of(3, 0);
+    cluster.deaf = Some(3);
+    cluster.tick(8);
+    let id = cluster.id(3);
+    let ping_sent_ms = |m: &Machine| m.nodes[m.lookup(id.as_bytes()).unwrap()].ping_sent_ms;
+    let first_ms = ping_sent_ms(&cluster.machines[0]);
+    assert_ne!(first_ms, 0);
+    cluster.tick(50);
+    assert_eq!(ping_sent_ms(&cluster.machines[0]), first_ms);
+}
+
 #[test]
 fn gossip_does_not_add_a_forgotten_node() {
     let mut cluster = Cluster::connected(3, 3);

@@ -104,14 +104,15 @@ impl Machine {
             self.replace_link(cx, link);
         }
         self.repeat_meet(cx, idx);
-        let node = &mut self.nodes[idx];
-        if node.ping_sent_ms != 0 && ping_delay_ms > timeout_ms && data_delay_ms <= timeout_ms / 2 {
-            // The other node is alive, but has not answered. The ping was lost, because a node sends nothing while it
-            // cannot save an epoch.
-            node.ping_sent_ms = 0;
-        }
         let node = &self.nodes[idx];
         if let Some(link) = self.link_to(idx) {
+            let is_unanswered =
+                node.ping_sent_ms != 0 && ping_delay_ms.min(cx.now_ms - node.ping_repeated_ms) > timeout_ms;
+            if is_unanswered && data_delay_ms <= timeout_ms / 2 {
+                // The other node is alive. The ping may be lost, because a node sends nothing while it cannot save an
+                // epoch.
+                return self.ping_again(cx, link, idx, Heartbeat::Ping);
+            }
             // The node timeout counts from the ping, so it begins as soon as a master falls silent.
             let is_late =
                 data_delay_ms > self.lease_interval_ms() + LEASE_LATE_MS && self.exchanges_leases_with(node);
@@ -125,6 +126,16 @@ impl Machine {
         }
         if node.ping_sent_ms != 0 && ping_delay_ms.min(data_delay_ms) > timeout_ms {
             self.mark_pfail(cx, idx);
+        }
+    }
+
+    /// Sends a PING or MEET. If an older ping has no reply yet, the node timeout still counts from that one.
+    pub(super) fn ping_again(&mut self, cx: &mut Cx<'_>, link: LinkId, idx: NodeIdx, kind: Heartbeat) {
+        let pending_since_ms = self.nodes[idx].ping_sent_ms;
+        self.send_heartbeat(cx, link, kind);
+        let node = &mut self.nodes[idx];
+        if pending_since_ms != 0 {
+            (node.ping_sent_ms, node.ping_repeated_ms) = (pending_since_ms, cx.now_ms);
         }
     }
 

@@ -607,6 +607,8 @@ fn debug_drop_cluster_packet_filter_drops_received_messages() {
         cluster.nodes[0].view().into_iter().any(|line| line.id == id && line.has(flag))
     };
     let received = || filtered.info_number("cluster_stats_messages_received");
+    // Otherwise it connects again after each node timeout, and its first ping is a sign of life.
+    filtered.ok(&["CONFIG", "SET", "cluster-node-timeout", "600000"]);
     filtered.ok(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-2"]);
     wait_until("another node reports a failure", SOON, || has_flag("fail") || has_flag("fail?"));
     let before = received();
