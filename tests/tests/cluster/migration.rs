@@ -155,12 +155,37 @@ fn a_migration_that_fails_leaves_the_source_as_it_was_and_no_keys_on_the_target(
     source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
     set_keys(source, 2000, 4000);
     target.ok(&["SET", "a", "own"]);
-    let limit = target.info_number("used_memory") + 2_000_000;
+    let limit = target.info_number("used_memory") + 4_000_000;
     target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string(), "maxmemory-policy", "allkeys-lru"]);
     start_moving(source, target);
     assert_undone("failed");
     assert_eq!(newest(target, "message"), "Ran out of memory (OOM) during slot import");
     assert_eq!((target.ask(&["GET", "a"]), target.info_number("evicted_keys")), ("own".to_owned(), 0));
+}
+
+/// The first key of a database in a range of slots allocates memory that stays.
+#[test]
+fn a_failed_import_into_several_databases_leaves_the_target_below_maxmemory() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &["cluster-databases 16"]);
+    cluster.form(2);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let keys =
+        (0..2000).map(|n| format!("key:{n}")).filter(|key| protocol::slot_of(key.as_bytes()).get() < 8192);
+    let mut client = source.client();
+    for db in 0..8 {
+        client.ok(&["SELECT", &db.to_string()]);
+        keys.clone().take(200).for_each(|key| client.ok(&["SET", &key, "1"]));
+    }
+    target.ok(&["SET", "a", "own"]);
+    for room in [1_000_000, 3_000_000] {
+        let limit = target.info_number("used_memory") + room;
+        target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string(), "maxmemory-policy", "allkeys-lru"]);
+        source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "8191", "NODE", &target.id()]);
+        [source, target].into_iter().for_each(|node| assert_ends(node, "failed"));
+        target.ok(&["SET", "a", "own"]);
+        assert!(target.info_number("used_memory") < limit);
+        assert_eq!(target.info_number("evicted_keys"), 0);
+    }
 }
 
 #[test]

@@ -20,6 +20,9 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 /// How often the keys that have arrived are counted.
 const COUNT_INTERVAL_MS: i64 = 100;
+/// An import fails if less memory is left. So there is room for what it cannot give back: one key can allocate the slots of
+/// a database, and the deletion of its keys fills the backlog.
+const SPARE_BYTES: u64 = 2 << 20;
 
 /// Runs the commands of a migration.
 pub trait Applier {
@@ -306,14 +309,15 @@ impl Import<'_> {
             job.keys.store(job.slots.iter().map(|slot| data.keys_in_slot(slot) as u64).sum(), Relaxed);
         }
         // A command that is still arriving will need its size.
-        let is_full = self.reprieve.is_some() && data.lacks_room_for(self.link.input.len() as u64);
+        let is_full =
+            self.reprieve.is_some() && data.lacks_room_for(self.link.input.len() as u64 + SPARE_BYTES);
         if is_full { Err(Failure::OutOfMemory) } else { Ok(()) }
     }
 
     /// Applies the complete commands of the input, up to the next message.
     fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
         let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
-        let mut step = None;
+        let (mut step, mut last_slot) = (None, None);
         let result = loop {
             let (argv, bytes) = match input.next() {
                 Ok(Some(command)) => command,
@@ -341,6 +345,10 @@ impl Import<'_> {
                 },
                 _ => break Err(refused(argv, b"it is no write to a slot of this migration")),
             };
+            let is_next_slot = std::mem::replace(&mut last_slot, slot) != slot && slot.is_some();
+            if is_next_slot && task.data.lacks_room_for(SPARE_BYTES) {
+                break Err(Failure::OutOfMemory);
+            }
             if step.is_none() {
                 step = Some(task.await_step()?);
                 self.applier.begin_batch();
