@@ -163,19 +163,20 @@ impl Machine {
         self.todo.lease = true;
     }
 
-    /// Sends the requests that are due, and one to each master if the lease has ended. Also if no lease is needed yet,
-    /// because a third master can be added at any time. A master that is loading its data requests none, so that a
-    /// replica can replace it meanwhile.
+    /// Sends the requests that are due. Also if no lease is needed yet, because a third master can be added at any time. A
+    /// master that is loading its data requests none, so that a replica can replace it meanwhile.
     pub(super) fn renew_lease(&mut self, cx: &mut Cx<'_>) {
         self.update_lease();
         if !self.config.grants_leases() || !self.me().is_voter() || self.replication.is_starting {
             return;
         }
         let has_ended = self.writes_until_ms <= cx.steady_ms;
+        // In a larger cluster, a request to each master at each tick would delay the grants, and so feed itself.
+        let asks_all = has_ended && self.lease_interval_ms() <= MIN_INTERVAL_MS;
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
             let is_voter = idx != self.me && self.exchanges_leases_with(node);
-            let is_due = has_ended || node.lease.request_due_ms.is_none_or(|due_ms| due_ms <= cx.steady_ms);
+            let is_due = asks_all || node.lease.request_due_ms.is_none_or(|due_ms| due_ms <= cx.steady_ms);
             let clears_doubt = (is_voter || node.master == Some(self.me))
                 && node.lease.grants_leases
                 && self.can_clear_doubt_after_ms(idx).is_some();
