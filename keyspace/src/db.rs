@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use protocol::slot::{SLOT_COUNT, Slot};
+use protocol::{Module, SLOT_COUNT, Slot};
 
 use crate::census::{Census, Counts, FirstExpiries, GROUP, GROUPS, Hidden, Visible, new_counts};
 use crate::db::slot::SlotData;
@@ -94,6 +94,16 @@ impl Keyspace {
     /// Requires: the caller holds no lock of a slot.
     pub fn first_extended_stream(&self) -> Option<Box<[u8]>> {
         self.first_key(Db::streams_census, SlotData::first_extended_stream)
+    }
+
+    /// Returns a key with a type of this module, if there is one.
+    ///
+    /// Requires: the caller holds no lock of a slot.
+    pub fn first_of_module(&self, module: Module) -> Option<Box<[u8]>> {
+        self.dbs().iter().filter(|db| !db.is_empty()).find_map(|db| {
+            let mut slots = Slot::all().filter(|&slot| db.key_count(slot) > 0);
+            slots.find_map(|slot| db.lock(slot).first_of_module(module))
+        })
     }
 
     /// Returns the first key that `find` returns for one of the slots that a census counts.

@@ -6,6 +6,7 @@
 pub mod glob;
 pub mod lineage;
 pub mod link;
+pub mod module;
 pub mod number;
 pub mod slot;
 pub mod tags;
@@ -19,6 +20,7 @@ mod decode;
 pub use args::{ArgVec, Args, Argv};
 pub use decode::{Decoder, InvalidReply, Limits, Skipped, Skipper};
 pub use error::ReplyError;
+pub use module::{Module, Modules};
 pub use reply::{Reply, Resp};
 pub use slot::{SLOT_COUNT, Slot, slot_of};
 pub use value::Value;

@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::ops::{Bound, Range};
 
+use protocol::{Module, Modules};
+
 use crate::db::snapshot::{Change, EVERYTHING, Portion, SlowSave};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
@@ -61,6 +63,8 @@ struct Extras {
     timed: Deadlines,
     /// The keys of [extended streams](StreamValue::is_extended). Can contain other keys.
     streams: BTreeSet<Box<[u8]>>,
+    /// The modules whose types the slot has, or has had since [`SlotData::first_of_module`] has looked.
+    modules: Modules,
 }
 
 impl Extras {
@@ -70,6 +74,7 @@ impl Extras {
             && self.own_save.is_none()
             && self.timed.is_empty()
             && self.streams.is_empty()
+            && self.modules.is_empty()
     }
 }
 
@@ -141,6 +146,7 @@ impl SlotData {
         if self.has_timed() {
             self.forget_timed(hash, key);
         }
+        note_module(&mut self.extras, module_of(&value));
         let mut value = Some(value);
         let mut value = move || value.take().expect("made once");
         let (entry, is_new) =
@@ -168,7 +174,11 @@ impl SlotData {
     ) -> (EntryMut<'_>, bool) {
         let hash = hash(key);
         self.before_change(hash, key, Change::InPlace);
-        let make = || Entry::new(key, value(), None);
+        let make = || {
+            let value = value();
+            note_module(&mut self.extras, module_of(&value));
+            Entry::new(key, value, None)
+        };
         let (entry, is_new) = self.table.find_or_insert_with(hash, key, make);
         (EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras }, is_new)
     }
@@ -186,6 +196,7 @@ impl SlotData {
         if extended_stream(&entry).is_some() {
             self.note_extended_stream(entry.key());
         }
+        note_module(&mut self.extras, entry.type_of().module());
         self.expires += entry.expire_at_ms().is_some() as u32;
         let replaced = self.table.replace(hash, entry);
         self.expires -= replaced.as_ref().is_some_and(|entry| entry.expire_at_ms().is_some()) as u32;
@@ -268,6 +279,7 @@ impl SlotData {
         if let Some(extras) = &mut self.extras {
             extras.timed = Deadlines::default();
             extras.streams.clear();
+            extras.modules = Modules::NONE;
             self.trim();
         }
         mem::take(&mut self.table)
@@ -300,6 +312,7 @@ impl SlotData {
             let (one, two) = (self.extras.get_or_insert_default(), other.extras.get_or_insert_default());
             mem::swap(&mut one.timed, &mut two.timed);
             mem::swap(&mut one.streams, &mut two.streams);
+            mem::swap(&mut one.modules, &mut two.modules);
             self.trim();
             other.trim();
         }
@@ -372,6 +385,37 @@ fn extended_stream(entry: &Entry) -> Option<&StreamValue> {
     match &**entry.object_arc()? {
         Object::Stream(stream) if stream.is_extended() => Some(stream),
         _ => None,
+    }
+}
+
+/// Values with the [type of a module](crate::ValueType::MODULE).
+impl SlotData {
+    /// Returns a key with a type of this module. Visits keys only if the slot has got one since the last search in vain.
+    pub fn first_of_module(&mut self, module: Module) -> Option<Box<[u8]>> {
+        let extras = self.extras.as_mut().filter(|extras| extras.modules.contains(module))?;
+        let found = self.table.iter().find(|entry| entry.type_of().module() == Some(module));
+        let key = found.map(|entry| entry.key().into());
+        if key.is_none() {
+            extras.modules.remove(module);
+            self.trim();
+        }
+        key
+    }
+}
+
+#[inline]
+fn module_of(value: &NewValue<'_>) -> Option<Module> {
+    match value {
+        NewValue::Object(object) => object.type_of().module(),
+        NewValue::Shared(object) => object.type_of().module(),
+        _ => None,
+    }
+}
+
+#[inline]
+fn note_module(extras: &mut Option<Box<Extras>>, module: Option<Module>) {
+    if let Some(module) = module {
+        extras.get_or_insert_default().modules.insert(module);
     }
 }
 
@@ -481,12 +525,14 @@ pub struct EntryMut<'a> {
 impl<'a> EntryMut<'a> {
     /// See [`Entry::set_value`].
     pub fn set_value(&mut self, value: NewValue<'_>) {
+        note_module(self.extras, module_of(&value));
         self.entry.set_value(value);
     }
 
     /// See [`Entry::replace`].
     pub fn replace(&mut self, value: NewValue<'_>, expire_at_ms: Option<i64>) {
         self.count_expire(expire_at_ms);
+        note_module(self.extras, module_of(&value));
         self.entry.replace(value, expire_at_ms);
     }
 

@@ -7,6 +7,7 @@ use super::bytes::PackBytes;
 use super::declare::value_types;
 use super::value_type::FromPack;
 use crate::mover::Mover;
+use protocol::Module;
 
 // A line has the variant of `Type` and `Object`, and the folder and name of the value. `packed as` numbers the encodings in
 // which an entry can contain a small value.
@@ -29,6 +30,12 @@ impl Type {
     /// Returns the name in the reply to TYPE.
     pub const fn name(self) -> &'static str {
         with_type!(self, T => T::NAME)
+    }
+
+    /// See [`ValueType::MODULE`].
+    #[inline]
+    pub const fn module(self) -> Option<Module> {
+        with_type!(self, T => T::MODULE)
     }
 }
 

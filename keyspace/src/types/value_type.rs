@@ -3,6 +3,7 @@
 use super::bytes::PackBytes;
 use super::object::{Object, Packing, Type};
 use crate::mover::Mover;
+use protocol::Module;
 use std::fmt::Debug;
 
 /// A type of value. The list of all types is in [`super::object`].
@@ -11,6 +12,8 @@ use std::fmt::Debug;
 pub trait ValueType: Clone + Debug + Default {
     /// The name in the reply to TYPE.
     const NAME: &'static str;
+    /// The module that stock servers need for this type. A peer that lacks it gets no such key.
+    const MODULE: Option<Module> = None;
 
     /// Returns the name in the reply to OBJECT ENCODING.
     fn encoding_name(&self) -> &'static str;

@@ -139,9 +139,18 @@ pub mod module {
     /// The name of the type of a vector set, which Redis 8 implements as a module.
     pub const VECTOR_SET: &str = "vectorset";
 
-    /// Returns the name of a module's type. An ID contains nine characters with six bits each, and then a version.
+    /// An ID contains nine of these characters with six bits each, and then a version with ten.
+    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    pub const VERSION_MAX: u64 = 1023;
+
+    /// Returns the ID of a version of a module's type.
+    pub fn id(name: &str, version: u64) -> u64 {
+        let bits = |letter| LETTERS.iter().position(|&known| known == letter).unwrap_or(0) as u64;
+        name.bytes().fold(0, |id, letter| id << 6 | bits(letter)) << VERSION_MAX.count_ones() | version
+    }
+
+    /// Returns the name of a module's type.
     pub fn name(id: u64) -> String {
-        const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         (0..9).map(|index| char::from(LETTERS[(id >> (58 - 6 * index)) as usize & 63])).collect()
     }
 }

@@ -20,6 +20,7 @@ pub mod functions;
 mod input;
 pub mod library;
 mod load;
+mod module_value;
 mod raw;
 mod reader;
 mod scan;

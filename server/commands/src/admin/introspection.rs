@@ -9,7 +9,7 @@ use node::command::secrets::{self, Secrets};
 use node::command::spec::{Acl, Begin, Find, Flags, KeyFlags};
 use node::command::table::{Command, table};
 use protocol::glob;
-use protocol::{ArgVec, Reply, Resp};
+use protocol::{ArgVec, Module, Reply, Resp};
 use std::sync::OnceLock;
 
 /// The flags that COMMAND does not show.
@@ -98,6 +98,12 @@ fn shown_flags(command: &Command) -> Vec<String> {
     // Ordered by bit. The flags above bit 31 do not exist in Redis and are not shown.
     let shown = command.spec.flags.difference(HIDDEN) & Flags::from_bits_retain(u64::from(u32::MAX));
     let mut names: Vec<String> = shown.iter_names().map(|(name, _)| name.to_ascii_lowercase()).collect();
+    if command.spec.group.module().is_some() {
+        names.insert(
+            (shown & (Flags::WRITE | Flags::READONLY | Flags::DENYOOM)).iter().count(),
+            "module".into(),
+        );
+    }
     if legacy_range(command).3 {
         let at = names.len() - usize::from(shown.contains(Flags::ALLOW_BUSY));
         names.insert(at, "movablekeys".into());
@@ -205,7 +211,8 @@ fn command_list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(ReplyError::SYNTAX);
         }
         fits = if args.flag("MODULE") {
-            Box::new(|_| false)
+            let wanted = Module::named(args.bytes()?);
+            Box::new(move |command| wanted.is_some() && command.spec.group.module() == wanted)
         } else if args.flag("ACLCAT") {
             let wanted = [b"@", args.bytes()?].concat().to_ascii_lowercase();
             Box::new(move |command| {

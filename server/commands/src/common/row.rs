@@ -15,7 +15,7 @@
 use crate::exec::Cx;
 use crate::exec::handlers::{CommandSpec, Handler, HandlerResult};
 use node::command::spec::{Flags, Group};
-use protocol::{Args, ReplyError};
+use protocol::{Args, Module, ReplyError};
 
 macro_rules! groups {
     ($($function:ident: $group:expr, $acl:expr;)*) => {$(
@@ -32,12 +32,14 @@ macro_rules! groups {
 
 groups! {
     bitmap: Group::Bitmap, acl!(BITMAP);
+    bloom: Group::Module(Module::Bloom), acl!(BLOOM);
     cluster: Group::Cluster, acl!();
     connection: Group::Connection, acl!(CONNECTION);
     generic: Group::Generic, acl!(KEYSPACE);
     geo: Group::Geo, acl!(GEO);
     hash: Group::Hash, acl!(HASH);
     hyperloglog: Group::Hyperloglog, acl!(HYPERLOGLOG);
+    json: Group::Module(Module::Json), acl!(JSON);
     list: Group::List, acl!(LIST);
     pubsub: Group::Pubsub, acl!();
     scripting: Group::Scripting, acl!(SCRIPTING);

@@ -1,7 +1,7 @@
 //! What a command needs to be checked, routed and run: its arity, flags and keys.
 
 use super::secrets::Secrets;
-use protocol::Argv;
+use protocol::{Argv, Module};
 
 /// Calls the function with the position of each key that key specs cannot describe.
 pub type Finder = fn(Argv<'_>, &mut dyn FnMut(usize, KeyFlags));
@@ -104,6 +104,8 @@ bitflags::bitflags! {
         const CONNECTION = 1 << 18;
         const TRANSACTION = 1 << 19;
         const SCRIPTING = 1 << 20;
+        const JSON = 1 << 21;
+        const BLOOM = 1 << 22;
     }
 
     /// The way in which a command uses the keys of a key spec.
@@ -143,6 +145,8 @@ pub enum Group {
     Geo,
     Stream,
     Bitmap,
+    /// The commands that stock servers get from this module.
+    Module(Module),
 }
 
 impl Group {
@@ -165,7 +169,12 @@ impl Group {
             Group::Geo => "geo",
             Group::Stream => "stream",
             Group::Bitmap => "bitmap",
+            Group::Module(_) => "module",
         }
+    }
+
+    pub fn module(self) -> Option<Module> {
+        if let Group::Module(module) = self { Some(module) } else { None }
     }
 }
 
@@ -419,9 +428,11 @@ impl Spec {
         add(has(Flags::READONLY) && !self.acl.contains(Acl::SCRIPTING), Acl::READ);
         add(has(Flags::ADMIN), Acl::ADMIN | Acl::DANGEROUS);
         add(has(Flags::PUBSUB), Acl::PUBSUB);
-        add(has(Flags::FAST), Acl::FAST);
+        // The command of a module is fast only if its row names this category, and is never slow.
+        let is_built_in = self.group.module().is_none();
+        add(has(Flags::FAST) && is_built_in, Acl::FAST);
         add(has(Flags::BLOCKING), Acl::BLOCKING);
-        if !acl.contains(Acl::FAST) {
+        if !acl.contains(Acl::FAST) && is_built_in {
             acl |= Acl::SLOW;
         }
         acl

@@ -2,7 +2,7 @@
 
 use super::{reply_statuses, reply_texts, syntax};
 use node::command::table::Command;
-use protocol::Reply;
+use protocol::{Module, Reply};
 
 /// Replies with the documentation of a command.
 pub fn reply(reply: &mut Reply<'_>, command: &Command) {
@@ -15,6 +15,7 @@ pub fn reply(reply: &mut Reply<'_>, command: &Command) {
         ("since", Some(docs.since)),
         ("group", Some(command.spec.group.name())),
         ("complexity", docs.complexity),
+        ("module", command.spec.group.module().map(Module::name)),
     ];
     let later_texts = [
         ("deprecated_since", docs.deprecated.map(|deprecated| deprecated.since)),

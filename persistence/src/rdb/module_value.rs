@@ -1,0 +1,111 @@
+//! The value of a module, RDB type 7: an ID, and then items, each after a code that tells its kind.
+//!
+//! ```text
+//!  ID │ UINT length │ DOUBLE 8 bytes │ STRING string │ … │ EOF
+//! ```
+//!
+//! The codec of such a type has the kind `MODULE_2` and no [features](super::Feature), because all dialects have this form.
+//! Whether a server has the type depends on its [modules](keyspace::ValueType::MODULE) instead.
+
+use std::io::Read;
+
+use super::decode::Form;
+use super::encode::{Encoder, put_len};
+use super::error::RdbError;
+use super::format::module;
+use super::input::Input;
+use crate::pieces::Pieces;
+
+impl Form {
+    /// Returns the version of the value, if it has the type with this name of nine characters.
+    pub fn module_version(self, name: &str) -> Option<u64> {
+        let version = self.module_id? & module::VERSION_MAX;
+        (self.module_id == Some(module::id(name, version))).then_some(version)
+    }
+}
+
+/// Appends the items of a value. [`ModuleWriter::end`] must follow the last one.
+pub struct ModuleWriter<'w, 'b, 't> {
+    encoder: &'w Encoder,
+    out: &'w mut Pieces<'b, 't>,
+}
+
+impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
+    /// Appends the ID of the type with this name of nine characters.
+    pub fn begin(encoder: &'w Encoder, out: &'w mut Pieces<'b, 't>, name: &str, version: u64) -> Self {
+        put_len(out, module::id(name, version));
+        ModuleWriter { encoder, out }
+    }
+
+    pub fn unsigned(&mut self, value: u64) {
+        put_len(self.out, module::UINT);
+        put_len(self.out, value);
+    }
+
+    pub fn double(&mut self, value: f64) {
+        put_len(self.out, module::DOUBLE);
+        self.out.extend_from_slice(&value.to_le_bytes());
+    }
+
+    pub fn string(&mut self, bytes: &[u8]) {
+        put_len(self.out, module::STRING);
+        self.encoder.long_string(self.out, bytes);
+    }
+
+    pub fn end(self) {
+        put_len(self.out, module::EOF);
+    }
+}
+
+/// Reads the items of a value whose ID was read. An item of another kind is an error.
+impl<R: Read> Input<R> {
+    pub fn module_unsigned(&mut self) -> Result<u64, RdbError> {
+        self.module_code(module::UINT)?;
+        self.len()
+    }
+
+    pub fn module_double(&mut self) -> Result<f64, RdbError> {
+        self.module_code(module::DOUBLE)?;
+        self.double()
+    }
+
+    pub fn module_string(&mut self) -> Result<Vec<u8>, RdbError> {
+        self.module_code(module::STRING)?;
+        self.string()
+    }
+
+    /// Must follow the last item.
+    pub fn module_end(&mut self) -> Result<(), RdbError> {
+        self.module_code(module::EOF)
+    }
+
+    fn module_code(&mut self, expected: u64) -> Result<(), RdbError> {
+        if self.len()? == expected { Ok(()) } else { Err(self.corrupt("Invalid module value")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rdb::format::kind;
+
+    #[test]
+    fn items_are_read_as_they_were_written() {
+        let (encoder, mut bytes) = (Encoder::default(), Vec::new());
+        let mut out = Pieces::whole(&mut bytes);
+        let mut writer = ModuleWriter::begin(&encoder, &mut out, "ReJSON-RL", 3);
+        writer.unsigned(u64::MAX);
+        writer.double(0.5);
+        writer.string(b"12");
+        writer.end();
+        assert_eq!(bytes[..9], *b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03");
+
+        let mut input = Input::new(bytes.as_slice());
+        let form = Form { kind: kind::MODULE_2, module_id: Some(input.len().unwrap()) };
+        assert_eq!(["ReJSON-RL", "MBbloom--"].map(|name| form.module_version(name)), [Some(3), None]);
+        assert_eq!(input.module_unsigned().unwrap(), u64::MAX);
+        assert_eq!(input.module_double().unwrap(), 0.5);
+        assert_eq!(input.module_string().unwrap(), b"12");
+        assert!(input.module_unsigned().is_err());
+    }
+}

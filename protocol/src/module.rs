@@ -1,0 +1,117 @@
+//! The parts of Balas that are modules in Redis and Valkey.
+//!
+//! Clients look for them in MODULE LIST, configuration files load them, and a peer may lack them. All of this follows from
+//! the table here.
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Module {
+    Json,
+    Bloom,
+}
+
+/// A row of the table.
+struct Row {
+    /// The name in MODULE LIST.
+    name: &'static str,
+    /// The version in MODULE LIST: 10,000 × major + 100 × minor + patch.
+    version: i64,
+    /// The part before the dot in the names of its commands.
+    prefix: &'static str,
+    /// The names of its libraries in the distributions of Redis and Valkey, without `lib` and the extension.
+    libraries: &'static [&'static str],
+}
+
+const TABLE: [Row; Module::ALL.len()] = [
+    Row { name: "ReJSON", version: 80800, prefix: "json", libraries: &["rejson", "redisjson", "json"] },
+    Row { name: "bf", version: 80800, prefix: "bf", libraries: &["redisbloom", "rebloom", "valkey_bloom"] },
+];
+
+impl Module {
+    pub const ALL: [Module; 2] = [Module::Json, Module::Bloom];
+
+    const fn row(self) -> &'static Row {
+        &TABLE[self as usize]
+    }
+
+    pub const fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    pub const fn version(self) -> i64 {
+        self.row().version
+    }
+
+    /// Returns the module with this name in MODULE LIST.
+    pub fn named(name: &[u8]) -> Option<Module> {
+        Module::ALL.into_iter().find(|module| module.name().as_bytes().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the module to which a command such as `BF.ADD` belongs.
+    pub fn of_command(name: &[u8]) -> Option<Module> {
+        let prefix = &name[..name.iter().position(|&byte| byte == b'.')?];
+        Module::ALL.into_iter().find(|module| module.row().prefix.as_bytes().eq_ignore_ascii_case(prefix))
+    }
+
+    /// Returns the module that the path in a `loadmodule` line stands for.
+    pub fn of_library(path: &str) -> Option<Module> {
+        let file = path.rsplit('/').next()?.to_ascii_lowercase();
+        let stem = file.strip_prefix("lib").unwrap_or(&file).split('.').next()?;
+        Module::ALL.into_iter().find(|module| module.row().libraries.contains(&stem))
+    }
+}
+
+/// A set of modules.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Modules(u8);
+
+impl Modules {
+    pub const NONE: Modules = Modules(0);
+    pub const ALL: Modules = Modules((1 << Module::ALL.len()) - 1);
+
+    pub const fn contains(self, module: Module) -> bool {
+        self.0 & 1 << module as u8 != 0
+    }
+
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub fn insert(&mut self, module: Module) {
+        self.0 |= 1 << module as u8;
+    }
+
+    pub fn remove(&mut self, module: Module) {
+        self.0 &= !(1 << module as u8);
+    }
+
+    /// Returns the modules that are not in the set.
+    pub fn lacking(self) -> impl Iterator<Item = Module> {
+        Module::ALL.into_iter().filter(move |&module| !self.contains(module))
+    }
+}
+
+impl FromIterator<Module> for Modules {
+    fn from_iter<I: IntoIterator<Item = Module>>(modules: I) -> Modules {
+        let mut all = Modules::NONE;
+        modules.into_iter().for_each(|module| all.insert(module));
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libraries_are_known_by_their_file_names() {
+        for (path, module) in [
+            ("/usr/local/lib/redis/modules//rejson.so", Some(Module::Json)),
+            ("/usr/lib/valkey/libjson.so", Some(Module::Json)),
+            ("redisbloom.Linux-x86_64.2.8.5.so", Some(Module::Bloom)),
+            ("/usr/lib/valkey/libvalkey_bloom.so", Some(Module::Bloom)),
+            ("/json/redistimeseries.so", None),
+        ] {
+            assert_eq!(Module::of_library(path), module, "{path}");
+        }
+    }
+}
