@@ -8,6 +8,7 @@ use crate::types::listpack::Element;
 use crate::types::set::SetValue;
 use crate::types::stream::{NewId, StreamId, StreamValue};
 use crate::types::zset::ZSetValue;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 const ALL: IsSparse = |_| true;
@@ -43,6 +44,12 @@ fn elements(object: &Object) -> Vec<&[u8]> {
         Object::Set(set) => set.iter().collect(),
         Object::ZSet(zset) => zset.iter().map(|(member, _)| member).collect(),
         Object::Hash(hash) => hash.iter().map(|(field, _)| field).collect(),
+        Object::Bloom(filter) => {
+            let parts = filter.layers().iter().flat_map(|layer| layer.bitmap().parts_from(0));
+            return parts
+                .filter_map(|part| if let Cow::Borrowed(bytes) = part { Some(bytes) } else { None })
+                .collect();
+        }
         Object::Stream(stream) => {
             let entries = stream.range(StreamId::MIN, StreamId::MAX);
             entries.flat_map(|entry| entry.fields()).map(|(_, value)| value).collect()

@@ -209,6 +209,34 @@ pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
     if out.len() == len { Ok(out) } else { Err(Corrupt) }
 }
 
+/// Like [`decompress`], but passes the bytes to `take` in pieces. After an error, they are of no use.
+pub fn decompress_in_pieces(mut input: &[u8], len: u64, mut take: impl FnMut(&[u8])) -> Result<(), Corrupt> {
+    const PIECE_BYTES: usize = 64 << 10;
+    let (mut out, mut passed) = (Vec::new(), 0);
+    while let Some(&control) = input.split_off_first() {
+        if usize::from(control) < MAX_LITERALS {
+            out.extend_from_slice(input.split_off(..=usize::from(control)).ok_or(Corrupt)?);
+        } else {
+            let mut next = || input.split_off_first().map(|&byte| usize::from(byte)).ok_or(Corrupt);
+            let count = if control >> 5 == 7 { 7 + next()? } else { usize::from(control >> 5) } + 2;
+            let back = (usize::from(control & 0x1F) << 8 | next()?) + 1;
+            if back > out.len() {
+                return Err(Corrupt);
+            }
+            copy_back(&mut out, back, count);
+        }
+        if passed + out.len() as u64 > len {
+            return Err(Corrupt);
+        }
+        if out.len() >= PIECE_BYTES + MAX_BACK {
+            take(out.drain(..PIECE_BYTES).as_slice());
+            passed += PIECE_BYTES as u64;
+        }
+    }
+    take(&out);
+    if passed + out.len() as u64 == len { Ok(()) } else { Err(Corrupt) }
+}
+
 fn copy_back(out: &mut Vec<u8>, back: usize, mut count: usize) {
     let from = out.len() - back;
     if count <= SHORT

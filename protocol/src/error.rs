@@ -110,6 +110,9 @@ impl ReplyError {
         text.extend(quote(name, 128));
         text.extend_from_slice(b"', with args beginning with: ");
         text.extend(quoted);
+        if let Some(absent) = crate::absent::AbsentType::of_command(name) {
+            text.extend(format!("(Balas does not support {})", absent.title).bytes());
+        }
         ReplyError::new(text)
     }
 

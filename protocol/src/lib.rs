@@ -3,6 +3,7 @@
 //! **Invariant:** this crate does not use the dataset and does no IO. Its functions read slices and write to
 //! buffers of the caller.
 
+mod absent;
 pub mod glob;
 pub mod lineage;
 pub mod link;
@@ -17,6 +18,7 @@ pub mod request;
 mod value;
 mod decode;
 
+pub use absent::AbsentType;
 pub use args::{ArgVec, Args, Argv};
 pub use decode::{Decoder, InvalidReply, Limits, Skipped, Skipper};
 pub use error::ReplyError;

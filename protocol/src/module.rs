@@ -15,15 +15,20 @@ struct Row {
     name: &'static str,
     /// The version in MODULE LIST: 10,000 × major + 100 × minor + patch.
     version: i64,
-    /// The part before the dot in the names of its commands.
-    prefix: &'static str,
+    /// A command that a server has only if it can hold the data of this module in the form that Balas writes.
+    witness: &'static str,
     /// The names of its libraries in the distributions of Redis and Valkey, without `lib` and the extension.
     libraries: &'static [&'static str],
 }
 
 const TABLE: [Row; Module::ALL.len()] = [
-    Row { name: "ReJSON", version: 80800, prefix: "json", libraries: &["rejson", "redisjson", "json"] },
-    Row { name: "bf", version: 80800, prefix: "bf", libraries: &["redisbloom", "rebloom", "valkey_bloom"] },
+    Row { name: "ReJSON", version: 80800, witness: "JSON.SET", libraries: &["rejson", "redisjson", "json"] },
+    Row {
+        name: "bf",
+        version: 80800,
+        witness: "BF.LOADCHUNK",
+        libraries: &["redisbloom", "rebloom", "valkey_bloom"],
+    },
 ];
 
 impl Module {
@@ -46,10 +51,9 @@ impl Module {
         Module::ALL.into_iter().find(|module| module.name().as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Returns the module to which a command such as `BF.ADD` belongs.
-    pub fn of_command(name: &[u8]) -> Option<Module> {
-        let prefix = &name[..name.iter().position(|&byte| byte == b'.')?];
-        Module::ALL.into_iter().find(|module| module.row().prefix.as_bytes().eq_ignore_ascii_case(prefix))
+    /// Returns a command by which COMMAND INFO shows whether a server has the module.
+    pub const fn witness(self) -> &'static str {
+        self.row().witness
     }
 
     /// Returns the module that the path in a `loadmodule` line stands for.

@@ -8,6 +8,7 @@ mod connections;
 mod dashboard;
 mod dialects;
 mod memory;
+mod modules;
 mod persistence;
 mod process;
 mod project;

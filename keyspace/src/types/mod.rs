@@ -2,6 +2,7 @@
 //!
 //! Each type hides its encodings: commands use its operations, and never a listpack.
 
+pub mod bloom;
 pub(crate) mod bytes;
 mod chunk;
 pub(crate) mod deadlines;
@@ -14,6 +15,7 @@ pub mod intset;
 mod limits;
 pub mod list;
 pub mod listpack;
+mod murmur;
 pub mod number;
 pub mod object;
 mod ordered;

@@ -18,6 +18,7 @@ value_types! {
     ZSet: zset::ZSetValue, packed as ZSet = 4;
     Hash: hash::HashValue, packed as Hash = 5;
     Stream: stream::StreamValue;
+    Bloom: bloom::BloomValue;
 }
 
 const _: () = assert!(size_of::<Object>() <= 32, "a larger value needs a `Box`");

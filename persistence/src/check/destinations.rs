@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use protocol::Module;
+
 use crate::rdb::{Dialect, Feature, Fork, LoadedEntry, Unsupported, Value, library};
 
 /// The number of keys of one unsupported type that are listed.
@@ -15,6 +17,8 @@ pub(super) struct Obstacles {
     unsupported: BTreeMap<String, (u64, Vec<Vec<u8>>)>,
     /// The modules that have data outside keys.
     modules: Vec<String>,
+    /// For each module whose type Balas has: the first key with it.
+    module_keys: Vec<(Module, Vec<u8>)>,
     /// For each feature that only some dialects have: the first key with it.
     features: Vec<(&'static Feature, Vec<u8>)>,
     /// The first function library that Redis cannot load.
@@ -24,6 +28,11 @@ pub(super) struct Obstacles {
 impl Obstacles {
     pub fn note_entry(&mut self, entry: &LoadedEntry) {
         let Value::Object(object) = &entry.value else { return };
+        if let Some(module) = object.type_of().module()
+            && !self.module_keys.iter().any(|(known, _)| *known == module)
+        {
+            self.module_keys.push((module, entry.key.clone()));
+        }
         let Some(feature) = Feature::of_object(object) else { return };
         if !self.features.iter().any(|(known, _)| (known.of, known.what) == (feature.of, feature.what)) {
             self.features.push((feature, entry.key.clone()));
@@ -52,7 +61,7 @@ impl Obstacles {
     }
 
     pub fn balas_can_load(&self) -> bool {
-        self.unsupported.is_empty() && self.modules.is_empty()
+        self.unsupported.is_empty()
     }
 
     /// Prints a line for Balas and for each stock server. `written_in` is the dialect of the dump's header.
@@ -67,10 +76,14 @@ impl Obstacles {
             }
         }
         for name in &self.modules {
-            writeln!(out, "[move]   the module '{name}' has data outside keys")?;
+            writeln!(out, "[move]   the module '{name}' has data outside keys, which is left out")?;
         }
         for dialect in Dialect::ALL {
             writeln!(out, "[move] {}: {}", dialect.server(), self.verdict(dialect, written_in))?;
+        }
+        for (module, key) in &self.module_keys {
+            let (name, key) = (module.name(), key.escape_ascii());
+            writeln!(out, "[move] Any server without the module '{name}': no, keys such as '{key}' need it")?;
         }
         Ok(())
     }
@@ -79,9 +92,14 @@ impl Obstacles {
         if let Some(name) = self.valkey_library.as_ref().filter(|_| server.fork() != Some(Fork::Valkey)) {
             return format!("no, the function library '{}' uses the global 'server'", name.escape_ascii());
         }
+        let filter = self.module_keys.iter().find(|(module, _)| *module == Module::Bloom);
+        if let Some((_, key)) = filter.filter(|_| server.fork() == Some(Fork::Valkey)) {
+            return format!("no, the Bloom filter '{}' has the format of Redis", key.escape_ascii());
+        }
         if server.reads(written_in) {
-            let needs_modules =
-                !self.modules.is_empty() || self.unsupported.keys().any(|name| name != "array");
+            let needs_modules = !self.modules.is_empty()
+                || !self.module_keys.is_empty()
+                || self.unsupported.keys().any(|name| name != "array");
             return if needs_modules { "yes, if it has the modules" } else { "yes" }.to_owned();
         }
         if !self.balas_can_load() {
@@ -95,6 +113,9 @@ impl Obstacles {
             self.features.iter().filter(|(feature, _)| !feature.is_in(server))
         {
             way += &format!("; {}s such as '{}' lose their {what}", of.name(), key.escape_ascii());
+        }
+        if !self.module_keys.is_empty() {
+            way += "; it needs the modules";
         }
         way
     }

@@ -8,9 +8,10 @@ use super::dialect::{Dialect, Fork};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::feature::Features;
-use super::format::FOOTER_BYTES;
+use super::format::{FOOTER_BYTES, kind};
 use super::input::Input;
 use super::supplement::{self, SUPPLEMENT};
+use super::walk::Walk;
 use crate::crc64::crc64;
 
 /// Enough for most small collections, which have no memory of their own.
@@ -76,6 +77,16 @@ pub enum RestoreError {
 pub fn restore(payload: &[u8], limits: &Limits) -> Result<Value, RestoreError> {
     let (body, dialect) = check_footer(payload).ok_or(RestoreError::Footer)?;
     decode(body, dialect, limits).map_err(RestoreError::Value)
+}
+
+/// Returns the size of a module's value with its strings decompressed, or 0 for another payload. Allocates nothing for it.
+pub fn module_value_bytes(payload: &[u8]) -> u64 {
+    let Some(value) = payload.strip_prefix(&[kind::MODULE_2]) else { return 0 };
+    let (mut input, mut copy) = (Input::with_buffer(value, value.len()), Vec::new());
+    let mut walk = Walk::new(&mut input, &mut copy, 0);
+    // Decoding finds the same error, after the strings that were counted.
+    let _ = walk.value(kind::MODULE_2, Dialect::Redis70);
+    walk.bytes
 }
 
 /// Like [`restore`], but ignores the checksum, for tests with modified payloads.

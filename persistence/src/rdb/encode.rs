@@ -165,16 +165,27 @@ impl Encoder {
         if bytes.len() <= LZF_BLOCK_BYTES {
             return self.string(out, bytes);
         }
+        self.string_of_parts(out, bytes.len(), std::iter::once(bytes));
+    }
+
+    /// Like [`Encoder::long_string`], for `len` bytes that are not in one place.
+    pub(super) fn string_of_parts(
+        &self,
+        out: &mut Pieces<'_, '_>,
+        len: usize,
+        parts: impl Iterator<Item = impl AsRef<[u8]>> + Clone,
+    ) {
         if self.options.compress
-            && let Some(blocks) = compress_in_blocks(out, bytes)
+            && len > LZF_MAX_UNCOMPRESSED
+            && let Some(blocks) = compress_in_blocks(out, parts.clone())
         {
             out.push(length::ENCODED << 6 | encoding::LZF);
             put_len(out, blocks.iter().map(|block| block.len() as u64).sum());
-            put_len(out, bytes.len() as u64);
+            put_len(out, len as u64);
             return blocks.into_iter().for_each(|block| out.extend_in_pieces(&block));
         }
-        put_len(out, bytes.len() as u64);
-        out.extend_in_pieces(bytes);
+        put_len(out, len as u64);
+        parts.for_each(|part| out.extend_in_pieces(part.as_ref()));
     }
 
     /// Appends a string that is not the text of an integer.
@@ -189,19 +200,24 @@ impl Encoder {
 
 /// Compresses a long string. Returns `None` if that saves no space. Calls [`Pieces::pause`] between blocks.
 /// The blocks stay apart, because one growing buffer would need twice their memory.
-fn compress_in_blocks(out: &mut Pieces<'_, '_>, bytes: &[u8]) -> Option<Vec<Box<[u8]>>> {
+fn compress_in_blocks(
+    out: &mut Pieces<'_, '_>,
+    parts: impl Iterator<Item = impl AsRef<[u8]>>,
+) -> Option<Vec<Box<[u8]>>> {
     let (mut blocks, mut compressed, mut done, mut compressed_len) = (Vec::new(), Vec::new(), 0, 0);
-    for block in bytes.chunks(LZF_BLOCK_BYTES) {
-        compressed.clear();
-        lzf::compress(block, usize::MAX, &mut compressed);
-        (done, compressed_len) = (done + block.len(), compressed_len + compressed.len());
-        if compressed_len > done + LZF_MAX_LOST {
-            return None;
+    for part in parts {
+        for block in part.as_ref().chunks(LZF_BLOCK_BYTES) {
+            compressed.clear();
+            lzf::compress(block, usize::MAX, &mut compressed);
+            (done, compressed_len) = (done + block.len(), compressed_len + compressed.len());
+            if compressed_len > done + LZF_MAX_LOST {
+                return None;
+            }
+            blocks.push(compressed.as_slice().into());
+            out.pause();
         }
-        blocks.push(compressed.as_slice().into());
-        out.pause();
     }
-    (compressed_len + LZF_MIN_SAVED <= bytes.len()).then_some(blocks)
+    (compressed_len + LZF_MIN_SAVED <= done).then_some(blocks)
 }
 
 /// Appends a compressed string. If that saves no space, returns false and appends nothing.

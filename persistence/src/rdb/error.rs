@@ -1,5 +1,6 @@
 //! The errors of the RDB reader.
 
+use protocol::AbsentType;
 use std::{fmt, io};
 
 /// `offset` is the position of the error in the file.
@@ -47,8 +48,6 @@ pub enum Unsupported {
     VectorSet,
     /// A value of the named module's type.
     Module(String),
-    /// Data of the named module that belongs to no key.
-    ModuleAux(String),
     /// A module's value in the format of the release candidates of Redis 4.0.
     ModulePreRelease,
     /// A function in the format of the release candidates of Redis 7.0.
@@ -60,12 +59,13 @@ impl fmt::Display for Unsupported {
         match self {
             Unsupported::Array => f.write_str("Balas does not support the type 'array'"),
             Unsupported::VectorSet => f.write_str("Balas does not support the type 'vectorset'"),
-            Unsupported::Module(name) => {
-                write!(f, "The RDB file contains module data I can't load: no matching module type '{name}'")
-            }
-            Unsupported::ModuleAux(name) => {
-                write!(f, "The RDB file contains AUX module data I can't load: no matching module '{name}'")
-            }
+            Unsupported::Module(name) => match AbsentType::named(name) {
+                Some(absent) => write!(f, "Balas does not support the type '{name}' ({})", absent.title),
+                None => write!(
+                    f,
+                    "The RDB file contains module data I can't load: no matching module type '{name}'"
+                ),
+            },
             Unsupported::ModulePreRelease => f.write_str("Pre-release module format not supported"),
             Unsupported::FunctionPreRelease => f.write_str("Pre-release function format not supported."),
         }
@@ -73,6 +73,20 @@ impl fmt::Display for Unsupported {
 }
 
 impl Unsupported {
+    /// Returns the type that an unknown command uses, if it is one of Redis 8 or Valkey.
+    pub fn of_command(name: &[u8]) -> Option<Unsupported> {
+        Some(match AbsentType::of_command(name)?.name {
+            "array" => Unsupported::Array,
+            "vectorset" => Unsupported::VectorSet,
+            name => Unsupported::Module(name.to_owned()),
+        })
+    }
+
+    /// Whether the data has a type of Redis 8 or Valkey.
+    pub fn is_known_type(&self) -> bool {
+        self.type_name().and_then(AbsentType::named).is_some()
+    }
+
     /// Returns the name of the type, if the data is the value of a key.
     pub fn type_name(&self) -> Option<&str> {
         match self {

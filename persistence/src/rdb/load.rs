@@ -33,6 +33,9 @@ pub trait Sink {
         Ok(())
     }
 
+    /// Called for data of a module that belongs to no key, which is not loaded.
+    fn module_data(&mut self, _name: &str) {}
+
     /// Called for a collection without elements, which is not loaded.
     fn empty_key(&mut self, _key: &[u8]) {}
 
@@ -102,7 +105,11 @@ pub fn load<R: Read, S: Sink>(
             Event::Resize { keys, expires } => sink.resize(keys, expires),
             Event::Function(code) => sink.function(code),
             Event::SlotImport { name, ranges } => sink.slot_import(&name, &ranges),
-            Event::ModuleAux { .. } | Event::UnsupportedKey { .. } => Ok(()),
+            Event::ModuleAux { name } => {
+                sink.module_data(&name);
+                Ok(())
+            }
+            Event::UnsupportedKey { .. } => Ok(()),
             Event::Eof(checksum) => break checksum,
         };
         result.and_then(|()| sink.progress(reader.offset())).map_err(LoadError::Sink)?;

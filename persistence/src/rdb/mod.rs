@@ -34,7 +34,10 @@ mod ziplist;
 
 pub use decode::Value;
 pub use dialect::{Dialect, Fork};
-pub use dump::{RestoreError, dump, dump_as, restore, restore_unverified, version_of, with_known_version};
+pub use dump::{
+    RestoreError, dump, dump_as, module_value_bytes, restore, restore_unverified, version_of,
+    with_known_version,
+};
 pub use encode::{Access, EncodeOptions, Encoder};
 pub use error::{RdbError, Unsupported};
 pub use feature::{Feature, Features, UnfitKey};

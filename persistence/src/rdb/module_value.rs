@@ -52,6 +52,12 @@ impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
         self.encoder.long_string(self.out, bytes);
     }
 
+    /// Appends a string of `len` bytes that are not in one place.
+    pub fn string_of_parts(&mut self, len: usize, parts: impl Iterator<Item = impl AsRef<[u8]>> + Clone) {
+        put_len(self.out, module::STRING);
+        self.encoder.string_of_parts(self.out, len, parts);
+    }
+
     pub fn end(self) {
         put_len(self.out, module::EOF);
     }
@@ -72,6 +78,11 @@ impl<R: Read> Input<R> {
     pub fn module_string(&mut self) -> Result<Vec<u8>, RdbError> {
         self.module_code(module::STRING)?;
         self.string()
+    }
+
+    pub fn module_string_in_pieces(&mut self, take: impl FnMut(&[u8])) -> Result<(), RdbError> {
+        self.module_code(module::STRING)?;
+        self.string_in_pieces(take)
     }
 
     /// Must follow the last item.

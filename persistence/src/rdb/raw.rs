@@ -73,6 +73,11 @@ impl RawForm {
         Type::ALL.iter().any(|of| with_type!(of, T => T::decodes(self.form)))
     }
 
+    /// Returns the module that a server needs for this form, if Balas has it.
+    pub fn module(self) -> Option<protocol::Module> {
+        Type::ALL.iter().find(|of| with_type!(of, T => T::decodes(self.form)))?.module()
+    }
+
     /// Whether it is a hash with fields that expire. Such a key ends with its last field.
     pub fn has_expiring_fields(self) -> bool {
         (kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX).contains(&self.form.kind)

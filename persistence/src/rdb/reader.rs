@@ -27,7 +27,7 @@ pub struct ReadOptions {
     pub limits: Limits,
     /// `rdbchecksum`.
     pub verify_checksum: bool,
-    /// Skip arrays and the data of modules, as `redis-check-rdb` does, instead of returning an error.
+    /// Skip the values of unsupported types, as `redis-check-rdb` does, instead of returning an error.
     pub skip_unsupported: bool,
     /// `rdb-version-check relaxed`: read a file of an unknown version, up to the first record that is unknown.
     pub any_version: bool,
@@ -64,7 +64,7 @@ pub enum Event {
     },
     /// The code of a function library.
     Function(Vec<u8>),
-    /// Data of a module that belongs to no key. Only with `skip_unsupported`.
+    /// Data of a module that belongs to no key. It is skipped.
     ModuleAux {
         name: String,
     },
@@ -382,9 +382,6 @@ impl<R: Read> Reader<R> {
         let (when_opcode, _when) = (self.input.len()?, self.input.len()?);
         if when_opcode != module::UINT {
             return Err(self.input.corrupt("bad when_opcode"));
-        }
-        if !self.options.skip_unsupported {
-            return Err(self.unsupported(Unsupported::ModuleAux(name)));
         }
         self.input.skip_module_value()?;
         Ok(Event::ModuleAux { name })

@@ -57,10 +57,29 @@ impl<R: Read> Input<R> {
 
     /// Reads a string. If it is stored as an integer, returns the integer.
     pub fn stored(&mut self) -> Result<Stored, RdbError> {
-        let encoding = match self.len_or_encoding()? {
-            LenOrEncoding::Len(len) => return self.bytes(len).map(Stored::Bytes),
-            LenOrEncoding::Encoding(encoding) => encoding,
-        };
+        match self.len_or_encoding()? {
+            LenOrEncoding::Len(len) => self.bytes(len).map(Stored::Bytes),
+            LenOrEncoding::Encoding(encoding) => self.encoded(encoding),
+        }
+    }
+
+    /// Passes a string to `take` in pieces, so that it is not in memory as a whole.
+    pub fn string_in_pieces(&mut self, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
+        match self.len_or_encoding()? {
+            LenOrEncoding::Len(len) => self.pass(len, take),
+            LenOrEncoding::Encoding(encoding::LZF) => {
+                let (compressed_len, len) = (self.len()?, self.len()?);
+                let decompressed = lzf::decompress_in_pieces(&self.bytes(compressed_len)?, len, take);
+                decompressed.map_err(|_| self.corrupt("Invalid LZF compressed string"))
+            }
+            LenOrEncoding::Encoding(encoding) => {
+                self.encoded(encoding).map(|number| take(&number.into_bytes()))
+            }
+        }
+    }
+
+    #[inline]
+    fn encoded(&mut self, encoding: u8) -> Result<Stored, RdbError> {
         Ok(match encoding {
             encoding::INT8 => Stored::Int(i64::from(i8::from_le_bytes(self.array()?))),
             encoding::INT16 => Stored::Int(i64::from(i16::from_le_bytes(self.array()?))),

@@ -14,6 +14,8 @@ pub enum Content {
     ZSet(Vec<(Vec<u8>, u64)>),
     Hash(BTreeMap<Vec<u8>, Vec<u8>>),
     Stream(Stream),
+    /// The header and the bitmaps.
+    Bloom(Vec<u8>),
 }
 
 #[derive(PartialEq, Debug)]
@@ -55,7 +57,7 @@ impl fmt::Display for Content {
         let text = |bytes: &Vec<u8>| bytes.escape_ascii().to_string();
         let pair = |(left, right): (&Vec<u8>, &Vec<u8>)| format!("{}={}", text(left), text(right));
         let line = match self {
-            Content::Str(bytes) => text(bytes),
+            Content::Str(bytes) | Content::Bloom(bytes) => text(bytes),
             Content::List(elements) => join(elements.iter().map(text).collect()),
             Content::Set(members) => join(members.iter().map(text).collect()),
             Content::ZSet(members) => join(
@@ -110,6 +112,10 @@ pub fn content(value: ValueRef<'_>) -> Content {
             }
             Object::Hash(hash) => {
                 Content::Hash(hash.iter().map(|(field, value)| (field.to_vec(), value.to_vec())).collect())
+            }
+            Object::Bloom(filter) => {
+                let parts = filter.layers().iter().flat_map(|layer| layer.bitmap().parts_from(0));
+                Content::Bloom(parts.fold(filter.header(), |all, part| [&all, &*part].concat()))
             }
             Object::Stream(value) => Content::Stream(stream(value)),
         },

@@ -4,6 +4,7 @@
 pub mod digest;
 pub mod expiry;
 pub mod help;
+pub mod room;
 pub mod row;
 pub mod type_commands;
 
@@ -24,6 +25,7 @@ use crate::common::prelude::*;
 use keyspace::listpack::Element;
 use keyspace::types::number::{append_double, parse_double};
 use node::os::clock;
+use protocol::Module;
 use protocol::number::parse_i64;
 use protocol::{Reply, Resp, glob};
 
@@ -345,6 +347,24 @@ pub fn delete(cx: &mut Cx<'_>, key: &[u8]) -> bool {
             true
         }
         None => false,
+    }
+}
+
+/// Replies with the modules, for MODULE LIST and HELLO. A Sentinel has none.
+pub fn reply_modules(cx: &mut Cx<'_>) {
+    let modules = if cx.server.sentinel.is_some() { &[] } else { &Module::ALL[..] };
+    let reply = &mut cx.reply;
+    reply.array(modules.len());
+    for module in modules {
+        reply.map(4);
+        reply.text("name");
+        reply.text(module.name());
+        reply.text("ver");
+        reply.integer(module.version());
+        reply.text("path");
+        reply.text("");
+        reply.text("args");
+        reply.array(0);
     }
 }
 

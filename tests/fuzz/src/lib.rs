@@ -3,6 +3,7 @@
 
 pub mod values;
 pub mod aof;
+pub mod bloom;
 pub mod bus;
 pub mod config;
 pub mod http;

@@ -3,6 +3,7 @@
 use keyspace::intset::Intset;
 use keyspace::listpack::{Element, Listpack};
 use keyspace::types::Limits;
+use keyspace::types::bloom::{BloomValue, Full, Header};
 use keyspace::types::hash::HashValue;
 use keyspace::types::list::{End, ListValue, Place};
 use keyspace::types::set::SetValue;
@@ -77,7 +78,21 @@ pub fn value(value: Value, rng: &mut fastrand::Rng, limits: &Limits) {
         Value::Object(Object::ZSet(zset)) => self::zset(zset, rng, limits),
         Value::Object(Object::Hash(hash)) => self::hash(hash, rng, limits),
         Value::Object(Object::Stream(stream)) => self::stream(stream, limits),
+        Value::Object(Object::Bloom(filter)) => bloom(filter),
         Value::Int(_) | Value::Str(_) | Value::Object(Object::String(_)) => {}
+    }
+}
+
+/// Asserts that a filter keeps its header, and finds what it has accepted.
+pub fn bloom(mut filter: BloomValue) {
+    let header = filter.header();
+    assert_eq!(Header::parse(&header).expect("the header is valid").allocate().header(), header);
+    for item in [&b""[..], b"item", &header] {
+        match filter.insert(item) {
+            Ok(_) => assert!(filter.contains(item)),
+            Err(Full::NeedsLayer(shape)) if shape.bytes() < 1 << 16 => filter.grow(shape),
+            Err(_) => assert!(!filter.contains(item)),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The fuzz targets start from valid files, so their checks must hold for these.
 
-use balas_fuzz::{aof, bus, config, http, lua, rdb, resp, x509};
+use balas_fuzz::{aof, bloom, bus, config, http, lua, rdb, resp, x509};
 use balas_tests::mutate::{Mutator, corpus_folder};
 
 #[test]
@@ -36,6 +36,13 @@ fn check_damaged(seeds: &[Vec<u8>], check: fn(&[u8])) {
         let input = Mutator::new(seed).mutate(valid, &seeds[0]);
         assert!(std::panic::catch_unwind(|| check(&input)).is_ok(), "seed {seed}: {}", input.escape_ascii());
     }
+}
+
+#[test]
+fn the_seeds_of_bloom_are_filters() {
+    let seeds = seeds("bloom");
+    assert!(seeds.iter().all(|seed| bloom::filter(seed).is_some()));
+    check_damaged(&seeds, bloom::check);
 }
 
 #[test]

@@ -170,7 +170,10 @@ fn the_tables_have_every_command_that_writes_keys() {
     assert!(untried.len() > 100, "{untried:?}");
     untried.retain(|name| {
         let words = format!("{} ", name.to_uppercase().replace('|', " "));
-        !words.starts_with("FUNCTION") && !tried.iter().any(|line| format!("{line} ").starts_with(&words))
+        // The stock servers of the tests have no modules.
+        !name.contains('.')
+            && !words.starts_with("FUNCTION")
+            && !tried.iter().any(|line| format!("{line} ").starts_with(&words))
     });
     untried.sort();
     assert_eq!(untried, ["cluster|flushslot", "trimslots"], "only commands that need a cluster are left out");

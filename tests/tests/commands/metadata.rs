@@ -31,6 +31,10 @@ fn survey<T>(ask: fn(&Server) -> T) -> Option<(T, Vec<T>)> {
 fn rows(server: &Server) -> ByName<Vec<String>> {
     fn add(row: &Value, into: &mut ByName<Vec<String>>) {
         let fields = row.items();
+        // The stock servers of the tests have no JSON and no Bloom filters.
+        if fields[2].texts().contains(&"module".to_owned()) && fields[0].to_string().contains('.') {
+            return;
+        }
         let texts = FIELDS.iter().zip(fields).map(|(name, field)| field_text(name, field)).collect();
         into.insert(fields[0].to_string().to_lowercase(), texts);
         fields[FIELDS.len()].items().iter().for_each(|sub| add(sub, into));
@@ -123,7 +127,7 @@ fn command_docs_has_the_tokens_and_keys_of_all_stock_servers() {
     let Some((ours, theirs)) = survey(argument_words) else { return };
     assert!(ours["set"].contains("KEEPTTL"), "{:?}", ours["set"]);
     let mut differences = Vec::new();
-    for (name, words) in &ours {
+    for (name, words) in ours.iter().filter(|(name, _)| !name.contains('.')) {
         let stock: BTreeSet<String> =
             theirs.iter().filter_map(|all| all.get(name)).flatten().cloned().collect();
         if (*words != stock) != OTHER_WORDS.contains(&name.as_str()) {

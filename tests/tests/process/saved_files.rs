@@ -101,7 +101,7 @@ fn an_ambiguous_line_is_refused_with_its_cause_and_without_its_password() {
 #[test]
 fn odd_characters_in_values_keep_their_meaning() {
     let directives =
-        ["masterauth a\u{a0}b", "masteruser \"a\rport 1\"", "loadmodule json.so", "aclfile users.acl"];
+        ["masterauth a\u{a0}b", "masteruser \"a\rport 1\"", "loadmodule other.so", "aclfile users.acl"];
     let mut server = Server::new(Kind::Balas, &directives);
     write(&server, "users.acl", "user app on >a\tb\n");
     server.restart();
@@ -110,7 +110,7 @@ fn odd_characters_in_values_keep_their_meaning() {
     }
     server.ok(&["AUTH", "app", "a\tb"]);
     assert!(server.log().contains("line 1: The line contains a no-break space"));
-    assert!(server.log().contains("WARNING: The module 'json.so' is not loaded"));
+    assert!(server.log().contains("WARNING: The module 'other.so' is not loaded"));
 }
 
 #[test]

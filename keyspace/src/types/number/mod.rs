@@ -39,6 +39,28 @@ struct Strtod {
     out_of_range: bool,
 }
 
+/// Formats a number like C's `%g`, with so many significant digits.
+///
+/// Requires: it is not NaN.
+pub fn general_text(value: f64, digits: i32) -> String {
+    if value.is_infinite() {
+        return value.to_string();
+    }
+    let scientific = format!("{value:.*e}", digits as usize - 1);
+    let (mantissa, exponent) = scientific.split_once('e').expect("that is the format");
+    let exponent: i32 = exponent.parse().expect("a small number");
+    if (-4..digits).contains(&exponent) {
+        return without_trailing_zeros(&format!("{value:.*}", (digits - 1 - exponent) as usize)).to_owned();
+    }
+    let sign = if exponent < 0 { '-' } else { '+' };
+    format!("{}e{sign}{:02}", without_trailing_zeros(mantissa), exponent.abs())
+}
+
+/// Removes zeros from the end of a fraction.
+fn without_trailing_zeros(number: &str) -> &str {
+    if number.contains('.') { number.trim_end_matches('0').trim_end_matches('.') } else { number }
+}
+
 /// Parses a double in an argument or a stored value: a decimal or hexadecimal number, or `inf` or `infinity`
 /// in upper or lower case, with an optional sign. Spaces, NaN, overflow and underflow are errors.
 pub fn parse_double(text: &[u8]) -> Option<f64> {

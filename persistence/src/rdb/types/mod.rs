@@ -1,5 +1,6 @@
 //! The codec of each type of value: its forms in RDB files, the commands that rebuild it, and the dialects that can hold it.
 
+mod bloom;
 pub mod hash;
 mod list;
 mod set;

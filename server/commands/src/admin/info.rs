@@ -44,7 +44,7 @@ const SECTIONS: &[Section] = &[
     section(&["replication"], Shown::ByDefault, "Replication", |text, source| text.show([replication::Replication::read(source)])),
     section(&["cpu"], Shown::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
     section(&["hotkeys"], Shown::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
-    section(&["modules", "module_list"], Shown::ByDefault, "Modules", |_, _| {}),
+    section(&["modules", "module_list"], Shown::ByDefault, "Modules", |text, _| text.modules()),
     section(&["commandstats"], Shown::WithAll, "Commandstats", |text, source| text.show(commands::Calls::all(source))),
     section(&["errorstats"], Shown::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
     section(&["latencystats"], Shown::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),

@@ -98,7 +98,7 @@ fn lolwut(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn module_list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.reply.array(0);
+    crate::common::reply_modules(cx);
     Ok(())
 }
 
@@ -120,13 +120,16 @@ fn check_module_commands_allowed(cx: &Cx<'_>) -> HandlerResult {
     }
 }
 
-fn module_unload(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+fn module_unload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     check_module_commands_allowed(cx)?;
+    if protocol::Module::named(args.bytes()?).is_some() {
+        return Err(ReplyError::fixed("ERR Error unloading module: the module is built in"));
+    }
     Err(ReplyError::fixed("ERR Error unloading module: no such module with that name"))
 }
 
 fn module_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    help(cx, &["LIST", "    Lists the modules loaded: none, as this server loads no modules."])
+    help(cx, &["LIST", "    Lists the modules that are built in. This server loads no others."])
 }
 
 const MODULE: &[CommandSpec] = &[

@@ -131,7 +131,8 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         None if cx.batch.role_is_replica => Some("replica"),
         None => Some("master"),
     };
-    let zone = &cx.settings.availability_zone;
+    let settings = cx.settings;
+    let zone = &settings.availability_zone;
     cx.reply.map(6 + usize::from(role.is_some()) + usize::from(!zone.is_empty()));
     let fork = node::os::identity::in_replies();
     for (field, value) in [("server", fork.name()), ("version", node::os::identity::version_of(fork))] {
@@ -149,7 +150,7 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.text(role);
     }
     cx.reply.text("modules");
-    cx.reply.array(0);
+    crate::common::reply_modules(cx);
     if !zone.is_empty() {
         cx.reply.text("availability_zone");
         cx.reply.text(zone);

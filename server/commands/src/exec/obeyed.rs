@@ -1,5 +1,8 @@
 //! The errors of commands from the master or the AOF. Nobody reads their replies, but an error means a missing write.
 
+/// The error for a value that is larger than the free memory of the machine or container.
+pub const NO_ROOM: &str = "ERR Insufficient memory to create the value";
+
 /// Whether an error says that this node does not understand a command, whatever its data is.
 pub fn is_about_command(error: &[u8]) -> bool {
     is_about_dialect(error)

@@ -1,6 +1,6 @@
 //! Loading the dataset: the AOF, by running its commands, or an RDB file.
 
-use crate::exec::obeyed::{errors_in, is_about_dialect};
+use crate::exec::obeyed::{NO_ROOM, errors_in, is_about_dialect};
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use keyspace::Db;
 use node::client::conn::ExclusiveAccess;
@@ -230,7 +230,7 @@ impl<'a> Loader<'a> {
             let argv = argv.as_argv();
             let Some(command) = table().find(argv.name()).or_else(|| table().find_logged(argv)) else {
                 let name = String::from_utf8_lossy(argv.name()).into_owned();
-                return Err(match argv.iter().nth(1).zip(unsupported_type(&name)) {
+                return Err(match argv.iter().nth(1).zip(Unsupported::of_command(argv.name())) {
                     Some((key, what)) => {
                         LoadError::Unsupported { file: file.name.clone(), key: key.to_vec(), what }
                     }
@@ -255,7 +255,9 @@ impl<'a> Loader<'a> {
                 let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
-            if let Some(error) = errors_in(&replies.bytes).find(|error| is_about_dialect(error)) {
+            if let Some(error) = errors_in(&replies.bytes)
+                .find(|&error| is_about_dialect(error) || error == NO_ROOM.as_bytes())
+            {
                 let error = String::from_utf8_lossy(error).into_owned();
                 return Err(LoadError::NotUnderstood { file: file.name.clone(), offset: start, error });
             }
@@ -375,17 +377,6 @@ fn read_head(source: &mut impl Read, head: &mut [u8]) -> io::Result<usize> {
         }
     }
     Ok(len)
-}
-
-/// Returns the type that an unknown command writes, if it is one of Redis 8.
-fn unsupported_type(command: &str) -> Option<Unsupported> {
-    match command.to_ascii_uppercase().as_str() {
-        "ARSET" | "ARMSET" | "ARINSERT" | "ARRING" | "ARSEEK" | "ARDEL" | "ARDELRANGE" => {
-            Some(Unsupported::Array)
-        }
-        "VADD" | "VREM" | "VSETATTR" => Some(Unsupported::VectorSet),
-        _ => None,
-    }
 }
 
 /// Whether the RDB file exists. If it cannot be read, this is an error: the server would start with an empty

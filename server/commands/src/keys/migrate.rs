@@ -352,7 +352,13 @@ fn exchange<'a>(
                         let (has, servers) = (feature.describe(key.escape_ascii()), feature.servers());
                         replies.refuse(&format!("{error} (the {has}, which need {servers})"));
                     }
-                    None => replies.refuse(error),
+                    None => match cx.keys.peek(key).and_then(|entry| entry.type_of().module()) {
+                        Some(module) => {
+                            let (key, name) = (key.escape_ascii(), module.name());
+                            replies.refuse(&format!("{error} (the key '{key}' needs the module '{name}')"));
+                        }
+                        None => replies.refuse(error),
+                    },
                 },
             }
         }

@@ -1,24 +1,25 @@
 //! The payload of RESTORE: decodes it in any dialect, and logs it in one that all replicas can read.
 
 use crate::common::prelude::*;
+use crate::common::room::Room;
 use crate::common::type_commands::TypeCommands;
 use keyspace::{with_type, with_value};
 use node::config::VersionCheck;
-use persistence::rdb::{self, RdbError, RestoreError, Unsupported, Value};
+use persistence::rdb::{self, RdbError, RestoreError, Value};
 use persistence::{Dialect, Feature};
 use std::sync::atomic::Ordering;
 
 pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, ReplyError> {
+    Room::of(cx).check(rdb::module_value_bytes(payload))?;
     let unverified = cx.server.config.switches.skip_checksums.load(Ordering::Relaxed);
     let restore = if unverified { rdb::restore_unverified } else { rdb::restore };
     let is_relaxed = cx.settings.rdb_version_check == VersionCheck::Relaxed;
     let known = is_relaxed.then(|| rdb::with_known_version(payload)).flatten();
     restore(known.as_deref().unwrap_or(payload), &cx.settings.limits).map_err(|error| match error {
         RestoreError::Footer => ReplyError::fixed("ERR DUMP payload version or checksum are wrong"),
-        RestoreError::Value(RdbError::Unsupported {
-            what: what @ (Unsupported::Array | Unsupported::VectorSet),
-            ..
-        }) => ReplyError::new(format!("ERR Bad data format: key '{}': {what}", key.escape_ascii())),
+        RestoreError::Value(RdbError::Unsupported { what, .. }) if what.is_known_type() => {
+            ReplyError::new(format!("ERR Bad data format: key '{}': {what}", key.escape_ascii()))
+        }
         RestoreError::Value(error) => {
             node::os::log::warning(&format!("Bad payload of RESTORE: {error}"));
             ReplyError::fixed("ERR Bad data format")

@@ -1,5 +1,6 @@
 //! The commands of each type of value, in a folder with its name.
 
+pub mod bloom;
 pub mod hash;
 pub mod list;
 pub mod set;

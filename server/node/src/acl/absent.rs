@@ -3,9 +3,7 @@
 //! Rules may name them, so that the files of these servers can be read. Such a rule allows and denies nothing, and is
 //! saved again, so that it is still there if the other server comes back.
 
-const COMMANDS: &str = "\
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
-    arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
+use protocol::AbsentType;
 
 /// The parts before the dot in the commands of the modules that come with Redis 8 and Valkey.
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
@@ -19,5 +17,5 @@ pub fn contains(name: &[u8]) -> bool {
     let module = name.iter().position(|&byte| byte == b'.').map(|dot| &name[..dot]);
     let is_of_module =
         module.is_some_and(|module| is_in(MODULES, module)) && name.iter().all(u8::is_ascii_graphic);
-    is_in(COMMANDS, name) || is_in(CATEGORIES, name) || is_of_module
+    (module.is_none() && AbsentType::of_command(name).is_some()) || is_in(CATEGORIES, name) || is_of_module
 }

@@ -169,6 +169,8 @@ pub struct ReplicaHandshake {
     /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,
+    /// The modules that it has named. Only Balas does so.
+    pub modules: protocol::Modules,
     /// Its ID in a cluster.
     pub node_id: Option<String>,
 }

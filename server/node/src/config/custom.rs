@@ -3,6 +3,8 @@
 
 use super::bytes::{path_of, text_of};
 use super::value::memory;
+use keyspace::types::bloom::ERROR_RATE_MAX;
+use keyspace::types::number::parse_double;
 use protocol::number::parse_i64;
 
 type Parsed = Result<String, String>;
@@ -63,6 +65,19 @@ pub fn client_output_buffer_limit(words: &[String], old: &str) -> Parsed {
         }
     }
     Ok(limits.join(" "))
+}
+
+/// The error rate of a Bloom filter.
+pub fn error_rate(words: &[String], _old: &str) -> Parsed {
+    let text = words.concat();
+    match parse_double(text.as_bytes()) {
+        None => Err("Invalid value for `bf-error-rate`".into()),
+        Some(rate) if rate <= 0.0 || rate >= 1.0 => {
+            Err("Value for `bf-error-rate` must be in the range (0.000000, 1.000000)".into())
+        }
+        Some(rate) if rate > ERROR_RATE_MAX => Ok(ERROR_RATE_MAX.to_string()),
+        Some(_) => Ok(text),
+    }
 }
 
 pub fn oom_score_adj_values(words: &[String], _old: &str) -> Parsed {

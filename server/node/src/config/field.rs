@@ -69,6 +69,12 @@ impl Field for bool {
     }
 }
 
+impl Field for f64 {
+    fn of(value: &Value) -> f64 {
+        keyspace::types::number::parse_double(value.text().as_bytes()).expect("checked when it was set")
+    }
+}
+
 impl Field for String {
     fn of(value: &Value) -> String {
         value.text().to_owned()

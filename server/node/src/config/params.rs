@@ -27,6 +27,7 @@ use super::tls::TlsSettings;
 use super::types::*;
 use super::value::{Layout, Param};
 use keyspace::evict::Policy;
+use keyspace::types::bloom;
 use persistence::Dialect;
 use std::path::PathBuf;
 use transport::{CertificateName, ClientAuth};
@@ -369,6 +370,9 @@ table! {
     Param::memory("zset-max-listpack-value", 64, 0..=i64::MAX).alias("zset-max-ziplist-value") =>
         .limits.zset_max_listpack_value_bytes;
     Param::memory("hll-sparse-max-bytes", 3000, 0..=i64::MAX) => .limits.hll_sparse_max_bytes;
+    Param::int("bf-initial-size", 100, 1..=bloom::CAPACITY_MAX).alias("bf.bloom-capacity") => bloom_capacity: u64;
+    Param::custom("bf-error-rate", "0.01", custom::error_rate).alias("bf.bloom-fp-rate") => bloom_error_rate: f64;
+    Param::int("bf-expansion-factor", 2, 0..=bloom::EXPANSION_MAX).alias("bf.bloom-expansion") => bloom_expansion: u32;
     Param::int("tracking-table-max-keys", 1000000, 0..=i64::MAX) => tracking_table_max_keys: usize;
     Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>
         query_buffer_limit_bytes: usize;

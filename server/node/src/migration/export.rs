@@ -53,8 +53,10 @@ impl Task<'_> {
                 match export.send_all() {
                     Ok(()) => export.await_decision(),
                     Err(failure @ Failure::Disconnected(_)) => {
-                        self.give_up(export.out.link.last_words().unwrap_or(failure))
+                        let failure = export.out.link.last_words().unwrap_or(failure);
+                        self.give_up(export.with_module_key(failure))
                     }
+                    Err(failure @ Failure::Other(_)) => self.give_up(export.with_module_key(failure)),
                     Err(failure) => self.give_up(failure),
                 }
                 export.out.watch.held_since
@@ -104,6 +106,22 @@ impl Task<'_> {
 }
 
 impl Export<'_> {
+    /// Adds a key to a failure of the target, if it needs a module that the target has not named.
+    fn with_module_key(&self, failure: Failure) -> Failure {
+        let Task { job, data, .. } = self.task;
+        let first_key = |module| {
+            data.keyspace().dbs().iter().find_map(|db| {
+                let mut slots = job.slots.iter().filter(|&slot| db.key_count(slot) > 0);
+                Some((module, slots.find_map(|slot| db.lock(slot).first_of_module(module))?))
+            })
+        };
+        let Some((module, key)) = self.out.link.peer.modules.lacking().find_map(first_key) else {
+            return failure;
+        };
+        let (key, name) = (log::key(&key), module.name());
+        Failure::Other(format!("{failure} (the key '{key}' needs the module '{name}' on the target)"))
+    }
+
     /// Sends everything up to the grant.
     fn send_all(&mut self) -> Result<(), Failure> {
         let (Task { job, cluster, data, .. }, name) = (self.task, &self.task.job.name);

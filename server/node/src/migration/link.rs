@@ -10,6 +10,7 @@ use crate::os::{clock, connect, log};
 use nix::poll::{PollFd, PollFlags, poll};
 use protocol::Argv;
 use protocol::reply::write_command;
+use protocol::{Module, Modules};
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering::Relaxed;
@@ -62,6 +63,8 @@ pub(super) struct Link<'t> {
 #[derive(Default)]
 pub(super) struct Peer {
     pub is_balas: bool,
+    /// Only Balas names them.
+    pub modules: Modules,
 }
 
 impl Peer {
@@ -73,6 +76,7 @@ impl Peer {
         }
         if is(2, b"CAPA") {
             self.is_balas |= (3..argv.len()).any(|at| is(at, HANDOVER));
+            argv.tail(3).iter().filter_map(Module::named).for_each(|module| self.modules.insert(module));
             return Ok(None);
         }
         if is(2, b"FAILED") && argv.len() == 4 {
@@ -186,9 +190,11 @@ impl<'t> Link<'t> {
         self.send_words(&[Message::ALL[message as usize].1.as_bytes()])
     }
 
-    /// Says that this node is Balas.
+    /// Says that this node is Balas, and names its modules.
     pub fn introduce(&mut self) -> Result<(), Failure> {
-        self.send_words(&[b"CAPA", HANDOVER])
+        self.send_words(
+            &[&[b"CAPA", HANDOVER][..], &Module::ALL.map(|module| module.name().as_bytes())].concat(),
+        )
     }
 
     /// Shows the other side once a second that this one is alive. Requires: no command has been sent in part.

@@ -1,4 +1,4 @@
-//! Stock replicas that cannot read everything that this node has.
+//! Replicas that cannot read everything that this node has.
 //!
 //! | the replica cannot read | what happens |
 //! |---|---|
@@ -6,6 +6,7 @@
 //! | a value, and has not told it | it gets the snapshot. If it fails repeatedly, it must pause between attempts |
 //! | a command of this node's master | it is disconnected before the command, and continues with a full sync |
 //! | a command in the backlog | it gets a full sync instead of a partial resync |
+//! | the type of a module | Balas names its modules, and is treated as if it had told its version. Stock does not |
 //! | the expiry of fields | this node logs it [in a script](persistence::aof::wrapped), which the replica ignores |
 //!
 //! The third case exists because a replica passes on the stream of its master unchanged, to keep the offsets.
@@ -26,7 +27,7 @@ use parking_lot::Mutex;
 use persistence::Dialect;
 use persistence::rdb::UnfitKey;
 use persistence::rdb::types::hash::FIELD_EXPIRY;
-use protocol::Argv;
+use protocol::{Argv, Module, Modules};
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -49,6 +50,18 @@ pub enum Unreadable {
     ProbablyValue(UnfitKey),
     #[error("the master of this server uses {command}, which {} cannot apply", .dialect.server())]
     Command { command: String, dialect: Dialect },
+    #[error("the {0}, which this replica lacks")]
+    Module(ModuleKey),
+    #[error("the {0}, and earlier full syncs have failed")]
+    ProbablyModule(ModuleKey),
+}
+
+/// A key with the type of a module.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("key '{}' needs the module '{}'", log::key(.key), .module.name())]
+pub struct ModuleKey {
+    key: Box<[u8]>,
+    module: Module,
 }
 
 fn describe(unfit: &UnfitKey) -> String {
@@ -155,13 +168,13 @@ impl ReplicaDialects {
         count == 1
     }
 
-    /// Fails while a replica must pause. `has_unfit_key`: the dataset still has a key that Redis 7.2 cannot hold.
+    /// Fails while a replica must pause. `has_unfit_key`: the dataset still has a key that it may be unable to hold.
     fn check_pause(&self, replica: &str, has_unfit_key: bool) -> Result<(), Unreadable> {
         let attempts = self.attempts.lock();
         let Some(Attempts { count, last_ms, why }) = attempts.get(replica) else { return Ok(()) };
         let still_holds = match why {
-            Unreadable::Value { .. } => false,
-            Unreadable::ProbablyValue(_) => has_unfit_key,
+            Unreadable::Value { .. } | Unreadable::Module(_) => false,
+            Unreadable::ProbablyValue(_) | Unreadable::ProbablyModule(_) => has_unfit_key,
             Unreadable::Command { .. } => true,
         };
         let pause_ms = count.checked_sub(FREE_ATTEMPTS).map_or(0, |over| FIRST_PAUSE_MS << over.min(16));
@@ -200,20 +213,34 @@ impl Replication {
             return Ok(());
         }
         let replica = label(Some(said), peer);
-        self.check_readable(said.dialect).inspect_err(|why| {
+        let lacked = said.is_balas.then(|| self.first_key_beyond(said.modules)).flatten();
+        let has_modules = lacked.map_or(Ok(()), |key| Err(Unreadable::Module(key)));
+        has_modules.and_then(|()| self.check_readable(said.dialect)).inspect_err(|why| {
             if self.dialects.count(&replica, why.clone()) {
                 log::warning(&format!("Refusing the full sync of replica {replica}: {why}"));
             }
         })?;
         let may_be_old = said.dialect.is_none() && is_stock(said);
         let unfit = may_be_old.then(|| Dialect::Redis72.first_unfit_key(self.data.keyspace())).flatten();
-        self.dialects.check_pause(&replica, unfit.is_some())?;
-        if let Some(why) = unfit.map(Unreadable::ProbablyValue)
+        let module_key = is_stock(said).then(|| self.first_key_beyond(Modules::NONE)).flatten();
+        self.dialects.check_pause(&replica, unfit.is_some() || module_key.is_some())?;
+        if let Some(key) = &module_key {
+            log::notice(&format!("Replica {replica} does not tell its modules, and the {key}"));
+        }
+        if let Some(why) = unfit.map(Unreadable::ProbablyValue).or(module_key.map(Unreadable::ProbablyModule))
             && !self.dialects.count(&replica, why.clone())
         {
             log::warning(&format!("Replica {replica} may be too old: {why}"));
         }
         Ok(())
+    }
+
+    /// Returns a key that needs another module than these.
+    fn first_key_beyond(&self, modules: Modules) -> Option<ModuleKey> {
+        let keyspace = self.data.keyspace();
+        modules
+            .lacking()
+            .find_map(|module| Some(ModuleKey { key: keyspace.first_of_module(module)?, module }))
     }
 
     /// Whether a replica can apply the log from `offset` on. Reads the part from before its dialect was present.

@@ -231,8 +231,11 @@ impl LinkAttempt<'_> {
         if !settings.replica_announce_ip.is_empty() {
             self.ask(wire, &[b"REPLCONF", b"ip-address", settings.replica_announce_ip.as_bytes()])?;
         }
-        let own = CAPABILITY.as_bytes();
-        let answer = self.ask(wire, &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", own])?;
+        let capabilities = ["eof", "psync2", CAPABILITY]
+            .into_iter()
+            .chain(protocol::Module::ALL.map(protocol::Module::name));
+        let words = std::iter::once("REPLCONF").chain(capabilities.flat_map(|name| ["capa", name]));
+        let answer = self.ask(wire, &words.map(str::as_bytes).collect::<Vec<_>>())?;
         let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);
         self.replication.in_sync.tells_safe_offset.store(is_balas, Ordering::Relaxed);
         // Valkey sends fields that expire only to a replica that has this version. Redis replies with an error.

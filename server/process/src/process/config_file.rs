@@ -207,7 +207,7 @@ impl Loaded {
                 }
             }
             ("user", user @ [_, ..]) => self.add_user(user, &place, origin).map_err(fault)?,
-            (name, [_, ..]) if is_of_module(name) => {
+            (name, [_, ..]) if is_of_module(name) && row_of(name).is_none() => {
                 self.module_directive.get_or_insert(place);
             }
             (name, _) => {
@@ -272,16 +272,14 @@ impl Loaded {
             "list-max-ziplist-entries" | "list-max-ziplist-value" | "lua-replicate-commands"
                 if args.len() == 1 => {}
             // No host has such a name.
-            "bind" if args.iter().any(|word| begins_comment(word)) => return Err("Invalid bind address".into()),
+            "bind" if args.iter().any(|word| begins_comment(word)) => {
+                return Err("Invalid bind address".into());
+            }
             "sentinel" if self.mode == Mode::Server => {
                 return Err("sentinel directive while not in sentinel mode".into());
             }
             "sentinel" => {}
-            "loadmodule" => self.warnings.push(format!(
-                "WARNING: The module '{}' is not loaded, because Balas has no modules. Its commands and data types are \
-                 not available.",
-                args.first().map_or("", String::as_str)
-            )),
+            "loadmodule" => self.load_module(args)?,
             _ => {
                 let row = row_of(name).ok_or(BAD)?;
                 let param = &PARAMS[row];
@@ -307,6 +305,29 @@ impl Loaded {
                 }
                 self.values.set(row, &args)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Applies a `loadmodule` line. No library is loaded: a module is a part of Balas, or is missing.
+    fn load_module(&mut self, args: &[String]) -> Result<(), String> {
+        let (path, options) = args.split_first().ok_or(BAD)?;
+        match protocol::Module::of_library(path) {
+            None => self.warnings.push(format!(
+                "WARNING: The module '{path}' is not loaded, because Balas loads no libraries. Its commands and data \
+                 types are not available."
+            )),
+            Some(protocol::Module::Bloom) => {
+                for [name, value] in options.as_chunks().0 {
+                    let directive = match name.to_ascii_uppercase().as_str() {
+                        "ERROR_RATE" => "bf-error-rate",
+                        "INITIAL_SIZE" => "bf-initial-size",
+                        _ => continue,
+                    };
+                    self.apply(&[directive.to_owned(), value.clone()])?;
+                }
+            }
+            Some(_) => {}
         }
         Ok(())
     }

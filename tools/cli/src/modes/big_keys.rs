@@ -18,6 +18,9 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("zset", "ZCARD", "members"),
 ];
 
+/// This type is listed only if a key has it.
+const BLOOM_FILTER: &str = "MBbloom--";
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Measure {
     Length,
@@ -26,7 +29,7 @@ pub enum Measure {
 
 pub struct TypeTotals {
     pub name: String,
-    /// The command that measures a key. The length of a module's value is unknown.
+    /// The command that measures a key. The length of most modules' values is unknown.
     pub command: Option<&'static str>,
     pub unit: &'static str,
     pub keys: u64,
@@ -94,7 +97,8 @@ impl Totals {
     /// Adds the type if it is unknown.
     pub fn index_of(&mut self, name: &str) -> usize {
         let known = self.types.iter().position(|of_type| of_type.name == name);
-        known.unwrap_or_else(|| self.add_type(name.to_owned(), None, "?"))
+        let (command, unit) = if name == BLOOM_FILTER { (Some("BF.CARD"), "items") } else { (None, "?") };
+        known.unwrap_or_else(|| self.add_type(name.to_owned(), command, unit))
     }
 
     /// Returns the keys that still exist, each with the index of its type.

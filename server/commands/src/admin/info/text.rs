@@ -25,6 +25,17 @@ impl Text {
         groups.into_iter().for_each(|group| group.show(self));
     }
 
+    /// Writes a line for each module, as stock does.
+    pub fn modules(&mut self) {
+        for module in protocol::Module::ALL {
+            let (name, version) = (module.name(), module.version());
+            let _ = write!(
+                self.text,
+                "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]\r\n"
+            );
+        }
+    }
+
     pub fn finish(self) -> String {
         self.text
     }

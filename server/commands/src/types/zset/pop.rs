@@ -259,26 +259,7 @@ fn zscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Formats a number like C's `%.17g`.
 fn append_17_digits(out: &mut Vec<u8>, value: f64) {
-    if value.is_infinite() {
-        out.extend_from_slice(if value > 0.0 { b"inf" } else { b"-inf" });
-        return;
-    }
-    let scientific = format!("{value:.16e}");
-    let (mantissa, exponent) = scientific.split_once('e').expect("that is the format");
-    let exponent: i32 = exponent.parse().expect("a small number");
-    let text = if (-4..17).contains(&exponent) {
-        let decimals = (16 - exponent) as usize;
-        without_trailing_zeros(&format!("{value:.decimals$}")).to_owned()
-    } else {
-        let sign = if exponent < 0 { '-' } else { '+' };
-        format!("{}e{sign}{:02}", without_trailing_zeros(mantissa), exponent.abs())
-    };
-    out.extend_from_slice(text.as_bytes());
-}
-
-/// Removes zeros from the end of a fraction.
-fn without_trailing_zeros(number: &str) -> &str {
-    if number.contains('.') { number.trim_end_matches('0').trim_end_matches('.') } else { number }
+    out.extend_from_slice(keyspace::types::number::general_text(value, 17).as_bytes());
 }
 
 pub const COMMANDS: &[CommandSpec] = &[

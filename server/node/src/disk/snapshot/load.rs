@@ -149,6 +149,10 @@ impl Sink for Loading<'_, '_, '_, '_> {
         Ok(())
     }
 
+    fn module_data(&mut self, name: &str) {
+        log::warning(&format!("Skipping the data of the module '{name}' that belongs to no key"));
+    }
+
     fn empty_key(&mut self, key: &[u8]) {
         log::warning(&format!("skipping empty key: {}", log::user_data(&String::from_utf8_lossy(key))));
     }

@@ -47,6 +47,16 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
     if let Some((key, reason)) = unfit {
         return Ok(Some(format!("the key '{}' {reason}. --match can select other keys", printable(key))));
     }
+    for (module, key) in forms.iter().filter_map(|(form, key)| Some((form.module()?, key))) {
+        // A user who may not ask learns it from the first such key.
+        let known = master.client.request(&["COMMAND", "INFO", module.witness()]);
+        if known.is_ok_and(|known| known.items().iter().all(|command| command.items().is_empty())) {
+            let (key, name) = (printable(key), module.name());
+            return Ok(Some(format!(
+                "the key '{key}' needs the module '{name}'. --match can select other keys"
+            )));
+        }
+    }
     let is_redis =
         matches!(master.recipient, Recipient::Stock(_)) && master.info.text("valkey_version").is_empty();
     let mut libraries = libraries.iter().filter(|_| is_redis && job.selection.pattern.is_none());

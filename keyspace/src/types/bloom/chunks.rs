@@ -1,0 +1,122 @@
+//! The chunks of BF.SCANDUMP and BF.LOADCHUNK: a header, and then the bitmaps of all layers in pieces.
+//!
+//! ```text
+//!  header       count (8) │ layers (4) │ options (4) │ expansion (4) │ each layer …      little-endian
+//!  each layer   bytes (8) │ bits (8) │ count (8) │ error rate (8) │ bits per item (8) │ hashes (4) │ capacity (8) │ 0
+//! ```
+//!
+//! The cursor of the header is 1. That of another chunk is 1 more than the position of its end in all bitmaps.
+
+use super::{BloomValue, Growth, Layer, Shape, are_consistent};
+
+pub const HEADER_CURSOR: u64 = 1;
+
+/// A valid header.
+pub struct Header {
+    growth: Growth,
+    /// The shapes, and the numbers of items.
+    layers: Vec<(Shape, u64)>,
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    let (head, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(*head)
+}
+
+impl Header {
+    pub fn parse(mut bytes: &[u8]) -> Option<Header> {
+        let rest = &mut bytes;
+        let long = |rest: &mut &[u8]| take(rest).map(u64::from_le_bytes);
+        let short = |rest: &mut &[u8]| take(rest).map(u32::from_le_bytes);
+        let (count, layer_count) = (long(rest)?, short(rest)?);
+        let growth = Growth::from_options(short(rest)?.into(), short(rest)?.into())?;
+        let layer = |_| {
+            let (len, bits, count) = (long(rest)?, long(rest)?, long(rest)?);
+            let (error_rate, bits_per_item) = (f64::from_bits(long(rest)?), f64::from_bits(long(rest)?));
+            let shape =
+                Shape { hashes: short(rest)?, capacity: long(rest)?, error_rate, bits_per_item, bits };
+            (take(rest)? == [0] && shape.is_valid() && shape.bytes() == len).then_some((shape, count))
+        };
+        let layers: Vec<_> = (0..layer_count).map(layer).collect::<Option<_>>()?;
+        let is_valid = rest.is_empty() && are_consistent(count, layers.iter().map(|&(_, count)| count));
+        is_valid.then_some(Header { growth, layers })
+    }
+
+    /// Returns the size of all bitmaps.
+    pub fn bytes(&self) -> u64 {
+        self.layers.iter().map(|(shape, _)| shape.bytes()).sum()
+    }
+
+    /// Creates the filter, with no bit set.
+    pub fn allocate(self) -> BloomValue {
+        let layers = self.layers.into_iter().map(|(shape, count)| Layer::zeroed(shape, count)).collect();
+        BloomValue { layers, growth: self.growth }
+    }
+}
+
+/// Why a chunk does not belong to a filter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BadChunk {
+    /// Its cursor is less than its length.
+    Cursor,
+    /// It begins in no layer.
+    Position,
+    /// It ends after its layer.
+    Length,
+}
+
+impl BloomValue {
+    pub fn header(&self) -> Vec<u8> {
+        let mut out = self.count().to_le_bytes().to_vec();
+        for number in [self.layers.len() as u32, self.growth.options(), self.growth.expansion] {
+            out.extend(number.to_le_bytes());
+        }
+        for Layer { shape, count, .. } in &self.layers {
+            let (error_rate, bits_per_item) = (shape.error_rate.to_bits(), shape.bits_per_item.to_bits());
+            out.extend(
+                [shape.bytes(), shape.bits, *count, error_rate, bits_per_item].map(u64::to_le_bytes).concat(),
+            );
+            out.extend(shape.hashes.to_le_bytes());
+            out.extend(shape.capacity.to_le_bytes());
+            out.push(0);
+        }
+        out
+    }
+
+    /// Returns the layer in which the chunk after `cursor` begins, and the position there.
+    fn locate(&self, cursor: u64) -> Option<(usize, usize)> {
+        let mut at = cursor.checked_sub(HEADER_CURSOR)?;
+        for (index, layer) in self.layers.iter().enumerate() {
+            match at.checked_sub(layer.shape.bytes()) {
+                Some(later) => at = later,
+                None => return Some((index, at as usize)),
+            }
+        }
+        None
+    }
+
+    /// Returns the chunk that follows the one with `cursor`, and its own cursor.
+    pub fn chunk_after(&self, cursor: u64, bytes_max: usize) -> Option<(u64, Vec<u8>)> {
+        let (index, at) = self.locate(cursor)?;
+        let bitmap = &self.layers[index].bitmap;
+        let len = bytes_max.min(bitmap.len() - at);
+        let (mut chunk, mut parts) = (Vec::with_capacity(len), bitmap.parts_from(at));
+        while chunk.len() < len {
+            let part = parts.next()?;
+            chunk.extend_from_slice(&part[..part.len().min(len - chunk.len())]);
+        }
+        Some((cursor + len as u64, chunk))
+    }
+
+    pub fn load_chunk(&mut self, cursor: u64, chunk: &[u8]) -> Result<(), BadChunk> {
+        let before = cursor.checked_sub(chunk.len() as u64).filter(|_| cursor > 0).ok_or(BadChunk::Cursor)?;
+        let (index, at) = self.locate(before).ok_or(BadChunk::Position)?;
+        let bitmap = &mut self.layers[index].bitmap;
+        if chunk.len() > bitmap.len() - at {
+            return Err(BadChunk::Length);
+        }
+        bitmap.write(at, chunk);
+        Ok(())
+    }
+}

@@ -1,0 +1,115 @@
+//! `Layer`: a Bloom filter of a fixed size. BF.INFO calls it a filter.
+
+use super::bitmap::Bitmap;
+use crate::types::murmur::murmur64a;
+use std::f64::consts::LN_2;
+
+/// The square of ln 2 as stock has it. The exact value would give other sizes.
+const LN_2_SQUARED: f64 = 0.480453013918201;
+const SEED: u64 = 0xc6a4_a793_5bd1_e995;
+/// More than the smallest error rate needs.
+const HASHES_MAX: u32 = 1100;
+/// More than any machine has. Sums of such sizes do not overflow.
+const BYTES_MAX: u64 = 1 << 46;
+
+/// The two hashes of an item, from which its positions in all layers follow.
+#[derive(Clone, Copy)]
+pub(super) struct ItemHash(u64, u64);
+
+impl ItemHash {
+    #[inline]
+    pub fn of(item: &[u8]) -> ItemHash {
+        let first = murmur64a(item, SEED);
+        ItemHash(first, murmur64a(item, first))
+    }
+
+    #[inline]
+    fn positions(self, shape: &Shape) -> impl Iterator<Item = u64> + use<> {
+        let bits = shape.bits;
+        (0..u64::from(shape.hashes)).map(move |index| self.0.wrapping_add(index.wrapping_mul(self.1)) % bits)
+    }
+}
+
+/// The dimensions of a layer.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Shape {
+    /// The number of items with which the layer is full.
+    pub capacity: u64,
+    /// The share of false positives in a full layer.
+    pub error_rate: f64,
+    pub bits_per_item: f64,
+    /// The number of bits that an item sets.
+    pub hashes: u32,
+    pub bits: u64,
+}
+
+impl Shape {
+    /// Returns `None` if no layer can have this capacity and error rate.
+    pub fn new(capacity: u64, error_rate: f64) -> Option<Shape> {
+        let bits_per_item = -error_rate.ln() / LN_2_SQUARED;
+        let bits = ((capacity as f64 * bits_per_item) as u64).max(1).checked_next_multiple_of(64)?;
+        let hashes = (LN_2 * bits_per_item).ceil() as u32;
+        Some(Shape { capacity, error_rate, bits_per_item, hashes, bits }).filter(Shape::is_valid)
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bits / 8
+    }
+
+    pub(super) fn is_valid(&self) -> bool {
+        (1..=i64::MAX as u64).contains(&self.capacity)
+            && (self.error_rate > 0.0 && self.error_rate < 1.0)
+            && (1..=HASHES_MAX).contains(&self.hashes)
+            && (LN_2 * self.bits_per_item).ceil() == f64::from(self.hashes)
+            && self.bits.is_multiple_of(8)
+            && (1..=BYTES_MAX).contains(&self.bytes())
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Layer {
+    pub(super) shape: Shape,
+    /// The number of items that were added.
+    pub(super) count: u64,
+    pub(super) bitmap: Bitmap,
+}
+
+impl Layer {
+    /// Returns `None` if the parts do not belong together.
+    pub fn from_parts(shape: Shape, count: u64, bitmap: Bitmap) -> Option<Layer> {
+        (shape.is_valid() && bitmap.len() as u64 == shape.bytes()).then_some(Layer { shape, count, bitmap })
+    }
+
+    pub(super) fn zeroed(shape: Shape, count: u64) -> Layer {
+        Layer { shape, count, bitmap: Bitmap::zeroed(shape.bytes() as usize) }
+    }
+
+    pub fn shape(&self) -> &Shape {
+        &self.shape
+    }
+
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub fn bitmap(&self) -> &Bitmap {
+        &self.bitmap
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.count >= self.shape.capacity
+    }
+
+    #[inline]
+    pub(super) fn contains(&self, hash: ItemHash) -> bool {
+        hash.positions(&self.shape).all(|bit| self.bitmap.has(bit))
+    }
+
+    /// Returns whether the item is new.
+    #[inline]
+    pub(super) fn insert(&mut self, hash: ItemHash) -> bool {
+        let is_new = hash.positions(&self.shape).fold(false, |is_new, bit| self.bitmap.set(bit) | is_new);
+        self.count += u64::from(is_new);
+        is_new
+    }
+}

@@ -1,0 +1,194 @@
+//! Bloom filters, with the sizes and bits of those in Redis 8.
+//!
+//! A filter is a list of layers. Items are added to the last one. When it is full, a larger one with half its error rate
+//! follows, so that the sum of all rates stays below the one that was requested.
+
+mod bitmap;
+mod chunks;
+mod layer;
+#[cfg(test)]
+mod tests;
+
+pub use bitmap::{Bitmap, BitmapBuilder};
+pub use chunks::{BadChunk, HEADER_CURSOR, Header};
+pub use layer::{Layer, Shape};
+
+use super::allocated;
+use super::value_type::ValueType;
+use crate::mover::Mover;
+use layer::ItemHash;
+use protocol::Module;
+
+/// The greatest capacity of a new filter.
+pub const CAPACITY_MAX: i64 = 1 << 30;
+pub const EXPANSION_MAX: i64 = 1 << 15;
+/// A new filter gets this error rate instead of a greater one.
+pub const ERROR_RATE_MAX: f64 = 0.25;
+/// The error rate is halved for each layer, and is 0 after so many.
+const LAYERS_MAX: usize = 1100;
+/// Giving this much memory back to the system takes about as long as freeing a small block.
+const BYTES_PER_EFFORT: u64 = 64 << 10;
+
+/// What happens when a filter is full.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Growth {
+    /// The capacity of a new layer, divided by that of the one before it.
+    pub expansion: u32,
+    /// Whether layers are added.
+    pub is_scaling: bool,
+}
+
+impl Growth {
+    /// The options in files for hashes of 64 bits, and sizes that are no powers of two. Only RedisBloom 1 has others.
+    const OPTIONS: u32 = 5;
+    const NON_SCALING: u32 = 8;
+
+    /// Returns the options in files and headers.
+    pub fn options(self) -> u32 {
+        if self.is_scaling { Growth::OPTIONS } else { Growth::OPTIONS | Growth::NON_SCALING }
+    }
+
+    pub fn from_options(options: u64, expansion: u64) -> Option<Growth> {
+        let is_scaling = options & u64::from(Growth::NON_SCALING) == 0;
+        let growth = Growth { expansion: expansion.try_into().ok()?, is_scaling };
+        (u64::from(growth.options()) == options && (expansion > 0 || !is_scaling)).then_some(growth)
+    }
+
+    /// Returns the shape of the first layer.
+    pub fn first_shape(self, capacity: u64, error_rate: f64) -> Option<Shape> {
+        Shape::new(capacity, error_rate.min(ERROR_RATE_MAX) * if self.is_scaling { 0.5 } else { 1.0 })
+    }
+}
+
+/// Why an item was not added.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Full {
+    NonScaling,
+    /// It can be added after [`BloomValue::grow`] with this shape.
+    NeedsLayer(Shape),
+    /// The next layer would be too large, or have the error rate 0.
+    Exhausted,
+}
+
+/// **Invariant:** a filter in the keyspace has at least one layer.
+#[derive(Clone, Default, Debug)]
+pub struct BloomValue {
+    layers: Box<[Layer]>,
+    growth: Growth,
+}
+
+/// Whether the numbers of items in the layers are those of a filter with `count` items.
+fn are_consistent(count: u64, mut layers: impl ExactSizeIterator<Item = u64>) -> bool {
+    (1..=LAYERS_MAX).contains(&layers.len())
+        && count <= i64::MAX as u64
+        && layers.try_fold(0, u64::checked_add) == Some(count)
+}
+
+impl BloomValue {
+    pub fn empty(first: Shape, growth: Growth) -> BloomValue {
+        BloomValue { layers: Box::new([Layer::zeroed(first, 0)]), growth }
+    }
+
+    /// Returns `None` if the layers do not have `count` items.
+    pub fn from_layers(layers: Vec<Layer>, count: u64, growth: Growth) -> Option<BloomValue> {
+        are_consistent(count, layers.iter().map(Layer::count))
+            .then(|| BloomValue { layers: layers.into(), growth })
+    }
+
+    pub fn layers(&self) -> &[Layer] {
+        &self.layers
+    }
+
+    pub fn growth(&self) -> Growth {
+        self.growth
+    }
+
+    /// Returns the number of items that were added.
+    pub fn count(&self) -> u64 {
+        self.layers.iter().map(Layer::count).sum()
+    }
+
+    pub fn capacity(&self) -> u64 {
+        self.layers.iter().map(|layer| layer.shape.capacity).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the size of all bitmaps.
+    pub fn bytes(&self) -> u64 {
+        self.layers.iter().map(|layer| layer.shape.bytes()).sum()
+    }
+
+    /// Whether the item was probably added.
+    #[inline]
+    pub fn contains(&self, item: &[u8]) -> bool {
+        let hash = ItemHash::of(item);
+        self.layers.iter().rev().any(|layer| layer.contains(hash))
+    }
+
+    /// Adds an item. Returns false if it was probably added before.
+    #[inline]
+    pub fn insert(&mut self, item: &[u8]) -> Result<bool, Full> {
+        let hash = ItemHash::of(item);
+        let (last, earlier) = self.layers.split_last_mut().ok_or(Full::Exhausted)?;
+        if earlier.iter().rev().any(|layer| layer.contains(hash)) {
+            return Ok(false);
+        }
+        if !last.is_full() {
+            return Ok(last.insert(hash));
+        }
+        if last.contains(hash) {
+            return Ok(false);
+        }
+        if !self.growth.is_scaling {
+            return Err(Full::NonScaling);
+        }
+        let capacity = last.shape.capacity.saturating_mul(self.growth.expansion.into());
+        let next =
+            Shape::new(capacity, last.shape.error_rate * 0.5).filter(|_| earlier.len() + 1 < LAYERS_MAX);
+        Err(next.map_or(Full::Exhausted, Full::NeedsLayer))
+    }
+
+    /// Adds the layer that [`Full::NeedsLayer`] has asked for.
+    pub fn grow(&mut self, shape: Shape) {
+        self.layers = std::mem::take(&mut self.layers).into_iter().chain([Layer::zeroed(shape, 0)]).collect();
+    }
+}
+
+impl ValueType for BloomValue {
+    const NAME: &'static str = "MBbloom--";
+    const MODULE: Option<Module> = Some(Module::Bloom);
+
+    fn encoding_name(&self) -> &'static str {
+        "raw"
+    }
+
+    fn len(&self) -> usize {
+        self.count() as usize
+    }
+
+    /// A filter without items is kept.
+    fn is_empty(&self) -> bool {
+        self.layers.is_empty()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let bitmaps: usize = self.layers.iter().map(|layer| layer.bitmap.memory_bytes()).sum();
+        allocated(size_of_val(&*self.layers)) + bitmaps
+    }
+
+    fn unshared_bytes(&self) -> usize {
+        self.memory_bytes() - self.layers.iter().map(|layer| layer.bitmap.shared_bytes()).sum::<usize>()
+    }
+
+    fn free_effort(&self) -> usize {
+        self.layers.len() + (self.bytes() / BYTES_PER_EFFORT) as usize
+    }
+
+    fn defragment(&mut self, mover: &mut Mover) {
+        mover.once(|mover| {
+            let mut layers = std::mem::take(&mut self.layers).into_vec();
+            mover.vec(&mut layers);
+            self.layers = layers.into();
+        });
+        mover.indices(self.layers.len(), |mover, index| self.layers[index].bitmap.defragment(mover));
+    }
+}

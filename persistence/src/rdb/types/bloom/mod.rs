@@ -1,0 +1,95 @@
+//! Bloom filters, as the module of Redis stores them.
+//!
+//! ```text
+//!  count │ layers │ options │ expansion │ for each layer: capacity, error rate, hashes, bits per item, bits, 0, bitmap, count
+//! ```
+
+use super::prelude::*;
+use crate::aof::commands::command;
+use crate::rdb::input::Input;
+use crate::rdb::module_value::ModuleWriter;
+use keyspace::ValueType;
+use keyspace::types::bloom::{BitmapBuilder, BloomValue, Growth, HEADER_CURSOR, Layer, Shape};
+
+const VERSION: u64 = 4;
+/// The greatest chunk in a command that rebuilds a filter.
+const CHUNK_BYTES: usize = 256 << 10;
+const INVALID: &str = "Invalid Bloom filter";
+
+impl Codec for BloomValue {
+    const FEATURES: &'static [Feature] = &[];
+
+    fn feature(&self) -> Option<&'static Feature> {
+        None
+    }
+
+    fn kind(&self, _: Dialect) -> u8 {
+        kind::MODULE_2
+    }
+
+    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+        let mut items = ModuleWriter::begin(encoder, out, Self::NAME, VERSION);
+        items.unsigned(self.count());
+        items.unsigned(self.layers().len() as u64);
+        items.unsigned(self.growth().options().into());
+        items.unsigned(self.growth().expansion.into());
+        for layer in self.layers() {
+            let shape = layer.shape();
+            items.unsigned(shape.capacity);
+            items.double(shape.error_rate);
+            items.unsigned(shape.hashes.into());
+            items.double(shape.bits_per_item);
+            items.unsigned(shape.bits);
+            items.unsigned(0);
+            items.string_of_parts(shape.bytes() as usize, layer.bitmap().parts_from(0));
+            items.unsigned(layer.count());
+        }
+        items.end();
+    }
+
+    fn decodes(form: Form) -> bool {
+        form.module_version(Self::NAME) == Some(VERSION)
+    }
+
+    fn decode(decoder: &mut Decoder<'_, impl Read>, _: Form) -> Result<Option<Value>, RdbError> {
+        let input = &mut *decoder.input;
+        let (count, layer_count) = (input.module_unsigned()?, input.module_unsigned()?);
+        let growth = Growth::from_options(input.module_unsigned()?, input.module_unsigned()?);
+        let growth =
+            growth.ok_or_else(|| input.corrupt("Invalid options of a Bloom filter, or of RedisBloom 1"))?;
+        let layers = (0..layer_count).map(|_| layer(input)).collect::<Result<_, _>>()?;
+        input.module_end()?;
+        let filter = BloomValue::from_layers(layers, count, growth).ok_or_else(|| input.corrupt(INVALID))?;
+        Ok(Some(Value::of(filter)))
+    }
+
+    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+        let load = |out: &mut Vec<u8>, cursor: u64, chunk: &[u8]| {
+            command(out, &[b"BF.LOADCHUNK", key, cursor.to_string().as_bytes(), chunk]);
+        };
+        let mut cursor = HEADER_CURSOR;
+        load(out, cursor, &self.header());
+        while let Some((next, chunk)) = self.chunk_after(cursor, CHUNK_BYTES) {
+            cursor = next;
+            if chunk.iter().any(|&byte| byte != 0) {
+                load(out, cursor, &chunk);
+                out.pass_on();
+            }
+            out.pause();
+        }
+    }
+}
+
+fn layer(input: &mut Input<impl Read>) -> Result<Layer, RdbError> {
+    let shape = Shape {
+        capacity: input.module_unsigned()?,
+        error_rate: input.module_double()?,
+        hashes: input.module_unsigned()?.try_into().unwrap_or(0),
+        bits_per_item: input.module_double()?,
+        bits: input.module_unsigned()?,
+    };
+    let (power_of_two, mut bitmap) = (input.module_unsigned()?, BitmapBuilder::default());
+    input.module_string_in_pieces(|piece| bitmap.append(piece))?;
+    let layer = Layer::from_parts(shape, input.module_unsigned()?, bitmap.finish());
+    layer.filter(|_| power_of_two == 0).ok_or_else(|| input.corrupt(INVALID))
+}

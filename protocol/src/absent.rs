@@ -1,0 +1,49 @@
+//! The types of Redis 8 and Valkey that Balas does not have, so that errors can name them.
+
+/// A type that Balas does not have.
+#[derive(PartialEq, Eq, Debug)]
+pub struct AbsentType {
+    /// The reply to TYPE.
+    pub name: &'static str,
+    /// What users call its values.
+    pub title: &'static str,
+    /// The names of its commands. One that ends with a dot stands for all that begin with it.
+    commands: &'static str,
+}
+
+const fn row(name: &'static str, title: &'static str, commands: &'static str) -> AbsentType {
+    AbsentType { name, title, commands }
+}
+
+const TABLE: &[AbsentType] = &[
+    row(
+        "array",
+        "arrays",
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+         arring arscan arseek arset",
+    ),
+    row(
+        "vectorset",
+        "vector sets",
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+    ),
+    row("MBbloomCF", "Cuckoo filters", "cf."),
+    row("CMSk-TYPE", "Count-Min sketches", "cms."),
+    row("TopK-TYPE", "Top-K lists", "topk."),
+    row("TDIS-TYPE", "t-digests", "tdigest."),
+    row("TSDB-TYPE", "time series", "ts. timeseries."),
+    row("bloomfltr", "the Bloom filters of Valkey", "bf.load"),
+];
+
+impl AbsentType {
+    pub fn named(name: &str) -> Option<&'static AbsentType> {
+        TABLE.iter().find(|absent| absent.name == name)
+    }
+
+    pub fn of_command(name: &[u8]) -> Option<&'static AbsentType> {
+        let prefix = name.split_inclusive(|&byte| byte == b'.').next()?;
+        let is_meant =
+            |known: &str| [name, prefix].iter().any(|it| it.eq_ignore_ascii_case(known.as_bytes()));
+        TABLE.iter().find(|absent| absent.commands.split(' ').any(is_meant))
+    }
+}

@@ -1,0 +1,232 @@
+//! The commands that create Bloom filters and add items.
+//!
+//! A new filter is logged as BF.LOADCHUNK with its header, so that replicas and the AOF get the same one whatever their
+//! directives are. Items that were refused are not logged.
+
+use super::{NOT_FOUND, WRITES};
+use crate::common::prelude::*;
+use crate::common::room::Room;
+use keyspace::object::TypedValue;
+use keyspace::types::bloom::{BloomValue, CAPACITY_MAX, EXPANSION_MAX, Full, Growth};
+use keyspace::types::number::parse_double;
+use node::config::Settings;
+use protocol::Argv;
+use protocol::number::parse_i64;
+
+/// The options of a new filter.
+struct Options {
+    capacity: u64,
+    error_rate: f64,
+    growth: Growth,
+}
+
+impl Options {
+    fn default_of(settings: &Settings) -> Options {
+        let expansion = settings.bloom_expansion;
+        let growth = Growth { expansion, is_scaling: expansion > 0 };
+        Options { capacity: settings.bloom_capacity, error_rate: settings.bloom_error_rate, growth }
+    }
+
+    /// Requires: the key does not exist.
+    fn create(&self, cx: &mut Cx<'_>, key: &[u8]) -> HandlerResult {
+        let shape = self.growth.first_shape(self.capacity, self.error_rate);
+        let shape = shape.ok_or(ReplyError::fixed("ERR could not create filter"))?;
+        Room::of(cx).check(shape.bytes())?;
+        let filter = BloomValue::empty(shape, self.growth);
+        if cx.keys.effects.logged {
+            cx.keys.effects.rewrite(cx.keys.db, &[b"BF.LOADCHUNK", key, b"1", &filter.header()]);
+        }
+        cx.keys.insert(key, NewValue::Object(filter.into_object()), None);
+        Ok(())
+    }
+}
+
+fn is_error_rate(rate: &f64) -> bool {
+    *rate > 0.0 && *rate < 1.0
+}
+
+/// Like stock, ignores unknown words.
+fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<Options, ReplyError> {
+    let fail = |text| Err(ReplyError::fixed(text));
+    let Some(error_rate) = parse_double(argv.get(2)) else { return fail("ERR bad error rate") };
+    if !is_error_rate(&error_rate) {
+        return fail("ERR error rate must be in the range (0.000000, 1.000000)");
+    }
+    let capacity = match parse_i64(argv.get(3)) {
+        Some(capacity @ 1..=CAPACITY_MAX) => capacity as u64,
+        Some(_) => return fail("ERR capacity must be in the range [1, 1073741824]"),
+        None => return fail("ERR bad capacity"),
+    };
+    let find = |word: &[u8]| (4..argv.len()).find(|&at| argv.get(at).eq_ignore_ascii_case(word));
+    let mut growth = Options::default_of(settings).growth;
+    growth.is_scaling &= find(b"NONSCALING").is_none();
+    if let Some(at) = find(b"EXPANSION") {
+        match argv.iter().nth(at + 1).map(parse_i64) {
+            None => return fail("ERR no expansion"),
+            Some(None) => return fail("ERR bad expansion"),
+            Some(Some(0)) => growth = Growth { expansion: 0, is_scaling: false },
+            Some(Some(_)) if !growth.is_scaling => return fail("Nonscaling filters cannot expand"),
+            Some(Some(expansion @ 1..=EXPANSION_MAX)) => growth.expansion = expansion as u32,
+            Some(Some(_)) => return fail("ERR expansion must be in the range [0, 32768]"),
+        }
+    }
+    Ok(Options { capacity, error_rate, growth })
+}
+
+fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    if args.left() > 6 {
+        return Err(ReplyError::arity("bf.reserve"));
+    }
+    let (key, options) = (args.key()?, reserve_options(args.argv(), cx.settings)?);
+    if cx.keys.find_typed::<BloomValue>(key)?.is_some() {
+        return Err(ReplyError::fixed("ERR item exists"));
+    }
+    options.create(cx, key)?;
+    cx.keys.effects.dirty += 1;
+    cx.reply.ok();
+    Ok(())
+}
+
+/// Reads the options of BF.INSERT up to the items. Returns `None` for NOCREATE. Like stock, tells the words apart by their
+/// first letters.
+fn insert_options(args: &mut Args<'_>, settings: &Settings) -> Result<Option<Options>, ReplyError> {
+    let (mut options, mut may_create) = (Options::default_of(settings), true);
+    let next = |args: &mut Args<'_>| {
+        args.next_opt().map(<[u8]>::to_vec).ok_or_else(|| ReplyError::arity("bf.insert"))
+    };
+    loop {
+        match next(args)?.to_ascii_uppercase().as_slice() {
+            [b'I', ..] if args.is_empty() => return Err(ReplyError::arity("bf.insert")),
+            [b'I', ..] => return Ok(may_create.then_some(options)),
+            [b'E', b'R', ..] => {
+                let rate = parse_double(&next(args)?).filter(is_error_rate);
+                options.error_rate = rate.ok_or(ReplyError::fixed("Bad error rate"))?;
+            }
+            [b'E', ..] => {
+                let expansion = parse_i64(&next(args)?).filter(|n| (0..=EXPANSION_MAX).contains(n));
+                options.growth.expansion = expansion.ok_or(ReplyError::fixed("Bad expansion"))? as u32;
+            }
+            [b'C', ..] => {
+                let capacity = parse_i64(&next(args)?).filter(|n| (1..=CAPACITY_MAX).contains(n));
+                options.capacity = capacity.ok_or(ReplyError::fixed("Bad capacity"))? as u64;
+            }
+            [b'N', _, b'C', ..] => may_create = false,
+            [b'N', ..] => options.growth.is_scaling = false,
+            _ => return Err(ReplyError::fixed("Unknown argument received")),
+        }
+    }
+}
+
+fn insert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, mut options) = (args.key()?, insert_options(args, cx.settings)?);
+    options.iter_mut().for_each(|options| options.growth.is_scaling &= options.growth.expansion > 0);
+    add_items(cx, key, args.argv().tail(args.position()), options, Replies::Array)
+}
+
+fn add(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), Replies::One)
+}
+
+fn madd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), Replies::Array)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Replies {
+    One,
+    Array,
+}
+
+/// Adds items until one is refused. Creates a missing filter if there are `options`.
+fn add_items(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    items: Argv<'_>,
+    options: Option<Options>,
+    replies: Replies,
+) -> HandlerResult {
+    let (room, must_obey, start) = (Room::of(cx), cx.session.must_obey(), cx.reply.out.len());
+    let (mut is_new, mut accepted, mut refusal) = (false, 0, None);
+    loop {
+        if let Some(mut filter) = cx.keys.typed_mut::<BloomValue>(key)? {
+            for item in items.iter() {
+                match add_item(&mut filter, item, room) {
+                    Ok(is_added) => cx.reply.boolean(is_added),
+                    Err(error) => {
+                        refusal = Some(error);
+                        break;
+                    }
+                }
+                accepted += 1;
+            }
+            break;
+        }
+        options.as_ref().ok_or(NOT_FOUND)?.create(cx, key)?;
+        is_new = true;
+    }
+    let has_changed = is_new || accepted > 0;
+    if accepted > 0 && (is_new || refusal.is_some()) {
+        cx.keys.effects.rewrite_with(cx.keys.db, &[b"BF.MADD", key], items.head(accepted));
+    }
+    if has_changed {
+        cx.keys.effects.dirty += 1;
+    } else {
+        cx.keys.unchanged();
+    }
+    match &refusal {
+        // Stock logs such a command too. It has had the same effect there, so this is no error of replication.
+        Some(error) if must_obey && *error == NON_SCALING => cx.reply.boolean(false),
+        Some(error) if replies == Replies::One && !has_changed => return Err(error.clone()),
+        Some(error) => cx.reply.error(error),
+        None => {}
+    }
+    if replies == Replies::Array {
+        cx.reply.insert_at(start, |reply| reply.array(accepted + usize::from(refusal.is_some())));
+    }
+    Ok(())
+}
+
+const NON_SCALING: ReplyError = ReplyError::fixed("ERR non scaling filter is full");
+
+#[inline]
+fn add_item(filter: &mut BloomValue, item: &[u8], room: Room<'_>) -> Result<bool, ReplyError> {
+    loop {
+        match filter.insert(item) {
+            Ok(is_added) => return Ok(is_added),
+            Err(Full::NeedsLayer(shape)) => room.check(shape.bytes()).map(|()| filter.grow(shape))?,
+            Err(Full::NonScaling) => return Err(NON_SCALING),
+            Err(Full::Exhausted) => return Err(ReplyError::fixed("ERR problem inserting into filter")),
+        }
+    }
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::bloom("bf.reserve", -4, flags!(WRITE | DENYOOM), reserve)
+        .acl(acl!(BLOOM | FAST))
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Creates a Bloom filter.")
+        .complexity("O(1)")
+        .syntax("key:key error_rate:double capacity:integer [EXPANSION=expansion:integer] [NONSCALING]"),
+    row::bloom("bf.add", 3, flags!(WRITE | DENYOOM), add)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Adds an item to a Bloom filter.")
+        .complexity("O(k), where k is the number of hash functions")
+        .syntax("key:key item"),
+    row::bloom("bf.madd", -3, flags!(WRITE | DENYOOM), madd)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Adds items to a Bloom filter.")
+        .complexity("O(k * n), where k is the number of hash functions and n is the number of items")
+        .syntax("key:key item..."),
+    row::bloom("bf.insert", -4, flags!(WRITE | DENYOOM), insert)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Adds items to a Bloom filter, with options for a new one.")
+        .complexity("O(k * n), where k is the number of hash functions and n is the number of items")
+        .syntax(
+            "key:key [CAPACITY=capacity:integer] [ERROR=error:double] [EXPANSION=expansion:integer] [NOCREATE] \
+             [NONSCALING] ITEMS item...",
+        ),
+];

@@ -1,0 +1,64 @@
+//! BF.SCANDUMP and BF.LOADCHUNK, which copy a Bloom filter in pieces.
+
+use super::{NOT_FOUND, WRITES};
+use crate::common::prelude::*;
+use crate::common::room::Room;
+use keyspace::object::TypedValue;
+use keyspace::types::bloom::{BadChunk, BloomValue, HEADER_CURSOR, Header};
+
+const CHUNK_BYTES_MAX: usize = 16 << 20;
+const BAD_DATA: ReplyError = ReplyError::fixed("ERR received bad data");
+
+fn scandump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let filter = cx.keys.typed::<BloomValue>(args.key()?)?.ok_or(NOT_FOUND)?;
+    let cursor = args.i64().map_err(|_| ReplyError::fixed("Second argument must be numeric"))?;
+    let (cursor, chunk) = match u64::try_from(cursor) {
+        Ok(0) => (HEADER_CURSOR, filter.header()),
+        cursor => {
+            cursor.ok().and_then(|cursor| filter.chunk_after(cursor, CHUNK_BYTES_MAX)).unwrap_or_default()
+        }
+    };
+    cx.reply.array(2);
+    cx.reply.integer(cursor as i64);
+    cx.reply.bulk(&chunk);
+    Ok(())
+}
+
+fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let key = args.key()?;
+    let cursor = args.i64().map_err(|_| ReplyError::fixed("ERR Second argument must be numeric"))?;
+    let (cursor, chunk) = (u64::try_from(cursor).unwrap_or(0), args.bytes()?);
+    let loaded = cx.keys.typed_mut::<BloomValue>(key)?.map(|mut filter| filter.load_chunk(cursor, chunk));
+    match loaded {
+        Some(Ok(())) => {}
+        Some(Err(BadChunk::Cursor)) => return Err(BAD_DATA),
+        Some(Err(BadChunk::Position)) => return Err(ReplyError::fixed("ERR invalid offset - no link found")),
+        Some(Err(BadChunk::Length)) => {
+            return Err(ReplyError::fixed("ERR invalid chunk - Too big for current filter"));
+        }
+        None if cursor == HEADER_CURSOR => {
+            let header = Header::parse(chunk).ok_or(BAD_DATA)?;
+            Room::of(cx).check(header.bytes())?;
+            cx.keys.insert(key, NewValue::Object(header.allocate().into_object()), None);
+        }
+        None => return Err(NOT_FOUND),
+    }
+    cx.keys.effects.dirty += 1;
+    cx.reply.ok();
+    Ok(())
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::bloom("bf.scandump", 3, flags!(READONLY | FAST), scandump)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Returns the next chunk of a Bloom filter.")
+        .complexity("O(n), where n is the capacity")
+        .syntax("key:key iterator:integer"),
+    row::bloom("bf.loadchunk", 4, flags!(WRITE | DENYOOM), loadchunk)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Stores a chunk that BF.SCANDUMP has returned.")
+        .complexity("O(n), where n is the capacity")
+        .syntax("key:key iterator:integer data"),
+];

@@ -1,0 +1,21 @@
+//! The types that are modules in stock servers. The stock servers of the tests lack them, so expected values are recorded
+//! ones of Redis 8.8.
+
+mod bloom;
+mod peers;
+mod presence;
+
+use balas_tests::server::Server;
+
+/// Asserts the reply to each line of the form `command => reply`.
+#[track_caller]
+fn assert_replies(server: &Server, lines: &str) {
+    let mut client = server.client();
+    for (line, expected) in lines.lines().filter_map(|line| line.trim().split_once(" => ")) {
+        assert_eq!(format!("{:?}", client.call_line(line)), expected, "{line}");
+    }
+}
+
+fn from_hex(hex: &str) -> Vec<u8> {
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
