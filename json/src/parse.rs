@@ -1,0 +1,187 @@
+//! Reads JSON text with `serde_json`, which has the rules and the error texts of Redis.
+//!
+//! The children of open containers wait on one stack, so each container is allocated once, with its final size.
+
+use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value, View};
+use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use std::fmt;
+
+/// The most levels of a stored document. Other servers can be configured to allow more than [`MAX_DEPTH`].
+pub(crate) const MAX_STORED_DEPTH: usize = 256;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ParseError {
+    #[error("{0}")]
+    NotUtf8(#[from] std::str::Utf8Error),
+    #[error("{0}")]
+    Syntax(#[from] serde_json::Error),
+}
+
+impl Value {
+    pub fn parse(text: &[u8]) -> Result<Value, ParseError> {
+        Builder::new(None, MAX_DEPTH).parse(text)
+    }
+
+    /// Parses text, and rounds the arrays of floats.
+    pub fn parse_rounded(text: &[u8], floats: Option<FloatType>) -> Result<Value, ParseError> {
+        Builder::new(floats, MAX_DEPTH).parse(text)
+    }
+
+    /// Parses a document of a dump.
+    pub fn parse_stored(text: &[u8]) -> Result<Value, ParseError> {
+        Builder::new(None, MAX_STORED_DEPTH).parse(text)
+    }
+}
+
+struct Builder {
+    values: Vec<Value>,
+    names: Names,
+    floats: Option<FloatType>,
+    levels_left: usize,
+}
+
+impl Builder {
+    fn new(floats: Option<FloatType>, max_depth: usize) -> Builder {
+        Builder { values: Vec::new(), names: Names::default(), floats, levels_left: max_depth }
+    }
+
+    fn parse(mut self, text: &[u8]) -> Result<Value, ParseError> {
+        self.values.reserve_exact((1 + text.len() / 8).min(64));
+        let mut parser = serde_json::Deserializer::from_str(str::from_utf8(text)?);
+        if self.levels_left > MAX_DEPTH {
+            parser.disable_recursion_limit();
+        }
+        (&mut self).deserialize(&mut parser)?;
+        parser.end()?;
+        Ok(self.values.pop().unwrap_or_default())
+    }
+
+    #[inline]
+    fn push<E>(&mut self, value: impl Into<Value>) -> Result<(), E> {
+        self.values.push(value.into());
+        Ok(())
+    }
+
+    /// Begins a container, and returns the position of its first child.
+    #[inline]
+    fn open<E: de::Error>(&mut self) -> Result<usize, E> {
+        self.levels_left =
+            self.levels_left.checked_sub(1).ok_or_else(|| E::custom("recursion limit exceeded"))?;
+        Ok(self.values.len())
+    }
+
+    #[inline]
+    fn close<E>(&mut self, first: usize, container: Value) -> Result<(), E> {
+        self.levels_left += 1;
+        self.values.truncate(first);
+        self.push(container)
+    }
+}
+
+fn round<E: de::Error>(items: &mut [Value], floats: FloatType) -> Result<(), E> {
+    for item in items {
+        if let View::Number(Number::Float(value)) = item.view() {
+            let rounded = floats.round(value);
+            if !rounded.is_finite() {
+                return Err(E::custom("value out of range"));
+            }
+            *item = Number::Float(rounded).into();
+        }
+    }
+    Ok(())
+}
+
+/// Pushes the next value.
+impl<'de> DeserializeSeed<'de> for &mut Builder {
+    type Value = ();
+
+    #[inline]
+    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Builder {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any valid JSON value")
+    }
+
+    #[inline]
+    fn visit_unit<E>(self) -> Result<(), E> {
+        self.push(Value::NULL)
+    }
+
+    #[inline]
+    fn visit_bool<E>(self, value: bool) -> Result<(), E> {
+        self.push(value)
+    }
+
+    #[inline]
+    fn visit_i64<E>(self, value: i64) -> Result<(), E> {
+        self.push(Number::Int(value))
+    }
+
+    #[inline]
+    fn visit_u64<E>(self, value: u64) -> Result<(), E> {
+        self.push(Number::from(value))
+    }
+
+    #[inline]
+    fn visit_f64<E>(self, value: f64) -> Result<(), E> {
+        self.push(Number::Float(value))
+    }
+
+    #[inline]
+    fn visit_str<E>(self, text: &str) -> Result<(), E> {
+        self.push(text)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
+        let first = self.open()?;
+        while elements.next_element_seed(&mut *self)?.is_some() {}
+        if let Some(floats) = self.floats {
+            round(&mut self.values[first..], floats)?;
+        }
+        let array = Value::array(&mut self.values[first..]);
+        self.close(first, array)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
+        let (first, first_name) = (self.open()?, self.names.0.len());
+        self.names.0.reserve(256);
+        while members.next_key_seed(NextName(&mut self.names))?.is_some() {
+            members.next_value_seed(&mut *self)?;
+        }
+        let object = Value::object(&self.names.0[first_name..], &mut self.values[first..]);
+        self.names.0.truncate(first_name);
+        self.close(first, object)
+    }
+}
+
+/// Pushes the next name.
+struct NextName<'a>(&'a mut Names);
+
+impl<'de> DeserializeSeed<'de> for NextName<'_> {
+    type Value = ();
+
+    #[inline]
+    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
+        parser.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for NextName<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    #[inline]
+    fn visit_str<E>(self, name: &str) -> Result<(), E> {
+        self.0.push(name.as_bytes());
+        Ok(())
+    }
+}

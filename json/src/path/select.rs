@@ -1,0 +1,265 @@
+//! Finds the matches of a path, depth first.
+//!
+//! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length. So a search
+//! has a budget, which is the size of the document times the length of the path, plus a constant.
+
+use super::Path;
+use super::syntax::{self, Comparison, Filter, Step, Term};
+use crate::value::{MAX_DEPTH, Value, View};
+use std::cmp::Ordering;
+
+const BASE_WORK: usize = 1 << 23;
+const BASE_MATCHES: usize = 1 << 20;
+const BASE_MATCHED_BYTES: usize = 256 << 20;
+/// Comparing or matching this many bytes counts as one visit.
+const BYTES_PER_VISIT: usize = 16;
+/// Compiling a regular expression counts as this many visits.
+const VISITS_PER_REGEX: usize = 64;
+const MAX_RECURSION: usize = 800;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("ERR the path has too many matches, or takes too many steps")]
+pub struct TooComplex;
+
+#[derive(Clone, Copy)]
+enum Edge<'a> {
+    Index(usize),
+    Name(&'a [u8]),
+}
+
+/// The way from the root to a value: the indices as numbers, and the names as strings.
+#[derive(Clone, Debug, Default)]
+pub struct Location(pub(crate) Vec<Value>);
+
+impl Path {
+    /// Returns all matches, or none if the path is [`TooComplex`].
+    pub fn select<'a>(&self, root: &'a Value) -> Vec<View<'a>> {
+        self.try_select(root).unwrap_or_default()
+    }
+
+    pub fn try_select<'a>(&self, root: &'a Value) -> Result<Vec<View<'a>>, TooComplex> {
+        let mut matches = Vec::new();
+        self.search(&self.steps, root, false, |value, _| matches.push(value))?;
+        Ok(matches)
+    }
+
+    /// Returns the locations of all matches.
+    pub fn locate(&self, root: &Value) -> Result<Vec<Location>, TooComplex> {
+        self.locate_steps(&self.steps, root)
+    }
+
+    pub(super) fn locate_steps(&self, steps: &[Step], root: &Value) -> Result<Vec<Location>, TooComplex> {
+        let owned = |edge: &Edge| match *edge {
+            Edge::Index(index) => crate::value::Number::from(index as u64).into(),
+            Edge::Name(name) => Value::from_utf8(name),
+        };
+        let mut matches = Vec::new();
+        self.search(steps, root, true, |_, trail| matches.push(Location(trail.iter().map(owned).collect())))?;
+        Ok(matches)
+    }
+
+    fn search<'a>(
+        &self,
+        steps: &[Step],
+        root: &'a Value,
+        has_trail: bool,
+        mut found: impl FnMut(View<'a>, &[Edge<'a>]),
+    ) -> Result<(), TooComplex> {
+        let bytes = root.view().memory_bytes();
+        let work = bytes.saturating_mul(self.text_len).saturating_add(BASE_WORK);
+        let mut matches = BASE_MATCHES + bytes;
+        let mut matched_bytes = BASE_MATCHED_BYTES + bytes * MAX_DEPTH;
+        let mut search = Search { root: root.view(), work, recursion: 0, trail: Vec::new(), has_trail };
+        search.follow(steps, root.view(), &mut |value, trail| {
+            spend(&mut matches, 1)?;
+            spend(&mut matched_bytes, value.memory_bytes() + size_of_val(trail))?;
+            found(value, trail);
+            Ok(())
+        })
+    }
+}
+
+fn spend(budget: &mut usize, amount: usize) -> Result<(), TooComplex> {
+    *budget = budget.checked_sub(amount).ok_or(TooComplex)?;
+    Ok(())
+}
+
+type Found<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[Edge<'a>]) -> Result<(), TooComplex>;
+
+struct Search<'a> {
+    root: View<'a>,
+    /// The number of values that may still be visited.
+    work: usize,
+    recursion: usize,
+    /// The way to the current value, if `has_trail`.
+    trail: Vec<Edge<'a>>,
+    has_trail: bool,
+}
+
+impl<'a> Search<'a> {
+    fn follow(&mut self, steps: &[Step], value: View<'a>, found: Found<'_, 'a>) -> Result<(), TooComplex> {
+        spend(&mut self.work, 1)?;
+        let Some((step, rest)) = steps.split_first() else { return found(value, &self.trail) };
+        match (step, value) {
+            (Step::Name(name), _) => self.member(name, rest, value, found),
+            (Step::Names(names), _) => {
+                names.iter().try_for_each(|name| self.member(name, rest, value, found))
+            }
+            (Step::Indices(indices), View::Array(array)) => {
+                spend(&mut self.work, indices.len())?;
+                indices.iter().try_for_each(|&index| {
+                    let index = from_start(index, array.len());
+                    array
+                        .get(index)
+                        .map_or(Ok(()), |child| self.enter(Edge::Index(index), rest, child, found))
+                })
+            }
+            (Step::Slice { start, end, step }, View::Array(array)) => {
+                let start = start.map_or(0, |start| from_start(start, array.len())).min(array.len());
+                let end = end.map_or(array.len(), |end| from_start(end, array.len()));
+                let elements = array.range(start..end);
+                spend(&mut self.work, elements.len())?;
+                let mut chosen = (start..).zip(elements).step_by(*step);
+                chosen.try_for_each(|(index, child)| self.enter(Edge::Index(index), rest, child, found))
+            }
+            (Step::Children, _) => children(value, |edge, child| self.enter(edge, rest, child, found)),
+            (Step::Descendants, _) => {
+                self.follow(rest, value, found)?;
+                children(value, |edge, child| self.enter(edge, steps, child, found))
+            }
+            (Step::Filter(filter), _) => children(value, |edge, child| {
+                if self.test(filter, child)? { self.enter(edge, rest, child, found) } else { Ok(()) }
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn member(
+        &mut self,
+        name: &Value,
+        rest: &[Step],
+        parent: View<'a>,
+        found: Found<'_, 'a>,
+    ) -> Result<(), TooComplex> {
+        spend(&mut self.work, 1)?;
+        let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(()) };
+        object.entry(name).map_or(Ok(()), |(name, child)| self.enter(Edge::Name(name), rest, child, found))
+    }
+
+    fn enter(
+        &mut self,
+        edge: Edge<'a>,
+        steps: &[Step],
+        child: View<'a>,
+        found: Found<'_, 'a>,
+    ) -> Result<(), TooComplex> {
+        if self.has_trail {
+            self.trail.push(edge);
+        }
+        let result = self.nested(|search| search.follow(steps, child, found));
+        self.trail.pop();
+        result
+    }
+
+    fn nested<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, TooComplex>) -> Result<T, TooComplex> {
+        if self.recursion == MAX_RECURSION {
+            return Err(TooComplex);
+        }
+        self.recursion += 1;
+        let result = run(self);
+        self.recursion -= 1;
+        result
+    }
+
+    fn test(&mut self, filter: &Filter, current: View<'a>) -> Result<bool, TooComplex> {
+        spend(&mut self.work, 1)?;
+        match filter {
+            Filter::Any(operands) | Filter::All(operands) => {
+                let decisive = matches!(filter, Filter::Any(_));
+                for operand in operands {
+                    if self.nested(|search| search.test(operand, current))? == decisive {
+                        return Ok(decisive);
+                    }
+                }
+                Ok(!decisive)
+            }
+            Filter::Exists(term) => Ok(self.evaluate(term, current)?.is_some()),
+            Filter::Matches(term, regex) => {
+                let text = self.evaluate(term, current)?.and_then(View::as_str);
+                let Some((text, regex)) = text.zip(regex.as_ref()) else { return Ok(false) };
+                spend(&mut self.work, text.len())?;
+                Ok(regex.is_match(text))
+            }
+            Filter::Compare(left, comparison, right) => {
+                let (left, right) = (self.evaluate(left, current)?, self.evaluate(right, current)?);
+                let Some((left, right)) = left.zip(right) else { return Ok(false) };
+                spend(&mut self.work, left.memory_bytes().min(right.memory_bytes()) / BYTES_PER_VISIT)?;
+                if *comparison == Comparison::Matches {
+                    spend(&mut self.work, VISITS_PER_REGEX + left.memory_bytes() + right.memory_bytes())?;
+                }
+                Ok(compare(left, *comparison, right))
+            }
+        }
+    }
+
+    /// Returns the value of a term. A path has one if it has exactly one match.
+    fn evaluate<'t>(&mut self, term: &'t Term, current: View<'a>) -> Result<Option<View<'t>>, TooComplex>
+    where
+        'a: 't,
+    {
+        let (steps, start) = match term {
+            Term::Literal(value) => return Ok(Some(value.view())),
+            Term::Current(steps) => (steps, current),
+            Term::Root(steps) => (steps, self.root),
+        };
+        let (mut last, mut count) = (None, 0_usize);
+        self.nested(|search| {
+            search.follow(steps, start, &mut |value, _| {
+                (last, count) = (Some(value), count + 1);
+                Ok(())
+            })
+        })?;
+        Ok(last.filter(|_| count == 1))
+    }
+}
+
+/// Resolves an index that counts from the end. One before the first element means the first element.
+fn from_start(index: i64, len: usize) -> usize {
+    usize::try_from(index).unwrap_or_else(|_| len.saturating_sub(index.unsigned_abs() as usize))
+}
+
+fn children<'a>(
+    parent: View<'a>,
+    mut visit: impl FnMut(Edge<'a>, View<'a>) -> Result<(), TooComplex>,
+) -> Result<(), TooComplex> {
+    match parent {
+        View::Array(array) => {
+            array.iter().enumerate().try_for_each(|(at, child)| visit(Edge::Index(at), child))
+        }
+        View::Object(object) => object.iter().try_for_each(|(name, child)| visit(Edge::Name(name), child)),
+        _ => Ok(()),
+    }
+}
+
+fn compare(left: View, comparison: Comparison, right: View) -> bool {
+    let order = match (left, right) {
+        (View::Number(left), View::Number(right)) => left.compare(right),
+        (View::String(left), View::String(right)) => Some(left.cmp(right)),
+        (View::Bool(left), View::Bool(right)) => Some(left.cmp(&right)),
+        (View::Null, View::Null) => Some(Ordering::Equal),
+        _ => None,
+    };
+    let is_equal = || order.map_or_else(|| left == right, Ordering::is_eq);
+    match comparison {
+        Comparison::Equal => is_equal(),
+        Comparison::NotEqual => !is_equal(),
+        Comparison::Less => order.is_some_and(Ordering::is_lt),
+        Comparison::LessOrEqual => order.is_some_and(Ordering::is_le),
+        Comparison::Greater => order.is_some_and(Ordering::is_gt),
+        Comparison::GreaterOrEqual => order.is_some_and(Ordering::is_ge),
+        Comparison::Matches => {
+            let regex = right.as_str().and_then(syntax::regex);
+            left.as_str().zip(regex).is_some_and(|(text, regex)| regex.is_match(text))
+        }
+    }
+}

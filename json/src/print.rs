@@ -1,0 +1,125 @@
+//! Writes JSON text as Redis does. Strings are copied as bytes, and floats have no plus sign in their exponent.
+
+use crate::value::{Number, Value, View};
+
+/// The white space of JSON.GET.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Format<'a> {
+    pub indent: &'a [u8],
+    pub newline: &'a [u8],
+    pub space: &'a [u8],
+}
+
+impl Value {
+    /// Appends compact text.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        self.view().write(out);
+    }
+}
+
+impl View<'_> {
+    /// Appends compact text.
+    #[inline]
+    pub fn write(self, out: &mut Vec<u8>) {
+        match self {
+            View::Null => out.extend_from_slice(b"null"),
+            View::Bool(true) => out.extend_from_slice(b"true"),
+            View::Bool(false) => out.extend_from_slice(b"false"),
+            View::Number(number) => write_number(number, out),
+            View::String(text) => write_string(text, out),
+            View::Array(_) | View::Object(_) => self.write_container(out),
+        }
+    }
+
+    fn write_container(self, out: &mut Vec<u8>) {
+        let close = |out: &mut Vec<u8>, bracket| match out.last_mut() {
+            Some(last @ b',') => *last = bracket,
+            _ => out.push(bracket),
+        };
+        if let View::Array(array) = self {
+            out.push(b'[');
+            for element in array.iter() {
+                element.write(out);
+                out.push(b',');
+            }
+            close(out, b']');
+        } else if let View::Object(object) = self {
+            out.push(b'{');
+            for (name, value) in object.iter() {
+                write_string(name, out);
+                out.push(b':');
+                value.write(out);
+                out.push(b',');
+            }
+            close(out, b'}');
+        }
+    }
+}
+
+#[inline]
+fn write_number(number: Number, out: &mut Vec<u8>) {
+    match number {
+        Number::Int(value) => out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
+        Number::UInt(value) => out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
+        Number::Float(value) => out.extend_from_slice(ryu::Buffer::new().format_finite(value).as_bytes()),
+    }
+}
+
+#[inline]
+fn is_escaped(byte: u8) -> bool {
+    (byte < b' ') | (byte == b'"') | (byte == b'\\')
+}
+
+/// Returns whether one of eight bytes [`is_escaped`].
+#[inline]
+fn has_escape(word: u64) -> bool {
+    const ONES: u64 = u64::MAX / 255;
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
+    let found = below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5c), 1);
+    found & (ONES * 0x80) != 0
+}
+
+#[inline]
+fn is_plain(text: &[u8]) -> bool {
+    if let Some(last) = text.last_chunk::<8>() {
+        let (words, _) = text.as_chunks::<8>();
+        return !words.iter().chain([last]).any(|word| has_escape(u64::from_le_bytes(*word)));
+    }
+    if let (Some(first), Some(last)) = (text.first_chunk(), text.last_chunk()) {
+        return !has_escape(
+            u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last)),
+        );
+    }
+    !text.iter().copied().any(is_escaped)
+}
+
+#[inline]
+fn write_string(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    if is_plain(text) {
+        out.extend_from_slice(text);
+    } else {
+        write_escaped(text, out);
+    }
+    out.push(b'"');
+}
+
+fn write_escaped(mut text: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = text.iter().copied().position(is_escaped) {
+        out.extend_from_slice(&text[..at]);
+        match text[at] {
+            byte @ (b'"' | b'\\') => out.extend_from_slice(&[b'\\', byte]),
+            0x08 => out.extend_from_slice(b"\\b"),
+            0x0c => out.extend_from_slice(b"\\f"),
+            b'\n' => out.extend_from_slice(b"\\n"),
+            b'\r' => out.extend_from_slice(b"\\r"),
+            b'\t' => out.extend_from_slice(b"\\t"),
+            byte => {
+                out.extend_from_slice(b"\\u00");
+                out.extend([byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+            }
+        }
+        text = &text[at + 1..];
+    }
+    out.extend_from_slice(text);
+}

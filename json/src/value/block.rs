@@ -1,0 +1,59 @@
+//! `Block`: a header and a slice in one allocation, with a reference count.
+
+use std::mem;
+use triomphe::{Arc, ThinArc};
+
+pub type Block<H, T> = ThinArc<H, T>;
+
+/// The reference count and the length.
+pub const OVERHEAD_BYTES: usize = 16;
+
+/// The memory of a container with all that it contains. Its 48 bits fit beside the tag and the pointer of a value.
+#[derive(Clone, Copy)]
+pub struct Size([u16; 3]);
+
+impl Size {
+    #[inline]
+    pub fn new(bytes: usize) -> Size {
+        let bytes = bytes.min((1 << 48) - 1);
+        Size([bytes as u16, (bytes >> 16) as u16, (bytes >> 32) as u16])
+    }
+
+    #[inline]
+    pub fn get(self) -> usize {
+        let [low, middle, high] = self.0.map(usize::from);
+        low | middle << 16 | high << 32
+    }
+
+    /// Notes that a part has changed its size.
+    pub fn adjust(&mut self, before: usize, after: usize) {
+        *self = Size::new((self.get() + after).saturating_sub(before));
+    }
+}
+
+#[inline]
+pub fn bytes<H, T>(block: &Block<H, T>) -> usize {
+    (OVERHEAD_BYTES + size_of::<H>() + size_of_val(&block.slice)).next_multiple_of(8)
+}
+
+pub fn is_unique<H, T>(block: &Block<H, T>) -> bool {
+    block.with_arc(Arc::is_unique)
+}
+
+/// Lets `change` change the slice. A shared block is copied first.
+pub fn modify<H: Clone, T: Clone, R>(block: &mut Block<H, T>, change: impl FnOnce(&mut [T]) -> R) -> R {
+    if !is_unique(block) {
+        *block = Block::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned());
+    }
+    block.with_arc_mut(|arc| change(Arc::get_mut(arc).expect("the block has one owner").slice_mut()))
+}
+
+/// Returns the items of a block that is about to be dropped, in a vector with room for one more.
+pub fn take<H, T: Clone + Default>(block: &mut Block<H, T>) -> Vec<T> {
+    let mut items = Vec::with_capacity(block.slice.len() + 1);
+    block.with_arc_mut(|arc| match Arc::get_mut(arc) {
+        Some(unique) => items.extend(unique.slice_mut().iter_mut().map(mem::take)),
+        None => items.extend_from_slice(arc.slice()),
+    });
+    items
+}

@@ -1,0 +1,160 @@
+//! `Value`: a JSON value in 16 bytes. Its clones share all blocks, and a change copies the shared blocks on its way.
+
+mod block;
+mod recent;
+mod number;
+mod packed;
+mod array;
+mod shape;
+mod wide;
+mod object;
+mod view;
+
+pub use array::{Array, Elements};
+pub use number::Number;
+pub use object::{Members, Object};
+pub use packed::FloatType;
+pub(crate) use shape::Names;
+pub use view::View;
+
+use block::{Block, Size};
+use std::fmt;
+use triomphe::Arc;
+
+/// The most levels of arrays and objects that commands create.
+pub const MAX_DEPTH: usize = 127;
+const MAX_SHORT_BYTES: usize = 14;
+
+#[derive(Clone, Default)]
+pub struct Value(Node);
+
+const _: () = assert!(size_of::<Value>() == 16);
+
+#[derive(Clone, Default)]
+enum Node {
+    #[default]
+    Null,
+    Bool(bool),
+    Int(i64),
+    /// Larger than `i64::MAX`.
+    UInt(u64),
+    /// Finite.
+    Float(f64),
+    /// A string with its length. All strings are UTF-8.
+    Short(u8, [u8; MAX_SHORT_BYTES]),
+    Text(Block<(), u8>),
+    EmptyArray,
+    /// An array, or a leaf of a long one.
+    Items(Size, Block<(), Value>),
+    /// The same, for numbers of one kind.
+    Packed(packed::Kind, Block<(), u8>),
+    /// A long array.
+    Branch(Size, Arc<Vec<array::Part>>),
+    EmptyObject,
+    /// An object whose names are in a block that similar objects share.
+    Record(Size, Block<shape::Shape, Value>),
+    /// An object with many members, or a long name.
+    Wide(Size, Arc<wide::Wide>),
+}
+
+impl Value {
+    pub const NULL: Value = Value(Node::Null);
+    pub const EMPTY_ARRAY: Value = Value(Node::EmptyArray);
+    pub const EMPTY_OBJECT: Value = Value(Node::EmptyObject);
+
+    /// Requires: `text` is UTF-8.
+    #[inline]
+    pub(crate) fn from_utf8(text: &[u8]) -> Value {
+        if text.len() > MAX_SHORT_BYTES {
+            return Value(Node::Text(recent::text(text)));
+        }
+        let mut bytes = [0; MAX_SHORT_BYTES];
+        bytes[..text.len()].copy_from_slice(text);
+        Value(Node::Short(text.len() as u8, bytes))
+    }
+
+    #[inline]
+    pub fn view(&self) -> View<'_> {
+        match &self.0 {
+            Node::Null => View::Null,
+            Node::Bool(value) => View::Bool(*value),
+            Node::Int(value) => View::Number(Number::Int(*value)),
+            Node::UInt(value) => View::Number(Number::UInt(*value)),
+            Node::Float(value) => View::Number(Number::Float(*value)),
+            Node::Short(len, bytes) => View::String(&bytes[..usize::from(*len)]),
+            Node::Text(block) => View::String(&block.slice),
+            Node::EmptyArray | Node::Items(..) | Node::Packed(..) | Node::Branch(..) => {
+                View::Array(Array(self))
+            }
+            Node::EmptyObject | Node::Record(..) | Node::Wide(..) => View::Object(Object(self)),
+        }
+    }
+
+    pub fn is_null(&self) -> bool {
+        self.view().is_null()
+    }
+
+    pub fn as_bool(&self) -> Option<bool> {
+        self.view().as_bool()
+    }
+
+    pub fn as_f64(&self) -> Option<f64> {
+        self.view().as_f64()
+    }
+
+    pub fn as_str(&self) -> Option<&str> {
+        self.view().as_str()
+    }
+
+    pub fn elements(&self) -> Option<Elements<'_>> {
+        self.view().elements()
+    }
+
+    /// Returns the size of all blocks, including shared ones, in constant time.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        match &self.0 {
+            Node::Text(block) | Node::Packed(_, block) => block::bytes(block),
+            Node::Items(size, _) | Node::Branch(size, _) | Node::Record(size, _) | Node::Wide(size, _) => {
+                size.get()
+            }
+            _ => 0,
+        }
+    }
+}
+
+impl From<bool> for Value {
+    fn from(value: bool) -> Value {
+        Value(Node::Bool(value))
+    }
+}
+
+impl From<&str> for Value {
+    #[inline]
+    fn from(text: &str) -> Value {
+        Value::from_utf8(text.as_bytes())
+    }
+}
+
+impl From<Number> for Value {
+    #[inline]
+    fn from(number: Number) -> Value {
+        Value(match number {
+            Number::Int(value) => Node::Int(value),
+            Number::UInt(value) => Node::UInt(value),
+            Number::Float(value) => Node::Float(value),
+        })
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Value) -> bool {
+        self.view() == other.view()
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.view().fmt(f)
+    }
+}

@@ -1,0 +1,134 @@
+//! Arrays of only integers or only floats, in the narrowest form that loses nothing.
+
+use super::{Node, Number, Value};
+use half::{bf16, f16};
+
+/// A precision to which arrays of floats can be rounded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FloatType {
+    F16,
+    Bf16,
+    F32,
+    F64,
+}
+
+impl FloatType {
+    /// Returns the nearest number of this type, which may be infinite.
+    #[inline]
+    pub fn round(self, value: f64) -> f64 {
+        match self {
+            FloatType::F16 => f16::from_f64(value).to_f64(),
+            FloatType::Bf16 => bf16::from_f64(value).to_f64(),
+            FloatType::F32 => f64::from(value as f32),
+            FloatType::F64 => value,
+        }
+    }
+}
+
+/// The form of each element, in little-endian order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    I8,
+    U8,
+    I16,
+    U16,
+    I32,
+    U32,
+    I64,
+    F16,
+    Bf16,
+    F32,
+    F64,
+}
+
+impl Kind {
+    /// Returns the narrowest kind that holds all items, if there is one.
+    pub fn of(items: &[Value]) -> Option<Kind> {
+        match items.first()?.0 {
+            Node::Int(_) => Kind::of_integers(items),
+            Node::Float(_) => Kind::of_floats(items),
+            _ => None,
+        }
+    }
+
+    fn of_integers(items: &[Value]) -> Option<Kind> {
+        let (mut min, mut max) = (0, 0);
+        for item in items {
+            let Node::Int(value) = item.0 else { return None };
+            (min, max) = (value.min(min), value.max(max));
+        }
+        let fits = |kind: &Kind| match 8 * kind.width() {
+            bits if matches!(kind, Kind::U8 | Kind::U16 | Kind::U32) => min == 0 && max < 1 << bits,
+            bits => min >= -1 << (bits - 1) && max < 1 << (bits - 1),
+        };
+        let narrow = [Kind::I8, Kind::U8, Kind::I16, Kind::U16, Kind::I32, Kind::U32];
+        Some(narrow.into_iter().find(fits).unwrap_or(Kind::I64))
+    }
+
+    fn of_floats(items: &[Value]) -> Option<Kind> {
+        if !items.iter().all(|item| matches!(item.0, Node::Float(_))) {
+            return None;
+        }
+        let holds = |float: FloatType| items.iter().filter_map(Value::as_f64).all(|x| float.round(x) == x);
+        Some(if !holds(FloatType::F32) {
+            Kind::F64
+        } else if holds(FloatType::F16) {
+            Kind::F16
+        } else if holds(FloatType::Bf16) {
+            Kind::Bf16
+        } else {
+            Kind::F32
+        })
+    }
+
+    #[inline]
+    pub fn width(self) -> usize {
+        match self {
+            Kind::I8 | Kind::U8 => 1,
+            Kind::I16 | Kind::U16 | Kind::F16 | Kind::Bf16 => 2,
+            Kind::I32 | Kind::U32 | Kind::F32 => 4,
+            Kind::I64 | Kind::F64 => 8,
+        }
+    }
+
+    /// Requires: this kind holds the items.
+    pub fn pack(self, items: &[Value], out: &mut [u8]) {
+        let bits = |item: &Value| match (self, &item.0) {
+            (Kind::F16, Node::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),
+            (Kind::Bf16, Node::Float(value)) => u64::from(bf16::from_f64(*value).to_bits()),
+            (Kind::F32, Node::Float(value)) => u64::from((*value as f32).to_bits()),
+            (_, Node::Float(value)) => value.to_bits(),
+            (_, Node::Int(value)) => *value as u64,
+            _ => unreachable!("only numbers are packed"),
+        };
+        fn fill<const WIDTH: usize>(out: &mut [u8], elements: impl Iterator<Item = u64>) {
+            for (place, bits) in out.chunks_exact_mut(WIDTH).zip(elements) {
+                place.copy_from_slice(&bits.to_le_bytes()[..WIDTH]);
+            }
+        }
+        match self.width() {
+            1 => fill::<1>(out, items.iter().map(bits)),
+            2 => fill::<2>(out, items.iter().map(bits)),
+            4 => fill::<4>(out, items.iter().map(bits)),
+            _ => fill::<8>(out, items.iter().map(bits)),
+        }
+    }
+
+    /// Returns the first element of `bytes`.
+    #[inline]
+    pub fn read(self, bytes: &[u8]) -> Option<Number> {
+        Some(match self {
+            Kind::I8 => Number::Int(i8::from_le_bytes(*bytes.first_chunk()?).into()),
+            Kind::U8 => Number::Int((*bytes.first()?).into()),
+            Kind::I16 => Number::Int(i16::from_le_bytes(*bytes.first_chunk()?).into()),
+            Kind::U16 => Number::Int(u16::from_le_bytes(*bytes.first_chunk()?).into()),
+            Kind::I32 => Number::Int(i32::from_le_bytes(*bytes.first_chunk()?).into()),
+            Kind::U32 => Number::Int(u32::from_le_bytes(*bytes.first_chunk()?).into()),
+            Kind::I64 => Number::Int(i64::from_le_bytes(*bytes.first_chunk()?)),
+            Kind::F16 => Number::Float(f16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
+            Kind::Bf16 => Number::Float(bf16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
+            Kind::F32 => Number::Float(f32::from_le_bytes(*bytes.first_chunk()?).into()),
+            Kind::F64 => Number::Float(f64::from_le_bytes(*bytes.first_chunk()?)),
+        })
+    }
+}

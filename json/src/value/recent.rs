@@ -1,0 +1,63 @@
+//! Shares the blocks of strings and of lists of names that occur often, also between documents.
+//!
+//! Each thread has a table of fixed size, in which a hash has one place. A text is kept when it arrives there twice in
+//! a row, so texts that occur once stay out. There is no lock, and dropping a value does not touch the table.
+
+use super::block::Block;
+use foldhash::fast::FixedState;
+use std::cell::RefCell;
+use std::hash::BuildHasher;
+
+const PLACES: usize = 2048;
+/// Longer strings are not shared.
+const MAX_TEXT_BYTES: usize = 256;
+/// Longer lists of names are not shared.
+const MAX_NAMES_BYTES: usize = 4096;
+
+#[derive(Clone, Default)]
+struct Place {
+    last_hash: u64,
+    kept: Option<Block<(), u8>>,
+}
+
+struct Table(Vec<Place>);
+
+thread_local! {
+    static TEXTS: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES]));
+    static NAMES: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES / 4]));
+}
+
+impl Table {
+    /// Returns a block with `bytes`. If there is none yet, `is_valid` must allow it.
+    #[inline]
+    fn share(&mut self, bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
+        let hash = FixedState::default().hash_one(bytes);
+        let index = hash as usize & (self.0.len() - 1);
+        let place = &mut self.0[index];
+        if let Some(kept) = &place.kept
+            && kept.slice == *bytes
+        {
+            return Some(kept.clone());
+        }
+        let block = is_valid().then(|| Block::from_header_and_slice((), bytes))?;
+        if place.last_hash == hash {
+            place.kept = Some(block.clone());
+        }
+        place.last_hash = hash;
+        Some(block)
+    }
+}
+
+pub fn text(bytes: &[u8]) -> Block<(), u8> {
+    let shared =
+        (bytes.len() <= MAX_TEXT_BYTES).then(|| TEXTS.with_borrow_mut(|table| table.share(bytes, || true)));
+    shared.flatten().unwrap_or_else(|| Block::from_header_and_slice((), bytes))
+}
+
+/// Returns a block with a list of names, unless the list is new and `is_valid` refuses it.
+pub fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
+    if bytes.len() > MAX_NAMES_BYTES {
+        return is_valid().then(|| Block::from_header_and_slice((), bytes));
+    }
+    NAMES.with_borrow_mut(|table| table.share(bytes, is_valid))
+}

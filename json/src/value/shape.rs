@@ -1,0 +1,62 @@
+//! `Shape`: the names of an object's members in one block, each after a byte with its length.
+
+use super::block::Block;
+use super::recent;
+
+pub type Shape = Block<(), u8>;
+
+/// The most names of a shape. They are searched one by one.
+pub const MAX_NAMES: usize = 254;
+/// This byte stands for a length that follows in 8 bytes. Shapes have no such names.
+const LONG: u8 = u8::MAX;
+
+/// A list of names that is being built.
+#[derive(Default)]
+pub struct Names(pub Vec<u8>);
+
+impl Names {
+    #[inline]
+    pub fn push(&mut self, name: &[u8]) {
+        if name.len() < usize::from(LONG) {
+            self.0.push(name.len() as u8);
+        } else {
+            self.0.push(LONG);
+            self.0.extend_from_slice(&name.len().to_le_bytes());
+        }
+        self.0.extend_from_slice(name);
+    }
+}
+
+/// Reads the bytes of [`Names`] or of a shape.
+#[derive(Clone)]
+pub struct NameIter<'a>(pub &'a [u8]);
+
+impl<'a> Iterator for NameIter<'a> {
+    type Item = &'a [u8];
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (len, rest) = match self.0.split_first()? {
+            (&LONG, rest) => {
+                rest.split_first_chunk().map(|(len, rest)| (usize::from_le_bytes(*len), rest))?
+            }
+            (&len, rest) => (usize::from(len), rest),
+        };
+        let (name, rest) = rest.split_at_checked(len)?;
+        self.0 = rest;
+        Some(name)
+    }
+}
+
+/// Returns the shape of `count` names, unless they are too many, one is too long, or one occurs twice.
+pub fn shape(names: &[u8], count: usize) -> Option<Shape> {
+    if count > MAX_NAMES {
+        return None;
+    }
+    recent::names(names, || {
+        let mut sorted: Vec<_> = NameIter(names).collect();
+        sorted.sort_unstable_by_key(|name| (name.len(), *name));
+        sorted.iter().all(|name| name.len() < usize::from(LONG))
+            && sorted.windows(2).all(|two| two[0] != two[1])
+    })
+}

@@ -1,0 +1,164 @@
+//! `Wide`: a large object. Its names and values are two arrays, and a hash table finds the position of a name.
+
+use super::array::Array;
+use super::{Value, View};
+use foldhash::fast::RandomState;
+use std::hash::BuildHasher;
+use triomphe::Arc;
+
+/// A clone shares the table in segments of this many places.
+const SEGMENT_LEN: usize = 1024;
+const FREE: u32 = 0;
+
+#[derive(Clone)]
+pub struct Wide {
+    pub names: Value,
+    pub values: Value,
+    pub table: Table,
+}
+
+/// Open addressing with linear probing. A place has a position plus 1, or is [`FREE`].
+#[derive(Clone)]
+pub struct Table {
+    pub segments: Vec<Arc<Vec<u32>>>,
+    mask: usize,
+    hasher: RandomState,
+}
+
+impl Table {
+    fn new(names: usize) -> Table {
+        let places = (names + names / 3 + 1).next_power_of_two();
+        let segment = |_| Arc::new(vec![FREE; places.min(SEGMENT_LEN)]);
+        let segments = (0..places.div_ceil(SEGMENT_LEN)).map(segment).collect();
+        Table { segments, mask: places - 1, hasher: RandomState::default() }
+    }
+
+    fn get(&self, place: usize) -> Option<usize> {
+        self.segments[place / SEGMENT_LEN][place % SEGMENT_LEN]
+            .checked_sub(1)
+            .map(|position| position as usize)
+    }
+
+    fn set(&mut self, place: usize, position: Option<usize>) {
+        let entry =
+            position.map_or(FREE, |position| u32::try_from(position + 1).expect("fewer than 2^32 members"));
+        Arc::make_mut(&mut self.segments[place / SEGMENT_LEN])[place % SEGMENT_LEN] = entry;
+    }
+
+    fn home(&self, name: &[u8]) -> usize {
+        self.hasher.hash_one(name) as usize & self.mask
+    }
+
+    /// Returns the place and the position that `is_match` accepts, or else a free place for `name`.
+    fn probe(&self, name: &[u8], is_match: impl Fn(usize) -> bool) -> (usize, Option<usize>) {
+        let mut place = self.home(name);
+        while self.get(place).is_some_and(|position| !is_match(position)) {
+            place = (place + 1) & self.mask;
+        }
+        (place, self.get(place))
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        (self.mask + 1) * size_of::<u32>()
+            + self.segments.len() * (2 * size_of::<usize>() + size_of::<Vec<u32>>())
+    }
+}
+
+pub fn text(name: View<'_>) -> &[u8] {
+    if let View::String(text) = name { text } else { &[] }
+}
+
+/// Removes the members whose name has occurred before. The first one with a name gets the last value.
+pub fn without_duplicates<'a>(
+    members: impl Iterator<Item = (&'a [u8], Value)>,
+    count: usize,
+) -> (Vec<&'a [u8]>, Vec<Value>, Table) {
+    let (mut names, mut values) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    let mut table = Table::new(count);
+    for (name, value) in members {
+        match table.probe(name, |position| names[position] == name) {
+            (_, Some(position)) => values[position] = value,
+            (place, None) => {
+                table.set(place, Some(names.len()));
+                names.push(name);
+                values.push(value);
+            }
+        }
+    }
+    (names, values, table)
+}
+
+impl Wide {
+    pub fn len(&self) -> usize {
+        Array(&self.names).len()
+    }
+
+    pub fn name(&self, position: usize) -> &[u8] {
+        Array(&self.names).get(position).map_or(&[], text)
+    }
+
+    pub fn position(&self, name: &[u8]) -> Option<usize> {
+        self.table.probe(name, |position| self.name(position) == name).1
+    }
+
+    /// Requires: no member has this name.
+    pub fn push(&mut self, name: &[u8], value: Value) {
+        let len = self.len();
+        self.names.splice(len..len, &[Value::from_utf8(name)]);
+        self.values.splice(len..len, &[value]);
+        if len + len / 3 >= self.table.mask {
+            return self.rebuild_table();
+        }
+        let (place, _) = self.table.probe(name, |_| false);
+        self.table.set(place, Some(len));
+    }
+
+    /// Removes a member, and moves the last one to its position.
+    pub fn swap_remove(&mut self, position: usize) {
+        let last = self.len() - 1;
+        self.free(self.place_of(position));
+        if position != last {
+            self.table.set(self.place_of(last), Some(position));
+        }
+        for array in [&mut self.names, &mut self.values] {
+            let moved = Array(array).get(last).map(View::to_value).unwrap_or_default();
+            array.splice(last..last + 1, &[]);
+            array.update_element(position, |element| *element = moved);
+        }
+        if last < self.table.mask / 8 {
+            self.rebuild_table();
+        }
+    }
+
+    fn place_of(&self, position: usize) -> usize {
+        self.table.probe(self.name(position), |found| found == position).0
+    }
+
+    /// Frees a place, and moves up the entries that have passed it.
+    fn free(&mut self, mut hole: usize) {
+        let mask = self.table.mask;
+        let mut place = (hole + 1) & mask;
+        while let Some(position) = self.table.get(place) {
+            let home = self.table.home(self.name(position));
+            if place.wrapping_sub(home) & mask >= place.wrapping_sub(hole) & mask {
+                self.table.set(hole, Some(position));
+                hole = place;
+            }
+            place = (place + 1) & mask;
+        }
+        self.table.set(hole, None);
+    }
+
+    fn rebuild_table(&mut self) {
+        self.table = Table::new(self.len() + 1);
+        for (position, name) in Array(&self.names).iter().enumerate() {
+            let (place, _) = self.table.probe(text(name), |_| false);
+            self.table.set(place, Some(position));
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        let own = size_of::<usize>() + size_of::<Wide>() + self.table.memory_bytes();
+        own + self.names.memory_bytes() + self.values.memory_bytes()
+    }
+}
