@@ -129,7 +129,7 @@ fn a_filter_that_would_not_fit_is_refused() {
     assert_eq!(server.ask(&[b"BF.LOADCHUNK", &b"other"[..], b"1", &header]), OOM);
     let grown =
         server.client().call_line("BF.INSERT small CAPACITY 1 ERROR 1e-300 EXPANSION 32768 ITEMS a b");
-    assert_eq!(format!("{grown:?}"), format!("*[:1, {OOM}]"));
+    assert_eq!(grown.to_string(), format!("1\n{OOM}"));
 
     server.ok(&["CONFIG", "SET", "maxmemory", "0"]);
     header[20..36].copy_from_slice(&[1_u64 << 45, 1 << 48].map(u64::to_le_bytes).concat());
