@@ -124,6 +124,54 @@ impl ThinBytes {
     }
 }
 
+/// A part of a [`ThinBytes`]. It keeps the whole block alive, and never changes: another owner that writes gets a copy.
+#[derive(Clone, Debug)]
+pub struct SharedBytes {
+    block: ThinBytes,
+    start: u32,
+    /// The number of bytes of the block behind the part.
+    behind: u32,
+}
+
+impl SharedBytes {
+    /// Copies the bytes into a block of their own.
+    pub fn copy_of(bytes: &[u8]) -> SharedBytes {
+        SharedBytes { block: ThinBytes::new(bytes), start: 0, behind: 0 }
+    }
+
+    /// Requires: `part` lies in `block`.
+    pub(crate) fn part_of(block: &ThinBytes, part: &[u8]) -> SharedBytes {
+        let start = part.as_ptr().addr() - block.as_ptr().addr();
+        match (u32::try_from(start), u32::try_from(block.len() - start - part.len())) {
+            (Ok(start), Ok(behind)) => SharedBytes { block: block.clone(), start, behind },
+            _ => SharedBytes::copy_of(part),
+        }
+    }
+
+    /// Whether the bytes have a block of their own.
+    pub fn is_copy(&self) -> bool {
+        self.start == 0 && self.behind == 0
+    }
+
+    /// Prefetches the header of the block and the first `len` bytes, without waiting for either.
+    #[inline]
+    pub fn prefetch(&self, len: usize) {
+        self.block.prefetch(1);
+        let first = self.block.0.as_ptr().wrapping_add(bytes_at(0) + self.start as usize);
+        (0..=len / CACHE_LINE).for_each(|line| prefetch(first.wrapping_add(line * CACHE_LINE)));
+    }
+}
+
+impl Deref for SharedBytes {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        let block = &*self.block;
+        &block[self.start as usize..block.len() - self.behind as usize]
+    }
+}
+
 /// Returns the offset of `len` bytes in their block.
 #[inline(always)]
 const fn bytes_at(len: usize) -> usize {

@@ -24,7 +24,7 @@ use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of, reversed};
 use crate::mover::Mover;
 use crate::prefetch::{CACHE_LINE, prefetch};
-use crate::thin::ThinBytes;
+use crate::thin::{SharedBytes, ThinBytes};
 use crate::types::segments::Segments;
 use crate::types::{allocated, counted, varint};
 
@@ -286,6 +286,13 @@ impl<const PARTS: usize> Packed<PARTS> {
         let hash = hash(key);
         let block = Block::of(self.bucket(self.index_of(hash)));
         block.find(tag_of(hash), key).map(|(_, parts)| parts)
+    }
+
+    /// Returns one part of a record without copying it.
+    pub fn share(&self, key: &[u8], part: usize) -> Option<SharedBytes> {
+        let parts = self.find(key)?;
+        let block = self.bucket(self.index_of(hash(key))).as_ref()?;
+        Some(SharedBytes::part_of(block, parts[part]))
     }
 
     /// Prefetches the buckets for the hashes of keys. Small tables are in the cache anyway.

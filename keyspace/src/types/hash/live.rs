@@ -1,7 +1,9 @@
 //! `LiveFields`: a hash as commands see it, without the fields that have expired and are still stored.
 
+use super::plain::PlainHash;
 use super::timed::TimedHash;
 use super::{Field, HashValue, Pair, Pairs, PairsRepr, Repr};
+use crate::thin::SharedBytes;
 use crate::types::listpack::Element;
 use crate::types::random::Selection;
 use std::collections::BTreeMap;
@@ -36,6 +38,19 @@ impl<'a> LiveFields<'a> {
                 let field = timed.find(name).filter(|field| !field.is_overdue(self.now_ms))?;
                 Some((field.value, field.expires_at_ms))
             }
+        }
+    }
+
+    /// Returns a value that outlives the lock of its slot. A table shares its memory, and a listpack is copied from.
+    pub fn share(self, name: &[u8]) -> Option<SharedBytes> {
+        let value = self.get(name)?;
+        match &self.hash.repr {
+            Repr::Plain(PlainHash::Table(table)) => table.share(name, 1),
+            Repr::Timed(timed) => match &**timed {
+                TimedHash::Table(table) => table.share(name),
+                TimedHash::Flat(_) => Some(SharedBytes::copy_of(&value.to_text())),
+            },
+            Repr::Plain(PlainHash::Flat(_)) => Some(SharedBytes::copy_of(&value.to_text())),
         }
     }
 

@@ -11,6 +11,7 @@
 
 use super::Field;
 use crate::mover::Mover;
+use crate::thin::SharedBytes;
 use crate::types::deadlines::{Deadline, Deadlines};
 use crate::types::listpack::Element;
 use crate::types::packed::Packed;
@@ -72,6 +73,11 @@ impl TimedTable {
 
     pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
         self.expiring.find(name).map(expiring_field).or_else(|| self.lasting.find(name).map(lasting_field))
+    }
+
+    /// Returns the value of a field without copying it.
+    pub fn share(&self, name: &[u8]) -> Option<SharedBytes> {
+        self.expiring.share(name, 1).or_else(|| self.lasting.share(name, 1))
     }
 
     /// See [`Packed::scan`]. A field is visited exactly once even if it moves between the tables.
