@@ -1,0 +1,28 @@
+//! Asks the caller now and then whether a search has taken too long.
+
+use crate::error::Error;
+use std::cell::Cell;
+
+/// The work between two questions. A unit is about one distance or one condition for one document.
+const INTERVAL: usize = 1024;
+
+pub struct Deadline<'a> {
+    is_late: &'a dyn Fn() -> bool,
+    work_left: Cell<usize>,
+}
+
+impl<'a> Deadline<'a> {
+    pub fn new(is_late: &'a dyn Fn() -> bool) -> Deadline<'a> {
+        Deadline { is_late, work_left: Cell::new(0) }
+    }
+
+    #[inline]
+    pub fn spend(&self, work: usize) -> Result<(), Error> {
+        match self.work_left.get().checked_sub(work) {
+            Some(left) => self.work_left.set(left),
+            None if (self.is_late)() => return Err(Error::Timeout),
+            None => self.work_left.set(INTERVAL),
+        }
+        Ok(())
+    }
+}

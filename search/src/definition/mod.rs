@@ -1,0 +1,161 @@
+//! The definition of an index: which keys it covers, and its fields.
+
+mod field;
+
+pub use field::{Field, Kind, Location};
+
+use crate::arguments::{Args, Cursor, keyword};
+use crate::error::Error;
+use crate::limits;
+use crate::words::{StopWords, lower_case};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyType {
+    Hash,
+    Json,
+}
+
+#[derive(Clone, Debug)]
+pub struct Definition {
+    /// The arguments of FT.CREATE, followed by the fields of each FT.ALTER. Everything else is derived from them.
+    arguments: Vec<Vec<u8>>,
+    key_type: KeyType,
+    prefixes: Vec<Vec<u8>>,
+    skips_initial_scan: bool,
+    /// Options that FT.INFO lists, and that have no effect.
+    pub(crate) options: Vec<&'static str>,
+    /// The factor of all scores.
+    pub(crate) score: f64,
+    pub(crate) stop_words: StopWords,
+    pub(crate) fields: Vec<Field>,
+}
+
+impl PartialEq for Definition {
+    fn eq(&self, other: &Definition) -> bool {
+        self.arguments == other.arguments
+    }
+}
+
+impl Definition {
+    /// Parses the arguments after FT.CREATE, beginning with the name.
+    pub fn parse(args: Args<'_>) -> Result<Definition, Error> {
+        let mut cursor = Cursor(args);
+        cursor.value("the name of the index")?;
+        let mut definition = Definition {
+            arguments: Vec::new(),
+            key_type: KeyType::Hash,
+            prefixes: Vec::new(),
+            skips_initial_scan: false,
+            options: Vec::new(),
+            score: 1.0,
+            stop_words: StopWords::English,
+            fields: Vec::new(),
+        };
+        while !cursor.flag("SCHEMA") {
+            definition.parse_option(&mut cursor)?;
+        }
+        definition.parse_fields(cursor)?;
+        definition.arguments = args.iter().map(|arg| arg.to_vec()).collect();
+        Ok(definition)
+    }
+
+    fn parse_option(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+        let option = cursor.next().ok_or(Error::NoSchema)?;
+        match keyword(option).as_str() {
+            "ON" => {
+                self.key_type = match keyword(cursor.value("ON")?).as_str() {
+                    "HASH" => KeyType::Hash,
+                    "JSON" => KeyType::Json,
+                    _ => return Err(Error::WrongArgument("ON")),
+                }
+            }
+            "PREFIX" => self.prefixes = cursor.list("PREFIX")?.iter().map(|prefix| prefix.to_vec()).collect(),
+            "SCORE" => self.score = cursor.number_in("SCORE", 0.0..=1.0)?,
+            "LANGUAGE" => cursor.only("LANGUAGE", "english")?,
+            "STOPWORDS" => {
+                let words = cursor.list("STOPWORDS")?.iter().map(|word| lower_case(word.to_vec()));
+                self.stop_words = StopWords::Custom(words.collect());
+            }
+            "SKIPINITIALSCAN" => self.skips_initial_scan = true,
+            "MAXTEXTFIELDS" => self.options.push("MAXTEXTFIELDS"),
+            "NOHL" => self.options.push("NOHL"),
+            name @ ("FILTER" | "LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY"
+            | "NOOFFSETS" | "NOFIELDS" | "NOFREQS" | "INDEXALL") => {
+                return Err(Error::Unsupported(name.into()));
+            }
+            _ => return Err(Error::UnknownArgument(option.into())),
+        }
+        Ok(())
+    }
+
+    fn parse_fields(&mut self, mut cursor: Cursor<'_>) -> Result<(), Error> {
+        if cursor.0.is_empty() {
+            return Err(Error::NoFields);
+        }
+        while let Some(identifier) = cursor.next() {
+            let texts = self.fields.iter().filter(|field| matches!(field.kind, Kind::Text { .. })).count();
+            let field = Field::parse(identifier, &mut cursor, self.key_type, texts)?;
+            if self.field(&field.name).is_some() {
+                return Err(Error::DuplicateField((&field.name).into()));
+            }
+            if self.fields.len() == limits::FIELDS {
+                return Err(Error::Limit { what: "fields", limit: limits::FIELDS });
+            }
+            self.fields.push(field);
+        }
+        Ok(())
+    }
+
+    /// Returns the definition with more fields. `args` follow `FT.ALTER name`.
+    pub fn altered(&self, args: Args<'_>) -> Result<Definition, Error> {
+        let mut cursor = Cursor(args);
+        if cursor.flag("SKIPINITIALSCAN") {
+            return Err(Error::Unsupported("SKIPINITIALSCAN of FT.ALTER".into()));
+        }
+        if !cursor.flag("SCHEMA") {
+            return Err(Error::AlterWithoutSchema);
+        }
+        if !cursor.flag("ADD") {
+            return Err(Error::AlterAction);
+        }
+        let mut altered = self.clone();
+        altered.parse_fields(Cursor(cursor.0))?;
+        altered.arguments.extend(cursor.0.iter().map(|arg| arg.to_vec()));
+        let arguments: Vec<&[u8]> = altered.arguments.iter().map(Vec::as_slice).collect();
+        if !Definition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
+            return Err(Error::AmbiguousField(cursor.0[0].into()));
+        }
+        Ok(altered)
+    }
+
+    /// Returns arguments from which [`Definition::parse`] makes an equal definition.
+    pub fn arguments(&self) -> Vec<Vec<u8>> {
+        self.arguments.clone()
+    }
+
+    pub fn name(&self) -> &[u8] {
+        &self.arguments[0]
+    }
+
+    pub fn key_type(&self) -> KeyType {
+        self.key_type
+    }
+
+    /// Without prefixes, an index covers all keys.
+    pub fn prefixes(&self) -> &[Vec<u8>] {
+        &self.prefixes
+    }
+
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    pub fn skips_initial_scan(&self) -> bool {
+        self.skips_initial_scan
+    }
+
+    /// Returns the field that queries call `name`, and its place in the schema.
+    pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
+        self.fields.iter().enumerate().find(|(_, field)| field.name == name)
+    }
+}

@@ -1,0 +1,137 @@
+//! The errors of definitions, queries and documents.
+
+use std::fmt;
+
+/// A client's bytes in an error text: shortened, and without line breaks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Excerpt(Box<str>);
+
+impl<T: AsRef<[u8]> + ?Sized> From<&T> for Excerpt {
+    fn from(bytes: &T) -> Excerpt {
+        const MAX_BYTES: usize = 128;
+        let bytes = bytes.as_ref();
+        let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_BYTES)]);
+        Excerpt(text.replace(char::is_control, " ").into())
+    }
+}
+
+impl fmt::Display for Excerpt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Why a command fails. The text is the whole error reply; as in Redis, most have no code such as `ERR`.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Error {
+    #[error("Timeout limit was reached")]
+    Timeout,
+    #[error("ERR {0} is not supported")]
+    Unsupported(Excerpt),
+    #[error("ERR too many {what}: the limit is {limit}")]
+    Limit { what: &'static str, limit: usize },
+    #[error("ERR the index was altered during the search")]
+    Altered,
+
+    #[error("Unknown argument `{0}`")]
+    UnknownArgument(Excerpt),
+    #[error("Unknown argument `{0}` at position {1} for <main>")]
+    UnknownOption(Excerpt, usize),
+    #[error("Bad arguments for {0}: Expected an argument, but none provided")]
+    MissingArgument(&'static str),
+    #[error("Bad arguments for {0}: Could not convert argument to expected type")]
+    WrongArgument(&'static str),
+    #[error("Bad arguments for {0}: Value is outside acceptable bounds")]
+    OutOfBounds(&'static str),
+
+    #[error("No schema found")]
+    NoSchema,
+    #[error("Fields arguments are missing")]
+    NoFields,
+    #[error("Field `{0}` does not have a type")]
+    NoFieldType(Excerpt),
+    #[error("Invalid field type for field `{0}`")]
+    FieldType(Excerpt),
+    #[error("Duplicate field in schema - {0}")]
+    DuplicateField(Excerpt),
+    #[error("ERR the name `{0}` would be read as an option of the field before it")]
+    AmbiguousField(Excerpt),
+    #[error("Invalid JSONPath '{0}'")]
+    Path(Excerpt),
+    #[error("Tag separator must be a single character. Got `{0}`")]
+    Separator(Excerpt),
+    #[error("Missing mandatory parameter: cannot create {0} index without specifying {1} argument")]
+    MissingVectorParameter(&'static str, &'static str),
+    #[error("Bad arguments for algorithm {0}: {1}")]
+    VectorParameter(&'static str, Excerpt),
+    #[error("ALTER must be followed by SCHEMA")]
+    AlterWithoutSchema,
+    #[error("Unknown action passed to ALTER SCHEMA")]
+    AlterAction,
+
+    #[error("Syntax error at offset {0} near {1}")]
+    Syntax(usize, Excerpt),
+    #[error("Syntax error at offset {0} near {1}: use parentheses or DIALECT 2")]
+    AmbiguousInDialect1(usize, Excerpt),
+    #[error("Unknown field at offset {0} near {1}")]
+    UnknownField(usize, Excerpt),
+    #[error("Expected a {0} field at offset {1} near {2}")]
+    ExpectedField(&'static str, usize, Excerpt),
+    #[error("No such parameter `{0}`")]
+    NoParameter(Excerpt),
+    #[error("Duplicate parameter `{0}`")]
+    DuplicateParameter(Excerpt),
+    #[error("Parameters must be specified in PARAM VALUE pairs")]
+    ParameterPairs,
+    #[error("Invalid attribute {0}")]
+    Attribute(Excerpt),
+    #[error("Invalid value ({1}) for `{0}`")]
+    Value(&'static str, Excerpt),
+    #[error("'ismissing' requires field '{0}' to be defined with 'INDEXMISSING'")]
+    NoIndexMissing(Excerpt),
+    #[error("Use `INDEXEMPTY` in field creation in order to index and query for empty strings")]
+    NoIndexEmpty,
+    #[error("Invalid GeoFilter {0}")]
+    Geo(&'static str),
+    #[error(
+        "Error parsing vector similarity query: query vector blob size ({0}) does not match index's expected size ({1})."
+    )]
+    VectorSize(usize, usize),
+    #[error("Error parsing vector similarity query: query vector has a component that is not finite")]
+    VectorNotFinite,
+    #[error("Error parsing vector similarity parameters: Invalid option `{0}`")]
+    VectorOption(Excerpt),
+    #[error("Property `{0}` already exists in schema")]
+    PropertyExists(Excerpt),
+    #[error("Property `{0}` specified more than once")]
+    DuplicateProperty(Excerpt),
+    #[error("Property `{0}` not loaded nor in schema")]
+    UnknownProperty(Excerpt),
+    #[error("{0} exceeds maximum of {max}", max = crate::limits::RESULTS)]
+    Results(&'static str),
+    #[error("The `offset` of the LIMIT must be 0 when `num` is 0")]
+    OffsetWithoutResults,
+    #[error("DIALECT requires a non negative integer >=1 and <= 4")]
+    Dialect,
+}
+
+/// Why a document is left out of an index. FT.INFO shows the text.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Misfit {
+    #[error("Invalid numeric value: '{0}'")]
+    Number(Excerpt),
+    #[error("Invalid geo string: '{0}'")]
+    Geo(Excerpt),
+    #[error("Could not add vector with blob size {0} (expected size {1})")]
+    VectorSize(usize, usize),
+    #[error("Invalid vector length. Expected {1}, got {0}")]
+    VectorLength(usize, usize),
+    #[error("Invalid vector: a component is not finite")]
+    VectorNotFinite,
+    #[error("Several vectors in the field `{0}` are not supported")]
+    SeveralVectors(Excerpt),
+    #[error("Invalid JSON type for the field `{0}`")]
+    JsonType(Excerpt),
+    #[error("Too many words in the field `{0}`")]
+    Words(Excerpt),
+}

@@ -1,0 +1,159 @@
+//! The results of a search, and their order.
+
+use crate::wire::{Reader, Writer};
+use std::cmp::Ordering;
+
+/// The first byte of encoded hits. It changes with the encoding.
+const VERSION: u8 = 1;
+
+/// What SORTBY compares.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum SortValue<T> {
+    Number(f64),
+    Text(T),
+    Missing,
+}
+
+impl<T> SortValue<T> {
+    pub fn map<'a, U>(&'a self, convert: impl FnOnce(&'a T) -> U) -> SortValue<U> {
+        match self {
+            SortValue::Number(number) => SortValue::Number(*number),
+            SortValue::Text(text) => SortValue::Text(convert(text)),
+            SortValue::Missing => SortValue::Missing,
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Hit {
+    pub(crate) key: Vec<u8>,
+    /// Counts the documents that were added to the index before this one.
+    pub(crate) sequence: u64,
+    pub(crate) score: f64,
+    pub(crate) sort_value: SortValue<Vec<u8>>,
+    /// One for each similarity of the query. A hit can be outside of a range.
+    pub(crate) distances: Vec<Option<f64>>,
+    /// Names and values. JSON's null is `None`.
+    pub(crate) fields: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Hit {
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    pub(crate) fn distance(&self, similarity: usize) -> Option<f64> {
+        *self.distances.get(similarity)?
+    }
+
+    pub(crate) fn rank(&self) -> Rank<'_> {
+        Rank {
+            sort_value: self.sort_value.map(Vec::as_slice),
+            score: self.score,
+            distance: self.distance(0),
+            sequence: self.sequence,
+            key: &self.key,
+        }
+    }
+}
+
+/// What decides the place of a hit. An index and the merge of shards compare the same values.
+#[derive(Clone, Copy)]
+pub(crate) struct Rank<'a> {
+    pub sort_value: SortValue<&'a [u8]>,
+    pub score: f64,
+    /// That of the first similarity.
+    pub distance: Option<f64>,
+    pub sequence: u64,
+    pub key: &'a [u8],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Order {
+    /// The highest score first, then the nearest.
+    Score,
+    Distance,
+    Ascending,
+    Descending,
+}
+
+impl Order {
+    /// A total order. Among equals the older document comes first, or last if the order is descending.
+    pub fn compare(self, a: &Rank<'_>, b: &Rank<'_>) -> Ordering {
+        let distance = |rank: &Rank<'_>| rank.distance.unwrap_or(f64::INFINITY);
+        let by_age = || (a.sequence, a.key).cmp(&(b.sequence, b.key));
+        let by_distance = || distance(a).total_cmp(&distance(b)).then_with(by_age);
+        let by_value = match (self, a.sort_value, b.sort_value) {
+            (Order::Score, ..) => return b.score.total_cmp(&a.score).then_with(by_distance),
+            (Order::Distance, ..) => return by_distance(),
+            (_, SortValue::Number(a), SortValue::Number(b)) => a.total_cmp(&b),
+            (_, SortValue::Text(a), SortValue::Text(b)) => a.cmp(b),
+            (_, SortValue::Missing, SortValue::Missing) => Ordering::Equal,
+            // In both directions, missing values come last.
+            (_, SortValue::Number(_), _) | (_, _, SortValue::Missing) => return Ordering::Less,
+            _ => return Ordering::Greater,
+        };
+        let ascending = by_value.then_with(by_age);
+        if self == Order::Descending { ascending.reverse() } else { ascending }
+    }
+}
+
+#[derive(Clone, Default, PartialEq, Debug)]
+pub struct Hits {
+    /// The number of all matches, also of those outside of LIMIT.
+    pub total: u64,
+    pub hits: Vec<Hit>,
+}
+
+impl Hits {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer(vec![VERSION]);
+        out.number(self.total);
+        out.list(&self.hits, write_hit);
+        out.0
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Hits> {
+        let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
+        let hits = Hits { total: input.number()?, hits: input.list(read_hit)? };
+        input.0.is_empty().then_some(hits)
+    }
+}
+
+fn write_hit(out: &mut Writer, hit: &Hit) {
+    out.bytes(&hit.key);
+    out.number(hit.sequence);
+    out.double(hit.score);
+    match &hit.sort_value {
+        SortValue::Missing => out.number(0),
+        SortValue::Number(number) => {
+            out.number(1);
+            out.double(*number);
+        }
+        SortValue::Text(text) => {
+            out.number(2);
+            out.bytes(text);
+        }
+    }
+    out.list(&hit.distances, |out, distance| out.option(distance, |out, &distance| out.double(distance)));
+    out.list(&hit.fields, |out, (name, value)| {
+        out.bytes(name);
+        out.option(value, |out, value| out.bytes(value));
+    });
+}
+
+fn read_hit(input: &mut Reader<'_>) -> Option<Hit> {
+    Some(Hit {
+        key: input.bytes()?,
+        sequence: input.number()?,
+        score: input.double()?,
+        sort_value: match input.number()? {
+            0 => SortValue::Missing,
+            1 => SortValue::Number(input.double()?),
+            2 => SortValue::Text(input.bytes()?),
+            _ => return None,
+        },
+        distances: input.list(|input| input.option(Reader::double))?,
+        fields: input.list(|input| Some((input.bytes()?, input.option(Reader::bytes)?)))?,
+    })
+}

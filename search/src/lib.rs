@@ -1,0 +1,35 @@
+//! The search engine behind the FT commands. It opens no sockets, reads no clock and starts no threads.
+//!
+//! ```text
+//!  FT.CREATE ──▶ Definition ──▶ Document::extract ──▶ Index::put
+//!  FT.SEARCH ──▶ Request ──▶ Index::search ──▶ Hits ──▶ Request::page, load, reply
+//! ```
+//!
+//! docs/internals/search.md describes the data structures.
+
+pub mod limits;
+mod error;
+mod arguments;
+mod wire;
+mod deadline;
+mod slab;
+mod postings;
+mod words;
+mod vector;
+mod definition;
+mod document;
+mod query;
+mod hits;
+mod request;
+mod reply;
+mod stats;
+mod index;
+
+pub use arguments::Args;
+pub use definition::{Definition, KeyType};
+pub use document::{Document, Source};
+pub use error::Error;
+pub use hits::{Hit, Hits};
+pub use index::Index;
+pub use request::Request;
+pub use stats::{Stats, info};

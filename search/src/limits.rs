@@ -1,0 +1,32 @@
+//! The limits of definitions and queries. Exceeding one is an error, unless its comment says otherwise.
+
+/// The fields of an index.
+pub const FIELDS: usize = 1024;
+/// The TEXT fields of an index.
+pub const TEXT_FIELDS: usize = 128;
+/// The words in one TEXT field of a document.
+pub const WORDS: u32 = 1 << 24;
+/// The components of a vector.
+pub const DIMENSIONS: usize = 32_768;
+/// M of an HNSW field.
+pub const LINKS: usize = 512;
+/// Parentheses, negations and field names inside each other.
+pub const NESTING: usize = 256;
+/// The words, tags and other conditions of a query.
+pub const CLAUSES: usize = 100_000;
+/// The VECTOR_RANGE conditions of a query.
+pub const VECTOR_RANGES: usize = 16;
+/// The bytes that a query takes from PARAMS. A parameter counts each time that it is used.
+pub const PARAMETER_BYTES: usize = 64 << 20;
+/// The words and tags to which all patterns and stems of a query expand.
+pub const EXPANSIONS: usize = 1_000_000;
+/// The characters of a fuzzy word.
+pub const FUZZY_CHARS: usize = 100;
+/// A prefix, suffix or infix with fewer bytes matches nothing, as in Redis.
+pub const MIN_AFFIX_BYTES: usize = 2;
+/// Each of the two numbers of LIMIT.
+pub const RESULTS: usize = 1_000_000;
+/// The fields of RETURN.
+pub const RETURNED_FIELDS: usize = 4096;
+/// SORTBY compares only this many bytes of a TEXT or TAG field that is not SORTABLE.
+pub const SORT_BYTES: usize = 256;

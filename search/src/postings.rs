@@ -1,0 +1,92 @@
+//! The documents that have a word, a tag or a vector.
+
+use roaring::RoaringBitmap;
+
+/// The number of a document in its index.
+pub type DocId = u32;
+
+/// Most tags and vectors and half of all words are in one document, which needs no allocation.
+#[derive(Default)]
+pub enum Postings {
+    #[default]
+    Empty,
+    One(DocId),
+    Many(Box<RoaringBitmap>),
+}
+
+impl Postings {
+    pub fn len(&self) -> usize {
+        match self {
+            Postings::Empty => 0,
+            Postings::One(_) => 1,
+            Postings::Many(docs) => docs.len() as usize,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Postings::Empty)
+    }
+
+    /// Returns the estimated growth in bytes. Requires: `doc` is absent.
+    pub fn insert(&mut self, doc: DocId) -> usize {
+        match self {
+            Postings::Empty => {
+                *self = Postings::One(doc);
+                0
+            }
+            Postings::One(first) => {
+                *self = Postings::Many(Box::new(RoaringBitmap::from_iter([*first, doc])));
+                BITMAP_BYTES
+            }
+            Postings::Many(docs) => {
+                docs.insert(doc);
+                ENTRY_BYTES
+            }
+        }
+    }
+
+    /// Returns the estimated bytes that are freed. Requires: `doc` is present.
+    pub fn remove(&mut self, doc: DocId) -> usize {
+        let Postings::Many(docs) = self else {
+            *self = Postings::Empty;
+            return 0;
+        };
+        docs.remove(doc);
+        match docs.min() {
+            Some(last) if docs.max() == Some(last) => {
+                *self = Postings::One(last);
+                BITMAP_BYTES
+            }
+            _ => ENTRY_BYTES,
+        }
+    }
+
+    pub fn add_to(&self, union: &mut RoaringBitmap) {
+        match self {
+            Postings::Empty => {}
+            Postings::One(doc) => _ = union.insert(*doc),
+            Postings::Many(docs) => *union |= &**docs,
+        }
+    }
+
+    #[inline]
+    pub fn any(&self, mut test: impl FnMut(DocId) -> bool) -> bool {
+        match self {
+            Postings::Empty => false,
+            Postings::One(doc) => test(*doc),
+            Postings::Many(docs) => docs.iter().any(test),
+        }
+    }
+
+    #[inline]
+    pub fn for_each(&self, mut visit: impl FnMut(DocId)) {
+        self.any(|doc| {
+            visit(doc);
+            false
+        });
+    }
+}
+
+const BITMAP_BYTES: usize = 160;
+/// Two bytes in an array that is three quarters full on average.
+const ENTRY_BYTES: usize = 3;

@@ -1,0 +1,239 @@
+//! The conditions that begin with the name of a field.
+
+use super::parser::{Parsed, Parser};
+use super::scanner::{Scanner, unescape};
+use super::{Node, Pattern, TextFields};
+use crate::arguments::keyword;
+use crate::definition::{Field, Kind};
+use crate::error::Error;
+use crate::words::lower_case;
+use keyspace::types::geo::Point;
+use keyspace::types::number::parse_double;
+
+/// A field as a query names it.
+pub(super) struct Named<'a> {
+    /// The place of the `@`.
+    start: Scanner<'a>,
+    name: Vec<u8>,
+}
+
+impl<'a> Parser<'a> {
+    pub fn name(&mut self) -> Result<Named<'a>, Error> {
+        self.input.skip_space();
+        let start = self.input;
+        self.input.expect("@")?;
+        let name = self.input.word();
+        if name.is_empty() { Err(start.syntax_error()) } else { Ok(Named { start, name }) }
+    }
+
+    /// Returns the field, which must be of the kind.
+    pub fn field(&self, named: &Named<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
+        match self.definition.field(&named.name) {
+            Some((place, field)) if field.kind.name() == kind => Ok((place, field)),
+            Some(_) => Err(Error::ExpectedField(kind, named.start.at, (&named.name).into())),
+            None => Err(Error::UnknownField(named.start.at, (&named.name).into())),
+        }
+    }
+
+    /// Returns `None` if a condition on the field matches nothing. In dialect 1, that includes a wrong field.
+    fn searchable(&self, named: &Named<'a>, kind: &'static str) -> Result<Option<(usize, &'a Field)>, Error> {
+        match self.field(named, kind) {
+            Ok(found) => Ok(found.1.is_indexed.then_some(found)),
+            Err(_) if self.context.is_dialect_1 => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub fn condition(&mut self) -> Parsed {
+        let named = self.name()?;
+        match self.value_condition(&named)? {
+            Some(_) if self.scope.is_some() && !self.context.is_dialect_1 => Err(named.start.syntax_error()),
+            Some(node) => Ok(Some(node)),
+            None => {
+                let fields = self.text_fields(named)?;
+                self.in_fields(fields)
+            }
+        }
+    }
+
+    /// Parses a condition on anything but text, if one follows.
+    fn value_condition(&mut self, named: &Named<'a>) -> Result<Option<Node>, Error> {
+        let mut ahead = self.input;
+        if let Some(operator) = ["==", "!=", ">=", "<=", ">", "<"].into_iter().find(|text| ahead.token(text))
+        {
+            self.input = ahead;
+            return self.comparison(named, operator).map(Some);
+        }
+        if !ahead.token(":") {
+            return Ok(None);
+        }
+        if ahead.token("{") {
+            self.input = ahead;
+            return self.tags(named).map(Some);
+        }
+        if !ahead.token("[") {
+            return Ok(None);
+        }
+        self.input = ahead;
+        if self.input.token("VECTOR_RANGE") { self.vector_range(named) } else { self.bracket(named) }
+            .map(Some)
+    }
+
+    /// Parses the rest of `@title|body:`.
+    fn text_fields(&mut self, mut named: Named<'a>) -> Result<TextFields, Error> {
+        let mut fields = 0;
+        loop {
+            let has_more = self.input.token("|");
+            if !has_more {
+                self.input.expect(":")?;
+            }
+            if let Some((_, Field { kind: Kind::Text { number, .. }, .. })) =
+                self.searchable(&named, "TEXT")?
+            {
+                fields |= 1 << number;
+            }
+            if !has_more {
+                return Ok(fields);
+            }
+            self.count_clause()?;
+            self.input.token("@");
+            named = Named { start: self.input, name: self.input.word() };
+        }
+    }
+
+    /// Parses the rest of `ismissing(@field)`.
+    pub fn missing(&mut self) -> Result<Node, Error> {
+        let Named { start, name } = self.name()?;
+        self.input.expect(")")?;
+        match self.definition.field(&name) {
+            Some((field, Field { indexes_missing: true, .. })) => Ok(Node::Missing { field }),
+            Some(_) => Err(Error::NoIndexMissing((&name).into())),
+            None => Err(Error::UnknownField(start.at, (&name).into())),
+        }
+    }
+
+    fn tags(&mut self, named: &Named<'a>) -> Result<Node, Error> {
+        let found = self.searchable(named, "TAG")?;
+        let mut patterns = Vec::new();
+        loop {
+            self.count_clause()?;
+            patterns.push(self.tag(found.map(|(_, field)| field))?);
+            if !self.input.token("|") {
+                self.input.expect("}")?;
+                return Ok(found.map_or(Node::Nothing, |(field, _)| Node::Tags { field, patterns }));
+            }
+        }
+    }
+
+    fn tag(&mut self, field: Option<&Field>) -> Result<Pattern, Error> {
+        self.input.skip_space();
+        self.refuse_wildcard()?;
+        let is_open_before = self.input.eat("*");
+        let mut text = if let Some(text) = self.input.quoted() {
+            unescape(text)
+        } else if let Some(value) = self.parameter()? {
+            value.to_vec()
+        } else {
+            self.bare_tag()?
+        };
+        if let Some(field) = field {
+            if text.is_empty() && !field.indexes_empty {
+                return Err(Error::NoIndexEmpty);
+            }
+            if matches!(field.kind, Kind::Tag { is_case_sensitive: false, .. }) {
+                text = lower_case(text);
+            }
+        }
+        Ok(Pattern::affix(text, is_open_before, self.input.eat("*")))
+    }
+
+    /// Reads a tag without quotes, and without the white space behind it.
+    fn bare_tag(&mut self) -> Result<Vec<u8>, Error> {
+        let (mut tag, mut len) = (Vec::new(), 0);
+        loop {
+            let (byte, width) = match (self.input.escaped(), self.input.peek()) {
+                (Some(byte), _) => (byte, 2),
+                (None, Some(byte)) if !b"{}|*".contains(&byte) => (byte, 1),
+                _ => break,
+            };
+            self.input.at += width;
+            tag.push(byte);
+            if width == 2 || byte > b' ' {
+                len = tag.len();
+            }
+        }
+        tag.truncate(len);
+        if tag.is_empty() { Err(self.input.syntax_error()) } else { Ok(tag) }
+    }
+
+    pub fn number(&mut self) -> Result<f64, Error> {
+        self.input.skip_space();
+        let start = self.input;
+        let sign = if self.input.eat("-") { -1.0 } else { 1.0 };
+        self.input.eat("+");
+        let is_parameter = self.input.peek() == Some(b'$');
+        let text = self.value()?;
+        let error =
+            || if is_parameter { Error::Value("a number", text.into()) } else { start.syntax_error() };
+        Ok(sign * parse_double(text).ok_or_else(error)?)
+    }
+
+    /// Reads a number, and returns whether `(` excludes it.
+    fn bound(&mut self) -> Result<(f64, bool), Error> {
+        let is_exclusive = self.input.token("(");
+        let number = self.number()?;
+        self.input.token(",");
+        Ok((number, is_exclusive))
+    }
+
+    /// Parses the rest of `[value]`, `[min max]` or `[longitude latitude radius unit]`.
+    fn bracket(&mut self, named: &Named<'a>) -> Result<Node, Error> {
+        let first = self.bound()?;
+        if !first.1 && self.input.token("]") {
+            return self.numbers(named, first, first);
+        }
+        let second = self.bound()?;
+        if self.input.token("]") {
+            return self.numbers(named, first, second);
+        }
+        let (radius, _) = self.bound()?;
+        let unit = keyword(self.value()?);
+        self.input.expect("]")?;
+        let meters = match unit.as_str() {
+            "M" => radius,
+            "KM" => radius * 1000.0,
+            "MI" => radius * 1609.34,
+            "FT" => radius * 0.3048,
+            _ => return Err(Error::Geo("unit")),
+        };
+        let center = Point::new(first.0, second.0).ok_or(Error::Geo("lat/lon"))?;
+        if meters <= 0.0 {
+            return Err(Error::Geo("radius"));
+        }
+        Ok(self.searchable(named, "GEO")?.map_or(Node::Nothing, |(field, _)| Node::Circle {
+            field,
+            center,
+            meters,
+        }))
+    }
+
+    fn comparison(&mut self, named: &Named<'a>, operator: &str) -> Result<Node, Error> {
+        let bound = (self.number()?, operator.len() == 1);
+        match operator {
+            "==" => self.numbers(named, bound, bound),
+            "!=" => Ok(Node::Not(Box::new(self.numbers(named, bound, bound)?))),
+            ">" | ">=" => self.numbers(named, bound, (f64::INFINITY, false)),
+            _ => self.numbers(named, (f64::NEG_INFINITY, false), bound),
+        }
+    }
+
+    fn numbers(&self, named: &Named<'a>, min: (f64, bool), max: (f64, bool)) -> Result<Node, Error> {
+        let range =
+            if min.1 { min.0.next_up() } else { min.0 }..=if max.1 { max.0.next_down() } else { max.0 };
+        let is_empty = range.is_empty() || min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);
+        Ok(match self.searchable(named, "NUMERIC")? {
+            Some((field, _)) if !is_empty => Node::Numbers { field, range },
+            _ => Node::Nothing,
+        })
+    }
+}

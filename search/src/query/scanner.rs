@@ -1,0 +1,124 @@
+//! Reads the pieces of a query.
+
+use crate::error::{Error, Excerpt};
+use crate::words::is_word_byte;
+
+#[derive(Clone, Copy)]
+pub struct Scanner<'a> {
+    text: &'a [u8],
+    pub at: usize,
+}
+
+impl<'a> Scanner<'a> {
+    pub fn new(text: &'a [u8]) -> Scanner<'a> {
+        Scanner { text, at: 0 }
+    }
+
+    pub fn rest(&self) -> &'a [u8] {
+        &self.text[self.at..]
+    }
+
+    pub fn peek(&self) -> Option<u8> {
+        self.rest().first().copied()
+    }
+
+    /// Reads `token` if it comes next, in any case.
+    pub fn eat(&mut self, token: &str) -> bool {
+        let is_next =
+            self.rest().get(..token.len()).is_some_and(|next| next.eq_ignore_ascii_case(token.as_bytes()));
+        self.at += if is_next { token.len() } else { 0 };
+        is_next
+    }
+
+    /// Like [`Scanner::eat`], after white space. The white space is skipped in any case.
+    pub fn token(&mut self, token: &str) -> bool {
+        self.skip_space();
+        self.eat(token)
+    }
+
+    pub fn expect(&mut self, token: &str) -> Result<(), Error> {
+        if self.token(token) { Ok(()) } else { Err(self.syntax_error()) }
+    }
+
+    pub fn take_while(&mut self, test: impl Fn(u8) -> bool) -> &'a [u8] {
+        let rest = self.rest();
+        let len = rest.iter().position(|&byte| !test(byte)).unwrap_or(rest.len());
+        self.at += len;
+        &rest[..len]
+    }
+
+    pub fn skip_space(&mut self) {
+        self.take_while(|byte| byte <= b' ');
+    }
+
+    /// Skips white space, and punctuation that means nothing between words.
+    pub fn skip_separators(&mut self) {
+        loop {
+            let is_separator = match *self.rest() {
+                [] | [b'=', b'>', ..] => false,
+                [b'\\', ..] => self.escaped().is_none(),
+                [b'\'', ..] => { *self }.quoted().is_none(),
+                [byte, ..] => byte <= b' ' || b"#=+<>!^.,&/?`\x7f".contains(&byte),
+            };
+            if !is_separator {
+                return;
+            }
+            self.at += 1;
+        }
+    }
+
+    /// Returns the byte that the next two bytes stand for, if they are an escape.
+    pub fn escaped(&self) -> Option<u8> {
+        match *self.rest() {
+            [b'\\', byte, ..] if is_escapable(byte) => Some(byte),
+            _ => None,
+        }
+    }
+
+    /// Reads a word and resolves its escapes. It may be empty.
+    pub fn word(&mut self) -> Vec<u8> {
+        let mut word = self.take_while(is_word_byte).to_vec();
+        while let Some(byte) = self.escaped() {
+            self.at += 2;
+            word.push(byte);
+            word.extend(self.take_while(is_word_byte));
+        }
+        word
+    }
+
+    /// Reads a text in single or double quotes, and returns it with its escapes.
+    pub fn quoted(&mut self) -> Option<&'a [u8]> {
+        let (&quote @ (b'"' | b'\''), inside) = self.rest().split_first()? else { return None };
+        let mut len = 0;
+        while *inside.get(len)? != quote {
+            len += if inside[len] == b'\\' { 2 } else { 1 };
+        }
+        self.at += len + 2;
+        Some(&inside[..len])
+    }
+
+    /// Returns the word at the position, or else the one before it.
+    pub fn near(&self) -> Excerpt {
+        let next = { *self }.take_while(is_word_byte);
+        let mut before = self.text[..self.at].rsplit(|&byte| !is_word_byte(byte));
+        if next.is_empty() { before.find(|word| !word.is_empty()).unwrap_or_default() } else { next }.into()
+    }
+
+    pub fn syntax_error(&self) -> Error {
+        Error::Syntax(self.at, self.near())
+    }
+}
+
+fn is_escapable(byte: u8) -> bool {
+    byte.is_ascii_punctuation() || byte.is_ascii_whitespace()
+}
+
+/// Resolves the escapes of a text.
+pub fn unescape(text: &[u8]) -> Vec<u8> {
+    let mut bytes = text.iter().copied().peekable();
+    let mut plain = Vec::with_capacity(text.len());
+    while let Some(byte) = bytes.next() {
+        plain.push(bytes.next_if(|&next| byte == b'\\' && is_escapable(next)).unwrap_or(byte));
+    }
+    plain
+}

@@ -1,0 +1,108 @@
+//! The reply of FT.SEARCH.
+
+use crate::hits::{Hit, Hits, SortValue};
+use crate::request::{Content, Request};
+use keyspace::types::number::double_text;
+use protocol::{Reply, Resp};
+
+impl Request {
+    /// Appends the reply for the result of [`Request::page`].
+    pub fn reply(&self, page: &Hits, out: &mut Vec<u8>, resp3: bool) {
+        let total = i64::try_from(page.total).unwrap_or(i64::MAX);
+        let reply = &mut reply_to(out, resp3);
+        let parts = 1 + usize::from(self.with_scores) + usize::from(self.with_sort_keys);
+        let parts = parts + usize::from(self.content.is_some());
+        if !resp3 {
+            reply.array(1 + parts * page.hits.len());
+            reply.integer(total);
+            return page.hits.iter().for_each(|hit| self.write_hit(hit, reply));
+        }
+        reply.map(5);
+        reply.simple("attributes");
+        reply.array(0);
+        reply.simple("format");
+        reply.simple("STRING");
+        reply.simple("results");
+        reply.array(page.hits.len());
+        for hit in &page.hits {
+            reply.map(parts + 1);
+            self.write_hit(hit, reply);
+            reply.simple("values");
+            reply.array(0);
+        }
+        reply.simple("total_results");
+        reply.integer(total);
+        reply.simple("warning");
+        reply.array(0);
+    }
+
+    fn write_hit(&self, hit: &Hit, reply: &mut Reply<'_>) {
+        let label = |reply: &mut Reply<'_>, name| {
+            if reply.resp == Resp::V3 {
+                reply.simple(name);
+            }
+        };
+        label(reply, "id");
+        reply.bulk(&hit.key);
+        if self.with_scores {
+            label(reply, "score");
+            reply.double_text(&double_text(hit.score));
+        }
+        if self.with_sort_keys {
+            label(reply, "sortkey");
+            match &hit.sort_value {
+                SortValue::Number(number) => reply.bulk(format!("#{}", significant(*number, 17)).as_bytes()),
+                SortValue::Text(text) => reply.bulk(&[b"$", &text[..]].concat()),
+                SortValue::Missing => reply.null(),
+            }
+        }
+        if let Some(content) = &self.content {
+            label(reply, "extra_attributes");
+            write_fields(content, hit, reply);
+        }
+    }
+}
+
+pub fn reply_to(out: &mut Vec<u8>, resp3: bool) -> Reply<'_> {
+    Reply::new(out, if resp3 { Resp::V3 } else { Resp::V2 })
+}
+
+fn write_fields(content: &Content, hit: &Hit, reply: &mut Reply<'_>) {
+    let distances = content.distances.iter().filter_map(|(name, place)| Some((name, hit.distance(*place)?)));
+    reply.map(distances.clone().count() + hit.fields.len());
+    for (name, distance) in distances {
+        reply.bulk(name);
+        reply.bulk(significant(distance, 12).as_bytes());
+    }
+    for (name, value) in &hit.fields {
+        reply.bulk(name);
+        reply.bulk_or_null(value.as_deref());
+    }
+}
+
+/// Formats a number like `%.{digits}g` in C.
+fn significant(number: f64, digits: usize) -> String {
+    let trimmed = |text: &str| {
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
+    };
+    let scientific = format!("{number:.*e}", digits - 1);
+    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
+    let exponent: i32 = exponent.parse().expect("an exponent is an integer");
+    if (-4..digits as i32).contains(&exponent) {
+        trimmed(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize))
+    } else {
+        format!("{}e{exponent:+03}", trimmed(mantissa))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::significant;
+
+    #[test]
+    fn numbers_are_formatted_as_in_c() {
+        let texts = [0.0, 100.0, 2.000_000_238_418_579, 1.192_092_895_507_812_5e-7, -1e12, f64::INFINITY]
+            .map(|number| significant(number, 12));
+        assert_eq!(texts, ["0", "100", "2.00000023842", "1.19209289551e-07", "-1e+12", "inf"]);
+    }
+}

@@ -1,0 +1,307 @@
+//! The arguments of FT.SEARCH, and what follows from them for the hits.
+
+use crate::arguments::{Args, Cursor, keyword};
+use crate::definition::{Definition, KeyType, Location};
+use crate::document::Source;
+use crate::error::Error;
+use crate::hits::{Hit, Hits, Order};
+use crate::limits;
+use crate::query::{self, Context, Query};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SortKey {
+    /// A place in the schema.
+    Field(usize),
+    /// A place among the similarities of the query.
+    Distance(usize),
+}
+
+/// The fields of a hit in the reply, in this order.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Content {
+    /// Names, and places among the similarities of the query.
+    pub distances: Vec<(Vec<u8>, usize)>,
+    stored: Vec<(Vec<u8>, Location)>,
+    /// All fields of a hash, or the whole JSON document.
+    has_all: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub(crate) query: Query,
+    pub(crate) sort_key: Option<SortKey>,
+    pub(crate) order: Order,
+    offset: usize,
+    limit: usize,
+    /// `None` with NOCONTENT.
+    pub(crate) content: Option<Content>,
+    pub(crate) with_scores: bool,
+    pub(crate) with_sort_keys: bool,
+    /// Dialect 3: a path returns the array of all its matches.
+    returns_arrays: bool,
+    timeout_ms: Option<u64>,
+}
+
+/// An identifier in RETURN, and its name in the reply.
+type Returned<'a> = (&'a [u8], &'a [u8]);
+
+/// The options as they are written.
+#[derive(Default)]
+struct Options<'a> {
+    context: Context<'a>,
+    dialect: Option<usize>,
+    sort_by: Option<(&'a [u8], Order)>,
+    limit: Option<(usize, usize)>,
+    returned: Option<Vec<Returned<'a>>>,
+    no_content: bool,
+    with_scores: bool,
+    with_sort_keys: bool,
+    timeout_ms: Option<u64>,
+}
+
+impl<'a> Options<'a> {
+    /// `position` is that of the option, for an error.
+    fn parse_one(&mut self, option: &[u8], cursor: &mut Cursor<'a>, position: usize) -> Result<(), Error> {
+        match keyword(option).as_str() {
+            "NOCONTENT" => self.no_content = true,
+            "WITHSCORES" => self.with_scores = true,
+            "WITHSORTKEYS" => self.with_sort_keys = true,
+            "VERBATIM" => self.context.is_verbatim = true,
+            "NOSTOPWORDS" => self.context.keeps_stop_words = true,
+            // The total is always exact.
+            "WITHCOUNT" => {}
+            "LANGUAGE" => cursor.only("LANGUAGE", "english")?,
+            "SCORER" => cursor.only("SCORER", "BM25STD")?,
+            "TIMEOUT" => self.timeout_ms = Some(cursor.count("TIMEOUT")? as u64),
+            "DIALECT" => match cursor.count_in("DIALECT", 1..=4).map_err(|_| Error::Dialect)? {
+                4 => return Err(Error::Unsupported("DIALECT 4".into())),
+                dialect => self.dialect = Some(dialect),
+            },
+            "LIMIT" => self.limit = Some(parse_limit(cursor)?),
+            "RETURN" => self.returned = Some(parse_returned(cursor)?),
+            "PARAMS" => self.parse_parameters(cursor)?,
+            "SORTBY" => {
+                let name = cursor.value("SORTBY")?;
+                let is_descending = !cursor.flag("ASC") && cursor.flag("DESC");
+                let order = if is_descending { Order::Descending } else { Order::Ascending };
+                self.sort_by = Some((name.strip_prefix(b"@").unwrap_or(name), order));
+            }
+            name @ ("FILTER" | "GEOFILTER" | "INKEYS" | "INFIELDS" | "SUMMARIZE" | "HIGHLIGHT" | "SLOP"
+            | "INORDER" | "EXPANDER" | "EXPLAINSCORE" | "PAYLOAD" | "WITHPAYLOADS"
+            | "WITHOUTCOUNT" | "FORMAT") => return Err(Error::Unsupported(name.into())),
+            _ => return Err(Error::UnknownOption(option.into(), position)),
+        }
+        Ok(())
+    }
+
+    fn parse_parameters(&mut self, cursor: &mut Cursor<'a>) -> Result<(), Error> {
+        let (pairs, []) = cursor.list("PARAMS")?.as_chunks() else { return Err(Error::ParameterPairs) };
+        for &[name, value] in pairs {
+            if self.context.parameters.insert(name, value).is_some() {
+                return Err(Error::DuplicateParameter(name.into()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn parse_limit(cursor: &mut Cursor<'_>) -> Result<(usize, usize), Error> {
+    match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
+        (1.., 0) => Err(Error::OffsetWithoutResults),
+        (_, limit) if limit > limits::RESULTS => Err(Error::Results("LIMIT")),
+        (offset, _) if offset > limits::RESULTS => Err(Error::Results("OFFSET")),
+        both => Ok(both),
+    }
+}
+
+fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Returned<'a>>, Error> {
+    let mut list = Cursor(cursor.list("RETURN")?);
+    let mut returned = Vec::new();
+    while let Some(identifier) = list.next() {
+        if returned.len() == limits::RETURNED_FIELDS {
+            return Err(Error::Limit { what: "fields in RETURN", limit: limits::RETURNED_FIELDS });
+        }
+        returned.push((identifier, if list.flag("AS") { list.value("RETURN")? } else { identifier }));
+    }
+    Ok(returned)
+}
+
+/// Returns the place of the similarity whose distance has this name.
+fn distance_named(query: &Query, name: &[u8]) -> Option<usize> {
+    query.similarities().position(|to| to.alias.as_deref() == Some(name))
+}
+
+fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
+    for (place, to) in query.similarities().enumerate() {
+        let Some(alias) = &to.alias else { continue };
+        if definition.field(alias).is_some() {
+            return Err(Error::PropertyExists(alias.into()));
+        }
+        if distance_named(query, alias) != Some(place) {
+            return Err(Error::DuplicateProperty(alias.into()));
+        }
+    }
+    Ok(())
+}
+
+impl Content {
+    fn everything(definition: &Definition, query: &Query, sort_key: Option<SortKey>) -> Content {
+        let aliases =
+            query.similarities().enumerate().filter_map(|(place, to)| Some((to.alias.clone()?, place)));
+        let mut content = Content { distances: aliases.collect(), stored: Vec::new(), has_all: true };
+        if let Some(SortKey::Field(place)) = sort_key {
+            let field = &definition.fields[place];
+            content.stored.push((field.name.clone(), field.location.clone()));
+        }
+        content
+    }
+
+    fn listed(definition: &Definition, query: &Query, returned: &[Returned<'_>]) -> Content {
+        let mut content = Content::default();
+        let mut names = BTreeSet::new();
+        for &(identifier, name) in returned.iter().filter(|(_, name)| names.insert(*name)) {
+            if let Some(place) = distance_named(query, identifier) {
+                content.distances.push((name.to_vec(), place));
+            } else if let Some((_, field)) = definition.field(identifier) {
+                content.stored.push((name.to_vec(), field.location.clone()));
+            } else if definition.key_type() == KeyType::Hash || identifier.starts_with(b"$") {
+                // Like a field that no document has, a wrong path returns nothing.
+                let location = Location::parse(identifier, definition.key_type());
+                content.stored.extend(location.map(|location| (name.to_vec(), location)));
+            }
+        }
+        content
+    }
+}
+
+impl Request {
+    /// Parses the arguments after `FT.SEARCH name`.
+    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Request, Error> {
+        let mut cursor = Cursor(args);
+        let text = cursor.value("the query")?;
+        let mut options = Options::default();
+        while let Some(option) = cursor.next() {
+            let position = args.len() - cursor.0.len() - 1;
+            options.parse_one(option, &mut cursor, position)?;
+        }
+        options.context.is_dialect_1 = matches!(options.dialect, None | Some(1));
+        let query = query::parse(text, definition, &options.context)?;
+        check_aliases(definition, &query)?;
+        let sort_key = options.sort_by.map(|(name, _)| {
+            let field = || definition.field(name).map(|(place, _)| SortKey::Field(place));
+            let key = distance_named(&query, name).map(SortKey::Distance).or_else(field);
+            key.ok_or_else(|| Error::UnknownProperty(name.into()))
+        });
+        let sort_key = sort_key.transpose()?;
+        let content = match options.returned.as_deref() {
+            _ if options.no_content => None,
+            Some([]) => None,
+            Some(returned) => Some(Content::listed(definition, &query, returned)),
+            None => Some(Content::everything(definition, &query, sort_key)),
+        };
+        let (offset, limit) = options.limit.unwrap_or((0, 10));
+        Ok(Request {
+            query,
+            sort_key,
+            order: options.sort_by.map_or(Order::Score, |(_, order)| order),
+            offset,
+            limit,
+            content,
+            with_scores: options.with_scores,
+            with_sort_keys: options.with_sort_keys,
+            returns_arrays: options.dialect == Some(3),
+            timeout_ms: options.timeout_ms,
+        })
+    }
+
+    /// Returns the argument of TIMEOUT. In Redis, 0 means that there is no limit.
+    pub fn timeout_ms(&self) -> Option<u64> {
+        self.timeout_ms
+    }
+
+    /// Whether the reply has values of the keys, so that each hit needs [`Request::load`].
+    pub fn wants_content(&self) -> bool {
+        self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
+    }
+
+    /// The number of best hits among which the page is.
+    pub(crate) fn page_end(&self) -> usize {
+        self.offset + self.limit
+    }
+
+    /// Copies the returned fields from the value of the hit's key.
+    pub fn load(&self, _definition: &Definition, hit: &mut Hit, source: Source<'_>) {
+        let Some(content) = &self.content else { return };
+        let value_at = |location: &Location| match source {
+            Source::Hash { hash, now_ms } => {
+                Some(Some(hash.live(now_ms).get(&location.identifier)?.to_vec()))
+            }
+            Source::Json(document) => self.json_value(&location.select(document)),
+        };
+        let stored =
+            content.stored.iter().filter_map(|(name, location)| Some((name.clone(), value_at(location)?)));
+        hit.fields = stored.collect();
+        match source {
+            _ if !content.has_all => {}
+            Source::Hash { hash, now_ms } => {
+                let is_taken = |name: &Vec<u8>| {
+                    content.stored.iter().any(|(taken, _)| taken == name)
+                        || content.distances.iter().any(|(taken, _)| taken == name)
+                };
+                let all = hash.live(now_ms).iter().map(|(name, value)| (name.to_vec(), Some(value.to_vec())));
+                hit.fields.extend(all.filter(|(name, _)| !is_taken(name)));
+            }
+            Source::Json(document) => {
+                hit.fields.extend(self.json_value(&[document.view()]).map(|text| (b"$".to_vec(), text)));
+            }
+        }
+    }
+
+    /// Returns the value of a field with these matches: `None` without one, and `Some(None)` for null.
+    fn json_value(&self, matches: &[json::View<'_>]) -> Option<Option<Vec<u8>>> {
+        let first = *matches.first()?;
+        let mut text = Vec::new();
+        if self.returns_arrays {
+            for (at, value) in matches.iter().enumerate() {
+                text.push(if at == 0 { b'[' } else { b',' });
+                value.write(&mut text);
+            }
+            text.push(b']');
+        } else if first.is_null() {
+            return Some(None);
+        } else if let Some(string) = first.as_str() {
+            text.extend_from_slice(string.as_bytes());
+        } else if let Some(flag) = first.as_bool() {
+            text.push(if flag { b'1' } else { b'0' });
+        } else {
+            first.write(&mut text);
+            if text.ends_with(b".0") {
+                text.truncate(text.len() - 2);
+            }
+        }
+        Some(Some(text))
+    }
+
+    /// Merges the results of the shards into those of the reply. A key that several have returned counts once.
+    pub fn page(&self, shards: Vec<Hits>) -> Hits {
+        let mut total = shards.iter().fold(0, |total: u64, shard| total.saturating_add(shard.total));
+        let may_have_duplicates = shards.len() > 1;
+        let mut hits: Vec<Hit> = shards.into_iter().flat_map(|shard| shard.hits).collect();
+        if may_have_duplicates {
+            let len = hits.len();
+            hits.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| self.order.compare(&a.rank(), &b.rank())));
+            hits.dedup_by(|a, b| a.key == b.key);
+            total = total.saturating_sub((len - hits.len()) as u64);
+        }
+        if let Some(knn) = &self.query.knn {
+            hits.sort_by(|a, b| Order::Distance.compare(&a.rank(), &b.rank()));
+            hits.truncate(knn.k);
+            total = total.min(knn.k as u64);
+        }
+        hits.sort_by(|a, b| self.order.compare(&a.rank(), &b.rank()));
+        hits.truncate(self.page_end());
+        hits.drain(..self.offset.min(hits.len()));
+        Hits { total, hits }
+    }
+}

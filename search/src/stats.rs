@@ -1,0 +1,217 @@
+//! The figures of an index, and the reply of FT.INFO.
+
+use crate::definition::{Definition, Field, KeyType, Kind};
+use crate::reply::reply_to;
+use crate::wire::{Reader, Writer};
+use crate::words::StopWords;
+use keyspace::types::number::double_text;
+use protocol::{Reply, Resp};
+
+/// The first byte of encoded figures. It changes with the encoding.
+const VERSION: u8 = 1;
+
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Stats {
+    pub documents: u64,
+    /// The documents that were ever added.
+    pub additions: u64,
+    /// The distinct words. A word counts in each shard that has it.
+    pub words: u64,
+    /// The pairs of a document and one of its words, tags or numbers.
+    pub records: u64,
+    pub document_bytes: u64,
+    /// The memory for words, tags and numbers.
+    pub inverted_bytes: u64,
+    pub vector_bytes: u64,
+    /// How often a document was left out because a value did not fit its field.
+    pub failures: u64,
+    /// The reason and the key.
+    pub last_failure: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Stats {
+    fn counters(&mut self) -> [&mut u64; 8] {
+        [
+            &mut self.documents,
+            &mut self.additions,
+            &mut self.words,
+            &mut self.records,
+            &mut self.document_bytes,
+            &mut self.inverted_bytes,
+            &mut self.vector_bytes,
+            &mut self.failures,
+        ]
+    }
+
+    /// Adds the figures of another shard.
+    pub fn add(&mut self, other: &Stats) {
+        let mut other = other.clone();
+        for (own, other) in self.counters().into_iter().zip(other.counters()) {
+            *own = own.saturating_add(*other);
+        }
+        self.last_failure = self.last_failure.take().or(other.last_failure);
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer(vec![VERSION]);
+        self.clone().counters().into_iter().for_each(|counter| out.number(*counter));
+        out.option(&self.last_failure, |out, (reason, key)| {
+            out.bytes(reason);
+            out.bytes(key);
+        });
+        out.0
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Stats> {
+        let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
+        let mut stats = Stats::default();
+        for counter in stats.counters() {
+            *counter = input.number()?;
+        }
+        stats.last_failure = input.option(|input| Some((input.bytes()?, input.bytes()?)))?;
+        input.0.is_empty().then_some(stats)
+    }
+}
+
+/// A part of the reply.
+enum Item<'a> {
+    Text(&'a [u8]),
+    Count(u64),
+    Double(f64),
+    List(Vec<Item<'a>>),
+    Map(Vec<(&'static str, Item<'a>)>),
+    /// RESP2 has the flags behind the pairs, and RESP3 has them under a key.
+    Flagged(Vec<(&'static str, Item<'a>)>, Vec<&'static str>),
+}
+
+impl<'a> Item<'a> {
+    fn word(word: &'static str) -> Item<'a> {
+        Item::Text(word.as_bytes())
+    }
+
+    fn texts(texts: impl IntoIterator<Item = &'a Vec<u8>>) -> Item<'a> {
+        Item::List(texts.into_iter().map(|text| Item::Text(text)).collect())
+    }
+
+    fn megabytes(bytes: &[u64]) -> Item<'a> {
+        Item::Double(bytes.iter().map(|&bytes| bytes as f64 / f64::from(1 << 20)).sum())
+    }
+
+    fn write(&self, reply: &mut Reply<'_>) {
+        let write_pairs = |pairs: &[(&str, Item<'_>)], reply: &mut Reply<'_>| {
+            for (name, item) in pairs {
+                reply.simple(name);
+                item.write(reply);
+            }
+        };
+        match self {
+            Item::Text(text) => reply.bulk(text),
+            Item::Count(count) => reply.integer(i64::try_from(*count).unwrap_or(i64::MAX)),
+            Item::Double(number) => reply.double_text(&double_text(*number)),
+            Item::List(items) => {
+                reply.array(items.len());
+                items.iter().for_each(|item| item.write(reply));
+            }
+            Item::Map(pairs) => {
+                reply.map(pairs.len());
+                write_pairs(pairs, reply);
+            }
+            Item::Flagged(pairs, flags) => {
+                if reply.resp == Resp::V3 {
+                    reply.map(pairs.len() + 1);
+                    write_pairs(pairs, reply);
+                    reply.simple("flags");
+                    reply.array(flags.len());
+                } else {
+                    reply.array(2 * pairs.len() + flags.len());
+                    write_pairs(pairs, reply);
+                }
+                flags.iter().for_each(|flag| reply.simple(flag));
+            }
+        }
+    }
+}
+
+/// Appends the reply of FT.INFO. `percent_indexed` is between 0 and 1.
+pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &mut Vec<u8>, resp3: bool) {
+    let (reason, key) =
+        stats.last_failure.as_ref().map_or((&b"N/A"[..], &b"N/A"[..]), |(reason, key)| (reason, key));
+    let mut pairs = vec![
+        ("index_name", Item::Text(definition.name())),
+        ("index_options", Item::List(definition.options.iter().map(|option| Item::word(option)).collect())),
+        ("index_definition", describe_keys(definition)),
+        ("attributes", Item::List(definition.fields.iter().map(describe_field).collect())),
+        ("num_docs", Item::Count(stats.documents)),
+        ("max_doc_id", Item::Count(stats.additions)),
+        ("num_terms", Item::Count(stats.words)),
+        ("num_records", Item::Count(stats.records)),
+        ("inverted_sz_mb", Item::megabytes(&[stats.inverted_bytes])),
+        ("vector_index_sz_mb", Item::megabytes(&[stats.vector_bytes])),
+        ("doc_table_size_mb", Item::megabytes(&[stats.document_bytes])),
+        (
+            "total_index_memory_sz_mb",
+            Item::megabytes(&[stats.inverted_bytes, stats.vector_bytes, stats.document_bytes]),
+        ),
+        ("hash_indexing_failures", Item::Count(stats.failures)),
+        ("indexing", Item::Count((percent_indexed < 1.0).into())),
+        ("percent_indexed", Item::Double(percent_indexed)),
+    ];
+    if let StopWords::Custom(words) = &definition.stop_words {
+        pairs.push(("stopwords_list", Item::texts(words)));
+    }
+    let errors = vec![
+        ("indexing failures", Item::Count(stats.failures)),
+        ("last indexing error", Item::Text(reason)),
+        ("last indexing error key", Item::Text(key)),
+        ("background indexing status", Item::word("OK")),
+    ];
+    pairs.push(("Index Errors", Item::Map(errors)));
+    Item::Map(pairs).write(&mut reply_to(out, resp3));
+}
+
+fn describe_keys(definition: &Definition) -> Item<'_> {
+    let prefixes = match definition.prefixes() {
+        [] => Item::List(vec![Item::word("")]),
+        prefixes => Item::texts(prefixes),
+    };
+    Item::Map(vec![
+        ("key_type", Item::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" })),
+        ("prefixes", prefixes),
+        ("default_score", Item::Double(definition.score)),
+        ("indexes_all", Item::word("false")),
+    ])
+}
+
+fn describe_field(field: &Field) -> Item<'_> {
+    let mut pairs = vec![
+        ("identifier", Item::Text(&field.location.identifier)),
+        ("attribute", Item::Text(&field.name)),
+        ("type", Item::word(field.kind.name())),
+    ];
+    match &field.kind {
+        Kind::Text { weight, .. } => pairs.push(("WEIGHT", Item::Double(*weight))),
+        Kind::Tag { separator, .. } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
+        Kind::Numeric | Kind::Geo => {}
+        Kind::Vector { space, hnsw } => {
+            pairs.push(("algorithm", Item::word(if hnsw.is_some() { "HNSW" } else { "FLAT" })));
+            pairs.push(("data_type", Item::word(space.element.name())));
+            pairs.push(("dim", Item::Count(space.dimensions as u64)));
+            pairs.push(("distance_metric", Item::word(space.metric.name())));
+            if let Some(hnsw) = hnsw {
+                pairs.push(("M", Item::Count(hnsw.m as u64)));
+                pairs.push(("ef_construction", Item::Count(hnsw.ef_construction as u64)));
+            }
+        }
+    }
+    let flags = [
+        ("CASESENSITIVE", matches!(field.kind, Kind::Tag { is_case_sensitive: true, .. })),
+        ("SORTABLE", field.is_sortable),
+        ("UNF", field.is_unnormalized),
+        ("NOSTEM", matches!(field.kind, Kind::Text { is_stemmed: false, .. })),
+        ("NOINDEX", !field.is_indexed),
+        ("WITHSUFFIXTRIE", field.has_suffix_trie),
+        ("INDEXEMPTY", field.indexes_empty),
+        ("INDEXMISSING", field.indexes_missing),
+    ];
+    Item::Flagged(pairs, flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect())
+}

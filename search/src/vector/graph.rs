@@ -1,0 +1,352 @@
+//! HNSW, the hierarchical navigable small world graph of Malkov and Yashunin.
+//!
+//! A removed node is gone at once, and its neighbors are linked with each other. So there are no tombstones that
+//! searches have to pass, and the next node takes its number and its memory.
+
+use super::links::Links;
+use super::space::{Space, Vector};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::postings::Postings;
+use crate::slab::Slab;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
+
+const MAX_LEVEL: usize = 16;
+/// The bytes of a vector that are prefetched while the distance of the one before it is computed.
+const PREFETCH_BYTES: usize = 2048;
+
+/// A vector, and all documents that have it. Equal vectors as separate nodes would use all links for each other.
+pub struct Point {
+    pub vector: Vector,
+    pub docs: Postings,
+}
+
+/// The nodes of a graph.
+pub struct Points {
+    pub space: Space,
+    pub slab: Slab<Point>,
+}
+
+impl Points {
+    #[inline]
+    fn near(&self, query: &Vector, node: u32) -> Near {
+        Near::new(self.space.distance(query, &self.slab[node].vector), node)
+    }
+
+    /// Visits the nodes with their distances. Waiting for memory takes longer than computing, so it prefetches.
+    #[inline]
+    pub fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
+        let ahead = self.space.vector_bytes().min(PREFETCH_BYTES);
+        nodes.iter().for_each(|&node| self.slab[node].vector.bytes.prefetch(0));
+        for (at, &node) in nodes.iter().enumerate() {
+            if let Some(&next) = nodes.get(at + 1) {
+                self.slab[next].vector.bytes.prefetch(ahead);
+            }
+            visit(node, self.space.distance(query, &self.slab[node].vector));
+        }
+    }
+
+    /// Returns the nodes in the order of their distance from `base`.
+    fn sorted(&self, base: u32, nodes: &[u32]) -> Vec<Near> {
+        let mut sorted = Vec::with_capacity(nodes.len());
+        self.measure(&self.slab[base].vector, nodes, |node, distance| sorted.push(Near::new(distance, node)));
+        sorted.sort_unstable();
+        sorted
+    }
+
+    /// Whether one of `others` is nearer to the candidate than the node from which its distance was measured.
+    fn is_covered(&self, candidate: Near, others: &[u32]) -> bool {
+        let vector = &self.slab[candidate.node()].vector;
+        others.iter().any(|&other| self.near(vector, other).rank() < candidate.rank())
+    }
+
+    /// Chooses up to `most` nodes that lie in different directions. Requires: the candidates are sorted.
+    fn diverse(&self, candidates: &[Near], most: usize) -> Vec<u32> {
+        let mut chosen = Vec::with_capacity(most);
+        for &candidate in candidates {
+            if chosen.len() < most && (candidates.len() <= most || !self.is_covered(candidate, &chosen)) {
+                chosen.push(candidate.node());
+            }
+        }
+        chosen
+    }
+}
+
+/// A node and its distance in single precision, as one number that sorts by the distance.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Near(u64);
+
+impl Near {
+    #[inline]
+    fn new(distance: f64, node: u32) -> Near {
+        let bits = (distance as f32).to_bits();
+        let rank = if bits >> 31 == 0 { bits | 1 << 31 } else { !bits };
+        Near(u64::from(rank) << 32 | u64::from(node))
+    }
+
+    fn rank(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
+    fn node(self) -> u32 {
+        self.0 as u32
+    }
+}
+
+/// What a search looks for.
+pub struct Beam<'a> {
+    pub query: &'a Vector,
+    /// The number of nearest nodes to keep: EF.
+    pub width: usize,
+    /// The nodes within this distance are kept in addition.
+    pub radius: Option<f64>,
+    /// Other nodes are passed through, but not kept.
+    pub accepts: Option<&'a dyn Fn(u32) -> bool>,
+    /// The search gives up after this many distances.
+    pub budget: usize,
+    pub deadline: &'a Deadline<'a>,
+}
+
+pub struct Graph {
+    links: Links,
+    /// The nodes by their top level, without those of level 0.
+    tall: BTreeSet<(usize, u32)>,
+    /// Where searches begin: a node of the highest level.
+    entry: Option<u32>,
+    ef_construction: usize,
+    rng: fastrand::Rng,
+}
+
+impl Graph {
+    pub fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
+        Graph {
+            links: Links::new(m),
+            tall: BTreeSet::new(),
+            entry: None,
+            ef_construction: ef_construction.max(m),
+            rng: fastrand::Rng::with_seed(seed),
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.links.memory_bytes() + self.tall.len() * 2 * size_of::<(usize, u32)>()
+    }
+
+    /// Returns the nodes that were found, or `None` if the budget was too small.
+    pub fn search(&self, points: &Points, beam: &Beam<'_>) -> Result<Option<Vec<u32>>, Error> {
+        let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
+        let start = self.descend(points, beam.query, entry, 0);
+        let found = self.search_level(points, beam, &[start], 0)?;
+        Ok(found.map(|found| found.into_iter().map(Near::node).collect()))
+    }
+
+    /// Walks greedily towards the query on the levels above `level`.
+    fn descend(&self, points: &Points, query: &Vector, entry: u32, level: usize) -> Near {
+        let mut best = points.near(query, entry);
+        for level in (level + 1..=self.links.top_level(entry)).rev() {
+            loop {
+                let before = best;
+                let targets = self.links.targets(best.node(), level);
+                points.measure(query, targets, |node, distance| best = best.min(Near::new(distance, node)));
+                if best == before {
+                    break;
+                }
+            }
+        }
+        best
+    }
+
+    /// Returns the nodes in order, or `None` if the budget was too small.
+    fn search_level(
+        &self,
+        points: &Points,
+        beam: &Beam<'_>,
+        starts: &[Near],
+        level: usize,
+    ) -> Result<Option<Vec<Near>>, Error> {
+        let mut visited = vec![0_u64; self.links.end().div_ceil(64)];
+        let mut is_new = |node: u32| {
+            let (word, bit) = (&mut visited[node as usize / 64], 1 << (node % 64));
+            std::mem::replace(word, *word | bit) & bit == 0
+        };
+        let mut frontier = Frontier::new(beam);
+        starts.iter().filter(|start| is_new(start.node())).for_each(|&start| frontier.offer(start));
+        let mut fresh = Vec::with_capacity(self.links.capacity(level));
+        let mut spent = 0;
+        while let Some(node) = frontier.next() {
+            fresh.clear();
+            fresh.extend(self.links.targets(node, level).iter().filter(|&&target| is_new(target)));
+            spent += fresh.len();
+            if spent > beam.budget {
+                return Ok(None);
+            }
+            beam.deadline.spend(fresh.len())?;
+            points.measure(beam.query, &fresh, |node, distance| frontier.offer(Near::new(distance, node)));
+        }
+        Ok(Some(frontier.kept.into_sorted_vec()))
+    }
+
+    pub fn insert(&mut self, points: &Points, node: u32) {
+        let m = self.links.capacity(1);
+        let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
+        self.links.add_node(node, top_level);
+        if top_level > 0 {
+            self.tall.insert((top_level, node));
+        }
+        let entry = *self.entry.get_or_insert(node);
+        if entry == node {
+            return;
+        }
+        let beam = Beam {
+            query: &points.slab[node].vector,
+            width: self.ef_construction,
+            radius: None,
+            accepts: None,
+            budget: usize::MAX,
+            deadline: &Deadline::new(&|| false),
+        };
+        let mut nearest = vec![self.descend(points, beam.query, entry, top_level)];
+        for level in (0..=top_level.min(self.links.top_level(entry))).rev() {
+            nearest = self.search_level(points, &beam, &nearest, level).ok().flatten().expect("no limits");
+            for neighbor in points.diverse(&nearest, m) {
+                self.links.link(node, neighbor, level);
+                self.connect(points, neighbor, node, level);
+            }
+            self.keep_reachable(node, &nearest, level);
+        }
+        if top_level > self.links.top_level(entry) {
+            self.entry = Some(node);
+        }
+    }
+
+    /// Adds a link. If there is no room, the links of `from` are chosen anew, with or without this one.
+    fn connect(&mut self, points: &Points, from: u32, to: u32, level: usize) {
+        let (targets, capacity) = (self.links.targets(from, level), self.links.capacity(level));
+        if targets.len() < capacity {
+            return self.links.link(from, to, level);
+        }
+        let candidates = points.sorted(from, &[targets, &[to]].concat());
+        let chosen = points.diverse(&candidates, capacity);
+        for target in candidates.iter().map(|near| near.node()) {
+            // The last link to a node stays, or no search would find it.
+            if target != to && !chosen.contains(&target) && self.links.sources(target, level).len() > 1 {
+                self.links.unlink(from, target, level);
+            }
+        }
+        if chosen.contains(&to) && self.links.targets(from, level).len() < capacity {
+            self.links.link(from, to, level);
+        }
+    }
+
+    /// If no link leads to `node`, adds one from the nearest candidate that has room or can spare a link.
+    fn keep_reachable(&mut self, node: u32, candidates: &[Near], level: usize) {
+        if !self.links.sources(node, level).is_empty() {
+            return;
+        }
+        for from in candidates.iter().map(|near| near.node()) {
+            let targets = self.links.targets(from, level);
+            if targets.len() == self.links.capacity(level) {
+                let source_count = |target: &u32| self.links.sources(*target, level).len();
+                match targets.iter().copied().max_by_key(source_count) {
+                    Some(spare) if source_count(&spare) > 1 => self.links.unlink(from, spare, level),
+                    _ => continue,
+                }
+            }
+            return self.links.link(from, node, level);
+        }
+    }
+
+    pub fn remove(&mut self, points: &Points, node: u32) {
+        let top_level = self.links.top_level(node);
+        for level in 0..=top_level {
+            let sources = self.links.sources(node, level).to_vec();
+            let targets = self.links.targets(node, level).to_vec();
+            sources.iter().for_each(|&source| self.links.unlink(source, node, level));
+            targets.iter().for_each(|&target| self.links.unlink(node, target, level));
+            self.repair(points, &sources, &targets, level);
+        }
+        self.links.remove_node(node);
+        self.tall.remove(&(top_level, node));
+        if self.entry == Some(node) {
+            let any = || points.slab.iter().map(|(other, _)| other).find(|&other| other != node);
+            self.entry = self.tall.last().map(|&(_, tallest)| tallest).or_else(any);
+        }
+    }
+
+    /// Replaces the paths that led through a removed node: each source gets a way on, and each target a way in.
+    fn repair(&mut self, points: &Points, sources: &[u32], targets: &[u32], level: usize) {
+        for &source in sources {
+            let own = self.links.targets(source, level);
+            let mut others = targets.to_vec();
+            others.retain(|other| *other != source && !own.contains(other));
+            let candidates = points.sorted(source, &others);
+            let uncovered = candidates.iter().find(|&&candidate| !points.is_covered(candidate, own));
+            if let Some(chosen) = uncovered.or(candidates.first()) {
+                self.connect(points, source, chosen.node(), level);
+            }
+        }
+        let mut around = [sources, targets].concat();
+        around.sort_unstable();
+        around.dedup();
+        for &target in targets {
+            let linked = self.links.sources(target, level);
+            if linked.len() >= self.links.capacity(1) {
+                continue;
+            }
+            let mut others = around.clone();
+            others.retain(|other| *other != target && !linked.contains(other));
+            let candidates = points.sorted(target, &others);
+            if let Some(nearest) = candidates.first() {
+                self.connect(points, nearest.node(), target, level);
+            }
+            self.keep_reachable(target, &candidates, level);
+        }
+    }
+}
+
+/// The state of a search on one level.
+struct Frontier<'a> {
+    beam: &'a Beam<'a>,
+    /// The nodes whose links have not been followed.
+    open: BinaryHeap<Reverse<Near>>,
+    kept: BinaryHeap<Near>,
+    radius: Near,
+    /// A node beyond this is of no use.
+    bound: Near,
+}
+
+impl<'a> Frontier<'a> {
+    fn new(beam: &'a Beam<'a>) -> Self {
+        let room = beam.width.min(1024) + 1;
+        Frontier {
+            beam,
+            open: BinaryHeap::with_capacity(2 * room),
+            kept: BinaryHeap::with_capacity(room),
+            radius: beam.radius.map_or(Near(0), |radius| Near::new(radius, u32::MAX)),
+            bound: Near(u64::MAX),
+        }
+    }
+
+    #[inline]
+    fn offer(&mut self, near: Near) {
+        if near > self.bound {
+            return;
+        }
+        self.open.push(Reverse(near));
+        if self.beam.accepts.is_some_and(|accepts| !accepts(near.node())) {
+            return;
+        }
+        self.kept.push(near);
+        if self.kept.len() > self.beam.width && self.kept.peek().is_some_and(|&last| last > self.radius) {
+            self.kept.pop();
+        }
+        if self.kept.len() >= self.beam.width {
+            self.bound = self.kept.peek().map_or(self.radius, |&last| last.max(self.radius));
+        }
+    }
+
+    fn next(&mut self) -> Option<u32> {
+        self.open.pop().filter(|nearest| nearest.0 <= self.bound).map(|nearest| nearest.0.node())
+    }
+}

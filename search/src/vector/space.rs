@@ -1,0 +1,201 @@
+//! The types of components, and the distances. A vector is little-endian bytes at any address, as a hash stores them.
+
+use half::{bf16, f16};
+use keyspace::thin::SharedBytes;
+use multiversion::multiversion;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Element {
+    Float32,
+    Float64,
+    Float16,
+    BFloat16,
+}
+
+impl Element {
+    pub const ALL: [Element; 4] = [Element::Float32, Element::Float64, Element::Float16, Element::BFloat16];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Element::Float32 => "FLOAT32",
+            Element::Float64 => "FLOAT64",
+            Element::Float16 => "FLOAT16",
+            Element::BFloat16 => "BFLOAT16",
+        }
+    }
+
+    fn size(self) -> usize {
+        match self {
+            Element::Float32 => 4,
+            Element::Float64 => 8,
+            Element::Float16 | Element::BFloat16 => 2,
+        }
+    }
+
+    /// Appends the nearest value of this type.
+    pub fn append(self, number: f64, out: &mut Vec<u8>) {
+        match self {
+            Element::Float32 => out.extend((number as f32).to_le_bytes()),
+            Element::Float64 => out.extend(number.to_le_bytes()),
+            Element::Float16 => out.extend(f16::from_f64(number).to_le_bytes()),
+            Element::BFloat16 => out.extend(bf16::from_f64(number).to_le_bytes()),
+        }
+    }
+
+    fn are_finite(self, bytes: &[u8]) -> bool {
+        match self {
+            Element::Float32 => bytes.as_chunks().0.iter().all(|&x| f32::from_le_bytes(x).is_finite()),
+            Element::Float64 => bytes.as_chunks().0.iter().all(|&x| f64::from_le_bytes(x).is_finite()),
+            Element::Float16 => bytes.as_chunks().0.iter().all(|&x| f16::from_le_bytes(x).is_finite()),
+            Element::BFloat16 => bytes.as_chunks().0.iter().all(|&x| bf16::from_le_bytes(x).is_finite()),
+        }
+    }
+
+    #[inline]
+    fn sum<const L2: bool>(self, a: &[u8], b: &[u8]) -> f64 {
+        match self {
+            Element::Float32 => sum_f32::<L2>(a, b).into(),
+            Element::Float64 => sum_f64::<L2>(a, b),
+            Element::Float16 => sum_f16::<L2>(a, b).into(),
+            Element::BFloat16 => sum_bf16::<L2>(a, b).into(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Metric {
+    /// The square of the Euclidean distance.
+    L2,
+    /// One minus the inner product.
+    InnerProduct,
+    /// One minus the cosine. A vector of zeros has the distance 1 from all vectors.
+    Cosine,
+}
+
+impl Metric {
+    pub const ALL: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Metric::L2 => "L2",
+            Metric::InnerProduct => "IP",
+            Metric::Cosine => "COSINE",
+        }
+    }
+}
+
+/// Bytes that fit a [`Space`].
+#[derive(Clone, Debug)]
+pub struct Vector {
+    pub bytes: SharedBytes,
+    /// The inner product with itself. The bytes are shared with a hash, so they cannot be normalized.
+    square: f64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Space {
+    pub element: Element,
+    pub dimensions: usize,
+    pub metric: Metric,
+}
+
+impl Space {
+    pub fn vector_bytes(&self) -> usize {
+        self.dimensions * self.element.size()
+    }
+
+    /// Returns `None` if the length is wrong, or a component is not finite.
+    pub fn vector(&self, bytes: SharedBytes) -> Option<Vector> {
+        if bytes.len() != self.vector_bytes() || !self.element.are_finite(&bytes) {
+            return None;
+        }
+        Some(Vector { square: self.element.sum::<false>(&bytes, &bytes), bytes })
+    }
+
+    /// Returns the distance, which is never NaN. Only FLOAT64 has double precision.
+    #[inline]
+    pub fn distance(&self, a: &Vector, b: &Vector) -> f64 {
+        let distance = match self.metric {
+            Metric::L2 => self.element.sum::<true>(&a.bytes, &b.bytes),
+            Metric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes),
+            Metric::Cosine if a.square == 0.0 || b.square == 0.0 => 1.0,
+            Metric::Cosine => {
+                let product = self.element.sum::<false>(&a.bytes, &b.bytes);
+                (1.0 - product / (a.square * b.square).sqrt()).clamp(0.0, 2.0)
+            }
+        };
+        match self.element {
+            _ if distance.is_nan() => f64::INFINITY,
+            Element::Float64 => distance,
+            _ => f64::from(distance as f32),
+        }
+    }
+}
+
+/// Defines a function that sums the squared differences (`L2`) or the products of the components. It keeps several
+/// sums, which the compiler maps to vector registers. Their order is fixed, so all processors get the same result.
+macro_rules! sum {
+    ($name:ident, $float:ty, $size:literal, $lanes:literal, $read:expr) => {
+        #[multiversion(targets("x86_64+avx2"))]
+        fn $name<const L2: bool>(a: &[u8], b: &[u8]) -> $float {
+            #[inline(always)]
+            fn term<const L2: bool>(a: [u8; $size], b: [u8; $size]) -> $float {
+                let (a, b) = ($read(a), $read(b));
+                if L2 { (a - b) * (a - b) } else { a * b }
+            }
+            let (a_blocks, a_rest) = a.as_chunks::<$size>().0.as_chunks::<$lanes>();
+            let (b_blocks, b_rest) = b.as_chunks::<$size>().0.as_chunks::<$lanes>();
+            let mut sums = [0.0; $lanes];
+            for (a, b) in a_blocks.iter().zip(b_blocks) {
+                for lane in 0..$lanes {
+                    sums[lane] += term::<L2>(a[lane], b[lane]);
+                }
+            }
+            let rest: $float = a_rest.iter().zip(b_rest).map(|(&a, &b)| term::<L2>(a, b)).sum();
+            if a_blocks.is_empty() { rest } else { total(&sums) + rest }
+        }
+    };
+}
+
+sum!(sum_f32, f32, 4, 32, f32::from_le_bytes);
+sum!(sum_f64, f64, 8, 16, f64::from_le_bytes);
+sum!(sum_f16, f32, 2, 32, read_f16);
+sum!(sum_bf16, f32, 2, 32, read_bf16);
+
+/// Adds the lanes. If this is inlined, the compiler shapes the loop before it for these additions, with narrow registers.
+#[inline(never)]
+fn total<T: Copy + std::ops::Add<Output = T>, const LANES: usize>(sums: &[T; LANES]) -> T {
+    let mut four = [sums[0], sums[1], sums[2], sums[3]];
+    for next in sums[4..].as_chunks::<4>().0 {
+        four = std::array::from_fn(|lane| four[lane] + next[lane]);
+    }
+    (four[0] + four[2]) + (four[1] + four[3])
+}
+
+/// Converts a finite number. The conversion of `half` has branches, which keep a loop from being vectorized.
+#[inline(always)]
+fn read_f16(bytes: [u8; 2]) -> f32 {
+    const SMALLEST: f32 = 1.0 / (1 << 24) as f32;
+    let bits = u32::from(u16::from_le_bytes(bytes));
+    let magnitude = bits & 0x7fff;
+    let normal = (magnitude << 13) + ((127 - 15) << 23);
+    let subnormal = (magnitude as i32 as f32 * SMALLEST).to_bits();
+    f32::from_bits(if magnitude < 0x400 { subnormal } else { normal } | (bits & 0x8000) << 16)
+}
+
+#[inline(always)]
+fn read_bf16(bytes: [u8; 2]) -> f32 {
+    f32::from_bits(u32::from(u16::from_le_bytes(bytes)) << 16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_finite_halves_are_converted_exactly() {
+        for number in (0..=u16::MAX).map(f16::from_bits).filter(|number| number.is_finite()) {
+            assert_eq!(read_f16(number.to_le_bytes()).to_bits(), number.to_f32().to_bits());
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! The vectors of one field, with a graph if the field is HNSW.
+
+use super::graph::{Beam, Graph, Point, Points};
+use super::space::{Space, Vector};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::postings::{DocId, Postings};
+use crate::slab::Slab;
+use foldhash::fast::FixedState;
+use keyspace::types::allocated;
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+
+/// The number of a distinct vector in its field.
+pub type VectorId = u32;
+
+/// The width of the search that finds the way into a range.
+const RANGE_WIDTH: usize = 64;
+/// The number of vectors that an exact search prefetches at once.
+const BATCH: usize = 32;
+
+/// The parameters of an HNSW field.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Hnsw {
+    pub m: usize,
+    pub ef_construction: usize,
+    pub ef_runtime: usize,
+    /// A search for a range also passes through the nodes that are farther by this share.
+    pub epsilon: f64,
+}
+
+impl Default for Hnsw {
+    fn default() -> Hnsw {
+        Hnsw { m: 16, ef_construction: 200, ef_runtime: 10, epsilon: 0.01 }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Neighbor {
+    pub doc: DocId,
+    pub distance: f64,
+}
+
+pub struct Vectors {
+    points: Points,
+    graph: Option<(Graph, Hnsw)>,
+    /// Finds an equal vector. After a collision, the second vector is not in here.
+    by_hash: HashMap<u64, VectorId, FixedState>,
+    /// The memory of lists of documents, and of the vectors that are not shared with a hash.
+    owned_bytes: usize,
+}
+
+impl Vectors {
+    pub fn new(space: Space, hnsw: Option<Hnsw>, seed: u64) -> Vectors {
+        Vectors {
+            points: Points { space, slab: Slab::default() },
+            graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
+            by_hash: HashMap::with_hasher(FixedState::with_seed(seed)),
+            owned_bytes: 0,
+        }
+    }
+
+    pub fn space(&self) -> Space {
+        self.points.space
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        let graph = self.graph.as_ref().map_or(0, |(graph, _)| graph.memory_bytes());
+        let table = self.by_hash.capacity() * (size_of::<(u64, VectorId)>() + 3);
+        self.points.slab.memory_bytes() + graph + table + self.owned_bytes
+    }
+
+    /// Gives a document a vector in place of `old`. The graph changes only if a vector is new or no longer used.
+    pub fn put(&mut self, doc: DocId, vector: Vector, old: Option<VectorId>) -> VectorId {
+        let is_equal = |id: &VectorId| *self.points.slab[*id].vector.bytes == *vector.bytes;
+        let hash = self.hash(&vector);
+        let equal = old.filter(is_equal).or_else(|| self.by_hash.get(&hash).copied().filter(is_equal));
+        if let Some(old) = old.filter(|&old| Some(old) != equal) {
+            self.remove(doc, old);
+        }
+        self.owned_bytes += copied_bytes(&vector);
+        if let Some(id) = equal {
+            // The hash may have a new block, and the old one would stay alive only for this.
+            let point = &mut self.points.slab[id];
+            self.owned_bytes -= copied_bytes(&std::mem::replace(&mut point.vector, vector));
+            if old != equal {
+                self.owned_bytes += point.docs.insert(doc);
+            }
+            return id;
+        }
+        let id = self.points.slab.insert(Point { vector, docs: Postings::One(doc) });
+        self.by_hash.entry(hash).or_insert(id);
+        if let Some((graph, _)) = &mut self.graph {
+            graph.insert(&self.points, id);
+        }
+        id
+    }
+
+    pub fn remove(&mut self, doc: DocId, id: VectorId) {
+        let docs = &mut self.points.slab[id].docs;
+        self.owned_bytes -= docs.remove(doc);
+        if !docs.is_empty() {
+            return;
+        }
+        if let Some((graph, _)) = &mut self.graph {
+            graph.remove(&self.points, id);
+        }
+        let vector = self.points.slab.remove(id).vector;
+        self.owned_bytes -= copied_bytes(&vector);
+        let hash = self.hash(&vector);
+        if self.by_hash.get(&hash) == Some(&id) {
+            self.by_hash.remove(&hash);
+        }
+    }
+
+    fn hash(&self, vector: &Vector) -> u64 {
+        self.by_hash.hasher().hash_one(&*vector.bytes)
+    }
+
+    /// Returns the width of a search for `k` neighbors, and the number of candidates up to which it is cheaper to
+    /// measure them all. `None` if that is always cheaper.
+    ///
+    /// Without a filter, a search measures about `cost` vectors. If `c` of `n` are candidates, it measures `cost · n / c`.
+    pub fn graph_plan(&self, k: usize, ef_runtime: Option<usize>) -> Option<(usize, usize)> {
+        let (_, hnsw) = self.graph.as_ref()?;
+        let width = ef_runtime.unwrap_or(hnsw.ef_runtime).max(k);
+        let (cost, len) = (width.saturating_add(16).saturating_mul(hnsw.m), self.points.slab.len());
+        (cost < len).then(|| (width, cost.saturating_mul(len).isqrt()))
+    }
+
+    /// Searches the graph for at least `width` accepted documents. Returns `None` if it does not find them within the budget.
+    pub fn approximate(
+        &self,
+        query: &Vector,
+        width: usize,
+        filter: Option<(&dyn Fn(DocId) -> bool, usize)>,
+        deadline: &Deadline<'_>,
+    ) -> Result<Option<Vec<VectorId>>, Error> {
+        let Some((graph, _)) = &self.graph else { return Ok(None) };
+        let accepts = filter.map(|(accepts, _)| move |id: VectorId| self.points.slab[id].docs.any(accepts));
+        let accepts = accepts.as_ref().map(|accepts| accepts as &dyn Fn(VectorId) -> bool);
+        let budget = filter.map_or(usize::MAX, |(_, budget)| budget);
+        let found =
+            graph.search(&self.points, &Beam { query, width, radius: None, accepts, budget, deadline })?;
+        Ok(found.filter(|found| found.len() >= width))
+    }
+
+    /// Returns the documents whose distance is at most `radius`.
+    pub fn within(
+        &self,
+        query: &Vector,
+        radius: f64,
+        epsilon: Option<f64>,
+        deadline: &Deadline<'_>,
+    ) -> Result<Vec<Neighbor>, Error> {
+        let mut found = None;
+        if let (Some((graph, hnsw)), Some((width, _))) = (&self.graph, self.graph_plan(RANGE_WIDTH, None)) {
+            let radius = Some(radius * (1.0 + epsilon.unwrap_or(hnsw.epsilon)));
+            let budget = self.points.slab.len() / 2;
+            found = graph
+                .search(&self.points, &Beam { query, width, radius, accepts: None, budget, deadline })?;
+        }
+        let mut neighbors = Vec::new();
+        self.measure(query, &found.unwrap_or_else(|| self.all()), deadline, |docs, distance| {
+            if distance <= radius {
+                docs.for_each(|doc| neighbors.push(Neighbor { doc, distance }));
+            }
+        })?;
+        Ok(neighbors)
+    }
+
+    pub fn all(&self) -> Vec<VectorId> {
+        self.points.slab.iter().map(|(id, _)| id).collect()
+    }
+
+    /// Visits the documents of each of the vectors, with its distance.
+    pub fn measure(
+        &self,
+        query: &Vector,
+        ids: &[VectorId],
+        deadline: &Deadline<'_>,
+        mut visit: impl FnMut(&Postings, f64),
+    ) -> Result<(), Error> {
+        for batch in ids.chunks(BATCH) {
+            deadline.spend(batch.len())?;
+            self.points.measure(query, batch, |id, distance| visit(&self.points.slab[id].docs, distance));
+        }
+        Ok(())
+    }
+}
+
+fn copied_bytes(vector: &Vector) -> usize {
+    if vector.bytes.is_copy() { allocated(vector.bytes.len() + 3) } else { 0 }
+}
