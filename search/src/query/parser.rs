@@ -154,6 +154,10 @@ impl<'a> Parser<'a> {
 
     fn words(&mut self) -> Parsed {
         let fields = self.scope.unwrap_or(TextFields::MAX);
+        // Two apostrophes in words are not quotes around what is between them.
+        if self.input.peek() == Some(b'\'') && self.input.follows_word() {
+            return Err(self.input.syntax_error());
+        }
         if let Some(text) = self.input.quoted() {
             return self.phrase(fields, text);
         }

@@ -22,6 +22,10 @@ impl<'a> Scanner<'a> {
         self.rest().first().copied()
     }
 
+    pub fn follows_word(&self) -> bool {
+        self.text[..self.at].last().is_some_and(|&byte| is_word_byte(byte))
+    }
+
     /// Reads `token` if it comes next, in any case.
     pub fn eat(&mut self, token: &str) -> bool {
         let is_next =

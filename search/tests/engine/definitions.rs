@@ -1,0 +1,104 @@
+//! FT.CREATE, FT.ALTER and FT.INFO, and values that do not fit.
+
+use crate::support::{Shard, Stored, blob, show, words};
+use balas_search::{Definition, Error, Hits, Index, Request, Stats, info};
+use keyspace::types::Limits;
+use keyspace::types::hash::HashValue;
+
+#[test]
+fn wrong_definitions_are_refused() {
+    let vector = "SCHEMA v VECTOR HNSW 6 TYPE";
+    for (arguments, error) in [
+        ("ON HASH", "No schema found"),
+        ("SCHEMA", "Fields arguments are missing"),
+        ("SCHEMA a", "Field `a` does not have a type"),
+        ("SCHEMA a WORD", "Invalid field type for field `a`"),
+        ("SCHEMA a TAG b AS a TEXT", "Duplicate field in schema - a"),
+        ("PREFIX 9 a SCHEMA a TAG", "Bad arguments for PREFIX: Expected an argument, but none provided"),
+        ("FILTER x SCHEMA a TAG", "ERR FILTER is not supported"),
+        ("LANGUAGE german SCHEMA a TEXT", "ERR LANGUAGE german is not supported"),
+        ("SCHEMA a TEXT PHONETIC dm:en", "ERR PHONETIC is not supported"),
+        ("ON JSON SCHEMA $[ TAG", "Invalid JSONPath '$['"),
+        (&format!("{vector} INT8 DIM 2 DISTANCE_METRIC L2"), "ERR TYPE INT8 is not supported"),
+        (
+            &format!("{vector} FLOAT32 DIM 32769 M 2"),
+            "Bad arguments for DIM: Value is outside acceptable bounds",
+        ),
+    ] {
+        let parsed = Definition::parse(&words(&format!("idx {arguments}")));
+        assert_eq!(parsed.expect_err(arguments).to_string(), error);
+    }
+    let texts: String = (0..129).map(|number| format!(" f{number} TEXT")).collect();
+    assert!(matches!(Definition::parse(&words(&format!("idx SCHEMA{texts}"))), Err(Error::Limit { .. })));
+}
+
+#[test]
+fn an_altered_definition_is_parsed_from_its_arguments() {
+    let old = Shard::new("PREFIX 2 a: b: SCHEMA t TAG");
+    let new = old.definition.altered(&words("SCHEMA ADD n NUMERIC SORTABLE")).expect("a definition");
+    let arguments = new.arguments();
+    assert_eq!(Definition::parse(&arguments.iter().map(Vec::as_slice).collect::<Vec<_>>()), Ok(new.clone()));
+    assert!(new.covers(b"b:1") && !new.covers(b"c:1"));
+    assert!(matches!(new.altered(&words("SCHEMA ADD t TEXT")), Err(Error::DuplicateField(_))));
+    assert!(matches!(new.altered(&words("SCHEMA ADD noindex TEXT")), Err(Error::AmbiguousField(_))));
+    for query in ["@n:[1,2]", "* SORTBY n"] {
+        let request = Request::parse(&new, &words(query)).expect("a request");
+        assert_eq!(old.index.search(&request, None, &|| false), Err(Error::Altered));
+    }
+}
+
+#[test]
+fn a_document_with_a_value_that_does_not_fit_is_left_out_and_counted() {
+    let mut shard =
+        Shard::new("SCHEMA n NUMERIC g GEO v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
+    let misfits =
+        [("n", b"one".to_vec()), ("g", b"0,89".to_vec()), ("v", blob(&[1.0])), ("v", blob(&[1.0, f32::NAN]))];
+    for misfit in misfits {
+        shard.hash("key", &[("n", "1")]);
+        assert_eq!(shard.index.len(), 1);
+        shard.hash("key", &[misfit]);
+        assert_eq!(shard.index.len(), 0);
+    }
+    let mut stats = Stats::decode(&shard.index.stats().encode()).expect("figures");
+    stats.add(&shard.index.stats());
+    assert_eq!(stats.failures, 8);
+    assert_eq!(
+        stats.last_failure,
+        Some((b"Invalid vector: a component is not finite".into(), b"key".into()))
+    );
+}
+
+#[test]
+fn an_expired_field_is_missing() {
+    let mut shard = Shard::new("SCHEMA t TAG INDEXMISSING");
+    for (key, at_ms) in [("expired", 999), ("alive", 1000)] {
+        let mut hash = HashValue::new();
+        hash.set_expiring(b"t", &[b'x'; 100], at_ms, &Limits::default());
+        shard.put(key, Stored::Hash(hash));
+    }
+    assert_eq!(
+        (shard.find("ismissing(@t)", ""), shard.find("@t:{xx*}", "")),
+        ("expired".into(), "alive".into())
+    );
+}
+
+#[test]
+fn info_has_the_flags_of_a_field_in_both_protocols() {
+    let shard = Shard::new("ON JSON STOPWORDS 1 Der SCHEMA $.t AS t TEXT WEIGHT 2 SORTABLE NOSTEM");
+    let [resp2, resp3] = [false, true].map(|resp3| {
+        let mut out = Vec::new();
+        info(&shard.definition, &shard.index.stats(), 0.5, &mut out, resp3);
+        show(&out)
+    });
+    assert!(resp2.contains("[[identifier $.t attribute t type TEXT WEIGHT 2 SORTABLE NOSTEM]]"), "{resp2}");
+    assert!(resp3.contains("type TEXT WEIGHT ,2 flags [SORTABLE NOSTEM]}]"), "{resp3}");
+    assert!(resp2.contains("indexing :1 percent_indexed 0.5 stopwords_list [der]"), "{resp2}");
+}
+
+#[test]
+fn threads_can_share_the_types() {
+    fn size_of_shared<T: Send + Sync>() -> usize {
+        size_of::<T>()
+    }
+    assert!(size_of_shared::<(Definition, Index, Request, Hits, balas_search::Document, Error)>() > 0);
+}

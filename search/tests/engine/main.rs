@@ -1,0 +1,8 @@
+//! Tests of the engine through its public interface.
+
+mod support;
+mod definitions;
+mod queries;
+mod replies;
+mod scan;
+mod vectors;

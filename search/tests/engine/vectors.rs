@@ -1,0 +1,106 @@
+//! Distances, and the recall of HNSW.
+
+use crate::support::{Shard, Stored, blob, keys_of};
+use fastrand::Rng;
+use keyspace::types::Limits;
+
+const DIMENSIONS: usize = 8;
+const COUNT: usize = 1500;
+
+fn graph() -> Shard {
+    Shard::new(&format!(
+        "SCHEMA n NUMERIC v VECTOR HNSW 10 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC L2 M 6 EF_CONSTRUCTION 30"
+    ))
+}
+
+fn random_vector(rng: &mut Rng) -> Vec<u8> {
+    blob(&[(); DIMENSIONS].map(|()| rng.f32()))
+}
+
+fn put(shard: &mut Shard, key: usize, vector: Vec<u8>) {
+    shard.hash(&key.to_string(), &[("n", (key % 100).to_string().into_bytes()), ("v", vector)]);
+}
+
+fn recall(shard: &Shard, filter: &str) -> f64 {
+    let mut rng = Rng::with_seed(99);
+    let found = (0..60).map(|_| {
+        let vector = random_vector(&mut rng);
+        let [exact, found] = ["HYBRID_POLICY ADHOC_BF", "EF_RUNTIME 30"]
+            .map(|option| keys_of(&shard.page(&format!("({filter})=>[KNN 10 @v $v {option}]"), "", &vector)));
+        assert_eq!(found.len(), 10);
+        exact.iter().filter(|key| found.contains(key)).count()
+    });
+    found.sum::<usize>() as f64 / 600.0
+}
+
+#[test]
+fn recall_and_memory_stay_when_all_vectors_are_replaced() {
+    let (mut shard, mut rng) = (graph(), Rng::with_seed(1));
+    (0..COUNT).for_each(|key| put(&mut shard, key, random_vector(&mut rng)));
+    let (fresh, memory) = (recall(&shard, "*"), shard.index.memory_bytes());
+    for key in 0..2 * COUNT {
+        shard.remove(&key.to_string());
+        put(&mut shard, key + COUNT, random_vector(&mut rng));
+    }
+    let churned = recall(&shard, "*");
+    assert!(fresh > 0.95 && churned > fresh - 0.01, "{fresh} {churned}");
+    assert!(shard.index.memory_bytes() < memory * 5 / 4, "{memory} {}", shard.index.memory_bytes());
+    for filter in ["@n:[0 0]", "@n:[0 59]", "-@n:[1 99]"] {
+        assert!(recall(&shard, filter) > 0.95, "{filter}");
+    }
+    let vector = random_vector(&mut rng);
+    let [graph, all] = [0.5, 1e9].map(|radius| {
+        let query = format!("@v:[VECTOR_RANGE 0.5 $v]=>{{$EPSILON: {radius}}}");
+        shard.page(&query, "", &vector).total
+    });
+    assert!(all > 10 && graph == all, "{graph} {all}");
+    (2 * COUNT..3 * COUNT).filter(|key| key % 4 > 0).for_each(|key| shard.remove(&key.to_string()));
+    assert!(recall(&shard, "*") > 0.95);
+}
+
+#[test]
+fn many_equal_vectors_hide_no_others() {
+    let (mut shard, mut rng) = (graph(), Rng::with_seed(2));
+    let common = random_vector(&mut rng);
+    for key in 0..COUNT {
+        put(&mut shard, key, if key % 2 == 0 { common.clone() } else { random_vector(&mut rng) });
+    }
+    assert!(recall(&shard, "*") > 0.95);
+    assert_eq!(shard.page("@v:[VECTOR_RANGE 0 $v]", "", &common).total as usize, COUNT / 2);
+}
+
+#[test]
+fn each_type_and_metric_gives_its_distance() {
+    // 35 components fill a block of the vectorized loop, and leave a rest.
+    let [a, b] = [[3.0, 4.0], [4.0, -0.5]].map(|[first, last]| [&[first][..], &[0.0; 33], &[last]].concat());
+    for (metric, distance) in [("L2", 21.25), ("IP", -9.0), ("COSINE", 1.0 - 2.0 / 16.25_f64.sqrt())] {
+        for element in ["FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16"] {
+            let mut shard = Shard::new(&format!(
+                "ON JSON SCHEMA $ AS v VECTOR FLAT 6 TYPE {element} DIM 35 DISTANCE_METRIC {metric}"
+            ));
+            shard.json("key", &format!("{a:?}"));
+            let bytes = b.iter().flat_map(|&x: &f64| match element {
+                "FLOAT32" => (x as f32).to_le_bytes().to_vec(),
+                "FLOAT64" => x.to_le_bytes().to_vec(),
+                "FLOAT16" => half::f16::from_f64(x).to_le_bytes().to_vec(),
+                _ => half::bf16::from_f64(x).to_le_bytes().to_vec(),
+            });
+            let reply = shard.reply("*=>[KNN 1 @v $v AS d]", "RETURN 1 d", &bytes.collect::<Vec<_>>(), false);
+            let got: f64 = reply["[:1 key [d ".len()..reply.len() - 2].parse().expect("a number");
+            assert!((got - distance).abs() < 1e-6, "{metric} {element}: {reply}");
+        }
+    }
+}
+
+#[test]
+fn a_vector_is_shared_with_its_hash_until_that_changes() {
+    let mut shard = Shard::new("SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 4096 DISTANCE_METRIC L2");
+    let vector = blob(&[1.0; 4096]);
+    shard.hash("key", &[("v", &vector)]);
+    assert!(shard.index.memory_bytes() < vector.len() / 4);
+    let Some(Stored::Hash(hash)) = shard.keys.get_mut(&b"key"[..]) else { panic!("a hash") };
+    let shared = hash.stored().share(b"v").expect("a value");
+    assert_eq!(shared.as_ptr(), hash.get(b"v").expect("a value").to_text().as_ptr());
+    hash.set(b"v", &blob(&[2.0; 4096]), &Limits::default());
+    assert_eq!(shard.page("@v:[VECTOR_RANGE 0 $v]", "", &vector).total, 1);
+}
