@@ -3,6 +3,10 @@
 use half::{bf16, f16};
 use keyspace::thin::SharedBytes;
 use multiversion::multiversion;
+use std::ops::Range;
+
+/// The squared lengths of the vectors whose products are accurate in single precision.
+const ORDINARY_SQUARES: Range<f64> = 1e-30..1e30;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Element {
@@ -48,6 +52,20 @@ impl Element {
             Element::Float64 => bytes.as_chunks().0.iter().all(|&x| f64::from_le_bytes(x).is_finite()),
             Element::Float16 => bytes.as_chunks().0.iter().all(|&x| f16::from_le_bytes(x).is_finite()),
             Element::BFloat16 => bytes.as_chunks().0.iter().all(|&x| bf16::from_le_bytes(x).is_finite()),
+        }
+    }
+
+    /// Returns the inner product in double precision, for the vectors that are too long or too short for single precision.
+    #[cold]
+    fn wide_product(self, a: &[u8], b: &[u8]) -> f64 {
+        fn sum<const SIZE: usize>(a: &[u8], b: &[u8], read: fn([u8; SIZE]) -> f32) -> f64 {
+            let pairs = a.as_chunks().0.iter().zip(b.as_chunks().0);
+            pairs.map(|(&a, &b)| f64::from(read(a)) * f64::from(read(b))).sum()
+        }
+        match self {
+            Element::Float32 => sum(a, b, f32::from_le_bytes),
+            Element::BFloat16 => sum(a, b, read_bf16),
+            Element::Float64 | Element::Float16 => self.sum::<false>(a, b),
         }
     }
 
@@ -109,7 +127,11 @@ impl Space {
         if bytes.len() != self.vector_bytes() || !self.element.are_finite(&bytes) {
             return None;
         }
-        Some(Vector { square: self.element.sum::<false>(&bytes, &bytes), bytes })
+        let mut square = self.element.sum::<false>(&bytes, &bytes);
+        if !ORDINARY_SQUARES.contains(&square) {
+            square = self.element.wide_product(&bytes, &bytes);
+        }
+        Some(Vector { square, bytes })
     }
 
     /// Returns the distance, which is never NaN. Only FLOAT64 has double precision.
@@ -120,7 +142,12 @@ impl Space {
             Metric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes),
             Metric::Cosine if a.square == 0.0 || b.square == 0.0 => 1.0,
             Metric::Cosine => {
-                let product = self.element.sum::<false>(&a.bytes, &b.bytes);
+                let product = if ORDINARY_SQUARES.contains(&a.square) && ORDINARY_SQUARES.contains(&b.square)
+                {
+                    self.element.sum::<false>(&a.bytes, &b.bytes)
+                } else {
+                    self.element.wide_product(&a.bytes, &b.bytes)
+                };
                 (1.0 - product / (a.square * b.square).sqrt()).clamp(0.0, 2.0)
             }
         };

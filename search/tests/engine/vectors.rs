@@ -104,3 +104,12 @@ fn a_vector_is_shared_with_its_hash_until_that_changes() {
     hash.set(b"v", &blob(&[2.0; 4096]), &Limits::default());
     assert_eq!(shard.page("@v:[VECTOR_RANGE 0 $v]", "", &vector).total, 1);
 }
+
+#[test]
+fn the_cosine_does_not_depend_on_the_length() {
+    let mut shard = Shard::new("SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC COSINE");
+    for length in [1e-30, 1.0, 1e30] {
+        shard.hash(&length.to_string(), &[("v", blob(&[length, length]))]);
+    }
+    assert_eq!(shard.page("@v:[VECTOR_RANGE 1e-6 $v]", "", &blob(&[1e25, 1e25])).total, 3);
+}
