@@ -10,6 +10,7 @@ pub mod http;
 pub mod lua;
 pub mod rdb;
 pub mod resp;
+pub mod search;
 pub mod x509;
 
 fn register_commands() {

@@ -1,6 +1,6 @@
 //! The fuzz targets start from valid files, so their checks must hold for these.
 
-use balas_fuzz::{aof, bloom, bus, config, http, lua, rdb, resp, x509};
+use balas_fuzz::{aof, bloom, bus, config, http, lua, rdb, resp, search, x509};
 use balas_tests::mutate::{Mutator, corpus_folder};
 
 #[test]
@@ -62,4 +62,11 @@ fn the_seeds_of_http_reach_the_handlers() {
     assert!(responses.iter().all(|response| response.starts_with("HTTP/1.1 200")), "{responses:?}");
     assert!(responses.iter().any(|response| response.contains("\"run_id\":")));
     check_damaged(&seeds, http::check);
+}
+
+#[test]
+fn the_seeds_of_search_find_documents() {
+    let seeds = seeds("search");
+    assert!(seeds.iter().all(|seed| search::matches(seed) > Some(0)));
+    check_damaged(&seeds, search::check);
 }
