@@ -58,6 +58,7 @@ fn is_path(word: &str) -> bool {
         "server",
         "tools",
         "bench",
+        "search",
         "tests",
         "configs",
         "deploy",

@@ -10,6 +10,7 @@ const ROOTS: &[&str] = &[
     "persistence/src/lib.rs",
     "cluster-bus/src/lib.rs",
     "bench/src/lib.rs",
+    "search/src/lib.rs",
     "tools/client/src/lib.rs",
     "tools/cli/src/lib.rs",
     "tools/admin/src/lib.rs",
