@@ -5,6 +5,7 @@
 pub mod crc64;
 pub mod lzf;
 pub mod pieces;
+pub mod index_catalog;
 pub mod storage;
 pub mod aof;
 pub mod rdb;

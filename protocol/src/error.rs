@@ -112,6 +112,8 @@ impl ReplyError {
         text.extend(quoted);
         if let Some(absent) = crate::absent::AbsentType::of_command(name) {
             text.extend(format!("(Balas does not support {})", absent.title).bytes());
+        } else if name.get(..3).is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"FT.")) {
+            text.extend_from_slice(b"(Balas does not support this search command)");
         }
         ReplyError::new(text)
     }

@@ -7,6 +7,7 @@
 pub enum Module {
     Json,
     Bloom,
+    Search,
 }
 
 /// A row of the table.
@@ -29,10 +30,11 @@ const TABLE: [Row; Module::ALL.len()] = [
         witness: "BF.LOADCHUNK",
         libraries: &["redisbloom", "rebloom", "valkey_bloom"],
     },
+    Row { name: "search", version: 80200, witness: "FT.CREATE", libraries: &["redisearch", "search"] },
 ];
 
 impl Module {
-    pub const ALL: [Module; 2] = [Module::Json, Module::Bloom];
+    pub const ALL: [Module; 3] = [Module::Json, Module::Bloom, Module::Search];
 
     const fn row(self) -> &'static Row {
         &TABLE[self as usize]

@@ -76,6 +76,7 @@ impl Engine for Balas {
             hash.set_all(&[("g", group.as_bytes()), ("v", vector)], &Default::default());
             let document = Document::extract(&self.definition, Source::Hash { hash: &hash, now_ms: 0 });
             self.index.put(number.to_string().as_bytes(), document);
+            self.index.link_vector();
         }
     }
 

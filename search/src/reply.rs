@@ -50,7 +50,12 @@ impl Request {
         }
         if self.with_sort_keys {
             label(reply, "sortkey");
+            let stored = hit.fields.first().and_then(|(_, value)| value.as_deref());
+            let stored = stored.filter(|_| self.shows_stored_sort_key);
             match &hit.sort_value {
+                SortValue::Number(_) if stored.is_some() => {
+                    reply.bulk(&[b"$", stored.unwrap_or_default()].concat())
+                }
                 SortValue::Number(number) => reply.bulk(format!("#{}", significant(*number, 17)).as_bytes()),
                 SortValue::Text(text) => reply.bulk(&[b"$", &text[..]].concat()),
                 SortValue::Missing => reply.null(),

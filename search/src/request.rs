@@ -38,6 +38,8 @@ pub struct Request {
     pub(crate) content: Option<Content>,
     pub(crate) with_scores: bool,
     pub(crate) with_sort_keys: bool,
+    /// Redis shows the sort key as text if it has loaded it with all fields of a hash.
+    pub(crate) shows_stored_sort_key: bool,
     /// Dialect 3: a path returns the array of all its matches.
     returns_arrays: bool,
     timeout_ms: Option<u64>,
@@ -200,6 +202,9 @@ impl Request {
             Some(returned) => Some(Content::listed(definition, &query, returned)),
             None => Some(Content::everything(definition, &query, sort_key)),
         };
+        let shows_stored_sort_key = definition.key_type() == KeyType::Hash
+            && content.as_ref().is_some_and(|content| content.has_all)
+            && matches!(sort_key, Some(SortKey::Field(place)) if !definition.fields[place].is_sortable);
         let (offset, limit) = options.limit.unwrap_or((0, 10));
         Ok(Request {
             query,
@@ -210,6 +215,7 @@ impl Request {
             content,
             with_scores: options.with_scores,
             with_sort_keys: options.with_sort_keys,
+            shows_stored_sort_key,
             returns_arrays: options.dialect == Some(3),
             timeout_ms: options.timeout_ms,
         })
@@ -231,7 +237,7 @@ impl Request {
     }
 
     /// Copies the returned fields from the value of the hit's key.
-    pub fn load(&self, _definition: &Definition, hit: &mut Hit, source: Source<'_>) {
+    pub fn load(&self, hit: &mut Hit, source: Source<'_>) {
         let Some(content) = &self.content else { return };
         let value_at = |location: &Location| match source {
             Source::Hash { hash, now_ms } => {

@@ -14,6 +14,7 @@ mod process;
 mod project;
 mod replication;
 mod scripts;
+mod search;
 mod security;
 mod sentinel;
 mod tools;

@@ -19,6 +19,11 @@ pub fn function(out: &mut Vec<u8>, code: &[u8]) {
     command(out, &[b"FUNCTION", b"LOAD", code]);
 }
 
+/// Appends the command that defines the search indexes of an encoded catalog.
+pub fn indexes(out: &mut Vec<u8>, catalog: &[u8]) {
+    command(out, &super::wrapped::merge_catalog(catalog));
+}
+
 /// Appends `name` with `key` and `items`, in commands of at most [`ELEMENTS_MAX`] items each.
 pub(crate) fn batches<const N: usize>(
     out: &mut Pieces<'_, '_>,

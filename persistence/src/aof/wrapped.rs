@@ -1,5 +1,5 @@
 //! The commands that carry state which some servers do not have, for the write log and the AOF: that of streams in
-//! Redis 8.8, and the expiry of fields.
+//! Redis 8.8, the expiry of fields, and the definitions of search indexes.
 //!
 //! A server that does not know a command discards the whole transaction around it, and refuses an AOF that contains
 //! it. All servers know EVAL, so each of these commands is *wrapped*: a script of one line calls it and ignores an error.
@@ -24,6 +24,13 @@ const REPEAT: &[u8] = b"if redis.pcall('XIDMPRECORD',KEYS[1],unpack(ARGV)).ok th
 const WRAPPED: &[&str] =
     &["HPEXPIREAT", "HPERSIST", "XCFGSET", "XIDMPRECORD", "XNACK", "XCLAIM", "XTRIM", "XDEL"];
 
+const MERGE_CATALOG: &[u8] = b"FT._MERGE";
+
+/// Returns the command that merges an encoded [catalog](crate::index_catalog) into that of the server. It has no key.
+pub fn merge_catalog(catalog: &[u8]) -> [&[u8]; 5] {
+    [b"EVAL", TRY, b"0", MERGE_CATALOG, catalog]
+}
+
 /// What a wrapped command does. Its commands use no key but that of EVAL.
 pub struct Plan {
     pub first: ArgVec,
@@ -34,6 +41,9 @@ pub struct Plan {
 impl Plan {
     /// Returns `None` for a command that [`Wrapper`] does not make.
     pub fn of(argv: Argv<'_>) -> Option<Plan> {
+        if argv.len() == 5 && argv.iter().eq(merge_catalog(argv.get(4))) {
+            return Some(Plan { first: argv.tail(3).into(), on_success: None, on_failure: None });
+        }
         if argv.len() < 6 || !argv.name().eq_ignore_ascii_case(b"EVAL") || argv.get(2) != b"1" {
             return None;
         }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use protocol::Module;
 
+use crate::index_catalog::{Catalog, Kind};
 use crate::rdb::{Dialect, Feature, Fork, LoadedEntry, Unsupported, Value, library};
 
 /// The number of keys of one unsupported type that are listed.
@@ -23,6 +24,8 @@ pub(super) struct Obstacles {
     features: Vec<(&'static Feature, Vec<u8>)>,
     /// The first function library that Redis cannot load.
     valkey_library: Option<Vec<u8>>,
+    /// The search indexes of Balas.
+    indexes: Catalog,
 }
 
 impl Obstacles {
@@ -52,6 +55,10 @@ impl Obstacles {
         if self.valkey_library.is_none() && library::needs_server_global(code) {
             self.valkey_library = Some(library::name(code).to_vec());
         }
+    }
+
+    pub fn note_indexes(&mut self, catalog: &[u8]) {
+        self.indexes = Catalog::decode(catalog).unwrap_or_default();
     }
 
     pub fn note_module(&mut self, name: String) {
@@ -84,6 +91,13 @@ impl Obstacles {
         for (module, key) in &self.module_keys {
             let (name, key) = (module.name(), key.escape_ascii());
             writeln!(out, "[move] Any server without the module '{name}': no, keys such as '{key}' need it")?;
+        }
+        for (name, _) in self.indexes.iter(Kind::Index) {
+            writeln!(
+                out,
+                "[move] Only Balas loads the search index '{}'. Others skip it",
+                name.escape_ascii()
+            )?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::path::Path;
 use super::destinations::Obstacles;
 use super::{EXIT_FAILURE, EXIT_OK, mapped};
 use crate::crc64::crc64;
+use crate::index_catalog;
 use crate::rdb::format::kind;
 use crate::rdb::{Checksum, Doing, Event, RdbError, ReadOptions, Reader};
 
@@ -143,6 +144,9 @@ impl<'a, R: Read> Check<'a, R> {
                 self.obstacles.note_unsupported(key, &what);
             }
             Event::SelectDb(db) => self.info(&format!("Selecting DB ID {db}"))?,
+            Event::Aux { name, value } if name == index_catalog::AUX_FIELD => {
+                self.obstacles.note_indexes(&value);
+            }
             Event::Aux { name, value } => {
                 let text = |bytes: &[u8]| String::from_utf8_lossy(c_string(bytes)).into_owned();
                 self.info(&format!("AUX FIELD {} = '{}'", text(&name), text(&value)))?;

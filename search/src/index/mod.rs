@@ -14,6 +14,7 @@ use crate::document::Document;
 use crate::postings::DocId;
 use crate::slab::Slab;
 use crate::stats::Stats;
+use crate::vector::Vectors;
 use analysis::Analysis;
 use column::{Cell, Column};
 use foldhash::fast::FixedState;
@@ -121,6 +122,22 @@ impl Index {
         self.record_bytes -= record.heap_bytes();
         self.text.remove(doc, &record.words);
         self.columns.iter_mut().zip(&record.cells).for_each(|(column, cell)| column.remove(doc, cell));
+    }
+
+    /// Adds one vector to its graph, which takes far longer than [`Index::put`]. Until then, each search measures it.
+    /// Returns false if there was none.
+    pub fn link_vector(&mut self) -> bool {
+        self.columns.iter_mut().flat_map(|column| &mut column.vectors).any(Vectors::link_one)
+    }
+
+    /// Returns the number of vectors that wait for [`Index::link_vector`].
+    pub fn unlinked_vectors(&self) -> usize {
+        self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::unlinked).sum()
+    }
+
+    /// Returns the memory of the vectors that are shared with their hashes.
+    pub fn shared_bytes(&self) -> usize {
+        self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::shared_bytes).sum()
     }
 
     pub fn len(&self) -> usize {

@@ -257,7 +257,7 @@ impl Graph {
         }
     }
 
-    pub fn remove(&mut self, points: &Points, node: u32) {
+    pub fn remove(&mut self, points: &Points, node: u32, is_node: impl Fn(u32) -> bool) {
         let top_level = self.links.top_level(node);
         for level in 0..=top_level {
             let sources = self.links.sources(node, level).to_vec();
@@ -269,7 +269,8 @@ impl Graph {
         self.links.remove_node(node);
         self.tall.remove(&(top_level, node));
         if self.entry == Some(node) {
-            let any = || points.slab.iter().map(|(other, _)| other).find(|&other| other != node);
+            let any =
+                || points.slab.iter().map(|(other, _)| other).find(|&other| other != node && is_node(other));
             self.entry = self.tall.last().map(|&(_, tallest)| tallest).or_else(any);
         }
     }

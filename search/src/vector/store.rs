@@ -8,6 +8,7 @@ use crate::postings::{DocId, Postings};
 use crate::slab::Slab;
 use foldhash::fast::FixedState;
 use keyspace::types::allocated;
+use roaring::RoaringBitmap;
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 
@@ -44,10 +45,14 @@ pub struct Neighbor {
 pub struct Vectors {
     points: Points,
     graph: Option<(Graph, Hnsw)>,
+    /// The vectors that are not in the graph yet. Each search measures them all.
+    unlinked: RoaringBitmap,
     /// Finds an equal vector. After a collision, the second vector is not in here.
     by_hash: HashMap<u64, VectorId, FixedState>,
     /// The memory of lists of documents, and of the vectors that are not shared with a hash.
     owned_bytes: usize,
+    /// The number of vectors that are shared with a hash.
+    shared: usize,
 }
 
 impl Vectors {
@@ -56,7 +61,9 @@ impl Vectors {
             points: Points { space, slab: Slab::default() },
             graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
             by_hash: HashMap::with_hasher(FixedState::with_seed(seed)),
+            unlinked: RoaringBitmap::new(),
             owned_bytes: 0,
+            shared: 0,
         }
     }
 
@@ -70,6 +77,21 @@ impl Vectors {
         self.points.slab.memory_bytes() + graph + table + self.owned_bytes
     }
 
+    pub fn shared_bytes(&self) -> usize {
+        self.shared * self.points.space.vector_bytes()
+    }
+
+    pub fn unlinked(&self) -> usize {
+        self.unlinked.len() as usize
+    }
+
+    /// Adds one vector to the graph. Returns false if it has them all.
+    pub fn link_one(&mut self) -> bool {
+        let (Some((graph, _)), Some(id)) = (&mut self.graph, self.unlinked.min()) else { return false };
+        graph.insert(&self.points, id);
+        self.unlinked.remove(id)
+    }
+
     /// Gives a document a vector in place of `old`. The graph changes only if a vector is new or no longer used.
     pub fn put(&mut self, doc: DocId, vector: Vector, old: Option<VectorId>) -> VectorId {
         let is_equal = |id: &VectorId| *self.points.slab[*id].vector.bytes == *vector.bytes;
@@ -79,10 +101,13 @@ impl Vectors {
             self.remove(doc, old);
         }
         self.owned_bytes += copied_bytes(&vector);
+        self.shared += usize::from(!vector.bytes.is_copy());
         if let Some(id) = equal {
             // The hash may have a new block, and the old one would stay alive only for this.
             let point = &mut self.points.slab[id];
-            self.owned_bytes -= copied_bytes(&std::mem::replace(&mut point.vector, vector));
+            let replaced = std::mem::replace(&mut point.vector, vector);
+            self.owned_bytes -= copied_bytes(&replaced);
+            self.shared -= usize::from(!replaced.bytes.is_copy());
             if old != equal {
                 self.owned_bytes += point.docs.insert(doc);
             }
@@ -90,8 +115,8 @@ impl Vectors {
         }
         let id = self.points.slab.insert(Point { vector, docs: Postings::One(doc) });
         self.by_hash.entry(hash).or_insert(id);
-        if let Some((graph, _)) = &mut self.graph {
-            graph.insert(&self.points, id);
+        if self.graph.is_some() {
+            self.unlinked.insert(id);
         }
         id
     }
@@ -102,11 +127,14 @@ impl Vectors {
         if !docs.is_empty() {
             return;
         }
-        if let Some((graph, _)) = &mut self.graph {
-            graph.remove(&self.points, id);
+        if let Some((graph, _)) = &mut self.graph
+            && !self.unlinked.remove(id)
+        {
+            graph.remove(&self.points, id, |other| !self.unlinked.contains(other));
         }
         let vector = self.points.slab.remove(id).vector;
         self.owned_bytes -= copied_bytes(&vector);
+        self.shared -= usize::from(!vector.bytes.is_copy());
         let hash = self.hash(&vector);
         if self.by_hash.get(&hash) == Some(&id) {
             self.by_hash.remove(&hash);
@@ -124,7 +152,8 @@ impl Vectors {
     pub fn graph_plan(&self, k: usize, ef_runtime: Option<usize>) -> Option<(usize, usize)> {
         let (_, hnsw) = self.graph.as_ref()?;
         let width = ef_runtime.unwrap_or(hnsw.ef_runtime).max(k);
-        let (cost, len) = (width.saturating_add(16).saturating_mul(hnsw.m), self.points.slab.len());
+        let cost = width.saturating_add(16).saturating_mul(hnsw.m);
+        let len = self.points.slab.len() - self.unlinked();
         (cost < len).then(|| (width, cost.saturating_mul(len).isqrt()))
     }
 
@@ -142,7 +171,12 @@ impl Vectors {
         let budget = filter.map_or(usize::MAX, |(_, budget)| budget);
         let found =
             graph.search(&self.points, &Beam { query, width, radius: None, accepts, budget, deadline })?;
-        Ok(found.filter(|found| found.len() >= width))
+        Ok(found.filter(|found| found.len() >= width).map(|found| self.with_unlinked(found)))
+    }
+
+    fn with_unlinked(&self, mut ids: Vec<VectorId>) -> Vec<VectorId> {
+        ids.extend(&self.unlinked);
+        ids
     }
 
     /// Returns the documents whose distance is at most `radius`.
@@ -161,7 +195,8 @@ impl Vectors {
                 .search(&self.points, &Beam { query, width, radius, accepts: None, budget, deadline })?;
         }
         let mut neighbors = Vec::new();
-        self.measure(query, &found.unwrap_or_else(|| self.all()), deadline, |docs, distance| {
+        let ids = found.map_or_else(|| self.all(), |found| self.with_unlinked(found));
+        self.measure(query, &ids, deadline, |docs, distance| {
             if distance <= radius {
                 docs.for_each(|doc| neighbors.push(Neighbor { doc, distance }));
             }

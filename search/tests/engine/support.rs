@@ -67,6 +67,10 @@ impl Shard {
 
     pub fn put(&mut self, key: &str, stored: Stored) {
         self.index.put(key.as_bytes(), Document::extract(&self.definition, stored.source()));
+        // Some vectors are searched and removed before they are in their graph.
+        if self.index.unlinked_vectors() > 8 {
+            while self.index.link_vector() {}
+        }
         self.keys.insert(key.into(), stored);
     }
 
@@ -113,7 +117,7 @@ impl Shard {
         let request = self.request(query, options, vector).expect("a request");
         let mut page = request.page(vec![self.search(&request)]);
         for hit in page.hits.iter_mut().filter(|_| request.wants_content()) {
-            request.load(&self.definition, hit, self.keys[hit.key()].source());
+            request.load(hit, self.keys[hit.key()].source());
         }
         assert_eq!(Hits::decode(&page.encode()).as_ref(), Some(&page));
         let mut out = Vec::new();

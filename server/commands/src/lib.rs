@@ -8,6 +8,7 @@ pub mod common;
 pub mod scripting;
 pub mod types;
 pub mod keys;
+pub mod search;
 pub mod clients;
 pub mod figures;
 pub mod admin;
@@ -45,6 +46,9 @@ const FAMILIES: &[&[CommandSpec]] = &[
     keys::sort::COMMANDS,
     scripting::eval::COMMANDS,
     scripting::function::COMMANDS,
+    search::between_nodes::COMMANDS,
+    search::definitions::COMMANDS,
+    search::queries::COMMANDS,
 ];
 
 const fn families_of(of: Type) -> &'static [&'static [CommandSpec]] {

@@ -37,6 +37,7 @@ pub mod disk;
 pub mod replication;
 pub mod cluster;
 pub mod migration;
+pub mod search;
 pub mod stall;
 pub mod in_sync;
 pub mod sentinel;

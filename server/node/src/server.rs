@@ -18,6 +18,7 @@ use crate::os::tls::Tls;
 use crate::os::{clock, random};
 use crate::replication::Replication;
 use crate::script::Scripts;
+use crate::search::Searches;
 use crate::sentinel::Sentinel;
 use crate::stall::Stalls;
 use crate::stats::Stats;
@@ -46,6 +47,7 @@ pub struct Server {
     pub cluster: Option<Arc<Cluster>>,
     /// Likewise.
     pub migrations: Option<Arc<Migrations>>,
+    pub searches: Arc<Searches>,
     pub stalls: Stalls,
     /// `None` unless the process is a Sentinel.
     pub sentinel: Option<Arc<Sentinel>>,
@@ -71,6 +73,8 @@ impl Server {
             let cluster = Arc::new(Cluster::open(&settings, server.replication.clone())?);
             server.migrations = Some(Arc::new(Migrations::new(server.disk.clone(), cluster.clone())));
             server.cluster = Some(cluster);
+            server.searches =
+                Arc::new(Searches::new(server.data.clone(), server.tls.clone(), server.cluster.clone()));
             server.stalls = Stalls::new(server.data.clone(), server.disk.clone(), server.cluster.clone());
         }
         let Server { config, data, acl, tls, .. } = &server;
@@ -111,6 +115,7 @@ impl Server {
         let disk = Arc::new(Disk::new(data.clone(), scripts.clone(), started_ms));
         Server {
             replication: Arc::new(Replication::new(disk.clone(), tls.clone())),
+            searches: Arc::new(Searches::new(data.clone(), tls.clone(), None)),
             stalls: Stalls::new(data.clone(), disk.clone(), None),
             acl,
             audit: Audit::default(),

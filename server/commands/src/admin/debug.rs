@@ -452,8 +452,9 @@ fn loadaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Removes all keys and functions. Nothing is logged, because the same data is loaded afterwards.
+/// Removes all keys, indexes and functions. Nothing is logged, because the same data is loaded afterwards.
 fn empty(cx: &mut Cx<'_>) {
+    cx.server.data.indexes().clear();
     for db in 0..cx.settings.databases {
         node::data::lazyfree::drop_tables(cx.keys.take_all(cx.proof(), db));
     }

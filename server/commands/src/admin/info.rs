@@ -4,7 +4,7 @@ mod text;
 
 use crate::exec::Cx;
 use crate::figures::{Reader, Source, clients, cluster, commands, keyspace, memory, migration, persistence};
-use crate::figures::{history, replication, sentinel, server, stats, tls, users};
+use crate::figures::{history, replication, search, sentinel, server, stats, tls, users};
 use node::client::SessionFlags;
 use protocol::ReplyError;
 use text::Text;
@@ -45,6 +45,7 @@ const SECTIONS: &[Section] = &[
     section(&["cpu"], Shown::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
     section(&["hotkeys"], Shown::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
     section(&["modules", "module_list"], Shown::ByDefault, "Modules", |text, _| text.modules()),
+    section(&["search"], Shown::ByDefault, "Search", |text, source| text.show(search::Search::of(source))),
     section(&["commandstats"], Shown::WithAll, "Commandstats", |text, source| text.show(commands::Calls::all(source))),
     section(&["errorstats"], Shown::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
     section(&["latencystats"], Shown::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
@@ -94,6 +95,7 @@ pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> R
         None => {
             section.names[0] != "sentinel"
                 && (section.names[0] != "migration" || cx.server.migrations.is_some())
+                && (section.names[0] != "search" || cx.server.data.indexes().is_any())
         }
     };
     for section in SECTIONS.iter().filter(exists).filter(is_shown) {

@@ -43,6 +43,7 @@ groups! {
     list: Group::List, acl!(LIST);
     pubsub: Group::Pubsub, acl!();
     scripting: Group::Scripting, acl!(SCRIPTING);
+    search: Group::Module(Module::Search), acl!(SEARCH);
     sentinel: Group::Sentinel, acl!();
     server: Group::Server, acl!();
     set: Group::Set, acl!(SET);

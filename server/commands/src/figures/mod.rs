@@ -24,6 +24,7 @@ pub mod memory;
 pub mod migration;
 pub mod persistence;
 pub mod replication;
+pub mod search;
 pub mod sentinel;
 pub mod server;
 pub mod stats;
@@ -78,6 +79,7 @@ figures! {
         cluster: Option<cluster::Cluster> = has_data.then(|| cluster::Cluster::read(source));
         bus: Option<cluster::Bus> = has_data.then(|| cluster::Bus::read(source));
         migration: Option<migration::Migration> = migration::Migration::of(source);
+        search: Option<search::Search> = search::Search::of(source);
         tls: tls::Tls = tls::Tls::read(source);
         keyspace: Option<keyspace::Keyspace> = has_data.then(|| keyspace::Keyspace::read(source));
         sentinel: Option<sentinel::Sentinel> = sentinel::Sentinel::of(source);

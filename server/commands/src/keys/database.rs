@@ -16,6 +16,10 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     let in_background = !sync && args.flag("ASYNC");
     args.finish()?;
     cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(None));
+    // In a cluster, the other shards still have keys for the indexes.
+    if dbs.contains(&0) && cx.server.cluster.is_none() {
+        cx.server.data.indexes().clear();
+    }
     for db in dbs {
         let emptied = cx.server.data.keyspace().db(db).expect("a database in range");
         cx.keys.effects.dirty += emptied.len() as u64;

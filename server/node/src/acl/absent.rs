@@ -8,7 +8,7 @@ use protocol::AbsentType;
 /// The parts before the dot in the commands of the modules that come with Redis 8 and Valkey.
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
 
-const CATEGORIES: &str = "@array @search @timeseries @cuckoo @cms @topk @tdigest";
+const CATEGORIES: &str = "@array @timeseries @cuckoo @cms @topk @tdigest";
 
 /// Whether `name` is such a command, or such a category with its `@`.
 pub fn contains(name: &[u8]) -> bool {

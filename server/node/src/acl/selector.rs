@@ -327,6 +327,22 @@ impl Selector {
         self.all_keys || self.keys.iter().any(|known| known.rights.read && *known.pattern == *b"*")
     }
 
+    /// Returns the patterns of the keys that can be read. Requires: not [all](Selector::reads_all_keys) can.
+    pub(super) fn readable_patterns(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().filter(|known| known.rights.read).map(|known| &*known.pattern)
+    }
+
+    /// Whether the keys that begin with `prefix` can be written. Only a pattern such as `user:*` shows this.
+    pub(super) fn writes_all_with(&self, prefix: &[u8]) -> bool {
+        let is_plain = |head: &[u8]| !head.iter().any(|byte| b"*?[\\".contains(byte));
+        let covers = |head: &[u8]| is_plain(head) && prefix.starts_with(head);
+        self.all_keys
+            || self
+                .keys
+                .iter()
+                .any(|known| known.rights.write && known.pattern.strip_suffix(b"*").is_some_and(covers))
+    }
+
     /// Whether a channel is allowed. A pattern is allowed only if the rules contain the same pattern.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_channels || is_channel_among(&self.channels, channel, is_pattern)

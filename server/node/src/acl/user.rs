@@ -243,6 +243,45 @@ impl Rules {
         self.selectors().any(|s| s.reads_all_keys() && s.check(command, argv, scope, &mut keys).is_ok())
     }
 
+    /// Returns the patterns of the keys that a command without key arguments may read, or `None` for all keys.
+    pub fn readable_patterns(
+        &self,
+        command: &Command,
+        argv: Argv<'_>,
+        scope: DatabaseScope,
+    ) -> Option<Vec<Box<[u8]>>> {
+        if self.check_reading_all(command, argv, scope) {
+            return None;
+        }
+        Some(
+            self.allowing(command, argv, scope)
+                .flat_map(Selector::readable_patterns)
+                .map(Box::from)
+                .collect(),
+        )
+    }
+
+    /// Whether a command without key arguments may delete all keys that begin with `prefix`.
+    pub fn may_delete_all(
+        &self,
+        command: &Command,
+        argv: Argv<'_>,
+        scope: DatabaseScope,
+        prefix: &[u8],
+    ) -> bool {
+        self.allowing(command, argv, scope).any(|selector| selector.writes_all_with(prefix))
+    }
+
+    fn allowing(
+        &self,
+        command: &Command,
+        argv: Argv<'_>,
+        scope: DatabaseScope,
+    ) -> impl Iterator<Item = &Selector> {
+        let mut keys = super::check::NamedKeys::default();
+        self.selectors().filter(move |selector| selector.check(command, argv, scope, &mut keys).is_ok())
+    }
+
     /// Returns all rules as ACL LIST shows them.
     pub fn describe(&self) -> Vec<u8> {
         self.describe_with(Selector::describe, Selector::describe)

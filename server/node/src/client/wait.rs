@@ -39,6 +39,8 @@ pub enum Wait {
     /// The slot of the command is being handed over. The command runs as if it had just arrived when the held slots have changed
     /// more often than this.
     SlotHeld { changes: u64 },
+    /// Another thread runs the [search](crate::search), and sends the reply.
+    Search,
     /// A wait for replicas has been ended with an error, which is in the mailbox. Nothing else can end it any more.
     Answered,
 }

@@ -106,6 +106,7 @@ bitflags::bitflags! {
         const SCRIPTING = 1 << 20;
         const JSON = 1 << 21;
         const BLOOM = 1 << 22;
+        const SEARCH = 1 << 23;
     }
 
     /// The way in which a command uses the keys of a key spec.

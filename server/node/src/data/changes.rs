@@ -3,7 +3,8 @@
 //! ```text
 //!  a command (Keys) ─────────────┐                              ┌─▶ WATCH
 //!  expiry, eviction, a lost slot ┼─▶ Dataset::record_change ────┼─▶ client-side caching
-//!  flush, swap, load ────────────┘   with the slot locked       └─▶ blocked clients
+//!  flush, swap, load ────────────┘   with the slot locked       ├─▶ blocked clients
+//!                                                               └─▶ search indexes
 //! ```
 //!
 //! A consumer is called in [`Dataset::record_change`], and asked in [`Dataset::is_observed`].
@@ -44,7 +45,7 @@ impl Dataset {
     /// Whether a change in this slot can have a consumer. Most have none, so commands need not keep their keys.
     #[inline]
     pub(super) fn is_observed(&self, slot: &SlotGuard<'_>) -> bool {
-        slot.side().is_some() || self.tracking.has_prefixes()
+        slot.side().is_some() || self.tracking.has_prefixes() || self.indexes.is_any()
     }
 
     /// Passes a change to all consumers. They add their messages to `effects`.
@@ -53,6 +54,9 @@ impl Dataset {
         match change {
             Change::Key(_, ChangeKind::Quiet) => {}
             Change::Key(key, kind) => {
+                if db == 0 && self.indexes.is_any() {
+                    self.index_change(slot, key);
+                }
                 self.tracking.changed(slot, key, kind == ChangeKind::Written, &mut effects.tracked);
                 let Some(side) = slot.side() else { return };
                 self.watches.touch(side, key);
@@ -94,6 +98,9 @@ impl Dataset {
             self.tracking.forget_all(sole, db);
             effects.tracked.flush();
         }
+        if db.index() == 0 {
+            self.indexes.rebuild();
+        }
         for slot in self.keyspace.used_slots(&[db.index()]) {
             self.record_change(&mut db.lock(slot), change, effects);
         }
@@ -106,8 +113,9 @@ impl Dataset {
         self.send_invalidations(&mut effects.tracked);
     }
 
-    /// Removes all keys. Their memory is freed in the background.
+    /// Removes all keys and search indexes. Their memory is freed in the background.
     pub fn empty(&self, sole: &SoleAccess<'_>) {
+        self.indexes.clear();
         self.record_dataset(sole, Change::Emptying);
         lazyfree::drop_old_tables(self.keyspace.dbs().iter().flat_map(Db::take_all).collect());
     }

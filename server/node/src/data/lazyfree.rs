@@ -106,6 +106,12 @@ pub fn drop_keyspace(keyspace: Keyspace) {
     send(0, move || drop(keyspace));
 }
 
+/// Frees a search index in the background.
+pub(super) fn drop_index(index: Arc<super::indexes::LiveIndex>) {
+    let charge = QUEUED.charge(index.memory_bytes());
+    send(0, move || drop((index, charge)));
+}
+
 /// Whether the last [`purge`] has not ended.
 pub fn is_purging() -> bool {
     IS_PURGING.load(Ordering::Relaxed)

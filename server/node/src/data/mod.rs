@@ -12,6 +12,7 @@ pub mod expire;
 mod headroom;
 pub mod history;
 pub mod imports;
+pub mod indexes;
 pub mod keys;
 pub mod lazyfree;
 mod limits;
@@ -56,6 +57,7 @@ pub struct Dataset {
     defrag: defrag::Defrag,
     own_expiries: own_expiry::OwnExpiries,
     imports: imports::SlotImports,
+    indexes: indexes::Indexes,
     busy: busy::Busy,
     holds: Holds,
     loading: LoadState,
@@ -91,6 +93,7 @@ impl Dataset {
             defrag: Default::default(),
             own_expiries: Default::default(),
             imports: Default::default(),
+            indexes: indexes::Indexes::new(settings.cluster_enabled),
             busy: Default::default(),
             holds: Holds::new(mailboxes.clone()),
             loading: Default::default(),
@@ -165,6 +168,11 @@ impl Dataset {
 
     pub fn imports(&self) -> &imports::SlotImports {
         &self.imports
+    }
+
+    #[inline]
+    pub fn indexes(&self) -> &indexes::Indexes {
+        &self.indexes
     }
 
     /// Returns the slow scripts that are running.

@@ -40,6 +40,7 @@ use collector::Collector;
 use keyspace::{Fate, SlotSaver, SnapshotId};
 use pace::{SaveDelay, Throttle};
 use parking_lot::Mutex;
+use persistence::index_catalog::Catalog;
 use persistence::rdb::{Dialect, SavedBy};
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -186,6 +187,7 @@ struct Moment {
     dialect: Dialect,
     head: SavedBy,
     libraries: Arc<LibrarySet>,
+    indexes: Catalog,
     collector: Arc<Collector>,
     /// The number of keys. `None` while another thread loads the dataset.
     keys: Option<usize>,
@@ -261,16 +263,20 @@ impl Snapshots {
             collector: Collector::new(format.encoder(dialect, &settings), progress),
             head: self.saved_by(sole, format),
             libraries: self.scripts.libraries.current(),
+            indexes: self.data.indexes().current().catalog.clone(),
             settings,
             dialect,
         }
     }
 
-    /// Writes a snapshot to `out`: the header, the functions and the keys.
+    /// Writes a snapshot to `out`: the header, the search indexes, the functions and the keys.
     fn write<W: Write>(&self, moment: &Moment, walk: &Walk<'_>, out: W) -> io::Result<W> {
-        let Moment { settings, dialect, head, libraries, collector, keys } = moment;
+        let Moment { settings, dialect, head, libraries, indexes, collector, keys } = moment;
         let mut writer = SnapshotWriter::new(collector.encoder, out, *dialect, settings.rdb_checksum)?;
         writer.head(head, settings.aof_timestamp_enabled)?;
+        if !indexes.is_empty() {
+            writer.indexes(&indexes.encode())?;
+        }
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
         let (keyspace, mut current_db, mut delay) = (self.data.keyspace(), None, SaveDelay::default());
         let mut write_queue = |is_wanted: &dyn Fn() -> bool, pause: &mut dyn FnMut()| {

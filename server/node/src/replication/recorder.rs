@@ -178,9 +178,11 @@ impl Replication {
         self.data.lineage(self.has_data())
     }
 
-    /// Whether there are keys or functions.
+    /// Whether there are keys, search indexes or functions.
     fn has_data(&self) -> bool {
-        !self.data.keyspace().is_empty() || self.disk.scripts.libraries.current().function_count() > 0
+        !self.data.keyspace().is_empty()
+            || self.data.indexes().is_any()
+            || self.disk.scripts.libraries.current().function_count() > 0
     }
 
     /// Whether clients have written since the start.

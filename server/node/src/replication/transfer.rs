@@ -276,7 +276,7 @@ impl LinkAttempt<'_> {
         sole
     }
 
-    /// Removes keys and functions. With `waits`, returns when their memory is free, so a full sync does not need room for two datasets.
+    /// Removes keys, indexes and functions. With `waits`, returns when their memory is free, so a full sync does not need room for two datasets.
     fn free_dataset(&self, sole: &SoleAccess<'_>, waits: bool) {
         let data = &self.replication.data;
         data.empty(sole);
@@ -320,6 +320,7 @@ impl LinkAttempt<'_> {
                 replication.disk.snapshots.cancel_save();
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
                 replication.data.swap_keys(exclusive.proof(), &staged.keyspace);
+                replication.data.indexes().replace(loaded.indexes.clone());
                 replication.disk.scripts.libraries.replace(&exclusive.proof().into(), staged.libraries);
                 self.take_over_history(&mut exclusive, sync, &loaded);
                 log::notice("MASTER <-> REPLICA sync: Discarding old DB in background");

@@ -177,6 +177,7 @@ pub fn write_reply(
         | Wait::Exclusive
         | Wait::Delayed
         | Wait::HandedOver
+        | Wait::Search
         | Wait::Answered => {}
     }
 }
@@ -223,6 +224,7 @@ impl<'s> WaitCheck<'s> {
             | Wait::Delayed
             | Wait::LoginFailed
             | Wait::HandedOver
+            | Wait::Search
             | Wait::Answered => false,
         }
     }

@@ -53,6 +53,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
         server.migrations.iter().for_each(|migrations| migrations.cron());
+        server.searches.cron();
         if now_ms / 1000 != second {
             second = now_ms / 1000;
             server.mailboxes.post_all(|| Mail::Sweep);

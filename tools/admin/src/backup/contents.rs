@@ -7,6 +7,7 @@ use super::records::{Key, ReadError, Record, Selection};
 use crate::error::Error;
 use client::printable;
 use indicatif::ProgressBar;
+use persistence::index_catalog::Catalog;
 use persistence::rdb::{Body, Checksum, Footprint, RawForm, library};
 use protocol::SLOT_COUNT;
 use sha2::{Digest, Sha256};
@@ -40,6 +41,8 @@ pub struct Contents {
     pub longest_payload: (u64, Vec<u8>),
     /// The code of each function library, by its name.
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The search indexes of all files.
+    pub indexes: Catalog,
     /// The checksum of each file.
     pub sha256s: Vec<String>,
     /// What the user should know about the files.
@@ -80,6 +83,7 @@ impl Contents {
                     self.add_key(number, file, &key, selection)?;
                 }
                 Record::Library(code) => self.add_library(code),
+                Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
                 Record::ModuleData(name) => {
                     self.notes.insert(format!(
                         "The data of the module '{name}' that belongs to no key is left out."

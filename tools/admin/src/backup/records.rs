@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use client::topology::SlotRange;
+use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Checksum, Event, RawKey, RdbError, Scanned, Scanner};
 use protocol::{SLOT_COUNT, Slot, glob};
 use std::io::Read;
@@ -46,6 +47,8 @@ pub enum Record<'k> {
     Key(Key<'k>),
     /// The code of a function library.
     Library(Vec<u8>),
+    /// The definitions of the search indexes.
+    Indexes(Catalog),
     /// The name of a module with data that belongs to no key.
     ModuleData(String),
 }
@@ -90,6 +93,9 @@ pub fn read(
             }
             Scanned::Other(Event::SelectDb(selected)) => db = selected,
             Scanned::Other(Event::Function(code)) => visit(Record::Library(code))?,
+            Scanned::Other(Event::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
+                Catalog::decode(&value).map(Record::Indexes).map(&mut visit).transpose()?;
+            }
             Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
             Scanned::Other(Event::SlotImport { ranges, .. }) => {
                 ranges.into_iter().for_each(|(first, last)| slots.remove(first, last));

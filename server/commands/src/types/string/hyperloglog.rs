@@ -129,7 +129,7 @@ fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut registers = Registers::new();
     // The target is also a source.
     let any_dense = merge_all(cx, &mut args.clone(), &mut registers)?;
-    let write = |hll: &mut Vec<u8>| {
+    let write = |hll: &mut Vec<u8>| -> HandlerResult {
         if any_dense {
             registers.make_dense(hll);
         } else {

@@ -8,6 +8,7 @@ use crate::disk::{Disk, EntryError, LoadError};
 use crate::os::{clock, log};
 use crate::script::libraries::LibrarySet;
 use keyspace::Keyspace;
+use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{self, Dialect, LoadedEntry, ReadOptions, Reader, Sink};
 use std::fs::File;
 use std::io::Read;
@@ -33,6 +34,7 @@ pub struct DatasetLoader<'s> {
     expired_keys: Option<Vec<(usize, Vec<u8>)>>,
     replication: SavedPosition,
     imports: SlotImports,
+    indexes: Catalog,
 }
 
 /// Where a [`DatasetLoader`] stores functions.
@@ -64,6 +66,7 @@ impl<'s> DatasetLoader<'s> {
             expired_keys: None,
             replication: SavedPosition::default(),
             imports: SlotImports::default(),
+            indexes: Catalog::default(),
         }
     }
 
@@ -97,6 +100,7 @@ impl<'s> DatasetLoader<'s> {
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         if let Functions::Current(sole) = self.functions {
+            self.disk.data.indexes().merge(std::mem::take(&mut self.indexes), true);
             self.disk.data.record_load(sole);
         }
         self.disk.saves.dialect.note_producer(report.producer);
@@ -118,6 +122,7 @@ impl<'s> DatasetLoader<'s> {
             written_in: report.dialect,
             replication: self.replication,
             expired: self.expired_keys.unwrap_or_default(),
+            indexes: self.indexes,
         })
     }
 }
@@ -151,6 +156,9 @@ impl Sink for Loading<'_, '_, '_, '_> {
 
     fn module_data(&mut self, name: &str) {
         log::warning(&format!("Skipping the data of the module '{name}' that belongs to no key"));
+        if index_catalog::is_of_stock(name) {
+            log::warning("If that server had search indexes, create them again with FT.CREATE");
+        }
     }
 
     fn empty_key(&mut self, key: &[u8]) {
@@ -186,6 +194,10 @@ impl Sink for Loading<'_, '_, '_, '_> {
             b"redis-ver" => log::notice(&format!("Loading RDB produced by version {text}")),
             b"valkey-ver" => log::notice(&format!("Loading RDB produced by Valkey version {text}")),
             b"cluster-asm-task" => self.loader.imports.note_redis_task(value),
+            index_catalog::AUX_FIELD => match Catalog::decode(value) {
+                Some(catalog) => self.loader.indexes = catalog,
+                None => log::warning("Skipping the search indexes, whose definitions cannot be read"),
+            },
             b"ctime" => {
                 let saved_s = text.parse().unwrap_or(0);
                 log::notice(&format!(
@@ -329,6 +341,8 @@ pub struct Loaded {
     pub replication: SavedPosition,
     /// The expired keys that were not loaded, with their databases.
     pub expired: Vec<(usize, Vec<u8>)>,
+    /// The search indexes of a [staged](Staged) dataset.
+    pub indexes: Catalog,
 }
 
 /// What an RDB file says about the replication position of its dataset.

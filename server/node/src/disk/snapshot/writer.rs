@@ -6,7 +6,7 @@ use keyspace::{Entry, ValueRef};
 use persistence::aof::commands;
 use persistence::pieces::Pieces;
 use persistence::rdb::{Dialect, EncodeOptions, Encoder, SavedBy, Writer};
-use persistence::{migration, rebuild};
+use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
 
 /// Encodes keys, on any thread.
@@ -75,6 +75,14 @@ impl<W: Write> SnapshotWriter<W> {
             SnapshotWriter::Rdb(writer) => writer.saved_by(info),
             SnapshotWriter::Commands(out) if timestamped => write!(out, "#TS:{}\r\n", info.ctime_s),
             SnapshotWriter::Commands(_) => Ok(()),
+        }
+    }
+
+    /// Writes the encoded catalog of search indexes, in a form that stock servers skip.
+    pub fn indexes(&mut self, catalog: &[u8]) -> io::Result<()> {
+        match self {
+            SnapshotWriter::Rdb(writer) => writer.aux(index_catalog::AUX_FIELD, catalog),
+            SnapshotWriter::Commands(out) => write_commands(out, |bytes| commands::indexes(bytes, catalog)),
         }
     }
 

@@ -6,6 +6,7 @@ mod checkpoint;
 mod checks;
 mod clear;
 mod compare;
+mod indexes;
 mod large;
 mod load;
 mod target;
@@ -157,6 +158,9 @@ fn begin(target: &mut Target, job: &Job) -> Result<Checkpoint, Error> {
     }
     if job.mode == Mode::Replace {
         target.retry(|target| clear::run(target, job))?;
+    }
+    if job.selection.pattern.is_none() {
+        indexes::create(target, &job.contents.indexes)?;
     }
     checkpoint.write(target)?;
     Ok(checkpoint)

@@ -1,0 +1,175 @@
+//! The definitions of search indexes and their aliases, as files and other nodes get them.
+//!
+//! Each name has a record with a version. Of two records for a name, the greater one counts, so nodes can merge their catalogs
+//! in any order. A name that was dropped keeps an empty record.
+//!
+//! ```text
+//! catalog: a RESP array of records
+//! record:  | "index" or "alias" | name | version | the arguments of FT.CREATE after the name, or the alias' index |
+//! ```
+
+use protocol::number::parse_u64;
+use protocol::reply::write_command;
+use protocol::{Decoder, Limits};
+use protocol::{Reply, Resp, Value};
+use std::collections::BTreeMap;
+
+/// The name of the AUX field of an RDB file that has the catalog.
+pub const AUX_FIELD: &[u8] = b"balas-indexes";
+
+/// Whether the data of a module with this name in an RDB file has the indexes of Redis or Valkey.
+pub fn is_of_stock(module: &str) -> bool {
+    ["ft_index0", "Vk-Search"].contains(&module)
+}
+
+/// So many dropped names are remembered. A node that has missed more drops can bring the oldest ones back.
+const DROPPED_MAX: usize = 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Kind {
+    Index,
+    Alias,
+}
+
+impl Kind {
+    fn word(self) -> &'static [u8] {
+        match self {
+            Kind::Index => b"index",
+            Kind::Alias => b"alias",
+        }
+    }
+}
+
+/// The order of the fields is the order of records.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Record {
+    pub version: u64,
+    /// Empty if the name was dropped.
+    pub words: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Catalog(BTreeMap<(Kind, Vec<u8>), Record>);
+
+impl Catalog {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the record of a name, unless it was dropped.
+    pub fn get(&self, kind: Kind, name: &[u8]) -> Option<&Record> {
+        self.0.get(&(kind, name.to_vec())).filter(|record| !record.words.is_empty())
+    }
+
+    /// Returns the names of one kind that were not dropped.
+    pub fn iter(&self, wanted: Kind) -> impl Iterator<Item = (&[u8], &Record)> {
+        let found =
+            self.0.iter().filter(move |((kind, _), record)| *kind == wanted && !record.words.is_empty());
+        found.map(|((_, name), record)| (&name[..], record))
+    }
+
+    /// Returns a version that is greater than all here. The time makes it greater than those that have not arrived yet, too.
+    pub fn next_version(&self, now_ms: i64) -> u64 {
+        let highest = self.0.values().map(|record| record.version).max().unwrap_or(0);
+        highest.saturating_add(1).max(now_ms.max(0) as u64)
+    }
+
+    pub fn insert(&mut self, kind: Kind, name: &[u8], record: Record) {
+        self.0.insert((kind, name.to_vec()), record);
+    }
+
+    /// Takes the records of `other` that are newer, and returns them.
+    pub fn merge(&mut self, mut other: Catalog) -> Catalog {
+        other.0.retain(|name, record| self.0.get(name).is_none_or(|own| own < record));
+        self.0.extend(other.0.clone());
+        let dropped = self.0.iter().filter(|(_, record)| record.words.is_empty());
+        let mut dropped: Vec<_> = dropped.map(|(name, record)| (record.version, name.clone())).collect();
+        dropped.sort_unstable();
+        for (_, name) in dropped.iter().rev().skip(DROPPED_MAX) {
+            self.0.remove(name);
+        }
+        other
+    }
+
+    /// Removes the records of dropped names. Only the nodes of a cluster need them.
+    pub fn forget_dropped(&mut self) {
+        self.0.retain(|_, record| !record.words.is_empty());
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        Reply::new(&mut out, Resp::V2).array(self.0.len());
+        for ((kind, name), Record { version, words }) in &self.0 {
+            let version = version.to_string();
+            let mut all = vec![kind.word(), name, version.as_bytes()];
+            all.extend(words.iter().map(Vec::as_slice));
+            write_command(&mut out, all.into_iter());
+        }
+        out
+    }
+
+    /// Returns `None` if the bytes are no catalog.
+    pub fn decode(mut bytes: &[u8]) -> Option<Catalog> {
+        let limits = Limits { line_bytes: 32, bulk_bytes: bytes.len(), elements: bytes.len(), depth: 3 };
+        let Value::Array(records) = Decoder::new(limits).decode(&mut bytes).ok()?? else { return None };
+        let mut catalog = Catalog::default();
+        for record in &records {
+            let words: Vec<&[u8]> = record.items().iter().map(Value::bytes).collect::<Option<_>>()?;
+            let [kind, name, version, words @ ..] = &words[..] else { return None };
+            let kind = [Kind::Index, Kind::Alias].into_iter().find(|known| known.word() == *kind)?;
+            let words = words.iter().map(|word| word.to_vec()).collect();
+            catalog.insert(kind, name, Record { version: parse_u64(version)?, words });
+        }
+        bytes.is_empty().then_some(catalog)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn one(name: &str, version: u64, words: &str) -> Catalog {
+        let mut catalog = Catalog::default();
+        let words = words.split_whitespace().map(Vec::from).collect();
+        catalog.insert(Kind::Index, name.as_bytes(), Record { version, words });
+        catalog
+    }
+
+    fn merged(parts: impl IntoIterator<Item = Catalog>) -> Catalog {
+        let mut catalog = Catalog::default();
+        parts.into_iter().for_each(|part| drop(catalog.merge(part)));
+        catalog
+    }
+
+    #[test]
+    fn the_order_of_merges_does_not_matter() {
+        let parts = [
+            one("a", 1, "SCHEMA x TAG"),
+            one("a", 2, ""),
+            one("b", 3, "SCHEMA x TAG"),
+            one("b", 3, "SCHEMA y TAG"),
+        ];
+        let catalog = merged(parts.clone());
+        assert_eq!(catalog, merged(parts.into_iter().rev()));
+        assert_eq!(catalog.iter(Kind::Index).map(|(name, _)| name).collect::<Vec<_>>(), [b"b"]);
+        assert!(
+            catalog.clone().merge(one("a", 1, "SCHEMA x TAG")).is_empty(),
+            "a dropped index stays dropped"
+        );
+        assert_eq!((catalog.next_version(0), catalog.next_version(9)), (4, 9));
+    }
+
+    #[test]
+    fn only_the_last_dropped_names_are_kept() {
+        let catalog = merged((0..DROPPED_MAX as u64 + 5).map(|n| one(&n.to_string(), n, "")));
+        assert_eq!(catalog.0.values().map(|record| record.version).min(), Some(5));
+    }
+
+    #[test]
+    fn a_catalog_is_read_back_and_a_part_of_it_is_refused() {
+        let catalog = merged([one("a", 1, "SCHEMA x TAG"), one("b", 2, "")]);
+        let bytes = catalog.encode();
+        assert_eq!(Catalog::decode(&bytes), Some(catalog));
+        assert!((0..bytes.len()).all(|len| Catalog::decode(&bytes[..len]).is_none()));
+    }
+}

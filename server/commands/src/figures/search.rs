@@ -1,0 +1,33 @@
+//! The section Search.
+
+use super::Source;
+
+figures! {
+    pub struct Search(source: &Source<'_>) with {
+        let indexes = source.server.data.indexes().current();
+    } {
+        /// Search indexes.
+        search_number_of_indexes: usize = indexes.iter().count() => gauge("redis_search_number_of_indexes");
+        /// The keys of this node in each index, added up.
+        search_documents: usize = indexes.iter().map(|index| index.documents()).sum() => gauge("balas_search_documents");
+        /// An estimate of the memory of the indexes.
+        search_used_memory_indexes: usize = indexes.iter().map(|index| index.memory_bytes()).sum()
+            => gauge("redis_search_used_memory_indexes_bytes");
+        /// The indexes that still read the existing keys.
+        search_scanning_indexes: usize = indexes.iter().filter(|index| index.scanned() < 1.0).count()
+            => gauge("balas_search_scanning_indexes");
+        /// The changes of keys that the indexes have not applied yet.
+        search_pending_changes: usize = indexes.iter().map(|index| index.pending_changes()).sum()
+            => gauge("balas_search_pending_changes");
+        /// The vectors that are not in their graph yet, so that each search measures them.
+        search_unlinked_vectors: usize = indexes.iter().map(|index| index.unlinked_vectors()).sum()
+            => gauge("balas_search_unlinked_vectors");
+    }
+}
+
+impl Search {
+    /// Returns `None` for a node without an index.
+    pub fn of(source: &Source<'_>) -> Option<Search> {
+        source.server.data.indexes().is_any().then(|| Search::read(source))
+    }
+}

@@ -1,0 +1,100 @@
+//! The commands that nodes send each other for search. [`node::search::messages`] has the forms of FT._SHARD.
+
+use super::common::{
+    NOT_IN_TRANSACTION, delete_documents, find, merge, readable_patterns, refusal, reply_later,
+};
+use crate::common::prelude::*;
+use cluster_bus::SlotSet;
+use node::data::indexes::Access;
+use node::search::local::{Deadline, Query};
+use node::search::{Reach, SearchError, messages};
+use persistence::index_catalog::Catalog;
+use protocol::ArgVec;
+use search::Request;
+
+fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let set = cx.server.data.indexes().current();
+    if args.flag("DIGEST") {
+        cx.reply.bulk(&set.digest);
+        return Ok(());
+    }
+    if cx.server.cluster.is_none() {
+        return Err(ReplyError::CLUSTER_DISABLED);
+    }
+    if !cx.may_wait() {
+        return Err(NOT_IN_TRANSACTION);
+    }
+    // The sender names the keys that its client may read.
+    if readable_patterns(cx, args).is_some() {
+        return Err(ReplyError::fixed(
+            "NOPERM For a search of the cluster, masteruser must be allowed to read all keys",
+        ));
+    }
+    if cx.batch.role_is_replica {
+        return Err(SearchError::Unsettled.into());
+    }
+    let is_info = args.flag("INFO");
+    if !is_info && !args.flag("SEARCH") {
+        return Err(ReplyError::SYNTAX);
+    }
+    let (name, version) = (args.bytes()?, args.u64()?);
+    let index =
+        set.get(name).filter(|index| index.version == version).ok_or(SearchError::OtherIndex)?.clone();
+    if is_info {
+        return reply_later(cx, Reach::ThisNode, move |searches, out| {
+            messages::write_info(out, &searches.stats_here(&index, Access::Background));
+            Ok(())
+        });
+    }
+    let deadline = Deadline::after(args.u64()?);
+    let slots = match args.bytes()? {
+        b"" => None,
+        text => Some(SlotSet::parse(&String::from_utf8_lossy(text), ',').ok_or(ReplyError::SYNTAX)?),
+    };
+    let count = usize::try_from(args.u64()?).map_err(|_| ReplyError::SYNTAX)?;
+    let excluded = args.take(count).ok_or(ReplyError::SYNTAX)?.iter().map(Vec::from).collect();
+    let patterns = match usize::try_from(args.i64()?) {
+        Ok(count) => Some(args.take(count).ok_or(ReplyError::SYNTAX)?.iter().map(Box::from).collect()),
+        Err(_) => None,
+    };
+    let request = Request::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
+    let query = Query { index, request, args: ArgVec::default(), patterns, deadline };
+    reply_later(cx, Reach::ThisNode, move |searches, out| {
+        searches.answer(&query, slots.as_ref(), &excluded).map(|answer| answer.write(out))
+    })
+}
+
+/// From the master or the AOF, it comes [wrapped](persistence::aof::wrapped) and without exclusive access: no other client writes then.
+fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    merge(cx, Catalog::decode(args.bytes()?).ok_or(ReplyError::fixed("ERR Invalid catalog of indexes"))?);
+    cx.reply.ok();
+    Ok(())
+}
+
+fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let index = find(cx, args.bytes()?)?;
+    delete_documents(cx, args, &index)?;
+    cx.reply.ok();
+    Ok(())
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::search("ft._shard", -2, flags!(READONLY | SKIP_MONITOR), shard)
+        .acl(acl!(ADMIN | DANGEROUS))
+        .since("8.2.0")
+        .summary("An internal command, with which a node asks for the part of a shard in a search.")
+        .complexity("O(N) where N is the number of matches")
+        .syntax("argument..."),
+    row::search("ft._merge", 2, flags!(WRITE | EXCLUSIVE), merge_catalog)
+        .acl(acl!(ADMIN | DANGEROUS))
+        .since("8.2.0")
+        .summary("An internal command, which brings the definitions of indexes to other nodes.")
+        .complexity("O(N) where N is the number of indexes")
+        .syntax("catalog"),
+    row::search("ft._purge", 2, flags!(WRITE | EXCLUSIVE), purge)
+        .acl(acl!(ADMIN | DANGEROUS))
+        .since("8.2.0")
+        .summary("An internal command, which deletes the keys of an index on one shard.")
+        .complexity("O(N) where N is the number of keys in the index")
+        .syntax("index"),
+];

@@ -1,0 +1,85 @@
+//! What the FT commands have in common.
+
+use crate::common::prelude::*;
+use crate::exec::rights::database_scope;
+use node::client::wait::Wait;
+use node::data::indexes::LiveIndex;
+use node::search::{Reach, SearchError, Searches};
+use persistence::aof::wrapped;
+use persistence::index_catalog::Catalog;
+use std::sync::Arc;
+
+pub const NOT_IN_TRANSACTION: ReplyError = ReplyError::fixed(
+    "ERR In a cluster, this command asks all shards, so it cannot run in a transaction or script",
+);
+
+pub fn refusal(error: search::Error) -> ReplyError {
+    SearchError::from(error).into()
+}
+
+/// Returns the error for an index that does not exist. Libraries look for both of its wordings.
+pub fn unknown_index(name: &[u8]) -> ReplyError {
+    ReplyError::new([b"Unknown index name: ", name, b": no such index"].concat())
+}
+
+/// Finds an index by its name or an alias. Other databases than 0 have none.
+pub fn find(cx: &Cx<'_>, name: &[u8]) -> Result<Arc<LiveIndex>, ReplyError> {
+    let set = cx.server.data.indexes().current();
+    set.resolve(name).filter(|_| cx.session.db == 0).cloned().ok_or_else(|| unknown_index(name))
+}
+
+/// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
+pub fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
+    let user = cx.session.user.as_ref().filter(|_| cx.session.is(SessionFlags::RESTRICTED))?;
+    user.rules().readable_patterns(cx.command, args.argv(), database_scope(&cx.server.config, cx.session))
+}
+
+/// Has another thread make the reply, while the client waits.
+pub fn reply_later(
+    cx: &mut Cx<'_>,
+    reach: Reach,
+    job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
+) -> HandlerResult {
+    cx.server.searches.submit(reach, cx.session, job)?;
+    cx.wait = Some(Wait::Search);
+    Ok(())
+}
+
+/// Merges records into the catalog, and logs those that were new, in a form that stock servers ignore.
+pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
+    let taken = cx.server.data.indexes().merge(records, cx.server.data.loading().is_alone());
+    if !taken.is_empty() {
+        cx.keys.effects.dirty += 1;
+        cx.keys.effects.rewrite(cx.session.db, &wrapped::merge_catalog(&taken.encode()));
+    }
+}
+
+/// Deletes the keys of an index that this node serves. The client must be allowed to delete any key that it can have.
+pub fn delete_documents(cx: &mut Cx<'_>, args: &Args<'_>, index: &LiveIndex) -> HandlerResult {
+    if let Some(user) = cx.session.user.as_ref().filter(|_| cx.session.is(SessionFlags::RESTRICTED)) {
+        let (rules, scope) = (user.rules(), database_scope(&cx.server.config, cx.session));
+        let is_allowed = |prefix: &[u8]| rules.may_delete_all(cx.command, args.argv(), scope, prefix);
+        let prefixes = index.definition.prefixes();
+        if !prefixes.iter().all(|prefix| is_allowed(prefix)) || prefixes.is_empty() && !is_allowed(b"") {
+            return Err(ReplyError::fixed("NOPERM No permissions to access a key"));
+        }
+    }
+    cx.keys.unlock();
+    let mut keys = cx.server.searches.indexed_keys(index);
+    if let Some(routing) = &cx.batch.routing {
+        keys.retain(|key| !routing.hidden.contains(protocol::Slot::of(key)));
+    }
+    for key in &keys {
+        if let Some(entry) = cx.keys.remove(key) {
+            node::data::lazyfree::drop_entry(entry);
+            cx.keys.changed(key, Classes::GENERIC, "del");
+            cx.keys.effects.rewrite(0, &[b"UNLINK", key]);
+        }
+        // One by one, because a transaction in the log of a cluster has one slot.
+        if !cx.in_transaction {
+            cx.keys.record_changes();
+            cx.session.last_write_offset = cx.keys.append_to_log().unwrap_or(cx.session.last_write_offset);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,6 @@
+//! The FT commands.
+
+mod common;
+pub mod definitions;
+pub mod queries;
+pub mod between_nodes;

@@ -1,0 +1,156 @@
+//! How keys get into the queues of indexes: by their changes, by the scan of existing keys, and when they expire.
+
+use super::LiveIndex;
+use super::live::ScanPosition;
+use crate::data::Dataset;
+use crate::os::clock;
+use keyspace::table::Item;
+use keyspace::types::hash::HashValue;
+use keyspace::{Entry, SlotGuard};
+use protocol::Slot;
+use search::{Definition, Document, KeyType, Source};
+use std::time::Duration;
+
+/// A step of the scan visits about so many keys.
+const STEP_KEYS: usize = 128;
+/// The wait for a slot, which a slow script may hold, and for the end of a load.
+const PATIENCE: Duration = Duration::from_millis(1);
+
+/// How a thread that reads keys for an index keeps flushes and loads away.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// It holds no lock, and takes that of background work for each step.
+    Background,
+    /// It runs a command with exclusive access, and has unlocked its slots.
+    Exclusive,
+}
+
+/// Calls `read` with the value of an entry, if it has not expired, and has the type of the index.
+pub fn with_source<R>(
+    definition: &Definition,
+    entry: &Entry,
+    now_ms: i64,
+    read: impl FnOnce(Source<'_>) -> R,
+) -> Option<R> {
+    match definition.key_type() {
+        _ if entry.is_expired(now_ms) => None,
+        KeyType::Hash => {
+            let hash = entry.collection::<HashValue>().filter(|hash| !hash.live(now_ms).is_empty());
+            hash.map(|hash| read(Source::Hash { hash: &hash, now_ms }))
+        }
+        KeyType::Json => None,
+    }
+}
+
+/// Returns the next time at which an entry or one of its fields expires.
+fn next_expiry_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
+    let of_fields = entry.timed_hash().and_then(|hash| match hash.first_expiry_ms() {
+        Some(first_ms) if first_ms >= now_ms => Some(first_ms),
+        _ => hash
+            .fields()
+            .filter(|field| !field.is_overdue(now_ms))
+            .filter_map(|field| field.expires_at_ms)
+            .min(),
+    });
+    entry.expire_at_ms().into_iter().chain(of_fields).min().map(|at_ms| at_ms.max(now_ms + 1))
+}
+
+impl Dataset {
+    /// Tells the indexes that a key of database 0 has changed.
+    #[cold]
+    pub(in crate::data) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8]) {
+        // A scan follows each load.
+        if self.loading.is_alone() {
+            return;
+        }
+        for index in self.indexes.set.load().iter().filter(|index| index.definition.covers(key)) {
+            self.queue_key(index, key, slot.get(key), clock::now_ms());
+        }
+    }
+
+    fn queue_key(&self, index: &LiveIndex, key: &[u8], entry: Option<&Entry>, now_ms: i64) {
+        let definition = &index.definition;
+        let extract =
+            |entry| with_source(definition, entry, now_ms, |source| Document::extract(definition, source));
+        let document = entry.and_then(extract);
+        let expiry_ms = entry.filter(|_| document.is_some()).and_then(|entry| next_expiry_ms(entry, now_ms));
+        if index.push(key.into(), document, expiry_ms) {
+            self.indexes.wake();
+        }
+    }
+
+    /// Runs `work` while no flush or load can begin. Returns `None` after a short wait if the dataset is being loaded.
+    pub fn beside_commands<R>(&self, access: Access, work: impl FnOnce() -> R) -> Option<R> {
+        let no_exclusive = (access == Access::Background).then(|| self.gate.enter_background());
+        if no_exclusive.is_some() && self.loading.is_alone() {
+            drop(no_exclusive);
+            std::thread::sleep(PATIENCE);
+            return None;
+        }
+        Some(work())
+    }
+
+    /// Locks a slot of database 0, unless that takes long.
+    pub fn lock_indexed(&self, slot: Slot) -> Option<SlotGuard<'_>> {
+        self.keyspace.dbs()[0].try_lock_for(slot, PATIENCE)
+    }
+
+    /// Queues some existing keys, or one that has expired by `now_ms`. Returns false if there was nothing to do.
+    pub fn feed_index(&self, index: &LiveIndex, access: Access, now_ms: i64) -> bool {
+        if index.scan.lock().is_some() {
+            self.beside_commands(access, || self.scan_step(index, now_ms));
+            return true;
+        }
+        let expired = index.queue.lock().first_expiry().filter(|(at_ms, _)| *at_ms <= now_ms);
+        let Some((_, key)) = expired else { return false };
+        self.beside_commands(access, || {
+            let slot = self.lock_indexed(Slot::of(&key))?;
+            self.queue_key(index, &key, slot.get(&key), now_ms.max(clock::now_ms()));
+            Some(())
+        });
+        true
+    }
+
+    /// Requires: no other thread scans, which [`Dataset::beside_commands`] ensures.
+    fn scan_step(&self, index: &LiveIndex, now_ms: i64) {
+        let (census, mut position, mut visited) =
+            (self.keyspace.dbs()[0].keys_census(), *index.scan.lock(), 0);
+        while let Some(ScanPosition { slot: first, cursor }) = position.filter(|_| visited < STEP_KEYS) {
+            let Some(slot) = census.and_then(|census| census.next(first)) else {
+                position = None;
+                break;
+            };
+            let Some(guard) = self.lock_indexed(slot) else { break };
+            let cursor = guard.scan(if slot.index() == first { cursor } else { 0 }, |entry| {
+                visited += 1;
+                let is_document = with_source(&index.definition, entry, now_ms, |_| ()).is_some();
+                if is_document && index.definition.covers(entry.key()) {
+                    self.queue_key(index, entry.key(), Some(entry), now_ms);
+                }
+            });
+            position = Some(ScanPosition { slot: slot.index() + usize::from(cursor == 0), cursor })
+                .filter(|next| next.slot < protocol::SLOT_COUNT);
+        }
+        *index.scan.lock() = position;
+    }
+
+    /// Makes an index show all keys as they are now. Returns the number of [changes](LiveIndex::changes) that it has applied then,
+    /// or `None` if it has become too late.
+    pub fn catch_up(&self, index: &LiveIndex, access: Access, is_late: &dyn Fn() -> bool) -> Option<u64> {
+        let now_ms = clock::now_ms();
+        while self.feed_index(index, access, now_ms) {
+            let count = index.changes();
+            while index.apply_some(count) && !is_late() {}
+            if is_late() {
+                return None;
+            }
+        }
+        let count = index.changes();
+        while index.apply_some(count) {
+            if is_late() {
+                return None;
+            }
+        }
+        Some(count)
+    }
+}

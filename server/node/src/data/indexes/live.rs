@@ -1,0 +1,144 @@
+//! One index, with the changes that it has not applied yet.
+
+use super::queue::{Key, Queue};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use protocol::SLOT_COUNT;
+use search::{Definition, Document, Index};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+/// A thread that waits for the lock of an index asks this often whether it is too late.
+const PATIENCE: Duration = Duration::from_millis(10);
+/// So many changes are applied with one lock.
+const BATCH: usize = 32;
+
+/// Where the scan of the existing keys continues.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ScanPosition {
+    pub slot: usize,
+    pub cursor: u64,
+}
+
+pub struct LiveIndex {
+    pub definition: Arc<Definition>,
+    /// That of its record in the catalog.
+    pub version: u64,
+    index: RwLock<Index>,
+    pub(super) queue: Mutex<Queue>,
+    /// `None` after the scan.
+    pub(super) scan: Mutex<Option<ScanPosition>>,
+    /// The figures of `index`, for readers that must not wait for its lock.
+    documents: AtomicUsize,
+    memory_bytes: AtomicUsize,
+    shared_bytes: AtomicUsize,
+    unlinked_vectors: AtomicUsize,
+}
+
+impl LiveIndex {
+    pub(super) fn new(definition: Definition, version: u64, scans: bool) -> LiveIndex {
+        let definition = Arc::new(definition);
+        LiveIndex {
+            index: RwLock::new(Index::new(definition.clone(), crate::os::random::seed())),
+            definition,
+            version,
+            queue: Mutex::default(),
+            scan: Mutex::new(scans.then(ScanPosition::default)),
+            documents: AtomicUsize::new(0),
+            memory_bytes: AtomicUsize::new(0),
+            shared_bytes: AtomicUsize::new(0),
+            unlinked_vectors: AtomicUsize::new(0),
+        }
+    }
+
+    pub fn documents(&self) -> usize {
+        self.documents.load(Relaxed)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes.load(Relaxed)
+    }
+
+    pub fn unlinked_vectors(&self) -> usize {
+        self.unlinked_vectors.load(Relaxed)
+    }
+
+    pub fn pending_changes(&self) -> usize {
+        self.queue.lock().len()
+    }
+
+    /// Returns the number of changes so far.
+    pub fn changes(&self) -> u64 {
+        self.queue.lock().pushed()
+    }
+
+    /// Whether a key may have changed since [`LiveIndex::changes`] returned `count`.
+    pub fn may_have_changed(&self, key: &[u8], count: u64) -> bool {
+        self.queue.lock().may_have_changed(key, count)
+    }
+
+    /// Returns the share of the slots whose existing keys have been scanned.
+    pub fn scanned(&self) -> f64 {
+        self.scan.lock().map_or(1.0, |position| position.slot as f64 / SLOT_COUNT as f64)
+    }
+
+    /// Adds a change. Returns whether it is the only pending one.
+    pub(super) fn push(&self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) -> bool {
+        let mut queue = self.queue.lock();
+        queue.push(key, document, expiry_ms);
+        self.estimate_garbage(&mut queue);
+        queue.len() == 1
+    }
+
+    fn estimate_garbage(&self, queue: &mut Queue) {
+        queue.estimate_garbage(self.documents(), self.memory_bytes() + self.shared_bytes.load(Relaxed));
+    }
+
+    /// Applies some of the first `count` changes, unless a search holds the index for long. Returns whether any was pending.
+    pub fn apply_some(&self, count: u64) -> bool {
+        if !self.queue.lock().has_pending(count) {
+            return false;
+        }
+        // A change leaves the queue only under this lock, so a reader finds it in one of the two.
+        let Some(mut index) = self.index.try_write_for(PATIENCE) else { return true };
+        for (key, document) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
+            match document {
+                Some(document) => index.put(&key, document),
+                None => index.remove(&key),
+            }
+        }
+        self.publish(index);
+        true
+    }
+
+    /// Adds a vector to its graph, which searches do not wait for. Returns whether there was one.
+    pub fn link_vector(&self) -> bool {
+        if self.unlinked_vectors() == 0 {
+            return false;
+        }
+        let Some(mut index) = self.index.try_write_for(PATIENCE) else { return true };
+        index.link_vector();
+        self.publish(index);
+        true
+    }
+
+    fn publish(&self, index: RwLockWriteGuard<'_, Index>) {
+        self.documents.store(index.len(), Relaxed);
+        self.memory_bytes.store(index.memory_bytes(), Relaxed);
+        self.shared_bytes.store(index.shared_bytes(), Relaxed);
+        self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);
+        self.estimate_garbage(&mut self.queue.lock());
+        // Otherwise, the indexer would take the lock again before a waiting search wakes up.
+        RwLockWriteGuard::unlock_fair(index);
+    }
+
+    /// Locks the index for a search. `None` if it has become too late meanwhile.
+    pub fn read(&self, is_late: &dyn Fn() -> bool) -> Option<RwLockReadGuard<'_, Index>> {
+        loop {
+            match self.index.try_read_for(PATIENCE) {
+                None if !is_late() => {}
+                result => return result,
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Brings the catalog of indexes to all masters. Their replicas get it from the write log.
+//!
+//! A master sends its catalog when it has changed, and to masters that are new to it. Each second, it also compares it with that of one
+//! other master, which may have restarted without its data.
+
+use super::local::Deadline;
+use super::{SearchError, Searches, messages};
+use crate::cluster::{Cluster, Routing};
+use crate::data::indexes::IndexSet;
+use cluster_bus::{NodeId, RouteNode};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const TICK: Duration = Duration::from_millis(200);
+const TICKS_PER_COMPARISON: usize = 5;
+/// A master that does not answer in this time gets the catalog later.
+const TIMEOUT_MS: u64 = 1000;
+
+#[derive(Default)]
+pub(super) struct Spread {
+    /// The digest of the last catalog that each master has got or refused.
+    sent: Mutex<BTreeMap<NodeId, [u8; 20]>>,
+    /// Nothing is sent while there are clones of this.
+    delays: Arc<()>,
+}
+
+fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone {
+    routing.nodes.iter().filter(|node| node.is_master && node.id != routing.myself().id)
+}
+
+impl Searches {
+    pub(super) fn run_spread(&self, cluster: &Cluster) {
+        for tick in 0.. {
+            std::thread::sleep(TICK);
+            self.peers.close_idle();
+            let routing = cluster.routing();
+            if !routing.myself().is_master || self.data.loading().is_alone() {
+                continue;
+            }
+            let masters: Vec<NodeId> = other_masters(&routing).map(|node| node.id).collect();
+            let compared = masters.get(tick / TICKS_PER_COMPARISON % masters.len().max(1));
+            let compared = compared.filter(|_| tick % TICKS_PER_COMPARISON == 0);
+            self.spread.sent.lock().retain(|id, _| masters.contains(id) && Some(id) != compared);
+            self.spread_catalog();
+        }
+    }
+
+    /// Sends the catalog to the masters that may lack it, and waits for those that answer.
+    pub fn spread_catalog(&self) {
+        let Some(routing) = self.cluster.as_ref().map(|cluster| cluster.routing()) else { return };
+        // In this order, because a delay begins before the change that it delays.
+        let set = self.data.indexes().current();
+        if Arc::strong_count(&self.spread.delays) > 1 {
+            return;
+        }
+        let lacks =
+            |node: &&RouteNode| !node.failed && self.spread.sent.lock().get(&node.id) != Some(&set.digest);
+        for node in other_masters(&routing).filter(lacks) {
+            let deadline = Deadline::after(TIMEOUT_MS);
+            let call = self.peers.send(node, &messages::ask_digest(), deadline);
+            let result = match call.reply(|digest| Some(digest.bytes()? == set.digest)) {
+                Ok(false) => self.send_catalog(node, &set, deadline),
+                other => other.map(drop),
+            };
+            if let Ok(()) | Err(SearchError::Refused { .. }) = result {
+                self.spread.sent.lock().insert(node.id, set.digest);
+            }
+        }
+    }
+
+    pub(super) fn send_catalog(
+        &self,
+        node: &RouteNode,
+        set: &IndexSet,
+        deadline: Deadline,
+    ) -> Result<(), SearchError> {
+        self.peers
+            .send(node, &messages::command(&[b"FT._MERGE", &set.catalog.encode()]), deadline)
+            .reply(|_| Some(()))
+    }
+
+    /// Keeps changes of the catalog on this node until the result is dropped.
+    pub fn delay_spread(&self) -> impl Send + use<> {
+        self.spread.delays.clone()
+    }
+
+    /// Has the other shards delete the keys of an index, which they must still have. Returns the first error.
+    pub fn purge_others(&self, name: &[u8], deadline: Deadline) -> Result<(), SearchError> {
+        let Some(cluster) = &self.cluster else { return Ok(()) };
+        let (claim, command) = (self.claims.of(cluster.routing()), messages::command(&[b"FT._PURGE", name]));
+        let others = claim.owners.iter().filter(|&&owner| owner != claim.routing.me);
+        let calls: Vec<_> =
+            others.map(|&owner| self.peers.send(claim.routing.node(owner), &command, deadline)).collect();
+        calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)
+    }
+}

@@ -1,0 +1,70 @@
+//! One index for all shards.
+
+use super::{CREATE, figure, found, run};
+use balas_tests::cluster::Cluster;
+use balas_tests::load::Router;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+/// One key for each of three shards, in their order.
+const KEYS: [&str; 3] = ["doc:{b}", "doc:{c}", "doc:{a}"];
+const ALL: &str = "3 doc:{a} doc:{b} doc:{c}";
+
+fn start(directives: &[&str]) -> Cluster {
+    let cluster = Cluster::start(&[Kind::Balas; 3], directives);
+    cluster.form(3);
+    run(&mut cluster.nodes[0].client(), CREATE);
+    let mut router = Router::new(cluster.ports());
+    for (key, n) in KEYS.into_iter().zip(["2", "3", "1"]) {
+        router.call(key, &["HSET", key, "n", n]);
+    }
+    cluster
+}
+
+fn wait_for_indexes(node: &Server, names: &str) {
+    wait_until("the node has the indexes", SOON, || node.ask_line("FT._LIST") == names);
+}
+
+#[test]
+fn any_node_answers_for_all_shards() {
+    let cluster = start(&["user ann on nopass ~doc:{a} ~doc:{c} +@all"]);
+    for node in &cluster.nodes {
+        wait_for_indexes(node, "idx");
+        assert_eq!(found(&mut node.client(), "idx", "*"), ALL);
+        assert_eq!(node.ask_line("FT.SEARCH idx * SORTBY n DESC LIMIT 1 1"), "3\ndoc:{b}\nn\n2");
+        assert_eq!(figure(&mut node.client(), "idx", "num_docs"), "3");
+    }
+    let client = &mut cluster.nodes[0].client();
+    run(client, "MULTI\n FT.SEARCH idx *");
+    assert!(client.ask(&["EXEC"]).contains("cannot run in a transaction"));
+    run(client, "AUTH ann x");
+    assert_eq!(found(client, "idx", "*"), "2 doc:{a} doc:{c}");
+    assert!(client.call_line("FT._SHARD INFO idx 1").to_string().starts_with("-NOPERM"));
+
+    assert_eq!(cluster.nodes[1].ask_line("FT.DROPINDEX idx DD"), "OK");
+    for node in &cluster.nodes {
+        assert_eq!(node.ask_line("DBSIZE"), "0");
+        wait_for_indexes(node, "");
+    }
+}
+
+#[test]
+fn a_missing_shard_is_an_error_and_gets_the_definitions_later() {
+    let mut cluster = start(&["cluster-require-full-coverage no"]);
+    wait_for_indexes(&cluster.nodes[2], "idx");
+    cluster.nodes[2].ok(&["SAVE"]);
+    cluster.nodes[2].kill();
+    let client = &mut cluster.nodes[0].client();
+    let error = found(client, "idx", "*");
+    assert!(error.contains(&format!("{} does not answer", cluster.nodes[2].address())), "{error}");
+    run(client, "FT.DROPINDEX idx\n FT.CREATE later SCHEMA n NUMERIC");
+    cluster.nodes[2].restart();
+    cluster.nodes.push(Cluster::start(&[Kind::Balas], &[]).nodes.remove(0));
+    client.ok(&["CLUSTER", "MEET", "127.0.0.1", &cluster.nodes[3].port.to_string()]);
+    cluster.wait_until_all_have_met();
+    cluster.wait_ok();
+    for node in &cluster.nodes {
+        wait_for_indexes(node, "later");
+        assert_eq!(found(&mut node.client(), "later", "*"), ALL);
+    }
+}

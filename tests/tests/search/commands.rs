@@ -1,0 +1,137 @@
+//! The FT commands on one node.
+
+use super::{CREATE, figure, found, run};
+use balas_tests::resp::Client;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+fn start(directives: &[&str]) -> (Server, Client) {
+    let server = Server::start(Kind::Balas, directives);
+    let mut client = server.client();
+    run(&mut client, CREATE);
+    (server, client)
+}
+
+#[test]
+fn an_index_is_created_altered_named_and_dropped() {
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    run(client, "HSET doc:1 tag a n 1 title running\n HSET doc:2 n x\n HSET other tag a\n SET doc:3 a");
+    assert!(!server.ask_line("INFO everything").contains("# Search"));
+    run(client, CREATE);
+    assert_eq!(server.ask_line(CREATE), "-Index already exists");
+    assert_eq!(found(client, "idx", "*"), "1 doc:1");
+    assert_eq!(figure(client, "idx", "hash_indexing_failures"), "1");
+    assert_eq!(server.info("search_documents"), "1");
+
+    run(client, "FT.ALTER idx SCHEMA ADD title TEXT\n FT.ALIASADD name idx");
+    assert_eq!(server.ask_line("FT.SEARCH name runs RETURN 1 n"), "1\ndoc:1\nn\n1");
+    assert_eq!(server.ask_line("FT.ALIASADD name idx"), "-Alias already exists");
+    run(client, "FT.CREATE new SKIPINITIALSCAN SCHEMA tag TAG\n FT.ALIASUPDATE name new\n HSET late tag a");
+    assert_eq!(found(client, "name", "*"), "1 late");
+    assert_eq!(server.ask_line("FT._LIST"), "idx\nnew");
+
+    run(client, "FT.DROPINDEX new\n FT.DROPINDEX idx DD");
+    assert_eq!(server.ask_line("FT.ALIASDEL name"), "-Alias does not exist");
+    assert!(found(client, "idx", "*").contains("no such index"));
+    assert_eq!(server.ask_line("EXISTS doc:1"), "0");
+    assert_eq!(server.ask_line("DBSIZE"), "4");
+    assert!(server.ask_line("FT.AGGREGATE idx *").contains("does not support this search command"));
+}
+
+#[test]
+fn an_index_follows_every_kind_of_change() {
+    let (_server, mut client) = start(&["enable-debug-command yes"]);
+    run(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
+    for (lines, expected) in [
+        ("HSET doc:1 tag a n 1", "1 doc:1"),
+        ("COPY doc:1 doc:2", "2 doc:1 doc:2"),
+        ("RENAME doc:2 outside", "1 doc:1"),
+        ("RENAME outside doc:3", "2 doc:1 doc:3"),
+        ("HDEL doc:3 tag", "1 doc:1"),
+        ("SWAPDB 0 1", "0"),
+        ("SWAPDB 0 1", "1 doc:1"),
+        ("MOVE doc:1 1", "0"),
+        ("SELECT 1\n HSET doc:9 tag a\n MOVE doc:1 0\n FLUSHDB\n SELECT 0", "1 doc:1"),
+        ("DEBUG RELOAD", "1 doc:1"),
+        ("SET doc:1 text", "0"),
+        ("HSET doc:3 tag a\n HSET doc:4 tag a", "2 doc:3 doc:4"),
+        ("PEXPIRE doc:4 1\n DEBUG SLEEP 0.005", "1 doc:3"),
+        ("HPEXPIRE doc:3 1 FIELDS 1 tag\n DEBUG SLEEP 0.005", "0"),
+    ] {
+        run(&mut client, lines);
+        assert_eq!(found(&mut client, "idx", "@tag:{a}"), expected, "{lines}");
+    }
+    run(&mut client, "FLUSHALL");
+    assert_eq!(client.ask(&["FT._LIST"]), "");
+}
+
+#[test]
+fn pipelines_transactions_and_scripts_find_their_writes() {
+    for threads in ["io-threads 1", "io-threads 2"] {
+        let (_server, mut client) = start(&[threads]);
+        let search = ["FT.SEARCH", "idx", "*", "RETURN", "1", "n"];
+        client.send_all(&[&["HSET", "doc:1", "n", "1"][..], &search, &["DEL", "doc:1"], &search]);
+        assert_eq!([(); 4].map(|()| client.receive().to_string()), ["1", "1\ndoc:1\nn\n1", "1", "0"]);
+        run(&mut client, "MULTI\n HSET doc:1 n 2\n FT.SEARCH idx * RETURN 1 n\n DEL doc:1");
+        assert_eq!(client.ask(&["EXEC"]), "1\n1\ndoc:1\nn\n2\n1");
+        let script = "redis.call('HSET',KEYS[1],'n',3) return redis.call('FT.SEARCH','idx','@n:[3 3]')";
+        assert_eq!(client.ask(&["EVAL", script, "1", "doc:1"]), "1\ndoc:1\nn\n3");
+        run(&mut client, "HELLO 3");
+        assert_eq!(client.call(&search).kind(), '%');
+    }
+}
+
+#[test]
+fn vectors_are_found_before_and_after_they_are_in_the_graph() {
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    let vector = |n: u16| [f32::from(n).to_le_bytes(); 32].concat();
+    for n in 0..300 {
+        client.call(&[b"HSET", n.to_string().as_bytes(), b"v", &vector(n)]);
+    }
+    run(
+        client,
+        "FT.CREATE idx SCHEMA v VECTOR HNSW 10 TYPE FLOAT32 DIM 32 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 20",
+    );
+    let query = vector(1000);
+    let nearest =
+        [&b"FT.SEARCH"[..], b"idx", b"*=>[KNN 2 @v $q]", b"PARAMS", b"2", b"q", &query, b"NOCONTENT"];
+    let nearest = [&nearest[..], &[b"DIALECT", b"2"]].concat();
+    assert_eq!(client.ask(&nearest), "2\n299\n298");
+    wait_until("the graph is complete", SOON, || server.info("search_unlinked_vectors") == "0");
+    run(client, "DEL 299");
+    assert_eq!(client.ask(&nearest), "2\n298\n297");
+}
+
+#[test]
+fn a_user_finds_and_deletes_only_its_keys() {
+    let (_server, mut client) = start(&["user ann on nopass ~doc:a* %W~doc:b* (~* +get) +@search"]);
+    run(&mut client, "HSET doc:a1 n 1\n HSET doc:b1 n 2\n HSET doc:c1 n 3\n AUTH ann x");
+    assert_eq!(found(&mut client, "idx", "*"), "1 doc:a1");
+    assert_eq!(client.call_line("FT.SEARCH idx * LIMIT 0 0").to_string(), "1");
+    for line in ["FT.DROPINDEX idx DD", "FT._PURGE idx", "FT._MERGE x"] {
+        assert!(client.call_line(line).to_string().starts_with("-NOPERM"), "{line}");
+    }
+    run(&mut client, "FT.CREATE own PREFIX 1 doc:a SCHEMA n NUMERIC\n FT.DROPINDEX own DD\n AUTH default x");
+    assert_eq!(found(&mut client, "idx", "*"), "2 doc:b1 doc:c1");
+}
+
+#[test]
+fn an_index_counts_for_maxmemory_and_loses_evicted_keys() {
+    let (server, mut client) = start(&["maxmemory-policy allkeys-random"]);
+    for n in 0..1000 {
+        client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n:0>1000}")]);
+    }
+    assert_eq!(figure(&mut client, "idx", "index_name"), "idx");
+    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
+    assert!(server.info_number("search_used_memory_indexes") > 1_000_000);
+    let limit = server.info_number("used_memory") - 1_000_000;
+    client.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    wait_until("keys are evicted", SOON, || server.info_number("evicted_keys") > 200);
+    client.ok(&["CONFIG", "SET", "maxmemory", "0"]);
+    let mut keys = client.call(&["KEYS", "*"]).texts();
+    keys.sort();
+    assert!(!keys.is_empty());
+    assert_eq!(found(&mut client, "idx", "*"), format!("{} {}", keys.len(), keys.join(" ")));
+}

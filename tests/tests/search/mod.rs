@@ -1,0 +1,36 @@
+//! Search in a server. The tests of the crate `search` have the queries, and the details of the replies.
+
+mod cluster;
+mod commands;
+mod random;
+mod storage;
+
+use balas_tests::resp::Client;
+
+const CREATE: &str = "FT.CREATE idx PREFIX 1 doc: SCHEMA tag TAG n NUMERIC";
+
+/// Returns the total and the sorted keys, separated by spaces, or the error.
+fn found(client: &mut Client, index: &str, query: &str) -> String {
+    let reply = client.call(&["FT.SEARCH", index, query, "NOCONTENT", "LIMIT", "0", "10000", "DIALECT", "2"]);
+    if reply.is_error() {
+        return reply.to_string();
+    }
+    let mut words = reply.texts();
+    words[1..].sort();
+    words.join(" ")
+}
+
+/// Runs commands, one on each line, that must not fail.
+#[track_caller]
+fn run(client: &mut Client, lines: &str) {
+    for line in lines.lines().map(str::trim) {
+        let reply = client.call_line(line);
+        assert!(!reply.is_error(), "{line}: {reply}");
+    }
+}
+
+/// Returns a figure of FT.INFO.
+fn figure(client: &mut Client, index: &str, name: &str) -> String {
+    let words = client.call(&["FT.INFO", index]).texts();
+    words.chunks(2).find(|pair| pair[0] == name).map_or(String::new(), |pair| pair[1].clone())
+}

@@ -1,0 +1,102 @@
+//! Indexes in files, replicas and backups.
+
+use super::{CREATE, found, run};
+use balas_tests::folder::TempFolder;
+use balas_tests::operate::wait_for;
+use balas_tests::output::text;
+use balas_tests::server::{Kind, Server};
+use std::process::Command;
+
+fn fill(server: &Server) {
+    let lines = "FT.CREATE gone SCHEMA n NUMERIC\n FT.CREATE new SKIPINITIALSCAN SCHEMA n NUMERIC
+        HSET doc:1 tag a n 1\n HSET old n 1\n FT.CREATE purged PREFIX 1 old SCHEMA n NUMERIC
+        FT.DROPINDEX purged DD\n FT.DROPINDEX gone\n FT.ALTER idx SCHEMA ADD t TEXT\n FT.ALIASADD name idx
+        HSET doc:2 t word";
+    run(&mut server.client(), &format!("{CREATE}\n{lines}"));
+}
+
+#[track_caller]
+fn assert_filled(server: &Server) {
+    assert_eq!(server.ask_line("FT._LIST"), "idx\nnew");
+    assert_eq!(found(&mut server.client(), "name", "word | @tag:{a}"), "2 doc:1 doc:2");
+    assert_eq!(found(&mut server.client(), "new", "*"), "2 doc:1 doc:2");
+}
+
+fn balas(args: &[&str]) -> String {
+    let (code, output) = text(Command::new(Kind::Balas.program()).args(args).output().unwrap());
+    assert_eq!(code, Some(0), "{output}");
+    output
+}
+
+#[test]
+fn a_dump_has_the_indexes_and_stock_skips_them() {
+    let mut server = Server::start(Kind::Balas, &[]);
+    let dump = server.folder.join("dump.rdb");
+    run(&mut server.client(), &format!("{CREATE}\n FT.DROPINDEX idx\n SAVE"));
+    assert!(!String::from_utf8_lossy(&std::fs::read(&dump).unwrap()).contains("indexes"));
+    fill(&server);
+    server.ok(&["SAVE"]);
+    server.restart();
+    assert_filled(&server);
+    assert!(
+        balas(&["check-rdb", dump.to_str().unwrap()]).contains("Only Balas loads the search index 'idx'")
+    );
+    server.restart_as(Kind::Stock);
+    assert_eq!(server.ask_line("DBSIZE"), "2");
+}
+
+#[test]
+fn an_aof_has_the_indexes_and_stock_skips_them() {
+    for preamble in ["aof-use-rdb-preamble yes", "aof-use-rdb-preamble no"] {
+        let mut server = Server::start(Kind::Balas, &["appendonly yes", "appendfsync always", preamble]);
+        fill(&server);
+        server.restart();
+        assert_filled(&server);
+        server.call(&["BGREWRITEAOF"]);
+        wait_for(&server, "aof_rewrites", "1");
+        wait_for(&server, "aof_rewrite_in_progress", "0");
+        server.restart();
+        assert_filled(&server);
+        run(&mut server.client(), "FT.ALIASDEL name");
+        server.restart_as(Kind::Stock);
+        assert_eq!(server.ask_line("DBSIZE"), "2");
+    }
+}
+
+#[test]
+fn replicas_get_the_indexes_and_lose_their_own() {
+    let master = Server::start_for_replication(Kind::Balas, &[]);
+    let early = [Kind::Balas, Kind::Stock].map(|kind| Server::start(kind, &[]));
+    for replica in &early {
+        replica.replicate(master.port);
+        replica.wait_until_linked();
+    }
+    fill(&master);
+    early.iter().for_each(|replica| replica.wait_until_in_sync(&master));
+    assert_filled(&early[0]);
+    assert_eq!(early[1].ask_line("DBSIZE"), "2");
+    assert!(early[0].ask_line("FT.DROPINDEX idx").starts_with("-READONLY"));
+    for load in ["repl-diskless-load disabled", "repl-diskless-load swapdb"] {
+        let late = Server::start(Kind::Balas, &[load]);
+        run(&mut late.client(), "FT.CREATE own SCHEMA n NUMERIC\n HSET doc:3 tag a");
+        late.replicate(master.port);
+        late.wait_until_in_sync(&master);
+        assert_filled(&late);
+    }
+    master.ok(&["FLUSHALL"]);
+    early[0].wait_until_in_sync(&master);
+    assert_eq!(early[0].ask_line("FT._LIST"), "");
+}
+
+#[test]
+fn a_restore_creates_the_indexes() {
+    let (source, folder) = (Server::start_for_replication(Kind::Balas, &[]), TempFolder::new());
+    fill(&source);
+    let backup = folder.join("backup");
+    let backup = backup.to_str().unwrap();
+    balas(&["backup", &source.address(), backup]);
+    let [target, stock] = [Kind::Balas, Kind::Stock].map(|kind| Server::start(kind, &[]));
+    balas(&["restore", backup, &target.address()]);
+    assert_filled(&target);
+    assert!(balas(&["restore", backup, &stock.address()]).contains("The search index 'idx' is not created"));
+}
