@@ -7,10 +7,16 @@
 
 mod value;
 mod parse;
+mod cbor;
 mod print;
 mod path;
+mod change;
 
+pub use cbor::InvalidCbor;
 pub use parse::ParseError;
-pub use path::{Location, Path, PathError, TooComplex};
+pub use path::{Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
 pub use print::Format;
-pub use value::{Array, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Value, View};
+pub use value::{
+    ArithmeticError, Array, BlockMover, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Operator,
+    Value, View,
+};

@@ -2,7 +2,7 @@
 //!
 //! The children of open containers wait on one stack, so each container is allocated once, with its final size.
 
-use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value, View};
+use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
@@ -11,7 +11,7 @@ pub(crate) const MAX_STORED_DEPTH: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ParseError {
-    #[error("{0}")]
+    #[error("Couldn't parse as UTF-8 string")]
     NotUtf8(#[from] std::str::Utf8Error),
     #[error("{0}")]
     Syntax(#[from] serde_json::Error),
@@ -22,7 +22,7 @@ impl Value {
         Builder::new(None, MAX_DEPTH).parse(text)
     }
 
-    /// Parses text, and rounds the arrays of floats.
+    /// Parses text, and rounds the numbers of each array, up to its first element that is no number.
     pub fn parse_rounded(text: &[u8], floats: Option<FloatType>) -> Result<Value, ParseError> {
         Builder::new(floats, MAX_DEPTH).parse(text)
     }
@@ -78,17 +78,15 @@ impl Builder {
     }
 }
 
-fn round<E: de::Error>(items: &mut [Value], floats: FloatType) -> Result<(), E> {
-    for item in items {
-        if let View::Number(Number::Float(value)) = item.view() {
-            let rounded = floats.round(value);
-            if !rounded.is_finite() {
-                return Err(E::custom("value out of range"));
-            }
-            *item = Number::Float(rounded).into();
-        }
+/// Rounds the last element of an array, if it is a number. Returns whether it was.
+fn round<E: de::Error>(last: Option<&mut Value>, floats: FloatType) -> Result<bool, E> {
+    let Some((number, last)) = last.and_then(|last| Some((last.as_f64()?, last))) else { return Ok(false) };
+    let rounded = floats.round(number);
+    if !rounded.is_finite() {
+        return Err(E::custom(format!("value out of range for {}", format!("{floats:?}").to_uppercase())));
     }
-    Ok(())
+    *last = Number::Float(rounded).into();
+    Ok(true)
 }
 
 /// Pushes the next value.
@@ -140,9 +138,13 @@ impl<'de> Visitor<'de> for &mut Builder {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
         let first = self.open()?;
-        while elements.next_element_seed(&mut *self)?.is_some() {}
-        if let Some(floats) = self.floats {
-            round(&mut self.values[first..], floats)?;
+        let mut floats = self.floats;
+        while elements.next_element_seed(&mut *self)?.is_some() {
+            if let Some(precision) = floats
+                && !round(self.values.last_mut(), precision)?
+            {
+                floats = None;
+            }
         }
         let array = Value::array(&mut self.values[first..]);
         self.close(first, array)

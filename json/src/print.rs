@@ -10,6 +10,70 @@ pub struct Format<'a> {
     pub space: &'a [u8],
 }
 
+impl Format<'_> {
+    /// Appends the text of a value.
+    pub fn write(&self, value: View<'_>, out: &mut Vec<u8>) {
+        if self.is_compact() { value.write(out) } else { self.write_at(0, value, out) }
+    }
+
+    /// Returns an upper bound of the white space in the text of a value.
+    pub fn added_bytes(&self, value: View<'_>) -> usize {
+        if self.is_compact() { 0 } else { self.added_bytes_at(0, value) }
+    }
+
+    fn is_compact(&self) -> bool {
+        self.indent.is_empty() && self.newline.is_empty() && self.space.is_empty()
+    }
+
+    fn added_bytes_at(&self, level: usize, value: View<'_>) -> usize {
+        let line = self.newline.len() + level * self.indent.len() + self.space.len();
+        let add = |sum: usize, child| sum.saturating_add(self.added_bytes_at(level + 1, child));
+        match value {
+            View::Array(array) => array.iter().fold(2 * line, add),
+            View::Object(object) => object.iter().map(|(_, child)| child).fold(2 * line, add),
+            _ => line,
+        }
+    }
+
+    fn write_at(&self, level: usize, value: View<'_>, out: &mut Vec<u8>) {
+        match value {
+            View::Array(array) if !array.is_empty() => {
+                self.write_lines(level, *b"[]", array.iter().map(|element| (None, element)), out);
+            }
+            View::Object(object) if !object.is_empty() => {
+                self.write_lines(level, *b"{}", object.iter().map(|(name, value)| (Some(name), value)), out);
+            }
+            _ => value.write(out),
+        }
+    }
+
+    fn write_lines<'v>(
+        &self,
+        level: usize,
+        [open, close]: [u8; 2],
+        children: impl Iterator<Item = (Option<&'v [u8]>, View<'v>)>,
+        out: &mut Vec<u8>,
+    ) {
+        for (index, (name, value)) in children.enumerate() {
+            out.push(if index == 0 { open } else { b',' });
+            self.begin_line(level + 1, out);
+            if let Some(name) = name {
+                write_string(name, out);
+                out.push(b':');
+                out.extend_from_slice(self.space);
+            }
+            self.write_at(level + 1, value, out);
+        }
+        self.begin_line(level, out);
+        out.push(close);
+    }
+
+    fn begin_line(&self, level: usize, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.newline);
+        (0..level).for_each(|_| out.extend_from_slice(self.indent));
+    }
+}
+
 impl Value {
     /// Appends compact text.
     pub fn write(&self, out: &mut Vec<u8>) {

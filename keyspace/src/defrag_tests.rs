@@ -3,6 +3,7 @@ use crate::entry::NewValue;
 use crate::object::{Object, TypedValue};
 use crate::types::Limits;
 use crate::types::hash::HashValue;
+use crate::types::json::JsonValue;
 use crate::types::list::{End, ListValue};
 use crate::types::listpack::Element;
 use crate::types::set::SetValue;
@@ -30,10 +31,19 @@ fn objects(len: usize) -> Vec<Object> {
     }
     stream.create_group(b"group", StreamId::MIN, None);
     stream.group_mut(b"group").unwrap().create_consumer(b"consumer", 0);
+    // Shorter strings could be shared, and would stay.
+    let members: Vec<_> = (0..len).map(|index| format!(r#""{index}":[{{"text":"{index:0300}"}}]"#)).collect();
+    let document =
+        JsonValue::from(json::Value::parse(format!("{{{}}}", members.join(",")).as_bytes()).unwrap());
     let collections = [hash.into_object(), timed.into_object(), set.into_object(), zset.into_object()];
     collections
         .into_iter()
-        .chain([list.into_object(), stream.into_object(), Object::string(vec![b's'; 2000])])
+        .chain([
+            list.into_object(),
+            stream.into_object(),
+            document.into_object(),
+            Object::string(vec![b's'; 2000]),
+        ])
         .collect()
 }
 
@@ -49,6 +59,10 @@ fn elements(object: &Object) -> Vec<&[u8]> {
             return parts
                 .filter_map(|part| if let Cow::Borrowed(bytes) = part { Some(bytes) } else { None })
                 .collect();
+        }
+        Object::Json(document) => {
+            let strings = json::Path::parse(b"$..*").unwrap().select(document.root());
+            return strings.into_iter().filter_map(|value| value.as_str().map(str::as_bytes)).collect();
         }
         Object::Stream(stream) => {
             let entries = stream.range(StreamId::MIN, StreamId::MAX);

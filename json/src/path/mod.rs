@@ -2,10 +2,14 @@
 
 mod syntax;
 mod parse;
+mod location;
 mod select;
+mod target;
 
+pub use location::Location;
 pub use parse::PathError;
-pub use select::{Location, TooComplex};
+pub use select::TooComplex;
+pub use target::{SetMode, Target, TargetError};
 
 use syntax::Step;
 
@@ -18,6 +22,11 @@ pub struct Path {
 }
 
 impl Path {
+    /// Returns whether this text has the older dialect, even if it is no valid path.
+    pub fn is_legacy_text(text: &[u8]) -> bool {
+        !matches!(text, b"$" | [b'$', b'.' | b'[', ..])
+    }
+
     /// Returns whether the path has the older dialect. Commands then reply with one match instead of all.
     pub fn is_legacy(&self) -> bool {
         self.is_legacy

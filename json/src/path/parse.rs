@@ -8,15 +8,23 @@ use std::borrow::Cow;
 /// The most filters and parentheses within each other.
 const MAX_NESTING: usize = 64;
 
+/// The names of rules in the errors of Redis.
+const NAMES: &str = "'<string>[,<string>,...]'";
+const NUMBER: &str = "'<number>'";
+const SLICE: &str = "['start:end:steps']";
+const CHILDREN: &str = "'*'";
+const DESCENDANTS: &str = "'..'";
+const COMPARISONS: &str = "ge, gt, le, lt, eq, ne, re";
+const TERMS: &str = "decimal, from_current, from_root, boolean_true, boolean_false, null";
+
 #[derive(Debug, thiserror::Error)]
 pub enum PathError {
-    #[error("{0}")]
+    #[error("Couldn't parse as UTF-8 string")]
     NotUtf8(#[from] std::str::Utf8Error),
     #[error(
-        "Error occurred on position {}, \"{before} ---->>>> {after}\", expected one of the following: {expected}",
-        before.len()
+        "Error occurred at position {at}, Error at position {at}: expected one of the following: {expected}"
     )]
-    Syntax { before: String, after: String, expected: &'static str },
+    Syntax { at: usize, expected: String },
     #[error("ERR the filters of the path are nested too deeply")]
     TooDeep,
 }
@@ -25,7 +33,7 @@ type Parsed<T> = Result<T, PathError>;
 
 impl Path {
     pub fn parse(text: &[u8]) -> Result<Path, PathError> {
-        let is_legacy = !matches!(text, b"$" | [b'$', b'.' | b'[', ..]);
+        let is_legacy = Path::is_legacy_text(text);
         if matches!(text, b"$" | b".") {
             return Ok(Path { steps: Vec::new(), is_legacy, text_len: 1 });
         }
@@ -34,10 +42,11 @@ impl Path {
             text if text.starts_with('.') => Cow::Owned(["$", text].concat()),
             text => Cow::Owned(["$.", text].concat()),
         };
-        let mut parser = Parser { text: &text, at: 1, nesting: 0 };
+        let mut parser =
+            Parser { text: &text, at: 1, nesting: 0, could_compare: false, could_continue: None };
         let steps = parser.steps()?;
         if parser.peek().is_some() {
-            return Err(parser.expected("EOI, full_scan"));
+            return Err(expected(parser.at, &["EOI", DESCENDANTS]));
         }
         Ok(Path { steps, is_legacy, text_len: text.len() })
     }
@@ -47,10 +56,18 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     nesting: usize,
+    /// For errors: the last test has ended without a comparison.
+    could_compare: bool,
+    /// For errors: the rule that could have continued the last term.
+    could_continue: Option<&'static str>,
+}
+
+fn expected(at: usize, rules: &[&str]) -> PathError {
+    PathError::Syntax { at, expected: rules.join(", ") }
 }
 
 fn is_in_name(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"-_`#$%/:;@^\\~+".contains(&byte)
+    byte.is_ascii_alphanumeric() || b"#$%+-/:^_`~".contains(&byte)
 }
 
 impl<'a> Parser<'a> {
@@ -78,12 +95,15 @@ impl<'a> Parser<'a> {
         is_next
     }
 
-    fn expect(&mut self, token: &str, expected: &'static str) -> Parsed<()> {
-        if self.eat(token) { Ok(()) } else { Err(self.expected(expected)) }
-    }
-
-    fn expected(&self, expected: &'static str) -> PathError {
-        PathError::Syntax { before: self.text[..self.at].into(), after: self.rest().into(), expected }
+    /// Reads the parenthesis or bracket after a filter.
+    fn close_filter(&mut self, token: &str) -> Parsed<()> {
+        let rules = [self.could_compare.then_some(COMPARISONS), Some("and, or"), self.could_continue];
+        (self.could_compare, self.could_continue) = (false, None);
+        if self.eat(token) {
+            Ok(())
+        } else {
+            Err(expected(self.at, &rules.into_iter().flatten().collect::<Vec<_>>()))
+        }
     }
 
     fn steps(&mut self) -> Parsed<Vec<Step>> {
@@ -100,80 +120,118 @@ impl<'a> Parser<'a> {
 
     fn step(&mut self) -> Parsed<Step> {
         if self.eat("[") {
-            let step = self.bracket()?;
-            self.expect("]", "number")?;
-            return Ok(step);
+            return self.bracket();
         }
         if self.eat("*") {
             return Ok(Step::Children);
         }
         match self.take_while(is_in_name) {
-            "" => Err(self.expected("literal, all")),
+            "" => Err(expected(self.at, &["<string>", CHILDREN])),
             name => Ok(Step::Name(name.into())),
         }
     }
 
+    /// Reads what follows an opening bracket.
     fn bracket(&mut self) -> Parsed<Step> {
-        if self.eat("*") {
-            return Ok(Step::Children);
-        }
+        let opening = self.at - 1;
         if self.eat("?") {
-            return Ok(Step::Filter(Box::new(self.filter()?)));
+            let filter = self.filter()?;
+            return self.close_filter("]").map(|()| Step::Filter(Box::new(filter)));
         }
-        if let Some(b'"' | b'\'') = self.peek() {
-            let mut names = vec![self.string()?];
-            while self.eat(",") {
-                names.push(self.string()?);
-            }
-            return Ok(if names.len() == 1 { Step::Name(names.remove(0)) } else { Step::Names(names) });
+        let first = self.at;
+        if self.eat("*") {
+            return self
+                .eat("]")
+                .then_some(Step::Children)
+                .ok_or_else(|| expected(first, &[NAMES, NUMBER, SLICE]));
+        }
+        if let Some(name) = self.string() {
+            return self.names(name).ok_or_else(|| expected(first, &[NUMBER, SLICE]));
         }
         let start = self.integer();
         if self.eat(":") {
-            let end = self.integer();
-            let step = if self.eat(":") { self.integer().unwrap_or(1) } else { 1 };
-            let step = usize::try_from(step).ok().filter(|&step| step > 0);
-            return Ok(Step::Slice { start, end, step: step.ok_or_else(|| self.expected("pos_number"))? });
+            return self.slice(start, opening);
         }
-        let mut indices = vec![start.ok_or_else(|| self.expected("string, number, all"))?];
+        let mut indices = vec![start.ok_or_else(|| expected(first, &[NAMES, NUMBER, SLICE, CHILDREN]))?];
         while self.eat(",") {
-            indices.push(self.integer().ok_or_else(|| self.expected("number"))?);
+            indices.push(self.integer().ok_or_else(|| expected(self.at, &[NUMBER]))?);
         }
-        Ok(Step::Indices(indices))
+        self.eat("]").then_some(Step::Indices(indices)).ok_or_else(|| expected(first, &[SLICE]))
+    }
+
+    fn names(&mut self, first: Value) -> Option<Step> {
+        if self.eat("]") {
+            return Some(Step::Name(first));
+        }
+        let mut names = vec![first];
+        while self.eat(",") {
+            names.push(self.string()?);
+        }
+        self.eat("]").then_some(Step::Names(names))
+    }
+
+    /// Reads what follows the first colon.
+    fn slice(&mut self, start: Option<i64>, opening: usize) -> Parsed<Step> {
+        let end = self.integer();
+        // Redis reports the last part that was left out.
+        let mut missing = if end.is_none() { Some((self.at, NUMBER)) } else { None };
+        let mut step = 1;
+        if self.eat(":") {
+            match self.peek().filter(|digit| matches!(digit, b'1'..=b'9')).and_then(|_| self.integer()) {
+                Some(given) => step = given as usize,
+                None => missing = Some((self.at, "pos_number")),
+            }
+        }
+        if self.eat("]") {
+            return Ok(Step::Slice { start, end, step });
+        }
+        Err(missing
+            .map_or_else(|| expected(opening, &["EOI", DESCENDANTS]), |(at, rule)| expected(at, &[rule])))
+    }
+
+    /// Reads the text of an integer without leading zeros.
+    fn digits(&mut self) -> Option<&'a str> {
+        let sign = usize::from(self.peek()? == b'-');
+        let rest = self.rest();
+        let len = match rest.as_bytes().get(sign)? {
+            b'0' => sign + 1,
+            b'1'..=b'9' => sign + rest[sign..].bytes().take_while(u8::is_ascii_digit).count(),
+            _ => return None,
+        };
+        self.at += len;
+        Some(&rest[..len])
     }
 
     fn integer(&mut self) -> Option<i64> {
-        let is_negative = self.peek()? == b'-';
-        let start = self.at;
-        self.at += usize::from(is_negative);
-        if self.take_while(|byte| byte.is_ascii_digit()).is_empty() {
-            self.at = start;
-            return None;
+        let text = self.digits()?;
+        Some(text.parse().unwrap_or(if text.starts_with('-') { i64::MIN } else { i64::MAX }))
+    }
+
+    fn number(&mut self) -> Option<Number> {
+        let whole = self.digits()?;
+        let start = self.at - whole.len();
+        if matches!(self.rest().as_bytes(), [b'.', b'0'..=b'9', ..]) {
+            self.at += 1;
+            self.take_while(|byte| byte.is_ascii_digit());
         }
-        Some(self.text[start..self.at].parse().unwrap_or(if is_negative { i64::MIN } else { i64::MAX }))
+        let text = &self.text[start..self.at];
+        let float = || text.parse().ok().map(|float: f64| Number::Float(float.clamp(f64::MIN, f64::MAX)));
+        text.parse().ok().map(Number::Int).or_else(float)
     }
 
     /// Reads a quoted string. Only its quote and the backslash can be escaped.
-    fn string(&mut self) -> Parsed<Value> {
-        let Some(quote @ (b'"' | b'\'')) = self.peek() else { return Err(self.expected("string")) };
-        self.at += 1;
-        let mut text = String::new();
+    fn string(&mut self) -> Option<Value> {
+        let quote = char::from(self.peek().filter(|byte| matches!(byte, b'"' | b'\''))?);
+        let (mut text, mut rest) = (String::new(), self.rest()[1..].chars());
         loop {
-            text += self.take_while(|byte| byte != quote && byte != b'\\');
-            match *self.rest().as_bytes() {
-                [] => return Err(self.expected("string")),
-                [b'\\', escaped, ..] if escaped == quote || escaped == b'\\' => {
-                    text.push(escaped.into());
-                    self.at += 2;
-                }
-                [b'\\', ..] => {
-                    text.push('\\');
-                    self.at += 1;
-                }
-                _ => break,
+            match rest.next()? {
+                '\\' => text.push(rest.next().filter(|&escaped| escaped == quote || escaped == '\\')?),
+                end if end == quote => break,
+                other => text.push(other),
             }
         }
-        self.at += 1;
-        Ok(text.as_str().into())
+        self.at = self.text.len() - rest.as_str().len();
+        Some(text.as_str().into())
     }
 
     fn filter(&mut self) -> Parsed<Filter> {
@@ -202,7 +260,7 @@ impl<'a> Parser<'a> {
     fn test(&mut self) -> Parsed<Filter> {
         const OPERATORS: [(&str, Comparison); 7] = [
             ("==", Comparison::Equal),
-            ("!=", Comparison::NotEqual),
+            ("!=", Comparison::Equal),
             ("<=", Comparison::LessOrEqual),
             (">=", Comparison::GreaterOrEqual),
             ("<", Comparison::Less),
@@ -211,41 +269,36 @@ impl<'a> Parser<'a> {
         ];
         if self.eat("(") {
             let inner = self.filter()?;
-            self.expect(")", "and, or")?;
-            return Ok(inner);
+            return self.close_filter(")").map(|()| inner);
         }
-        let left = self.term()?;
-        let Some((_, comparison)) = OPERATORS.into_iter().find(|(token, _)| self.eat(token)) else {
+        let left = self.term("single_filter")?;
+        let operator = OPERATORS.into_iter().find(|(token, _)| self.eat(token));
+        let Some((token, comparison)) = operator else {
+            self.could_compare = true;
             return Ok(Filter::Exists(left));
         };
-        Ok(match (comparison, self.term()?) {
+        let filter = match (comparison, self.term(TERMS)?) {
             (Comparison::Matches, Term::Literal(pattern)) => {
                 Filter::Matches(left, pattern.as_str().and_then(syntax::regex))
             }
             (comparison, right) => Filter::Compare(left, comparison, right),
-        })
+        };
+        self.could_compare = false;
+        Ok(if token == "!=" { Filter::Not(Box::new(filter)) } else { filter })
     }
 
-    fn term(&mut self) -> Parsed<Term> {
-        if self.eat("@") {
-            return Ok(Term::Current(self.steps()?));
+    /// `rule` is for the error, if there is no term.
+    fn term(&mut self, rule: &str) -> Parsed<Term> {
+        let is_current = self.eat("@");
+        if is_current || self.eat("$") {
+            let steps = self.steps()?;
+            self.could_continue = Some(if steps.is_empty() { "root" } else { DESCENDANTS });
+            return Ok(if is_current { Term::Current(steps) } else { Term::Root(steps) });
         }
-        if self.eat("$") {
-            return Ok(Term::Root(self.steps()?));
-        }
-        if let Some(b'"' | b'\'') = self.peek() {
-            return Ok(Term::Literal(self.string()?));
-        }
+        self.could_continue = None;
         let words = [("true", true.into()), ("false", false.into()), ("null", Value::NULL)];
-        if let Some((_, value)) = words.into_iter().find(|(word, _)| self.eat(word)) {
-            return Ok(Term::Literal(value));
-        }
-        let start = self.at;
-        let text = self.take_while(|byte| byte.is_ascii_digit() || b"-.".contains(&byte));
-        let number = text.parse().map(Number::Int).or_else(|_| text.parse().map(Number::Float));
-        number.map(|number| Term::Literal(number.into())).map_err(|_| {
-            self.at = start;
-            self.expected("single_filter")
-        })
+        let word = words.into_iter().find(|(word, _)| self.eat(word)).map(|(_, value)| value);
+        let literal = word.or_else(|| self.string()).or_else(|| self.number().map(Value::from));
+        literal.map(Term::Literal).ok_or_else(|| expected(self.at, &[rule]))
     }
 }

@@ -3,8 +3,8 @@
 //! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length. So a search
 //! has a budget, which is the size of the document times the length of the path, plus a constant.
 
-use super::Path;
 use super::syntax::{self, Comparison, Filter, Step, Term};
+use super::{Location, Path};
 use crate::value::{MAX_DEPTH, Value, View};
 use std::cmp::Ordering;
 
@@ -27,10 +27,6 @@ enum Edge<'a> {
     Name(&'a [u8]),
 }
 
-/// The way from the root to a value: the indices as numbers, and the names as strings.
-#[derive(Clone, Debug, Default)]
-pub struct Location(pub(crate) Vec<Value>);
-
 impl Path {
     /// Returns all matches, or none if the path is [`TooComplex`].
     pub fn select<'a>(&self, root: &'a Value) -> Vec<View<'a>> {
@@ -41,6 +37,13 @@ impl Path {
         let mut matches = Vec::new();
         self.search(&self.steps, root, false, |value, _| matches.push(value))?;
         Ok(matches)
+    }
+
+    /// Returns the first match.
+    pub fn first<'a>(&self, root: &'a Value) -> Result<Option<View<'a>>, TooComplex> {
+        let mut first = None;
+        self.search(&self.steps, root, false, |value, _| first = first.or(Some(value)))?;
+        Ok(first)
     }
 
     /// Returns the locations of all matches.
@@ -183,43 +186,53 @@ impl<'a> Search<'a> {
                 }
                 Ok(!decisive)
             }
-            Filter::Exists(term) => Ok(self.evaluate(term, current)?.is_some()),
-            Filter::Matches(term, regex) => {
-                let text = self.evaluate(term, current)?.and_then(View::as_str);
-                let Some((text, regex)) = text.zip(regex.as_ref()) else { return Ok(false) };
-                spend(&mut self.work, text.len())?;
+            Filter::Exists(term) => self.any(term, current, &mut |_, _| Ok(true)),
+            Filter::Not(inner) => Ok(!self.test(inner, current)?),
+            Filter::Matches(term, regex) => self.any(term, current, &mut |search, value| {
+                let Some((text, regex)) = value.as_str().zip(regex.as_ref()) else { return Ok(false) };
+                spend(&mut search.work, text.len())?;
                 Ok(regex.is_match(text))
-            }
-            Filter::Compare(left, comparison, right) => {
-                let (left, right) = (self.evaluate(left, current)?, self.evaluate(right, current)?);
-                let Some((left, right)) = left.zip(right) else { return Ok(false) };
-                spend(&mut self.work, left.memory_bytes().min(right.memory_bytes()) / BYTES_PER_VISIT)?;
-                if *comparison == Comparison::Matches {
-                    spend(&mut self.work, VISITS_PER_REGEX + left.memory_bytes() + right.memory_bytes())?;
-                }
-                Ok(compare(left, *comparison, right))
-            }
+            }),
+            Filter::Compare(left, comparison, right) => self.any(left, current, &mut |search, left| {
+                search.any(right, current, &mut |search, right| {
+                    let (left_bytes, right_bytes) = (left.memory_bytes(), right.memory_bytes());
+                    spend(&mut search.work, left_bytes.min(right_bytes) / BYTES_PER_VISIT)?;
+                    if *comparison == Comparison::Matches {
+                        spend(&mut search.work, VISITS_PER_REGEX + left_bytes + right_bytes)?;
+                    }
+                    Ok(compare(left, *comparison, right))
+                })
+            }),
         }
     }
 
-    /// Returns the value of a term. A path has one if it has exactly one match.
-    fn evaluate<'t>(&mut self, term: &'t Term, current: View<'a>) -> Result<Option<View<'t>>, TooComplex>
-    where
-        'a: 't,
-    {
+    /// Returns whether `accepts` accepts one of the values of a term.
+    fn any(
+        &mut self,
+        term: &Term,
+        current: View<'a>,
+        accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
+    ) -> Result<bool, TooComplex> {
         let (steps, start) = match term {
-            Term::Literal(value) => return Ok(Some(value.view())),
+            Term::Literal(value) => return accepts(self, value.view()),
             Term::Current(steps) => (steps, current),
             Term::Root(steps) => (steps, self.root),
         };
-        let (mut last, mut count) = (None, 0_usize);
+        // Most terms have one value, which needs no allocation.
+        let (mut last, mut earlier) = (None, Vec::new());
+        let mut values_left = BASE_MATCHES + self.root.memory_bytes();
         self.nested(|search| {
             search.follow(steps, start, &mut |value, _| {
-                (last, count) = (Some(value), count + 1);
-                Ok(())
+                earlier.extend(last.replace(value));
+                spend(&mut values_left, 1)
             })
         })?;
-        Ok(last.filter(|_| count == 1))
+        for value in earlier.into_iter().chain(last) {
+            if accepts(self, value)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -249,10 +262,8 @@ fn compare(left: View, comparison: Comparison, right: View) -> bool {
         (View::Null, View::Null) => Some(Ordering::Equal),
         _ => None,
     };
-    let is_equal = || order.map_or_else(|| left == right, Ordering::is_eq);
     match comparison {
-        Comparison::Equal => is_equal(),
-        Comparison::NotEqual => !is_equal(),
+        Comparison::Equal => order.map_or_else(|| left == right, Ordering::is_eq),
         Comparison::Less => order.is_some_and(Ordering::is_lt),
         Comparison::LessOrEqual => order.is_some_and(Ordering::is_le),
         Comparison::Greater => order.is_some_and(Ordering::is_gt),

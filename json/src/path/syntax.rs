@@ -25,7 +25,10 @@ pub enum Step {
 pub enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
+    /// `!=` is the negation of `==`.
+    Not(Box<Filter>),
     Exists(Term),
+    /// Holds if it holds for one pair of the values of its terms.
     Compare(Term, Comparison, Term),
     /// `=~` with a literal. An invalid expression matches nothing.
     Matches(Term, Option<Regex>),
@@ -34,7 +37,6 @@ pub enum Filter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
     Equal,
-    NotEqual,
     Less,
     LessOrEqual,
     Greater,

@@ -40,10 +40,14 @@ pub fn is_unique<H, T>(block: &Block<H, T>) -> bool {
     block.with_arc(Arc::is_unique)
 }
 
+pub fn copy<H: Clone, T: Clone>(block: &Block<H, T>) -> Block<H, T> {
+    Block::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned())
+}
+
 /// Lets `change` change the slice. A shared block is copied first.
 pub fn modify<H: Clone, T: Clone, R>(block: &mut Block<H, T>, change: impl FnOnce(&mut [T]) -> R) -> R {
     if !is_unique(block) {
-        *block = Block::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned());
+        *block = copy(block);
     }
     block.with_arc_mut(|arc| change(Arc::get_mut(arc).expect("the block has one owner").slice_mut()))
 }

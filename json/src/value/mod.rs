@@ -9,11 +9,14 @@ mod shape;
 mod wide;
 mod object;
 mod view;
+mod memory;
 
 pub use array::{Array, Elements};
-pub use number::Number;
+pub use memory::BlockMover;
+pub use number::{ArithmeticError, Number, Operator};
 pub use object::{Members, Object};
 pub use packed::FloatType;
+pub(crate) use packed::Kind;
 pub(crate) use shape::Names;
 pub use view::View;
 

@@ -12,7 +12,41 @@ pub enum Number {
     Float(f64),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Operator {
+    Add,
+    Multiply,
+    Power,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ArithmeticError {
+    #[error("ERR numeric overflow")]
+    Overflow,
+    #[error("ERR result is not a number")]
+    NotFinite,
+}
+
 impl Number {
+    /// The result is an integer if both operands are signed integers of 64 bits.
+    pub fn apply(self, operator: Operator, operand: Number) -> Result<Number, ArithmeticError> {
+        if let (Number::Int(left), Number::Int(right)) = (self, operand) {
+            let result = match operator {
+                Operator::Add => left.checked_add(right),
+                Operator::Multiply => left.checked_mul(right),
+                Operator::Power => u32::try_from(right).ok().and_then(|exponent| left.checked_pow(exponent)),
+            };
+            return result.map(Number::Int).ok_or(ArithmeticError::Overflow);
+        }
+        let (left, right) = (self.as_f64(), operand.as_f64());
+        let result = match operator {
+            Operator::Add => left + right,
+            Operator::Multiply => left * right,
+            Operator::Power => left.powf(right),
+        };
+        if result.is_finite() { Ok(Number::Float(result)) } else { Err(ArithmeticError::NotFinite) }
+    }
+
     #[inline]
     pub fn as_f64(self) -> f64 {
         match self {

@@ -107,6 +107,13 @@ impl Value {
         Value(Node::Wide(Size::new(wide.memory_bytes()), Arc::new(wide)))
     }
 
+    /// Creates an object. Of two equal names, the later one has the value.
+    pub fn from_members<'a>(members: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
+        let (names, mut values): (_, Vec<_>) =
+            members.into_iter().map(|(name, value)| (name.as_bytes(), value)).unzip();
+        Value::object(&list(names).0, &mut values)
+    }
+
     /// Lets `change` change the value of a member. Returns `None` if there is no such member.
     pub fn update_member<R>(&mut self, name: &[u8], change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let position = Object(self).position(name)?;

@@ -32,6 +32,14 @@ impl<'a> View<'a> {
         if let View::String(text) = self { str::from_utf8(text).ok() } else { None }
     }
 
+    pub fn as_array(self) -> Option<Array<'a>> {
+        if let View::Array(array) = self { Some(array) } else { None }
+    }
+
+    pub fn as_object(self) -> Option<Object<'a>> {
+        if let View::Object(object) = self { Some(object) } else { None }
+    }
+
     /// Returns the elements, if this is an array.
     pub fn elements(self) -> Option<Elements<'a>> {
         if let View::Array(array) = self { Some(array.iter()) } else { None }

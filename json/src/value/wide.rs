@@ -58,6 +58,14 @@ impl Table {
         (place, self.get(place))
     }
 
+    pub fn shared_bytes(&self) -> usize {
+        self.segments
+            .iter()
+            .filter(|segment| !segment.is_unique())
+            .map(|segment| size_of_val(&segment[..]))
+            .sum()
+    }
+
     pub fn memory_bytes(&self) -> usize {
         (self.mask + 1) * size_of::<u32>()
             + self.segments.len() * (2 * size_of::<usize>() + size_of::<Vec<u32>>())

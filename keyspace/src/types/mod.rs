@@ -12,6 +12,7 @@ pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
 pub mod intset;
+pub mod json;
 mod limits;
 pub mod list;
 pub mod listpack;

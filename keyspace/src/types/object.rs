@@ -19,6 +19,7 @@ value_types! {
     Hash: hash::HashValue, packed as Hash = 5;
     Stream: stream::StreamValue;
     Bloom: bloom::BloomValue;
+    Json: json::JsonValue;
 }
 
 const _: () = assert!(size_of::<Object>() <= 32, "a larger value needs a `Box`");

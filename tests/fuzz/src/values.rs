@@ -5,6 +5,7 @@ use keyspace::listpack::{Element, Listpack};
 use keyspace::types::Limits;
 use keyspace::types::bloom::{BloomValue, Full, Header};
 use keyspace::types::hash::HashValue;
+use keyspace::types::json::JsonValue;
 use keyspace::types::list::{End, ListValue, Place};
 use keyspace::types::set::SetValue;
 use keyspace::types::stream::{NewId, StreamId, StreamValue, Trim, TrimTo};
@@ -79,6 +80,7 @@ pub fn value(value: Value, rng: &mut fastrand::Rng, limits: &Limits) {
         Value::Object(Object::Hash(hash)) => self::hash(hash, rng, limits),
         Value::Object(Object::Stream(stream)) => self::stream(stream, limits),
         Value::Object(Object::Bloom(filter)) => bloom(filter),
+        Value::Object(Object::Json(document)) => json(&document),
         Value::Int(_) | Value::Str(_) | Value::Object(Object::String(_)) => {}
     }
 }
@@ -94,6 +96,13 @@ pub fn bloom(mut filter: BloomValue) {
             Err(_) => assert!(!filter.contains(item)),
         }
     }
+}
+
+/// Asserts that the text of a document means the same document.
+pub fn json(document: &JsonValue) {
+    let text = document.to_text();
+    let again = JsonValue::from(json::Value::parse_stored(&text).expect("the text is valid"));
+    assert!(again.root() == document.root() && again.to_text() == text);
 }
 
 /// Asserts that the value can be dumped and restored.

@@ -2,6 +2,7 @@
 
 mod bloom;
 pub mod hash;
+mod json;
 mod list;
 mod set;
 mod stream;

@@ -1,4 +1,5 @@
-//! `Room`: refuses a value that would not fit into memory. A short command can ask for a Bloom filter of any size.
+//! `Room`: refuses a value that would not fit into memory. A short command can ask for a Bloom filter of any size, or
+//! copy a value to a million places in a document.
 
 use super::prelude::*;
 use crate::exec::obeyed::NO_ROOM;
@@ -37,7 +38,19 @@ impl<'a> Room<'a> {
         if exceeds_maxmemory && !self.must_obey {
             return Err(ReplyError::OOM);
         }
-        if (1..memory::used_bytes().saturating_add(bytes)).contains(&container::usable_memory_bytes()) {
+        Room::check_machine(bytes)
+    }
+
+    /// Fails if there is no room for a value of a command at so many places. The first one is admitted like any write.
+    pub fn check_copies(self, places: usize, bytes: usize) -> HandlerResult {
+        self.check((places.saturating_sub(1) as u64).saturating_mul(bytes as u64))
+    }
+
+    /// Like [`Room::check`], for memory that does not count for `maxmemory`.
+    pub fn check_machine(bytes: u64) -> HandlerResult {
+        if bytes >= CHECKED_BYTES_MIN
+            && (1..memory::used_bytes().saturating_add(bytes)).contains(&container::usable_memory_bytes())
+        {
             return Err(ReplyError::fixed(NO_ROOM));
         }
         Ok(())

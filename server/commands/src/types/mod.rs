@@ -2,6 +2,7 @@
 
 pub mod bloom;
 pub mod hash;
+pub mod json;
 pub mod list;
 pub mod set;
 pub mod stream;

@@ -1,0 +1,120 @@
+//! Changes of a document at the locations that a path has found.
+
+use crate::path::{Location, Target};
+use crate::value::{MAX_DEPTH, Number, Value, View};
+
+impl Location {
+    /// Returns whether a value with this [depth](View::depth) may be put here.
+    pub fn has_room_for(&self, depth: usize) -> bool {
+        self.depth() + depth <= MAX_DEPTH
+    }
+}
+
+impl Value {
+    /// Returns the value at a location.
+    pub fn at(&self, location: &Location) -> Option<View<'_>> {
+        location.0.iter().try_fold(self.view(), |parent, edge| match (parent, edge.view()) {
+            (View::Array(array), View::Number(Number::Int(index))) => array.get(index as usize),
+            (View::Object(object), View::String(name)) => object.get(name),
+            _ => None,
+        })
+    }
+
+    /// Lets `change` change the value at a location. Returns `None` if there is no such value.
+    pub fn update<R>(&mut self, location: &Location, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
+        self.update_within(&location.0, change)
+    }
+
+    fn update_within<R>(&mut self, edges: &[Value], change: impl FnOnce(&mut Value) -> R) -> Option<R> {
+        let (mut change, mut result) = (Some(change), None);
+        self.descend(edges, &mut |value| result = change.take().map(|change| change(value)));
+        result
+    }
+
+    fn descend(&mut self, edges: &[Value], change: &mut dyn FnMut(&mut Value)) {
+        let Some((edge, rest)) = edges.split_first() else { return change(self) };
+        let enter = |child: &mut Value| child.descend(rest, change);
+        match edge.view() {
+            View::Number(Number::Int(index)) => self.update_element(index as usize, enter),
+            View::String(name) => self.update_member(name, enter),
+            _ => None,
+        };
+    }
+
+    /// Removes a member or an element, and returns whether there was one.
+    pub fn remove(&mut self, location: &Location) -> bool {
+        let Some((edge, to_parent)) = location.0.split_last() else { return false };
+        let remove = |parent: &mut Value| match (parent.view(), edge.view()) {
+            (View::Array(array), View::Number(Number::Int(index))) if (index as usize) < array.len() => {
+                parent.splice(index as usize..index as usize + 1, &[]);
+                true
+            }
+            (_, View::String(name)) => parent.remove_member(name),
+            _ => false,
+        };
+        self.update_within(to_parent, remove) == Some(true)
+    }
+
+    /// Replaces the matches, or adds the member. Returns whether a place has got the value. As in Redis, places at which
+    /// the document would get too deep are left out.
+    pub fn set(&mut self, target: Target, value: &Value) -> bool {
+        match target {
+            Target::NewMember(location) => self.add(&location, value),
+            Target::Matches(mut locations) => {
+                Location::keep_outermost(&mut locations);
+                self.update_all(&locations, value, |old| *old = value.clone())
+            }
+        }
+    }
+
+    /// Like [`Value::set`], but applies a merge patch of RFC 7396 to the matches.
+    pub fn merge(&mut self, target: Target, patch: &Value) -> bool {
+        match target {
+            Target::NewMember(location) => self.add(&location, patch),
+            Target::Matches(locations) => self.update_all(&locations, patch, |old| old.patch(patch.view())),
+        }
+    }
+
+    fn update_all(&mut self, locations: &[Location], new: &Value, change: impl Fn(&mut Value)) -> bool {
+        // A parsed value fits at the root, so it need not be visited.
+        let depth = if locations.iter().all(|at| at.depth() == 0) { 0 } else { new.view().depth() };
+        let with_room = locations.iter().filter(|location| location.has_room_for(depth));
+        with_room.filter_map(|location| self.update(location, &change)).count() > 0
+    }
+
+    fn add(&mut self, location: &Location, value: &Value) -> bool {
+        let Some((name, to_parent)) = location.0.split_last() else { return false };
+        let add = |parent: &mut Value| match (parent.view(), name.view()) {
+            (View::Object(object), View::String(name)) if object.get(name).is_none() => {
+                parent.set_member(name, value.clone());
+                true
+            }
+            _ => false,
+        };
+        location.has_room_for(value.view().depth()) && self.update_within(to_parent, add) == Some(true)
+    }
+
+    fn patch(&mut self, patch: View<'_>) {
+        let View::Object(members) = patch else { return *self = patch.to_value() };
+        if self.view().as_object().is_none() {
+            *self = Value::EMPTY_OBJECT;
+        }
+        for (name, patch) in members.iter() {
+            if patch.is_null() {
+                self.remove_member(name);
+            } else if self.update_member(name, |member| member.patch(patch)).is_none() {
+                let mut member = Value::NULL;
+                member.patch(patch);
+                self.set_member(name, member);
+            }
+        }
+    }
+
+    /// Appends to a string, and returns its new length in bytes. Returns `None` if this is no string.
+    pub fn push_str(&mut self, suffix: &str) -> Option<usize> {
+        let View::String(text) = self.view() else { return None };
+        let text = [text, suffix.as_bytes()].concat();
+        *self = Value::from_utf8(&text);
+        Some(text.len())
+    }
+}

@@ -1,0 +1,62 @@
+//! Finds the places to which JSON.SET writes: the matches of a path, or else a new member.
+
+use super::syntax::Step;
+use super::{Location, Path, TooComplex};
+use crate::value::Value;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SetMode {
+    Always,
+    /// NX.
+    IfMissing,
+    /// XX.
+    IfPresent,
+}
+
+#[derive(Clone, Debug)]
+pub enum Target {
+    /// Values that exist.
+    Matches(Vec<Location>),
+    /// A member that its object lacked.
+    NewMember(Location),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum TargetError {
+    #[error(transparent)]
+    TooComplex(#[from] TooComplex),
+    /// The path could have several matches, so it does not tell where to add one.
+    #[error("Err wrong static path")]
+    NotStatic,
+    #[error("ERR array index out of range")]
+    OutOfRange,
+}
+
+impl Path {
+    /// Returns `None` if there is nothing to write.
+    pub fn target(&self, root: &Value, mode: SetMode) -> Result<Option<Target>, TargetError> {
+        let matches = self.locate(root)?;
+        let is_present = !matches.is_empty();
+        match mode {
+            SetMode::Always | SetMode::IfPresent if is_present => return Ok(Some(Target::Matches(matches))),
+            SetMode::IfPresent => return Ok(None),
+            _ => {}
+        }
+        let is_static = |step: &Step| {
+            matches!(step, Step::Name(_)) || matches!(step, Step::Indices(all) if all.len() == 1)
+        };
+        if !self.steps.iter().all(is_static) {
+            return Err(TargetError::NotStatic);
+        }
+        if is_present {
+            return Ok(None);
+        }
+        let Some((Step::Name(name), to_parent)) = self.steps.split_last() else {
+            return Err(TargetError::OutOfRange);
+        };
+        Ok(self.locate_steps(to_parent, root)?.pop().map(|mut location| {
+            location.0.push(name.clone());
+            Target::NewMember(location)
+        }))
+    }
+}

@@ -1,0 +1,126 @@
+//! Walks over the blocks of a value: to count those that no clone shares, and to move them out of sparse pages.
+
+use super::block::{self, Block};
+use super::wide::Wide;
+use super::{Node, Value, array};
+use triomphe::Arc;
+
+/// Decides which blocks [`Value::defragment`] moves, and when it stops.
+pub trait BlockMover {
+    /// Returns whether the block that contains `content` must move.
+    fn must_move<T>(&mut self, content: &T, block_bytes: usize) -> bool;
+
+    fn is_exhausted(&self) -> bool;
+}
+
+impl Value {
+    /// Returns the memory that dropping the value would free.
+    pub fn unshared_bytes(&self) -> usize {
+        fn of_parent<H>(block: &Block<H, Value>) -> usize {
+            block::bytes(block) + block.slice.iter().map(Value::unshared_bytes).sum::<usize>()
+        }
+        match &self.0 {
+            Node::Text(block) | Node::Packed(_, block) if block::is_unique(block) => block::bytes(block),
+            Node::Items(_, block) if block::is_unique(block) => of_parent(block),
+            Node::Record(_, block) if block::is_unique(block) => {
+                let shape = &block.header.header;
+                of_parent(block) + if block::is_unique(shape) { block::bytes(shape) } else { 0 }
+            }
+            Node::Branch(_, parts) if parts.is_unique() => {
+                array::branch_bytes(parts)
+                    + parts.iter().map(|part| part.array.unshared_bytes()).sum::<usize>()
+            }
+            Node::Wide(_, wide) if wide.is_unique() => {
+                let shared = |array: &Value| array.memory_bytes() - array.unshared_bytes();
+                wide.memory_bytes() - shared(&wide.names) - shared(&wide.values) - wide.table.shared_bytes()
+            }
+            _ => 0,
+        }
+    }
+
+    /// Moves the blocks that have no other owner. Returns where to continue, if the mover is exhausted.
+    ///
+    /// A position counts the [memory](Value::memory_bytes) of all values before it, so a call skips what is done without a
+    /// visit. The first position is 0.
+    pub fn defragment(&mut self, mover: &mut impl BlockMover, from: usize) -> Option<usize> {
+        if from == 0 {
+            self.move_own_blocks(mover);
+        }
+        match &mut self.0 {
+            Node::Items(_, block) if block::is_unique(block) => {
+                block::modify(block, |items| defragment_all(items, mover, from))
+            }
+            Node::Record(_, block) if block::is_unique(block) => {
+                block::modify(block, |values| defragment_all(values, mover, from))
+            }
+            Node::Branch(_, parts) => {
+                defragment_all(Arc::get_mut(parts)?.iter_mut().map(|part| &mut part.array), mover, from)
+            }
+            Node::Wide(_, wide) => {
+                let Wide { names, values, .. } = Arc::get_mut(wide)?;
+                defragment_all([names, values], mover, from)
+            }
+            _ => None,
+        }
+    }
+
+    fn move_own_blocks(&mut self, mover: &mut impl BlockMover) {
+        match &mut self.0 {
+            Node::Text(block) | Node::Packed(_, block) => move_block(block, mover),
+            Node::Items(_, block) => move_block(block, mover),
+            Node::Record(_, block) if block::is_unique(block) => {
+                move_block(block, mover);
+                block.with_arc_mut(|arc| {
+                    Arc::get_mut(arc).into_iter().for_each(|record| move_block(record.header_mut(), mover));
+                });
+            }
+            Node::Branch(_, parts) => move_vec(parts, mover),
+            Node::Wide(_, wide) if wide.is_unique() => {
+                if mover.must_move(&**wide, size_of::<Wide>()) {
+                    *wide = Arc::new(Wide::clone(wide));
+                }
+                Arc::make_mut(wide).table.segments.iter_mut().for_each(|segment| move_vec(segment, mover));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn defragment_all<'a>(
+    children: impl IntoIterator<Item = &'a mut Value>,
+    mover: &mut impl BlockMover,
+    from: usize,
+) -> Option<usize> {
+    // The position 0 is that of the parent.
+    let mut start = 1;
+    for child in children {
+        let end = start + child.memory_bytes();
+        if end > from.max(start) {
+            if start > from && mover.is_exhausted() {
+                return Some(start);
+            }
+            if let Some(stop) = child.defragment(mover, from.saturating_sub(start)) {
+                return Some(start + stop);
+            }
+        }
+        start = end;
+    }
+    None
+}
+
+fn move_block<H: Clone, T: Clone>(block: &mut Block<H, T>, mover: &mut impl BlockMover) {
+    if block::is_unique(block)
+        && block.slice.first().is_some_and(|first| mover.must_move(first, block::bytes(block)))
+    {
+        *block = block::copy(block);
+    }
+}
+
+fn move_vec<T: Clone>(items: &mut Arc<Vec<T>>, mover: &mut impl BlockMover) {
+    if items.is_unique()
+        && (mover.must_move(&**items, size_of::<Vec<T>>())
+            || items.first().is_some_and(|first| mover.must_move(first, size_of_val(&items[..]))))
+    {
+        *items = Arc::new(items.to_vec());
+    }
+}

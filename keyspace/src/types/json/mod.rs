@@ -1,0 +1,86 @@
+//! JSON documents. The crate `json` has their values and paths.
+
+use super::value_type::ValueType;
+use crate::mover::Mover;
+use json::{BlockMover, Value, View};
+use protocol::Module;
+
+/// The size of a typical block, for estimating their number.
+const BYTES_PER_EFFORT: usize = 256;
+
+#[derive(Clone, Default, Debug)]
+pub struct JsonValue(Value);
+
+impl JsonValue {
+    #[inline]
+    pub fn root(&self) -> &Value {
+        &self.0
+    }
+
+    #[inline]
+    pub fn root_mut(&mut self) -> &mut Value {
+        &mut self.0
+    }
+
+    /// Returns the compact text, from which the same document is parsed.
+    pub fn to_text(&self) -> Vec<u8> {
+        let mut text = Vec::new();
+        self.0.write(&mut text);
+        text
+    }
+}
+
+impl From<Value> for JsonValue {
+    fn from(root: Value) -> JsonValue {
+        JsonValue(root)
+    }
+}
+
+impl ValueType for JsonValue {
+    const NAME: &'static str = "ReJSON-RL";
+    const MODULE: Option<Module> = Some(Module::Json);
+
+    fn encoding_name(&self) -> &'static str {
+        "raw"
+    }
+
+    /// Returns the number of children of the root, or 1 if it is no container.
+    fn len(&self) -> usize {
+        match self.0.view() {
+            View::Array(array) => array.len(),
+            View::Object(object) => object.len(),
+            _ => 1,
+        }
+    }
+
+    /// An empty array or object is kept.
+    fn is_empty(&self) -> bool {
+        false
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.0.memory_bytes()
+    }
+
+    fn unshared_bytes(&self) -> usize {
+        self.0.unshared_bytes()
+    }
+
+    fn free_effort(&self) -> usize {
+        1 + self.0.memory_bytes() / BYTES_PER_EFFORT
+    }
+
+    fn defragment(&mut self, mover: &mut Mover) {
+        mover.part(|mover, from| self.0.defragment(mover, from as usize).map(|next| next as u128));
+    }
+}
+
+impl BlockMover for Mover {
+    fn must_move<T>(&mut self, content: &T, block_bytes: usize) -> bool {
+        Mover::must_move(self, content, block_bytes)
+    }
+
+    fn is_exhausted(&self) -> bool {
+        Mover::is_exhausted(self)
+    }
+}

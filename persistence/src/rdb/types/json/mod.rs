@@ -1,0 +1,51 @@
+//! JSON documents, as the modules of Redis and Valkey store them: one string.
+
+use super::prelude::*;
+use crate::aof::commands::command;
+use crate::rdb::module_value::ModuleWriter;
+use keyspace::ValueType;
+use keyspace::types::json::JsonValue;
+
+/// The string is JSON text. Redis and Valkey both read this version.
+const TEXT: u64 = 3;
+/// The string is CBOR. Redis 8.8 writes this version.
+const CBOR: u64 = 4;
+
+impl Codec for JsonValue {
+    const FEATURES: &'static [Feature] = &[];
+
+    fn feature(&self) -> Option<&'static Feature> {
+        None
+    }
+
+    fn kind(&self, _: Dialect) -> u8 {
+        kind::MODULE_2
+    }
+
+    fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
+        let mut items = ModuleWriter::begin(encoder, out, Self::NAME, TEXT);
+        items.string(&self.to_text());
+        items.end();
+    }
+
+    fn decodes(form: Form) -> bool {
+        matches!(form.module_version(Self::NAME), Some(TEXT | CBOR))
+    }
+
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError> {
+        let input = &mut *decoder.input;
+        let bytes = input.module_string()?;
+        input.module_end()?;
+        let root = if form.module_version(Self::NAME) == Some(CBOR) {
+            json::Value::from_cbor(&bytes).ok()
+        } else {
+            json::Value::parse_stored(&bytes).ok()
+        };
+        let root = root.ok_or_else(|| input.corrupt("Invalid JSON document"))?;
+        Ok(Some(Value::of(JsonValue::from(root))))
+    }
+
+    fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]) {
+        command(out, &[b"JSON.SET", key, b"$", &self.to_text()]);
+    }
+}

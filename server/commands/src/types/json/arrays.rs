@@ -1,0 +1,150 @@
+//! The commands that change arrays.
+
+use super::matches::{Change, reply_length};
+use super::values::{self, Form, NEEDS_RESP3};
+use super::{NO_ARRAY, ROOT, WRITES, error, integer};
+use crate::common::prelude::*;
+use json::{Array, Format, Path, Value, View};
+use protocol::Resp;
+use protocol::number::parse_i64;
+
+fn of_arrays<'a>(key: &'a [u8], path: &'a [u8], added_bytes: usize) -> Change<'a> {
+    Change { key, path, applies_to: |value| value.as_array().is_some(), added_bytes }
+}
+
+fn length(array: &Value) -> usize {
+    array.view().as_array().map_or(0, Array::len)
+}
+
+/// Resolves an index that may count from the end. One outside the array means its first or last element.
+fn nearest(index: i64, len: usize) -> usize {
+    let len = len as i64;
+    if index < 0 { index + len } else { index.min(len - 1) }.max(0) as usize
+}
+
+fn arrappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    if args.left() < 3 {
+        return Err(ReplyError::arity("json.arrappend"));
+    }
+    let (key, path) = (args.key()?, args.bytes()?);
+    insert(cx, key, path, None, args, "json.arrappend")
+}
+
+fn arrinsert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path, index) = (args.key()?, args.bytes()?, integer(args.bytes()?)?);
+    insert(cx, key, path, Some(index), args, "json.arrinsert")
+}
+
+/// Inserts the remaining arguments before an index, or else at the end.
+fn insert(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    path: &[u8],
+    index: Option<i64>,
+    args: &mut Args<'_>,
+    event: &str,
+) -> HandlerResult {
+    let new = args.rest().map(Value::parse).collect::<Result<Vec<_>, _>>().map_err(error)?;
+    let depth = 1 + new.iter().map(|value| value.view().depth()).max().unwrap_or(0);
+    let change = of_arrays(key, path, new.iter().map(|value| value.view().memory_bytes()).sum());
+    let results = change.run(cx, |array, location| {
+        let len = length(array);
+        let at = index.map_or(len as i64, |index| if index < 0 { index + len as i64 } else { index });
+        let at = usize::try_from(at)
+            .ok()
+            .filter(|&at| at <= len)
+            .ok_or(ReplyError::fixed("ERR index out of bounds"))?;
+        if !location.has_room_for(depth) {
+            return Err(ReplyError::fixed("ERR recursion limit exceeded"));
+        }
+        array.splice(at..at, &new);
+        Ok(len + new.len())
+    })?;
+    change.announce(cx, &results, event);
+    results.reply(&mut cx.reply, NO_ARRAY, reply_length)
+}
+
+fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, mut form) = (args.key()?, Form::Text);
+    if args.left() > 1 && args.flag("FORMAT") {
+        form = Form::named(args.bytes()?, "STRINGS")?;
+        if cx.reply.resp == Resp::V2 {
+            return Err(NEEDS_RESP3);
+        }
+    }
+    let path = args.next_opt().unwrap_or(if form == Form::Text { ROOT } else { b"$" });
+    if form != Form::Text && Path::is_legacy_text(path) {
+        return Err(ReplyError::fixed("Legacy paths are supported only with FORMAT STRINGS"));
+    }
+    // As in stock, an index that is no integer means the last element.
+    let index = args.next_opt().and_then(parse_i64).unwrap_or(-1);
+    let change = of_arrays(key, path, 0);
+    let results = change.run(cx, |array, _| {
+        let at = nearest(index, length(array));
+        let element = array.view().as_array().and_then(|array| array.get(at)).map(View::to_value);
+        Ok(element.inspect(|_| array.splice(at..at + 1, &[])))
+    })?;
+    if results.is_legacy || results.all.iter().flatten().any(Option::is_some) {
+        change.announce(cx, &results, "json.arrpop");
+    } else {
+        cx.keys.unchanged();
+    }
+    results.reply(&mut cx.reply, NO_ARRAY, |reply, element| match element {
+        Some(element) => values::in_form(reply, element.view(), form, &Format::default()),
+        None => reply.null(),
+    })
+}
+
+fn arrtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let change = of_arrays(args.key()?, args.bytes()?, 0);
+    let (start, stop) = (integer(args.bytes()?)?, integer(args.bytes()?)?);
+    let results = change.run(cx, |array, _| {
+        let len = length(array);
+        let (first, last) = (nearest(start, len), nearest(stop, len));
+        if len == 0 || start >= len as i64 || first > last {
+            *array = Value::EMPTY_ARRAY;
+            return Ok(0);
+        }
+        for outside in [last + 1..len, 0..first].into_iter().filter(|range| !range.is_empty()) {
+            array.splice(outside, &[]);
+        }
+        Ok(last + 1 - first)
+    })?;
+    change.announce(cx, &results, "json.arrtrim");
+    results.reply(&mut cx.reply, NO_ARRAY, reply_length)
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::json("json.arrappend", -3, flags!(WRITE | DENYOOM), arrappend)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Appends values to the JSON arrays at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key path value..."),
+    row::json("json.arrinsert", -5, flags!(WRITE | DENYOOM), arrinsert)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Inserts values into the JSON arrays at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key path index:integer value..."),
+    row::json("json.arrpop", -2, flags!(WRITE), arrpop)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Removes and returns an element of the JSON arrays at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path] [index:integer]"),
+    row::json("json.arrtrim", 5, flags!(WRITE), arrtrim)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Keeps only a range of the JSON arrays at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key path start:integer stop:integer"),
+];

@@ -1,0 +1,240 @@
+//! The commands that tell something about each match of a path.
+
+use super::{
+    EXPECTED_STRING, NO_ARRAY, NO_KEY, NO_PATH, READS, ROOT, document, error, integer, operand, parse_path,
+    values,
+};
+use crate::common::prelude::*;
+use json::{Array, Number, Object, Path, View};
+use node::command::spec::KeyFlags;
+use protocol::{Argv, Reply, Resp};
+
+const NO_OBJECT: ReplyError = ReplyError::fixed("ERR Path does not exist or not an object");
+
+/// The errors of a command. `None` stands for a null.
+struct Errors {
+    /// The key is missing, with a path of the older dialect and with one of the newer.
+    no_key: [Option<ReplyError>; 2],
+    /// A path of the older dialect has no match. If this is a null, so is the reply to an invalid path.
+    no_match: Option<ReplyError>,
+    /// The first match of such a path has another type.
+    other_type: Option<ReplyError>,
+}
+
+/// Lets `tell` reply for each match. It returns `None` instead if the match has another type.
+fn inspect(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    path: Option<&[u8]>,
+    errors: Errors,
+    tell: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
+) -> HandlerResult {
+    let (path, reply) = (path.unwrap_or(ROOT), &mut cx.reply);
+    let fail = |reply: &mut Reply<'_>, error: Option<ReplyError>| {
+        error.map_or(Ok(()), Err)?;
+        reply.null();
+        Ok(())
+    };
+    let is_legacy = Path::is_legacy_text(path);
+    let Some(document) = document(&mut cx.keys, key)? else {
+        return fail(reply, errors.no_key[usize::from(!is_legacy)].clone());
+    };
+    let path = match parse_path(path) {
+        Ok(path) => path,
+        Err(_) if is_legacy && errors.no_match.is_none() => return fail(reply, None),
+        Err(invalid) => return Err(invalid),
+    };
+    if is_legacy {
+        let Some(first) = path.first(document.root()).map_err(error)? else {
+            return fail(reply, errors.no_match);
+        };
+        return tell(reply, first).map_or_else(|| fail(reply, errors.other_type), Ok);
+    }
+    let matches = path.try_select(document.root()).map_err(error)?;
+    reply.array(matches.len());
+    for value in matches {
+        tell(reply, value).unwrap_or_else(|| reply.null());
+    }
+    Ok(())
+}
+
+/// Like [`inspect`], for a command that replies with numbers.
+fn measure(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    path: Option<&[u8]>,
+    errors: Errors,
+    number: impl Fn(View<'_>) -> Option<i64>,
+) -> HandlerResult {
+    inspect(cx, key, path, errors, |reply, value| number(value).map(|number| reply.integer(number)))
+}
+
+fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (errors, start) =
+        (Errors { no_key: [None, None], no_match: None, other_type: None }, cx.reply.out.len());
+    inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
+        reply.text(match value {
+            View::Null => "null",
+            View::Bool(_) => "boolean",
+            View::Number(Number::Float(_)) => "number",
+            View::Number(_) => "integer",
+            View::String(_) => "string",
+            View::Array(_) => "array",
+            View::Object(_) => "object",
+        });
+        Some(())
+    })?;
+    if cx.reply.resp == Resp::V3 {
+        cx.reply.insert_at(start, |reply| reply.array(1));
+    }
+    Ok(())
+}
+
+fn resp(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let errors = Errors { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
+    inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
+        values::bracketed(reply, value);
+        Some(())
+    })
+}
+
+fn strlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let errors =
+        Errors { no_key: [None, Some(NO_KEY)], no_match: Some(NO_PATH), other_type: Some(EXPECTED_STRING) };
+    measure(cx, args.key()?, args.next_opt(), errors, |value| match value {
+        View::String(text) => Some(text.len() as i64),
+        _ => None,
+    })
+}
+
+fn arrlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let errors = Errors { no_key: [None, Some(NO_KEY)], no_match: Some(NO_PATH), other_type: Some(NO_ARRAY) };
+    measure(cx, args.key()?, args.next_opt(), errors, |value| Some(value.as_array()?.len() as i64))
+}
+
+fn objlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let other_type = Some(ReplyError::fixed("WRONGTYPE wrong type of path value - expected object"));
+    let errors = Errors { no_key: [None, Some(NO_OBJECT)], no_match: None, other_type };
+    measure(cx, args.key()?, args.next_opt(), errors, |value| Some(value.as_object()?.len() as i64))
+}
+
+fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let errors = Errors { no_key: [None, Some(NO_KEY)], no_match: None, other_type: Some(NO_OBJECT) };
+    let names = |reply: &mut Reply<'_>, object: Object<'_>| {
+        reply.array(object.len());
+        object.iter().for_each(|(name, _)| reply.bulk(name));
+    };
+    inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
+        value.as_object().map(|object| names(reply, object))
+    })
+}
+
+fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path, wanted) = (args.key()?, args.bytes()?, args.bytes()?);
+    let start = args.next_opt().map_or(Ok(0), integer)?;
+    let end = args.next_opt().map_or(Ok(0), integer)?;
+    if !args.is_empty() {
+        return Err(ReplyError::arity("json.arrindex"));
+    }
+    let wanted = operand(wanted)?;
+    let other_type = Some(ReplyError::fixed("WRONGTYPE wrong type of path value - expected array"));
+    let errors = Errors { no_key: [Some(NO_PATH), Some(NO_PATH)], no_match: Some(NO_PATH), other_type };
+    measure(cx, key, Some(path), errors, |value| Some(position(value.as_array()?, wanted.view(), start, end)))
+}
+
+/// Returns the first index of `wanted` from `start` to before `end`, or -1. The end 0 is that of the array. As in stock, a
+/// start after the last element means the last element.
+fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
+    let len = array.len() as i64;
+    let start = if start < 0 { start + len } else { start.min(len - 1) }.max(0);
+    let end = if end <= 0 { end + len } else { end }.max(0);
+    let found = array.range(start as usize..end as usize).position(|element| element == wanted);
+    found.map_or(-1, |offset| start + offset as i64)
+}
+
+fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    if args.flag("HELP") {
+        cx.reply.array(2);
+        cx.reply.text("MEMORY <key> [path] - reports memory usage");
+        cx.reply.text("HELP                - this message");
+        return Ok(());
+    }
+    if !args.flag("MEMORY") {
+        return Err(ReplyError::fixed("ERR unknown subcommand - try `JSON.DEBUG HELP`"));
+    }
+    let (key, path) = (args.next_opt().ok_or_else(|| ReplyError::arity("json.debug"))?, args.next_opt());
+    if cx.keys.exists(key) {
+        let errors = Errors { no_key: [None, None], no_match: Some(NO_PATH), other_type: None };
+        return measure(cx, key, path, errors, |value| Some(value.memory_bytes() as i64));
+    }
+    if path.is_none_or(Path::is_legacy_text) {
+        cx.reply.integer(0);
+    } else {
+        cx.reply.array(0);
+    }
+    Ok(())
+}
+
+/// Stock has no key specification for JSON.DEBUG MEMORY.
+fn key_of_debug(argv: Argv<'_>, found: &mut dyn FnMut(usize, KeyFlags)) {
+    if argv.len() > 2 && argv.get(1).eq_ignore_ascii_case(b"MEMORY") {
+        found(2, key!(RO));
+    }
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::json("json.type", -2, flags!(READONLY), type_of)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Tells the types of the JSON values at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key [path]"),
+    row::json("json.resp", -2, flags!(READONLY), resp)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Returns the JSON values at a path as nested arrays.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path]"),
+    row::json("json.strlen", -2, flags!(READONLY), strlen)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Tells the lengths of the JSON strings at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key [path]"),
+    row::json("json.arrlen", -2, flags!(READONLY), arrlen)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Tells the lengths of the JSON arrays at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key [path]"),
+    row::json("json.objlen", -2, flags!(READONLY), objlen)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Counts the members of the JSON objects at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key [path]"),
+    row::json("json.objkeys", -2, flags!(READONLY), objkeys)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Lists the names in the JSON objects at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path]"),
+    row::json("json.arrindex", -4, flags!(READONLY), arrindex)
+        .keys(READS)
+        .since("1.0.0")
+        .summary("Finds a value in the JSON arrays at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key path value [start:integer] [stop:integer]"),
+    row::json("json.debug", -2, flags!(READONLY), debug)
+        .finder_of_all(key_of_debug)
+        .since("1.0.0")
+        .summary("Tells the memory of the JSON values at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("subcommand(MEMORY|HELP) [key] [path]"),
+];

@@ -1,0 +1,99 @@
+//! Changes all matches of a path, or none of them.
+
+use super::{NO_KEY, NO_PATH, document_mut, error, parse_path};
+use crate::common::prelude::*;
+use crate::common::room::Room;
+use json::{Location, Value, View};
+use protocol::Reply;
+
+/// What a command does with each match.
+pub struct Change<'a> {
+    pub key: &'a [u8],
+    pub path: &'a [u8],
+    /// Whether a match has the type of the command.
+    pub applies_to: fn(View<'_>) -> bool,
+    /// The memory that each match grows by.
+    pub added_bytes: usize,
+}
+
+/// The results of the matches, in their order. A match of another type has none.
+pub struct Results<R> {
+    pub all: Vec<Option<R>>,
+    /// The index of the last match that has a result. A path of the older dialect gets only its result.
+    last: Option<usize>,
+    pub is_legacy: bool,
+}
+
+impl Change<'_> {
+    /// Calls `change` for each match that it applies to, inner ones first. If a call fails, the document stays as it was.
+    ///
+    /// Requires: a call that fails has not changed its value.
+    pub fn run<R>(
+        &self,
+        cx: &mut Cx<'_>,
+        mut change: impl FnMut(&mut Value, &Location) -> Result<R, ReplyError>,
+    ) -> Result<Results<R>, ReplyError> {
+        let room = Room::of(cx);
+        let mut document = document_mut(&mut cx.keys, self.key)?.ok_or(NO_KEY)?;
+        let (root, path) = (document.root_mut(), parse_path(self.path)?);
+        let locations = path.locate(root).map_err(error)?;
+        let mut order: Vec<_> = (0..locations.len())
+            .filter(|&index| root.at(&locations[index]).is_some_and(self.applies_to))
+            .collect();
+        order.sort_by(|&left, &right| locations[left].change_order(&locations[right]));
+        room.check_copies(order.len(), self.added_bytes)?;
+
+        let mut all: Vec<_> = locations.iter().map(|_| None).collect();
+        // A clone shares all blocks, and keeps those that change.
+        let before = (order.len() > 1).then(|| root.clone());
+        let outcome = order.iter().try_for_each(|&index| {
+            let location = &locations[index];
+            all[index] = Some(root.update(location, |value| change(value, location)).ok_or(NO_PATH)??);
+            Ok(())
+        });
+        if let (Err(_), Some(before)) = (&outcome, before) {
+            *root = before;
+        }
+        outcome.map(|()| Results { all, last: order.iter().copied().max(), is_legacy: path.is_legacy() })
+    }
+
+    /// Counts the change and publishes the event, if the command has applied to a match.
+    pub fn announce<R>(&self, cx: &mut Cx<'_>, results: &Results<R>, event: &str) {
+        cx.keys.changed_by(results.last.is_some().into(), self.key, Classes::MODULE, event);
+    }
+}
+
+impl<R> Results<R> {
+    pub fn last(&self) -> Option<&R> {
+        self.all[self.last?].as_ref()
+    }
+
+    /// Replies as the dialect of the path requires. `no_match` is the error of the older one.
+    pub fn reply(
+        &self,
+        reply: &mut Reply<'_>,
+        no_match: ReplyError,
+        write: impl Fn(&mut Reply<'_>, &R),
+    ) -> HandlerResult {
+        if self.is_legacy {
+            write(reply, self.last().ok_or(no_match)?);
+        } else {
+            self.reply_all(reply, write);
+        }
+        Ok(())
+    }
+
+    pub fn reply_all(&self, reply: &mut Reply<'_>, write: impl Fn(&mut Reply<'_>, &R)) {
+        reply.array(self.all.len());
+        for result in &self.all {
+            match result {
+                Some(result) => write(reply, result),
+                None => reply.null(),
+            }
+        }
+    }
+}
+
+pub fn reply_length(reply: &mut Reply<'_>, length: &usize) {
+    reply.integer(*length as i64);
+}

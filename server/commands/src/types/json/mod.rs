@@ -1,0 +1,64 @@
+//! The commands of JSON documents, and what they have in common.
+//!
+//! With a path that begins with `$`, a reply has one entry for each match. With one of the older dialect, it is about one
+//! match, and each command has its own error if there is none.
+
+mod arrays;
+mod get;
+mod inspect;
+mod matches;
+mod remove;
+mod scalars;
+mod set;
+mod type_commands;
+mod values;
+
+use crate::common::prelude::*;
+use json::Path;
+use keyspace::types::json::JsonValue;
+use keyspace::{Ref, RefMut};
+use node::data::keys::Keys;
+use protocol::number::parse_i64;
+use std::fmt::Display;
+
+const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO))];
+const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW))];
+
+const WRONG_TYPE: ReplyError = ReplyError::fixed("Existing key has wrong Redis type");
+const NO_KEY: ReplyError =
+    ReplyError::fixed("ERR could not perform this operation on a key that doesn't exist");
+const NO_PATH: ReplyError = ReplyError::fixed("ERR Path does not exist");
+const NO_ARRAY: ReplyError = ReplyError::fixed("ERR Path does not exist or not an array");
+const EXPECTED_STRING: ReplyError = ReplyError::fixed("WRONGTYPE wrong type of path value - expected string");
+
+/// The path of a command that has none.
+const ROOT: &[u8] = b".";
+
+/// Converts an error of the crate `json`, whose texts are complete replies.
+fn error(error: impl Display) -> ReplyError {
+    ReplyError::new(error.to_string())
+}
+
+/// Parses a value for the commands whose errors about it begin with `ERR`.
+fn operand(text: &[u8]) -> Result<json::Value, ReplyError> {
+    json::Value::parse(text).map_err(|reason| match reason {
+        json::ParseError::NotUtf8(_) => error(reason),
+        json::ParseError::Syntax(_) => ReplyError::new(format!("ERR {reason}")),
+    })
+}
+
+fn parse_path(text: &[u8]) -> Result<Path, ReplyError> {
+    Path::parse(text).map_err(error)
+}
+
+fn integer(text: &[u8]) -> Result<i64, ReplyError> {
+    parse_i64(text).ok_or(ReplyError::fixed("Couldn't parse as integer"))
+}
+
+fn document<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<Option<Ref<'k, JsonValue>>, ReplyError> {
+    keys.typed(key).map_err(|_| WRONG_TYPE)
+}
+
+fn document_mut<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<Option<RefMut<'k, JsonValue>>, ReplyError> {
+    keys.typed_mut(key).map_err(|_| WRONG_TYPE)
+}

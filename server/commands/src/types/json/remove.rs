@@ -1,0 +1,85 @@
+//! JSON.DEL and JSON.CLEAR.
+
+use super::{NO_KEY, ROOT, WRITES, document_mut, error, parse_path};
+use crate::common::prelude::*;
+use json::{Location, Number, Value, View};
+use node::data::lazyfree;
+
+/// Returns the value that JSON.CLEAR leaves, unless it leaves this one.
+fn cleared(value: View<'_>) -> Option<Value> {
+    match value {
+        View::Array(array) if !array.is_empty() => Some(Value::EMPTY_ARRAY),
+        View::Object(object) if !object.is_empty() => Some(Value::EMPTY_OBJECT),
+        View::Number(number) if number.as_f64() != 0.0 => Some(Number::Int(0).into()),
+        _ => None,
+    }
+}
+
+/// As in stock, a document whose root loses its last child is deleted.
+fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path) = (args.key()?, args.next_opt().unwrap_or(ROOT));
+    let (mut removed, mut is_gone) = (0, false);
+    if let Some(mut document) = document_mut(&mut cx.keys, key)? {
+        let (root, path) = (document.root_mut(), parse_path(path)?);
+        if path.is_root() {
+            (removed, is_gone) = (1, true);
+        } else {
+            let mut locations = path.locate(root).map_err(error)?;
+            Location::keep_outermost(&mut locations);
+            removed = locations.iter().filter(|location| root.remove(location)).count();
+            is_gone = removed > 0 && cleared(root.view()).is_none();
+        }
+    }
+    if is_gone && let Some(entry) = cx.keys.remove(key) {
+        lazyfree::drop_entry(entry);
+    }
+    cx.keys.changed_by(removed.min(1), key, Classes::MODULE, "json.del");
+    cx.reply.integer(removed as i64);
+    Ok(())
+}
+
+/// A match within another one is not counted. Stock fails there, after it has cleared a part of the matches.
+fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path) = (args.key()?, args.next_opt().unwrap_or(ROOT));
+    if !args.is_empty() {
+        return Err(ReplyError::arity("json.clear"));
+    }
+    let count = {
+        let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
+        let root = document.root_mut();
+        let mut locations = parse_path(path)?.locate(root).map_err(error)?;
+        locations.retain(|location| root.at(location).and_then(cleared).is_some());
+        let clear = |value: &mut Value| cleared(value.view()).map(|empty| *value = empty);
+        locations.iter().filter_map(|location| root.update(location, clear).flatten()).count()
+    };
+    cx.keys.changed_by(count.min(1), key, Classes::MODULE, "json.clear");
+    cx.reply.integer(count as i64);
+    Ok(())
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::json("json.del", -2, flags!(WRITE), del)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Deletes the JSON values at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path]"),
+    row::json("json.forget", -2, flags!(WRITE), del)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Deletes the JSON values at a path, like JSON.DEL.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path]"),
+    row::json("json.clear", -2, flags!(WRITE), clear)
+        .keys(WRITES)
+        .since("2.0.0")
+        .summary("Empties the JSON containers at a path, and sets the numbers to 0.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path]"),
+];

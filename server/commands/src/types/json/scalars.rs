@@ -1,0 +1,118 @@
+//! The commands that change numbers, strings and booleans.
+
+use super::matches::{Change, reply_length};
+use super::{EXPECTED_STRING, ROOT, WRITES, error, operand, values};
+use crate::common::prelude::*;
+use json::{Operator, Value, View};
+use protocol::Resp;
+
+/// As in stock, an invalid operand is an error only if the path has a match of the right type.
+fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &str) -> HandlerResult {
+    let (key, path, operand) = (args.key()?, args.bytes()?, operand(args.bytes()?));
+    let change = Change { key, path, applies_to: |value| matches!(value, View::Number(_)), added_bytes: 0 };
+    let results = change.run(cx, |value, _| {
+        let operand = operand.as_ref().map_err(Clone::clone)?;
+        let (View::Number(old), View::Number(operand)) = (value.view(), operand.view()) else {
+            return Err(ReplyError::fixed("bad input number"));
+        };
+        let new = old.apply(operator, operand).map_err(error)?;
+        *value = new.into();
+        Ok(new)
+    })?;
+    change.announce(cx, &results, event);
+    if cx.reply.resp == Resp::V3 {
+        results.reply_all(&mut cx.reply, |reply, number| values::number(reply, *number));
+        return Ok(());
+    }
+    let shown = if results.is_legacy {
+        let last = results
+            .last()
+            .ok_or(ReplyError::fixed("ERR Path does not exist or does not contains a number"))?;
+        Value::from(*last)
+    } else {
+        let all = results.all.iter().map(|result| result.map_or(Value::NULL, Value::from));
+        Value::array(&mut all.collect::<Vec<_>>())
+    };
+    values::written(&mut cx.reply, |out| shown.write(out));
+    Ok(())
+}
+
+fn numincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    calculate(cx, args, Operator::Add, "json.numincrby")
+}
+
+fn nummultby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    calculate(cx, args, Operator::Multiply, "json.nummultby")
+}
+
+fn numpowby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    calculate(cx, args, Operator::Power, "json.numpowby")
+}
+
+fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let key = args.key()?;
+    let path = if args.left() > 1 { args.bytes()? } else { ROOT };
+    let text = args.bytes()?;
+    let suffix = operand(text);
+    let change =
+        Change { key, path, applies_to: |value| matches!(value, View::String(_)), added_bytes: text.len() };
+    let results = change.run(cx, |value, _| {
+        let suffix = suffix.as_ref().map_err(Clone::clone)?.as_str();
+        suffix.and_then(|suffix| value.push_str(suffix)).ok_or(EXPECTED_STRING)
+    })?;
+    change.announce(cx, &results, "json.strappend");
+    results.reply(&mut cx.reply, ReplyError::fixed("ERR Path does not exist or not a string"), reply_length)
+}
+
+fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path) = (args.key()?, args.bytes()?);
+    let change = Change { key, path, applies_to: |value| value.as_bool().is_some(), added_bytes: 0 };
+    let results = change.run(cx, |value, _| {
+        let new = value.as_bool() == Some(false);
+        *value = new.into();
+        Ok(new)
+    })?;
+    change.announce(cx, &results, "json.toggle");
+    results.reply(&mut cx.reply, ReplyError::fixed("ERR Path does not exist or not a bool"), |reply, &new| {
+        if results.is_legacy {
+            reply.text(if new { "true" } else { "false" })
+        } else {
+            reply.integer(new.into())
+        }
+    })
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::json("json.numincrby", 4, flags!(WRITE), numincrby)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Adds to the JSON numbers at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key path value:double"),
+    row::json("json.nummultby", 4, flags!(WRITE), nummultby)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Multiplies the JSON numbers at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key path value:double"),
+    row::json("json.numpowby", 4, flags!(WRITE), numpowby)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Raises the JSON numbers at a path to a power.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key path value:double"),
+    row::json("json.strappend", -3, flags!(WRITE | DENYOOM), strappend)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Appends to the JSON strings at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key [path] value"),
+    row::json("json.toggle", 3, flags!(WRITE), toggle)
+        .keys(WRITES)
+        .since("2.0.0")
+        .summary("Negates the JSON booleans at a path.")
+        .complexity("O(N), where N is the number of values that the path visits")
+        .syntax("key:key path"),
+];

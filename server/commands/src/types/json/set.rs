@@ -1,0 +1,211 @@
+//! JSON.SET, JSON.MSET and JSON.MERGE.
+
+use super::{WRITES, WRONG_TYPE, document_mut, error, parse_path};
+use crate::common::prelude::*;
+use crate::common::room::Room;
+use json::{FloatType, Path, SetMode, Target, Value};
+use keyspace::object::{SharedObject, TypedValue};
+use keyspace::types::json::JsonValue;
+use node::data::lazyfree;
+
+const NOT_AT_ROOT: ReplyError = ReplyError::fixed("ERR new objects must be created at the root");
+/// A smaller document is freed at once when it is replaced.
+const LAZY_BYTES_MIN: usize = 256 << 10;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Write {
+    Replace,
+    Merge,
+}
+
+fn is_root(path: &[u8]) -> bool {
+    matches!(path, b"$" | b".")
+}
+
+/// Reads the argument of FORMAT, which has no effect.
+fn skip_format(args: &mut Args<'_>, command: &str) -> HandlerResult {
+    if args.is_empty() {
+        return Err(ReplyError::arity(command));
+    }
+    if args.flag("JSON") || args.flag("STRING") { Ok(()) } else { Err(ReplyError::fixed("ERR wrong format")) }
+}
+
+fn float_type(args: &mut Args<'_>) -> Result<FloatType, ReplyError> {
+    if args.is_empty() {
+        return Err(ReplyError::arity("json.set"));
+    }
+    let types = [
+        ("FP16", FloatType::F16),
+        ("BF16", FloatType::Bf16),
+        ("FP32", FloatType::F32),
+        ("FP64", FloatType::F64),
+    ];
+    let found = types.into_iter().find(|(name, _)| args.flag(name));
+    found.map(|(_, floats)| floats).ok_or(ReplyError::fixed("ERR invalid FPHA type"))
+}
+
+fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
+    let (mut mode, mut floats) = (SetMode::Always, None);
+    while !args.is_empty() {
+        if mode == SetMode::Always && args.flag("NX") {
+            mode = SetMode::IfMissing;
+        } else if mode == SetMode::Always && args.flag("XX") {
+            mode = SetMode::IfPresent;
+        } else if args.flag("FPHA") {
+            floats = Some(float_type(args)?);
+        } else if args.flag("FORMAT") {
+            skip_format(args, "json.set")?;
+        } else {
+            return Err(ReplyError::SYNTAX);
+        }
+    }
+    let is_written = write(cx, key, path, Value::parse_rounded(text, floats), mode, Write::Replace)?;
+    finish(cx, key, is_written, "json.set")
+}
+
+fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
+    while args.flag("FORMAT") {
+        skip_format(args, "json.merge")?;
+    }
+    args.finish()?;
+    let is_written = write(cx, key, path, Value::parse(text), SetMode::Always, Write::Merge)?;
+    finish(cx, key, is_written, "json.merge")
+}
+
+fn finish(cx: &mut Cx<'_>, key: &[u8], is_written: bool, event: &str) -> HandlerResult {
+    cx.keys.changed_by(is_written.into(), key, Classes::MODULE, event);
+    if is_written {
+        cx.reply.ok();
+    } else {
+        cx.reply.null();
+    }
+    Ok(())
+}
+
+/// Returns whether a place has got the value. The error for a key of another type comes before that for the value.
+fn write(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    path: &[u8],
+    value: Result<Value, json::ParseError>,
+    mode: SetMode,
+    write: Write,
+) -> Result<bool, ReplyError> {
+    let room = Room::of(cx);
+    let (document, value) = (document_mut(&mut cx.keys, key)?, value.map_err(error)?);
+    if let Some(mut document) = document {
+        let root = document.root_mut();
+        if is_root(path) && write == Write::Replace && mode != SetMode::IfMissing {
+            replace_root(root, value);
+            return Ok(true);
+        }
+        let Some(target) = find_target(root, &parse_path(path)?, mode, &value, room)? else {
+            return Ok(false);
+        };
+        return Ok(if write == Write::Merge { root.merge(target, &value) } else { root.set(target, &value) });
+    }
+    drop(document);
+    if mode == SetMode::IfPresent {
+        return Ok(false);
+    }
+    if !is_root(path) {
+        return Err(NOT_AT_ROOT);
+    }
+    create(cx, key, value);
+    Ok(true)
+}
+
+/// Also checks that there is room for the copies, if several places get the value.
+fn find_target(
+    root: &Value,
+    path: &Path,
+    mode: SetMode,
+    value: &Value,
+    room: Room<'_>,
+) -> Result<Option<Target>, ReplyError> {
+    let target = path.target(root, mode).map_err(error)?;
+    if let Some(Target::Matches(locations)) = &target {
+        room.check_copies(locations.len(), value.memory_bytes())?;
+    }
+    Ok(target)
+}
+
+fn create(cx: &mut Cx<'_>, key: &[u8], root: Value) {
+    cx.keys.insert(key, NewValue::Object(JsonValue::from(root).into_object()), None);
+}
+
+/// Unlike SET, this keeps the expiry of the key.
+fn replace_root(root: &mut Value, new: Value) {
+    let old = std::mem::replace(root, new);
+    if old.memory_bytes() >= LAZY_BYTES_MIN {
+        lazyfree::drop_object(SharedObject::new(JsonValue::from(old).into_object()));
+    }
+}
+
+/// Where a value of JSON.MSET goes.
+enum Place {
+    Root,
+    Within(Target),
+    Nowhere,
+}
+
+/// As in stock, all paths refer to the documents as they were before the command. Nothing can fail after they were found.
+fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    if !args.left().is_multiple_of(3) {
+        return Err(ReplyError::arity("json.mset"));
+    }
+    let (room, mut writes) = (Room::of(cx), Vec::with_capacity(args.left() / 3));
+    while !args.is_empty() {
+        let (key, path, value) = (args.key()?, args.bytes()?, Value::parse(args.bytes()?));
+        let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
+        let place = if is_root(path) {
+            Place::Root
+        } else {
+            let (document, path) = (document.ok_or(NOT_AT_ROOT)?, parse_path(path)?);
+            let value = value.as_ref().unwrap_or(&Value::NULL);
+            find_target(document.root(), &path, SetMode::Always, value, room)?
+                .map_or(Place::Nowhere, Place::Within)
+        };
+        writes.push((key, place, value.map_err(error)?));
+    }
+    for (key, place, value) in writes {
+        let is_written = match place {
+            Place::Root => write(cx, key, b"$", Ok(value), SetMode::Always, Write::Replace)?,
+            Place::Within(target) => document_mut(&mut cx.keys, key)?
+                .is_some_and(|mut document| document.root_mut().set(target, &value)),
+            Place::Nowhere => false,
+        };
+        cx.keys.changed_by(is_written.into(), key, Classes::MODULE, "json.mset");
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::json("json.set", -4, flags!(WRITE | DENYOOM), set)
+        .keys(WRITES)
+        .since("1.0.0")
+        .summary("Sets the JSON values at a path, or creates a document.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key path value [condition(NX|XX)] [FPHA=type(FP16|BF16|FP32|FP64)]"),
+    row::json("json.mset", -4, flags!(WRITE | DENYOOM), mset)
+        .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW))])
+        .since("2.6.0")
+        .summary("Sets JSON values in several documents.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("triplet{key:key path value}..."),
+    row::json("json.merge", -4, flags!(WRITE | DENYOOM), merge)
+        .keys(WRITES)
+        .since("2.6.0")
+        .summary("Applies a merge patch to the JSON values at a path.")
+        .complexity(
+            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
+        )
+        .syntax("key:key path value"),
+];

@@ -1,0 +1,89 @@
+//! The forms in which a reply can contain a JSON value.
+
+use crate::common::score;
+use json::{Format, Number, View};
+use protocol::{Reply, ReplyError};
+
+/// The argument of FORMAT.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Form {
+    /// JSON text.
+    Text,
+    /// EXPAND1: text for strings and containers, and otherwise as [`Form::Native`].
+    NativeScalars,
+    /// EXPAND: the types of RESP3.
+    Native,
+}
+
+impl Form {
+    /// `text` is the command's word for [`Form::Text`].
+    pub fn named(word: &[u8], text: &str) -> Result<Form, ReplyError> {
+        let forms = [(text, Form::Text), ("EXPAND1", Form::NativeScalars), ("EXPAND", Form::Native)];
+        let found = forms.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
+        found.map(|(_, form)| form).ok_or(ReplyError::fixed("ERR wrong reply format"))
+    }
+}
+
+pub const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argument is not supported on RESP2");
+
+/// Replies with the bulk string that `write` appends.
+pub fn written(reply: &mut Reply<'_>, write: impl FnOnce(&mut Vec<u8>)) {
+    let start = reply.out.len();
+    write(reply.out);
+    let len = reply.out.len() - start;
+    reply.insert_at(start, |reply| reply.bulk_head(len));
+    reply.out.extend_from_slice(b"\r\n");
+}
+
+pub fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: Form, format: &Format<'_>) {
+    match (value, form) {
+        (_, Form::Text) | (View::String(_) | View::Array(_) | View::Object(_), Form::NativeScalars) => {
+            written(reply, |out| format.write(value, out));
+        }
+        (View::Null, _) => reply.null(),
+        (View::Bool(value), _) => reply.boolean(value),
+        (View::Number(value), _) => number(reply, value),
+        (View::String(text), _) => reply.bulk(text),
+        (View::Array(array), _) => {
+            reply.array(array.len());
+            array.iter().for_each(|element| in_form(reply, element, form, format));
+        }
+        (View::Object(object), _) => {
+            reply.map(object.len());
+            for (name, value) in object.iter() {
+                reply.bulk(name);
+                in_form(reply, value, form, format);
+            }
+        }
+    }
+}
+
+pub fn number(reply: &mut Reply<'_>, number: Number) {
+    match number {
+        Number::Int(value) => reply.integer(value),
+        _ => score(reply, number.as_f64()),
+    }
+}
+
+/// The form of JSON.RESP: a container is an array that begins with its bracket.
+pub fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
+    match value {
+        View::Null => reply.null(),
+        View::Bool(value) => reply.simple(if value { "true" } else { "false" }),
+        View::Number(value) => number(reply, value),
+        View::String(text) => reply.bulk(text),
+        View::Array(array) => {
+            reply.array(1 + array.len());
+            reply.simple("[");
+            array.iter().for_each(|element| bracketed(reply, element));
+        }
+        View::Object(object) => {
+            reply.array(1 + 2 * object.len());
+            reply.simple("{");
+            for (name, value) in object.iter() {
+                reply.bulk(name);
+                bracketed(reply, value);
+            }
+        }
+    }
+}
