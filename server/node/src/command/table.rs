@@ -45,7 +45,8 @@ impl Command {
         *next_id += 1;
         let subcommands =
             entry.subcommands.iter().map(|sub| Command::new(sub, Some(spec), next_id)).collect();
-        let one_key_first = matches!(spec.keys, [key] if key.begin == Begin::Index(1)
+        let one_key_first = spec.finder.is_none()
+            && matches!(spec.keys, [key] if key.begin == Begin::Index(1)
             && matches!(key.find, Find::Range { last: 0, .. }) && !key.flags.contains(KeyFlags::NOT_KEY));
         let mut command = Command {
             spec,

@@ -6,8 +6,7 @@ use super::{
 };
 use crate::common::prelude::*;
 use json::{Array, Number, Object, Path, View};
-use node::command::spec::KeyFlags;
-use protocol::{Argv, Reply, Resp};
+use protocol::{Reply, Resp};
 
 const NO_OBJECT: ReplyError = ReplyError::fixed("ERR Path does not exist or not an object");
 
@@ -175,13 +174,6 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Stock has no key specification for JSON.DEBUG MEMORY.
-fn key_of_debug(argv: Argv<'_>, found: &mut dyn FnMut(usize, KeyFlags)) {
-    if argv.len() > 2 && argv.get(1).eq_ignore_ascii_case(b"MEMORY") {
-        found(2, key!(RO));
-    }
-}
-
 pub const COMMANDS: &[CommandSpec] = &[
     row::json("json.type", -2, flags!(READONLY), type_of)
         .keys(READS)
@@ -232,9 +224,10 @@ pub const COMMANDS: &[CommandSpec] = &[
         )
         .syntax("key:key path value [start:integer] [stop:integer]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
-        .finder_of_all(key_of_debug)
+        // Stock has no key here, so clients send the command to any node.
+        .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO))])
         .since("1.0.0")
         .summary("Tells the memory of the JSON values at a path.")
         .complexity("O(N), where N is the number of values that the path visits")
-        .syntax("subcommand(MEMORY|HELP) [key] [path]"),
+        .syntax("subcommand(MEMORY|HELP) [key:key] [path]"),
 ];
