@@ -1,10 +1,10 @@
 //! CPU time and recall@10 of HNSW, beside the vector sets of Redis 8 without quantization.
 //!
-//!     cargo bench -p balas-search --bench vectors -- VECTORS.fvecs CHART.svg [REDIS_SERVER]
+//!     cargo bench -p balas-search --bench vectors -- VECTORS.fvecs CHART.svg [REDIS_SERVER [BALAS]]
 //!
 //! In an fvecs file, each vector is its number of components and the components, all with 32 bits and little-endian. The
-//! last 500 vectors are the queries. The metric is the cosine, M is 16 and EF_CONSTRUCTION is 200. Balas is timed from the
-//! arguments to the bytes of the reply. Redis gets its commands in a pipeline, and reports its own CPU time.
+//! last 500 vectors are the queries. The metric is the cosine, M is 16 and EF_CONSTRUCTION is 200. The engine is timed from the
+//! arguments to the bytes of the reply. The servers get their commands in a pipeline, and report their own CPU time.
 
 use balas_search::{Definition, Document, Index, Request, Source};
 use keyspace::types::hash::HashValue;
@@ -85,23 +85,23 @@ impl Engine for Balas {
     }
 }
 
-struct Redis {
+struct Server {
     process: Child,
     socket: UnixStream,
     _folder: tempfile::TempDir,
 }
 
-impl Redis {
-    fn start(program: &str) -> Redis {
+impl Server {
+    fn start(program: &str) -> Server {
         let folder = tempfile::tempdir().expect("a folder");
         let mut command = Command::new(program);
         command.args(["--port", "0", "--save", "", "--unixsocket", "socket"]).current_dir(&folder);
-        let mut process = command.stdout(Stdio::null()).spawn().expect("redis-server");
+        let mut process = command.stdout(Stdio::null()).spawn().expect("a server");
         loop {
             if let Ok(socket) = UnixStream::connect(folder.path().join("socket")) {
-                return Redis { process, socket, _folder: folder };
+                return Server { process, socket, _folder: folder };
             }
-            assert!(process.try_wait().expect("a state").is_none(), "redis-server has ended");
+            assert!(process.try_wait().expect("a state").is_none(), "the server has ended");
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -129,29 +129,44 @@ impl Redis {
         }
         replies
     }
+
+    /// Returns the sum of some fields of INFO.
+    fn figures(&mut self, names: &[&str]) -> f64 {
+        let info = self.pipeline(&[("INFO", b"cpu", "memory search".into())])[0].text();
+        let fields =
+            info.lines().filter_map(|line| line.split_once(':')).filter(|(name, _)| names.contains(name));
+        fields.map(|(_, value)| value.parse::<f64>().expect("a number")).sum()
+    }
+
+    fn cpu_seconds(&mut self) -> f64 {
+        self.figures(&["used_cpu_sys", "used_cpu_user"])
+    }
+
+    fn print_memory(&mut self, vectors: usize) {
+        println!("{:.0} bytes per vector", self.figures(&["used_memory"]) / vectors as f64);
+    }
 }
 
-impl Drop for Redis {
+impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
+struct Redis(Server);
+
 impl Engine for Redis {
     fn cpu_seconds(&mut self) -> f64 {
-        let info = self.pipeline(&[("INFO", b"cpu", "cpu".into())])[0].text();
-        let used = info
-            .lines()
-            .filter_map(|line| line.strip_prefix("used_cpu_sys:").or(line.strip_prefix("used_cpu_user:")));
-        used.map(|seconds| seconds.parse::<f64>().expect("seconds")).sum()
+        self.0.cpu_seconds()
     }
 
     fn add(&mut self, vectors: &[&[u8]]) {
         let options = |number| format!("{number} NOQUANT M 16 EF 200 SETATTR {{\"g\":{}}}", number % GROUPS);
         let commands =
             vectors.iter().enumerate().map(|(number, &vector)| ("VADD i FP32", vector, options(number)));
-        self.pipeline(&commands.collect::<Vec<_>>());
+        self.0.pipeline(&commands.collect::<Vec<_>>());
+        self.0.print_memory(vectors.len());
     }
 
     fn search(&mut self, queries: &[&[u8]], width: usize, is_filtered: bool) -> Answers {
@@ -161,7 +176,40 @@ impl Engine for Redis {
         let commands: Vec<_> =
             queries.iter().map(|&vector| ("VSIM i FP32", vector, options.clone())).collect();
         let names = |reply: &Value| reply.items().iter().map(|name| name.text().into_bytes()).collect();
-        self.pipeline(&commands).iter().map(names).collect()
+        self.0.pipeline(&commands).iter().map(names).collect()
+    }
+}
+
+struct BalasServer(Server);
+
+impl Engine for BalasServer {
+    fn cpu_seconds(&mut self) -> f64 {
+        self.0.cpu_seconds()
+    }
+
+    fn add(&mut self, vectors: &[&[u8]]) {
+        let dimensions = vectors[0].len() / size_of::<f32>();
+        let schema = format!("g TAG v VECTOR HNSW 6 TYPE FLOAT32 DIM {dimensions} DISTANCE_METRIC COSINE");
+        self.0.pipeline(&[("FT.CREATE i", b"SCHEMA", schema)]);
+        let heads: Vec<_> = (0..vectors.len()).map(|number| format!("HSET {number} v")).collect();
+        let command = |number: usize| (&*heads[number], vectors[number], format!("g {}", number % GROUPS));
+        self.0.pipeline(&(0..vectors.len()).map(command).collect::<Vec<_>>());
+        while self.0.figures(&["search_documents"]) < vectors.len() as f64
+            || self.0.figures(&["search_unlinked_vectors"]) > 0.0
+        {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        self.0.print_memory(vectors.len());
+    }
+
+    fn search(&mut self, queries: &[&[u8]], width: usize, is_filtered: bool) -> Answers {
+        let query =
+            format!("{}=>[KNN\t10\t@v\t$v\tEF_RUNTIME\t{width}]", if is_filtered { "@g:{0}" } else { "*" });
+        let before = format!("FT.SEARCH i {query} PARAMS 2 v");
+        let commands: Vec<_> =
+            queries.iter().map(|&vector| (&*before, vector, "NOCONTENT DIALECT 2".into())).collect();
+        let keys = |reply: &Value| reply.items()[1..].iter().map(|key| key.text().into_bytes()).collect();
+        self.0.pipeline(&commands).iter().map(keys).collect()
     }
 }
 
@@ -218,22 +266,24 @@ fn chart(curves: &[Curve]) -> String {
         svg += &format!("<path d='M{:.0} 40V340' stroke='#ddd'/>\n", x(recall));
         svg += &text(x(recall) - 10.0, 358.0, "black", &recall.to_string());
     }
-    for (at, ((name, points), color)) in curves.iter().zip(["#05b", "#3ab", "#c22", "#e80"]).enumerate() {
+    for (at, ((name, points), color)) in
+        curves.iter().zip(["#05b", "#3ab", "#c22", "#e80", "#171", "#7b3"]).enumerate()
+    {
         let mut line = String::new();
         for &(recall, rate) in points {
             svg += &format!("<circle cx='{:.0}' cy='{:.0}' r='3' fill='{color}'/>\n", x(recall), y(rate));
             line += &format!("{:.0},{:.0} ", x(recall), y(rate));
         }
         svg += &format!("<polyline points='{line}' fill='none' stroke='{color}'/>\n");
-        svg += &text(80.0, 275.0 + 18.0 * at as f64, color, name);
+        svg += &text(80.0, 245.0 + 16.0 * at as f64, color, name);
     }
     svg + "</svg>\n"
 }
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with("--")).collect();
-    let [input, output, redis @ ..] = &args[..] else {
-        return eprintln!("arguments: VECTORS.fvecs CHART.svg [REDIS_SERVER]");
+    let [input, output, servers @ ..] = &args[..] else {
+        return eprintln!("arguments: VECTORS.fvecs CHART.svg [REDIS_SERVER [BALAS]]");
     };
     let file = std::fs::read(input).expect("the file of vectors");
     let dimensions = u32::from_le_bytes(*file.first_chunk().expect("a vector")) as usize;
@@ -244,10 +294,13 @@ fn main() {
     flat.add(vectors);
     let exact = [false, true].map(|is_filtered| flat.ask(queries, "", is_filtered));
     let mut balas = Balas::new("HNSW", dimensions);
-    let mut curves = measure("Balas", &mut balas, vectors, queries, &exact).to_vec();
-    println!("Balas: {} bytes of index for each vector", balas.index.memory_bytes() / vectors.len());
-    if let Some(program) = redis.first() {
-        curves.extend(measure("Redis VSIM", &mut Redis::start(program), vectors, queries, &exact));
+    let mut curves = measure("Balas engine", &mut balas, vectors, queries, &exact).to_vec();
+    println!("Balas engine: {} bytes of index for each vector", balas.index.memory_bytes() / vectors.len());
+    if let Some(program) = servers.first() {
+        curves.extend(measure("Redis VSIM", &mut Redis(Server::start(program)), vectors, queries, &exact));
+    }
+    if let Some(program) = servers.get(1) {
+        curves.extend(measure("Balas", &mut BalasServer(Server::start(program)), vectors, queries, &exact));
     }
     std::fs::write(output, chart(&curves)).expect("the file of the chart");
 }
