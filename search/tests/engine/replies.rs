@@ -12,6 +12,7 @@ fn hashes_are_returned_in_both_protocols() {
     assert_eq!(reply("", false), "[:2 1 [age 30 name bob other x] 2 [name Carl]]");
     assert_eq!(reply("SORTBY n DESC RETURN 4 n other AS o", false), "[:2 2 [n Carl] 1 [n bob o x]]");
     assert_eq!(reply("SORTBY age DESC WITHSORTKEYS RETURN 0", false), "[:2 1 #30 2 nil]");
+    assert_eq!(reply("SORTBY age WITHSORTKEYS LIMIT 0 1", false), "[:2 1 $30 [age 30 name bob other x]]");
     assert_eq!(reply("LIMIT 0 0", false), "[:2]");
     assert_eq!(
         reply("LIMIT 1 1 WITHSCORES", true),

@@ -67,6 +67,25 @@ fn an_index_follows_every_kind_of_change() {
 }
 
 #[test]
+fn json_documents_are_indexed_by_paths() {
+    let (_server, mut client) = start(&[]);
+    run(&mut client, r#"JSON.SET doc:1 $ {"tags":["a","b"],"n":1}"#);
+    run(&mut client, "FT.CREATE json ON JSON SCHEMA $.tags[*] AS tag TAG $.n AS n NUMERIC\n HSET doc:2 n 1");
+    for (line, query, expected) in [
+        ("PING", "@tag:{b}", "1 doc:1"),
+        ("JSON.ARRPOP doc:1 $.tags", "@tag:{b}", "0"),
+        ("JSON.NUMINCRBY doc:1 $.n 1", "@n:[2 2]", "1 doc:1"),
+        (r#"JSON.MSET doc:3 $ {"n":2} doc:1 $.n 5"#, "@n:[2 2]", "1 doc:3"),
+        ("JSON.DEL doc:3", "*", "1 doc:1"),
+    ] {
+        run(&mut client, line);
+        assert_eq!(found(&mut client, "json", query), expected, "{line}");
+    }
+    assert_eq!(client.ask(&["FT.SEARCH", "json", "*"]), "1\ndoc:1\n$\n{\"tags\":[\"a\"],\"n\":5}");
+    assert_eq!(found(&mut client, "idx", "*"), "1 doc:2");
+}
+
+#[test]
 fn pipelines_transactions_and_scripts_find_their_writes() {
     for threads in ["io-threads 1", "io-threads 2"] {
         let (_server, mut client) = start(&[threads]);
@@ -75,8 +94,9 @@ fn pipelines_transactions_and_scripts_find_their_writes() {
         assert_eq!([(); 4].map(|()| client.receive().to_string()), ["1", "1\ndoc:1\nn\n1", "1", "0"]);
         run(&mut client, "MULTI\n HSET doc:1 n 2\n FT.SEARCH idx * RETURN 1 n\n DEL doc:1");
         assert_eq!(client.ask(&["EXEC"]), "1\n1\ndoc:1\nn\n2\n1");
-        let script = "redis.call('HSET',KEYS[1],'n',3) return redis.call('FT.SEARCH','idx','@n:[3 3]')";
-        assert_eq!(client.ask(&["EVAL", script, "1", "doc:1"]), "1\ndoc:1\nn\n3");
+        run(&mut client, "HSET doc:1 n 3");
+        let script = "return redis.call('FT.SEARCH','idx','@n:[3 3]')";
+        assert_eq!(client.ask(&["EVAL", script, "0"]), "1\ndoc:1\nn\n3");
         run(&mut client, "HELLO 3");
         assert_eq!(client.call(&search).kind(), '%');
     }

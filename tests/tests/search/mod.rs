@@ -31,6 +31,7 @@ fn run(client: &mut Client, lines: &str) {
 
 /// Returns a figure of FT.INFO.
 fn figure(client: &mut Client, index: &str, name: &str) -> String {
-    let words = client.call(&["FT.INFO", index]).texts();
-    words.chunks(2).find(|pair| pair[0] == name).map_or(String::new(), |pair| pair[1].clone())
+    let reply = client.call(&["FT.INFO", index]);
+    let pair = reply.items().chunks(2).find(|pair| pair[0].to_string() == name);
+    pair.map_or(String::new(), |pair| pair[1].to_string())
 }

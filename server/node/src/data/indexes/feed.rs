@@ -6,6 +6,7 @@ use crate::data::Dataset;
 use crate::os::clock;
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
+use keyspace::types::json::JsonValue;
 use keyspace::{Entry, SlotGuard};
 use protocol::Slot;
 use search::{Definition, Document, KeyType, Source};
@@ -38,7 +39,7 @@ pub fn with_source<R>(
             let hash = entry.collection::<HashValue>().filter(|hash| !hash.live(now_ms).is_empty());
             hash.map(|hash| read(Source::Hash { hash: &hash, now_ms }))
         }
-        KeyType::Json => None,
+        KeyType::Json => entry.collection::<JsonValue>().map(|json| read(Source::Json(json.root()))),
     }
 }
 
