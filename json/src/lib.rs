@@ -11,6 +11,8 @@ mod cbor;
 mod print;
 mod path;
 mod change;
+#[cfg(test)]
+mod tests;
 
 pub use cbor::InvalidCbor;
 pub use parse::ParseError;

@@ -1,7 +1,7 @@
 //! `Location`: the place of one match, which stays valid while other places change.
 
 use crate::value::{Number, Value, View};
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 
 /// The way from the root to a value: the indices as numbers, and the names as strings.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,7 +22,10 @@ impl Location {
             name => name.as_str()?.parse().ok(),
         };
         let compare = |(left, right): (&Value, &Value)| {
-            index(right).cmp(&index(left)).then_with(|| left.as_str().cmp(&right.as_str()))
+            index(left)
+                .map(Reverse)
+                .cmp(&index(right).map(Reverse))
+                .then_with(|| left.as_str().cmp(&right.as_str()))
         };
         let difference = self.0.iter().zip(&other.0).map(compare).find(|order| order.is_ne());
         difference.unwrap_or_else(|| other.depth().cmp(&self.depth()))

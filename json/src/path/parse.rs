@@ -174,7 +174,8 @@ impl<'a> Parser<'a> {
     fn slice(&mut self, start: Option<i64>, opening: usize) -> Parsed<Step> {
         let end = self.integer();
         // Redis reports the last part that was left out.
-        let mut missing = if end.is_none() { Some((self.at, NUMBER)) } else { None };
+        let mut missing =
+            end.map_or(Some(self.at), |_| start.is_none().then_some(opening + 1)).map(|at| (at, NUMBER));
         let mut step = 1;
         if self.eat(":") {
             match self.peek().filter(|digit| matches!(digit, b'1'..=b'9')).and_then(|_| self.integer()) {
@@ -185,8 +186,8 @@ impl<'a> Parser<'a> {
         if self.eat("]") {
             return Ok(Step::Slice { start, end, step });
         }
-        Err(missing
-            .map_or_else(|| expected(opening, &["EOI", DESCENDANTS]), |(at, rule)| expected(at, &[rule])))
+        let otherwise = || expected(opening, &["EOI", if opening == 1 { "root" } else { DESCENDANTS }]);
+        Err(missing.map_or_else(otherwise, |(at, rule)| expected(at, &[rule])))
     }
 
     /// Reads the text of an integer without leading zeros.
@@ -291,7 +292,10 @@ impl<'a> Parser<'a> {
     fn term(&mut self, rule: &str) -> Parsed<Term> {
         let is_current = self.eat("@");
         if is_current || self.eat("$") {
-            let steps = self.steps()?;
+            // The first name needs no dot.
+            let has_name = self.peek().is_some_and(|byte| is_in_name(byte) || byte == b'*');
+            let first = has_name.then(|| self.step()).transpose()?;
+            let steps: Vec<_> = first.into_iter().chain(self.steps()?).collect();
             self.could_continue = Some(if steps.is_empty() { "root" } else { DESCENDANTS });
             return Ok(if is_current { Term::Current(steps) } else { Term::Root(steps) });
         }

@@ -18,8 +18,9 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("zset", "ZCARD", "members"),
 ];
 
-/// This type is listed only if a key has it.
-const BLOOM_FILTER: &str = "MBbloom--";
+/// These types are listed only if a key has them.
+const MODULE_TYPES: [(&str, &str, &str); 2] =
+    [("MBbloom--", "BF.CARD", "items"), ("ReJSON-RL", "MEMORY USAGE", "bytes")];
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Measure {
@@ -97,7 +98,8 @@ impl Totals {
     /// Adds the type if it is unknown.
     pub fn index_of(&mut self, name: &str) -> usize {
         let known = self.types.iter().position(|of_type| of_type.name == name);
-        let (command, unit) = if name == BLOOM_FILTER { (Some("BF.CARD"), "items") } else { (None, "?") };
+        let module = MODULE_TYPES.into_iter().find(|(other, ..)| *other == name);
+        let (command, unit) = module.map_or((None, "?"), |(_, command, unit)| (Some(command), unit));
         known.unwrap_or_else(|| self.add_type(name.to_owned(), command, unit))
     }
 
@@ -130,7 +132,7 @@ impl Totals {
             let options = self.memory_options.iter().map(String::as_bytes);
             connection.queue(&[&b"MEMORY"[..], b"USAGE", key].into_iter().chain(options).collect::<Vec<_>>());
         } else if let Some(command) = self.types[index].command {
-            connection.queue(&[command.as_bytes(), key]);
+            connection.queue(&command.split(' ').map(str::as_bytes).chain([key]).collect::<Vec<_>>());
         }
     }
 

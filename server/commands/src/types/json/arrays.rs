@@ -8,8 +8,8 @@ use json::{Array, Format, Path, Value, View};
 use protocol::Resp;
 use protocol::number::parse_i64;
 
-fn of_arrays<'a>(key: &'a [u8], path: &'a [u8], added_bytes: usize) -> Change<'a> {
-    Change { key, path, applies_to: |value| value.as_array().is_some(), added_bytes }
+fn of_arrays<'a>(key: &'a [u8], path: &'a [u8]) -> Change<'a> {
+    Change { moves_elements: true, ..Change::new(key, path, |value| value.as_array().is_some()) }
 }
 
 fn length(array: &Value) -> usize {
@@ -46,7 +46,8 @@ fn insert(
 ) -> HandlerResult {
     let new = args.rest().map(Value::parse).collect::<Result<Vec<_>, _>>().map_err(error)?;
     let depth = 1 + new.iter().map(|value| value.view().depth()).max().unwrap_or(0);
-    let change = of_arrays(key, path, new.iter().map(|value| value.view().memory_bytes()).sum());
+    let added_bytes = new.iter().map(|value| value.view().memory_bytes()).sum();
+    let change = Change { added_bytes, moves_elements: index.is_some(), ..of_arrays(key, path) };
     let results = change.run(cx, |array, location| {
         let len = length(array);
         let at = index.map_or(len as i64, |index| if index < 0 { index + len as i64 } else { index });
@@ -72,13 +73,13 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(NEEDS_RESP3);
         }
     }
-    let path = args.next_opt().unwrap_or(if form == Form::Text { ROOT } else { b"$" });
+    let path = args.next_opt().unwrap_or(ROOT);
     if form != Form::Text && Path::is_legacy_text(path) {
         return Err(ReplyError::fixed("Legacy paths are supported only with FORMAT STRINGS"));
     }
     // As in stock, an index that is no integer means the last element.
     let index = args.next_opt().and_then(parse_i64).unwrap_or(-1);
-    let change = of_arrays(key, path, 0);
+    let change = of_arrays(key, path);
     let results = change.run(cx, |array, _| {
         let at = nearest(index, length(array));
         let element = array.view().as_array().and_then(|array| array.get(at)).map(View::to_value);
@@ -96,7 +97,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn arrtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let change = of_arrays(args.key()?, args.bytes()?, 0);
+    let change = of_arrays(args.key()?, args.bytes()?);
     let (start, stop) = (integer(args.bytes()?)?, integer(args.bytes()?)?);
     let results = change.run(cx, |array, _| {
         let len = length(array);

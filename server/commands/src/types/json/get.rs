@@ -102,9 +102,10 @@ fn by_path(root: &Value, paths: &[&[u8]]) -> Result<Value, ReplyError> {
     Ok(Value::from_members(members))
 }
 
-/// Replies with an array of matches for each path.
+/// Replies with an array of matches for each path. Like stock, finds none for an invalid path.
 fn expanded(reply: &mut Reply<'_>, root: &Value, paths: &[&[u8]], options: &Options<'_>) -> HandlerResult {
-    let select = |text: &&[u8]| parse_path(text)?.try_select(root).map_err(error);
+    let select =
+        |text: &&[u8]| Path::parse(text).map_or(Ok(Vec::new()), |path| path.try_select(root).map_err(error));
     let all = paths.iter().map(select).collect::<Result<Vec<_>, _>>()?;
     let bytes = all
         .iter()

@@ -14,18 +14,24 @@ pub struct Change<'a> {
     pub applies_to: fn(View<'_>) -> bool,
     /// The memory that each match grows by.
     pub added_bytes: usize,
+    /// The change moves elements, so the matches are changed in [`Location::change_order`].
+    pub moves_elements: bool,
 }
 
 /// The results of the matches, in their order. A match of another type has none.
 pub struct Results<R> {
     pub all: Vec<Option<R>>,
-    /// The index of the last match that has a result. A path of the older dialect gets only its result.
+    /// The index of the match that was changed last. A path of the older dialect gets only its result.
     last: Option<usize>,
     pub is_legacy: bool,
 }
 
-impl Change<'_> {
-    /// Calls `change` for each match that it applies to, inner ones first. If a call fails, the document stays as it was.
+impl<'a> Change<'a> {
+    pub fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> Change<'a> {
+        Change { key, path, applies_to, added_bytes: 0, moves_elements: false }
+    }
+
+    /// Calls `change` for each match that it applies to. If a call fails, the document stays as it was.
     ///
     /// Requires: a call that fails has not changed its value.
     pub fn run<R>(
@@ -40,7 +46,9 @@ impl Change<'_> {
         let mut order: Vec<_> = (0..locations.len())
             .filter(|&index| root.at(&locations[index]).is_some_and(self.applies_to))
             .collect();
-        order.sort_by(|&left, &right| locations[left].change_order(&locations[right]));
+        if self.moves_elements {
+            order.sort_by(|&left, &right| locations[left].change_order(&locations[right]));
+        }
         room.check_copies(order.len(), self.added_bytes)?;
 
         let mut all: Vec<_> = locations.iter().map(|_| None).collect();
@@ -54,7 +62,7 @@ impl Change<'_> {
         if let (Err(_), Some(before)) = (&outcome, before) {
             *root = before;
         }
-        outcome.map(|()| Results { all, last: order.iter().copied().max(), is_legacy: path.is_legacy() })
+        outcome.map(|()| Results { all, last: order.last().copied(), is_legacy: path.is_legacy() })
     }
 
     /// Counts the change and publishes the event, if the command has applied to a match.

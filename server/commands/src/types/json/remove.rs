@@ -50,7 +50,7 @@ fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let mut locations = parse_path(path)?.locate(root).map_err(error)?;
         locations.retain(|location| root.at(location).and_then(cleared).is_some());
         let clear = |value: &mut Value| cleared(value.view()).map(|empty| *value = empty);
-        locations.iter().filter_map(|location| root.update(location, clear).flatten()).count()
+        locations.iter().filter_map(|location| root.update(location, clear)).count()
     };
     cx.keys.changed_by(count.min(1), key, Classes::MODULE, "json.clear");
     cx.reply.integer(count as i64);

@@ -9,7 +9,7 @@ use protocol::Resp;
 /// As in stock, an invalid operand is an error only if the path has a match of the right type.
 fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &str) -> HandlerResult {
     let (key, path, operand) = (args.key()?, args.bytes()?, operand(args.bytes()?));
-    let change = Change { key, path, applies_to: |value| matches!(value, View::Number(_)), added_bytes: 0 };
+    let change = Change::new(key, path, |value| matches!(value, View::Number(_)));
     let results = change.run(cx, |value, _| {
         let operand = operand.as_ref().map_err(Clone::clone)?;
         let (View::Number(old), View::Number(operand)) = (value.view(), operand.view()) else {
@@ -54,8 +54,10 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let path = if args.left() > 1 { args.bytes()? } else { ROOT };
     let text = args.bytes()?;
     let suffix = operand(text);
-    let change =
-        Change { key, path, applies_to: |value| matches!(value, View::String(_)), added_bytes: text.len() };
+    let change = Change {
+        added_bytes: text.len(),
+        ..Change::new(key, path, |value| matches!(value, View::String(_)))
+    };
     let results = change.run(cx, |value, _| {
         let suffix = suffix.as_ref().map_err(Clone::clone)?.as_str();
         suffix.and_then(|suffix| value.push_str(suffix)).ok_or(EXPECTED_STRING)
@@ -66,7 +68,7 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, path) = (args.key()?, args.bytes()?);
-    let change = Change { key, path, applies_to: |value| value.as_bool().is_some(), added_bytes: 0 };
+    let change = Change::new(key, path, |value| value.as_bool().is_some());
     let results = change.run(cx, |value, _| {
         let new = value.as_bool() == Some(false);
         *value = new.into();
