@@ -103,7 +103,11 @@ pub fn is_chosen(name: &str, only: &[String]) -> bool {
 
 fn fill(server: &Server, group: &Group) -> Result<(), BenchError> {
     let mut script = Script::new(server)?;
-    group.fill.iter().try_for_each(|&fill| script.repeat(fill))
+    match group.fill.iter().try_for_each(|&fill| script.repeat(fill)) {
+        // The server lacks a module, so its operations will fail in the same way.
+        Err(BenchError::Failed(text)) if is_unsupported(&text) => Ok(()),
+        other => other,
+    }
 }
 
 /// The commands of an operation are divided into this many parts, and the servers take turns. So a machine whose speed
@@ -176,7 +180,7 @@ impl<'a> Run<'a> {
 }
 
 /// Whether an error says that the server is too old for a command or one of its options.
-fn is_unsupported(error: &str) -> bool {
+pub fn is_unsupported(error: &str) -> bool {
     // XADD takes an unknown option for the ID.
     ["unknown command", "syntax error", "Invalid stream ID"].iter().any(|text| error.contains(text))
 }

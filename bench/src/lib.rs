@@ -23,6 +23,7 @@ pub mod failover;
 pub mod sync;
 pub mod migration;
 pub mod lua;
+mod documents;
 pub mod operations;
 pub mod data;
 pub mod shapes;

@@ -1,5 +1,6 @@
 //! The operations that `--data` measures, with the data that they need.
 
+use crate::documents;
 use crate::error::BenchError;
 use crate::lua;
 use crate::script::{Script, Step};
@@ -274,6 +275,25 @@ pub const GROUPS: &[Group] = &[
         op("script: 100 k switches of coroutines", 60, 1, lua::switch_coroutines),
         op("script: CRC-32 of 10 KB with bit", 60, 1, lua::combine_bits),
         op("script: SHA-256 of 10 KB", 60, 1, lua::hash_text),
+    ] },
+    Group { fill: &[
+        (1000, |s, n| documents::store(s, 1, n)), (100, |s, n| documents::store(s, 100, n)), (1, |s, n| documents::store(s, 10_000, n)),
+    ], operations: &[
+        op("JSON.SET, 1 KB", 50_000, 16, |s, n| documents::store(s, 1, n % 1000)),
+        op("JSON.SET, 100 KB", 1000, 16, |s, n| documents::store(s, 100, n % 100)),
+        op("JSON.GET, 1 KB", 50_000, 16, words!(|s, n| "JSON.GET 1kb:{} $", n % 1000)),
+        op("JSON.GET, 100 KB", 1000, 16, words!(|s, n| "JSON.GET 100kb:{} $", n % 100)),
+        op("JSON.SET of a member, 1 KB", KEYS, 16, words!(|s, n| "JSON.SET 1kb:{} $.items[{}].price {n}", n % 1000, n % 11)),
+        op("JSON.SET of a member, 100 KB", KEYS, 16, words!(|s, n| "JSON.SET 100kb:{} $.items[{}].price {n}", n % 100, n % 1097)),
+        op("JSON.SET of a member, 10 MB", KEYS, 16, words!(|s, n| "JSON.SET 10000kb:0 $.items[{}].price {n}", n * 7919 % 110_000)),
+        op("JSON.GET of a member, 1 KB", KEYS, 16, words!(|s, n| "JSON.GET 1kb:{} $.items[{}].name", n % 1000, n % 11)),
+        op("JSON.GET of a member, 100 KB", KEYS, 16, words!(|s, n| "JSON.GET 100kb:{} $.items[{}].name", n % 100, n % 1097)),
+        op("JSON.NUMINCRBY, 1 KB", KEYS, 16, words!(|s, n| "JSON.NUMINCRBY 1kb:{} $.visits 1", n % 1000)),
+        op("JSON.GET with a filter, 100 KB", 2000, 16, words!(|s, n| "JSON.GET 100kb:{} $.items[?(@.price>99)].id", n % 100)),
+    ] },
+    Group { fill: &[(1, words!(|s, _| "BF.RESERVE filter 0.001 2000000"))], operations: &[
+        op("BF.ADD", MILLION, 16, words!(|s, n| "BF.ADD filter item:{n}")),
+        op("BF.EXISTS", MILLION, 16, words!(|s, n| "BF.EXISTS filter item:{}", 2 * n)),
     ] },
     Group { fill: &[(10, words!(|s, n| "SET key:{n} {n}"))], operations: &[
         op("KEYS * of 10", 2000, 1, words!(|s, _| "KEYS *")),

@@ -1,6 +1,7 @@
 //! `--shapes`: measures the resident memory of data of different types, sizes and histories.
 
-use crate::data::is_chosen;
+use crate::data::{is_chosen, is_unsupported};
+use crate::documents;
 use crate::error::BenchError;
 use crate::operations::{self, MILLION};
 use crate::proc;
@@ -36,6 +37,9 @@ const SHAPES: &[Shape] = &[
     Shape { name: "1 k strings of 700 APPENDs of 100 B", count: 700_000, add: |s, n| append(s, n % 1000) },
     Shape { name: "5 k streams with 100 pending entries", count: 500_000, add: add_pending },
     Shape { name: "100 strings of 1 MB, overwritten", count: 1000, add: overwrite_megabyte },
+    Shape { name: "50 k JSON documents of 1 KB", count: 50_000, add: |s, n| documents::store(s, 1, n) },
+    Shape { name: "500 JSON documents of 100 KB", count: 500, add: |s, n| documents::store(s, 100, n) },
+    Shape { name: "10 k JSON documents with 768 floats", count: 10_000, add: documents::store_embedding },
 ];
 
 fn push_capped(s: &mut Script<'_>, list: u64, n: u64) -> Result<(), BenchError> {
@@ -88,7 +92,10 @@ fn grown_mb(server: &Server, shape: &Shape) -> Result<Option<f64>, BenchError> {
     let mut script = Script::new(server)?;
     script.repeat((500, operations::STRINGS.1))?;
     let before = proc::rss_bytes(server.pid());
-    script.repeat((shape.count, shape.add))?;
+    match script.repeat((shape.count, shape.add)) {
+        Err(BenchError::Failed(text)) if is_unsupported(&text) => return Ok(None),
+        other => other?,
+    }
     let grown = proc::rss_bytes(server.pid()).zip(before).map(|(after, before)| after.saturating_sub(before));
     Ok(grown.map(|bytes| bytes as f64 / f64::from(1 << 20)))
 }
