@@ -31,9 +31,9 @@ def _another(kinds: Sequence[type[Part]], scenario: Scenario, rng: Random) -> tu
     return (rng.choice(fitting),) if fitting else ()
 
 
-def draw(seed: int) -> Scenario:
+def draw(seed: int, of_modules: bool) -> Scenario:
     rng = Random(seed)
-    data = Data.draw(rng)
+    data = Data.draw(rng, of_modules)
     scenario = Scenario(data, Settings.draw(rng, data))
     # Most pressure needs writes.
     for kinds in [WRITERS if rng.random() < 0.8 else CLIENTS, *[CLIENTS] * rng.randint(0, 2)]:

@@ -126,6 +126,31 @@ PENDING_STREAM = replace(
 TYPES = [STRING, HASH, LIST, SET, SORTED_SET, STREAM, PENDING_STREAM]
 
 
+def _add_members(key: bytes, elements: Sequence[Element]) -> list[Command]:
+    members = b",".join(b'"%b":"%b"' % (element.field, element.value) for element in elements)
+    return [["JSON.MERGE", key, "$", b"{%b}" % members]]
+
+
+JSON = Type(
+    "JSON documents",
+    "JSON.OBJLEN",
+    add=_add_members,
+    read=lambda key, e: [["JSON.GET", key, b"$." + e.field]],
+    change=lambda key, e: [["JSON.MERGE", key, "$", b'{"%b":"%b"}' % (e.field, e.value[::-1])]],
+    remove=lambda key, e: [["JSON.DEL", key, b"$." + e.field]],
+)
+BLOOM_FILTER = Type(
+    "Bloom filters",
+    "BF.CARD",
+    add=lambda key, es: [["BF.MADD", key, *(e.member for e in es)]],
+    read=lambda key, e: [["BF.EXISTS", key, e.member]],
+    change=lambda key, e: [["BF.ADD", key, e.member]],
+    remove=lambda key, e: [["DEL", key]],
+)
+# A stock server needs modules for these.
+MODULE_TYPES = [JSON, BLOOM_FILTER]
+
+
 class Expiry(Enum):
     NONE = "without expiry"
     KEYS = "whose keys expire in hours"
@@ -181,9 +206,9 @@ class Data:
     key_prefix: bytes = b"key:"
 
     @staticmethod
-    def draw(rng: Random) -> "Data":
+    def draw(rng: Random, of_modules: bool) -> "Data":
         # Caches consist of strings and hashes.
-        kind = rng.choice([STRING, STRING, HASH, HASH, *TYPES])
+        kind = rng.choice(MODULE_TYPES if of_modules else [STRING, STRING, HASH, HASH, *TYPES])
         expiries = [Expiry.NONE, Expiry.NONE, Expiry.KEYS, *[Expiry.FIELDS] * (2 if kind is HASH else 0)]
         prefix = rng.choice([b"key:", b"long-name:" * 10])
         return Data(kind, rng.choice(LAYOUTS), rng.choice(expiries), rng.random() < 0.3, prefix)

@@ -42,6 +42,7 @@ def arguments() -> argparse.Namespace:
     peers = Path(os.environ.get("BALAS_PEERS", TARGET / "peers"))
     add("--peers", type=Path, default=peers, help="the folder of stock servers: $BALAS_PEERS, or target/peers")
     add("--peer", choices=PEERS, help="compare with this one only. By default, they take turns")
+    add("--modules", type=Path, nargs=2, default=[], metavar=("JSON", "BLOOM"), help="compare these types of the peer")
     add("--seed", type=int, help="run this scenario, or with --minutes begin with it. By default, a random one")
     add("--minutes", type=float, help=f"start scenarios for so long. Without --seed, the default is {DEFAULT_MINUTES}")
     add("--quick", action="store_true", help="run a few fixed scenarios, and judge nothing by time")
@@ -78,10 +79,13 @@ def arguments() -> argparse.Namespace:
     if options.quick and (options.seed is not None or options.minutes is not None):
         parser.error("--quick takes neither --seed nor --minutes")
     names = [options.peer] if options.peer else ["valkey9"] if options.faults else PEERS
-    options.stock = [Program(name, (options.peers / PEERS[name]).absolute(), is_balas=False) for name in names]
+    if options.modules and (options.faults or options.quick or not options.peer):
+        parser.error("--modules needs --peer, and takes neither --faults nor --quick")
+    modules = tuple(module.absolute() for module in options.modules)
+    options.stock = [Program(name, (options.peers / PEERS[name]).absolute(), False, modules) for name in names]
     # A stock server in the place of Balas shows how much noise the machine makes.
     is_stock = any(options.binary.resolve() == (options.peers / path).resolve() for path in PEERS.values())
-    options.ours = Program(options.binary.name, options.binary.absolute(), is_balas=not is_stock)
+    options.ours = Program(options.binary.name, options.binary.absolute(), not is_stock, modules)
     options.mixed = options.mix_with and Program(str(options.mix_with), options.mix_with.absolute(), is_balas=True)
     for program in filter(None, [options.ours, options.mixed, *options.stock]):
         if not (program.path.is_file() and os.access(program.path, os.X_OK)):
@@ -106,7 +110,9 @@ def comparisons(options: argparse.Namespace) -> Iterator[tuple[str, list[str], C
         return
     for seed in seeds(options):
         peer = options.stock[seed % len(options.stock)]
-        yield f"seed {seed}", ["--seed", str(seed)], Comparison(catalog.draw(seed), options.ours, peer, GROWTH, False)
+        scenario = catalog.draw(seed, of_modules=bool(options.modules))
+        repeat = ["--seed", str(seed), *(["--modules", *map(str, options.modules)] if options.modules else [])]
+        yield f"seed {seed}", repeat, Comparison(scenario, options.ours, peer, GROWTH, False)
 
 
 def report(title: str, repeat: list[str], comparison: Comparison, options: argparse.Namespace) -> list[str]:

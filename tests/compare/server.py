@@ -31,6 +31,7 @@ class Program:
     name: str
     path: Path
     is_balas: bool
+    modules: tuple[Path, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -108,7 +109,8 @@ def _launched(program: Program, directives: Sequence[str]) -> Iterator[Server]:
         port, bus_port = _free_ports()
         config, log = Path(folder, "server.conf"), Path(folder, "log")
         addresses = [f"bind {HOST}", f"port {port}", f"cluster-port {bus_port}"]
-        config.write_text("\n".join([*addresses, *COMMON_DIRECTIVES, *directives, ""]))
+        modules = [f'loadmodule "{module}"' for module in program.modules]
+        config.write_text("\n".join([*addresses, *modules, *COMMON_DIRECTIVES, *directives, ""]))
         with log.open("wb") as output:
             process = subprocess.Popen(
                 [program.path, config], cwd=folder, stdout=output, stderr=output, start_new_session=True

@@ -76,6 +76,8 @@ pub fn dataset(client: &mut Client) -> Dataset {
             "hash" => sorted_list(&client.call(&["HGETALL", &key]), 2),
             "zset" => client.call(&["ZRANGE", &key, "0", "-1", "WITHSCORES"]),
             "stream" => client.call(&["XRANGE", &key, "-", "+"]),
+            "ReJSON-RL" => client.call(&["JSON.GET", &key]),
+            "MBbloom--" => client.call(&["DUMP", &key]),
             // It has expired since KEYS.
             _ => continue,
         };

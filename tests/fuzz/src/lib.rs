@@ -4,6 +4,7 @@
 pub mod values;
 pub mod aof;
 pub mod bloom;
+pub mod document;
 pub mod bus;
 pub mod config;
 pub mod http;

@@ -1,6 +1,6 @@
 //! The fuzz targets start from valid files, so their checks must hold for these.
 
-use balas_fuzz::{aof, bloom, bus, config, http, lua, rdb, resp, x509};
+use balas_fuzz::{aof, bloom, bus, config, document, http, lua, rdb, resp, x509};
 use balas_tests::mutate::{Mutator, corpus_folder};
 
 #[test]
@@ -43,6 +43,17 @@ fn the_seeds_of_bloom_are_filters() {
     let seeds = seeds("bloom");
     assert!(seeds.iter().all(|seed| bloom::filter(seed).is_some()));
     check_damaged(&seeds, bloom::check);
+}
+
+#[test]
+fn the_seeds_of_json_have_matches() {
+    let seeds = seeds("json");
+    for seed in &seeds {
+        let (Some(root), Some(path)) = document::parse(seed) else { panic!("{}", seed.escape_ascii()) };
+        assert!(!path.select(&root).is_empty());
+        document::check(seed);
+    }
+    check_damaged(&seeds, document::check);
 }
 
 #[test]

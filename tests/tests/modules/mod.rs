@@ -2,17 +2,24 @@
 //! ones of Redis 8.8.
 
 mod bloom;
+mod json;
 mod peers;
 mod presence;
+mod values;
 
+use balas_tests::resp::Client;
 use balas_tests::server::Server;
 
-/// Asserts the reply to each line of the form `command => reply`.
+/// Asserts the reply to each line of the form `command => reply`. The reply is given without backslashes.
 #[track_caller]
 fn assert_replies(server: &Server, lines: &str) {
-    let mut client = server.client();
+    assert_replies_to(&mut server.client(), lines);
+}
+
+#[track_caller]
+fn assert_replies_to(client: &mut Client, lines: &str) {
     for (line, expected) in lines.lines().filter_map(|line| line.trim().split_once(" => ")) {
-        assert_eq!(format!("{:?}", client.call_line(line)), expected, "{line}");
+        assert_eq!(format!("{:?}", client.call_line(line)).replace('\\', ""), expected, "{line}");
     }
 }
 

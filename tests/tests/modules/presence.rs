@@ -12,6 +12,7 @@ fn clients_find_the_modules() {
     assert_eq!(server.call(&["HELLO"]).items().last(), Some(&list));
     assert!(server.ask(&["INFO"]).contains("module:name=bf,ver=80800,"));
     assert_eq!(server.client().call_line("COMMAND LIST FILTERBY MODULE bf").items().len(), 11);
+    assert_eq!(server.client().call_line("COMMAND LIST FILTERBY ACLCAT json").items().len(), 25);
     let info = server.client().call_line("COMMAND INFO bf.add");
     assert_eq!(info.items()[0].items()[2].texts(), ["write", "denyoom", "module"]);
     assert_eq!(info.items()[0].items()[6].texts(), ["@write", "@bloom"]);

@@ -52,6 +52,7 @@ fn is_path(word: &str) -> bool {
     const FOLDERS: &[&str] = &[
         "src",
         "protocol",
+        "json",
         "keyspace",
         "persistence",
         "cluster-bus",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 const ROOTS: &[&str] = &[
     "protocol/src/lib.rs",
+    "json/src/lib.rs",
     "keyspace/src/lib.rs",
     "persistence/src/lib.rs",
     "cluster-bus/src/lib.rs",

@@ -23,7 +23,7 @@ pub fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
     let mut generator = Generator::new(actor.rng.u64(..)).without_corruption();
     let mut client = actor.run.connect_to_master()?;
     while actor.next_step() && !actor.one_in(50) {
-        let commands: Vec<_> = (0..actor.rng.u32(1..8)).map(|_| generator.step().argv).collect();
+        let commands: Vec<_> = (0..actor.rng.u32(1..8)).map(|_| generator.step_with_modules().argv).collect();
         client.try_send_all(&commands)?;
         commands.iter().try_for_each(|_| client.try_receive().map(drop))?;
     }

@@ -1,0 +1,49 @@
+//! Random commands of JSON documents and Bloom filters. The stock servers of the tests do not have them.
+
+use super::{EXACT, Family, Generator, Step};
+
+const JSON: Family = Family {
+    letter: 'j',
+    templates: &[
+        (
+            r#"JSON.SET <key> $ {"a":[1,2.5,{"a":"text"}],"b":{"a":1,"c":true}}|{"c":[0.1,0.7]}|[[],3] [ NX|XX ]"#,
+            EXACT,
+        ),
+        (
+            r#"JSON.SET|JSON.MERGE <key> $.a|$.d|.b.a|$..a|$.*|$[0] <int>|"text"|[1,2]|{"a":null,"e":{}}"#,
+            EXACT,
+        ),
+        ("JSON.MSET ( <key> $|$.a|$.d <int>|{}|[true] )+", EXACT),
+        ("JSON.DEL|JSON.CLEAR|JSON.TOGGLE <key> $.a|$..c|$.a[0]|$.b.*|$..[?(@>1)]", EXACT),
+        ("JSON.NUMINCRBY|JSON.NUMMULTBY <key> $..*|.b.a|$.c[1] <int>|<large>|0.1", EXACT),
+        (r#"JSON.STRAPPEND|JSON.ARRAPPEND <key> $..*|$.a|.c "more"|<int>"#, EXACT),
+        ("JSON.ARRINSERT|JSON.ARRTRIM <key> $..*|$.a|$ <count> <int>", EXACT),
+        ("JSON.ARRPOP <key> $..*|.a|$ [ <int> ]", EXACT),
+        ("JSON.GET|JSON.TYPE|JSON.RESP <key> [ $..a|.b ]", EXACT),
+        ("JSON.MGET ( <key> )+ $.a", EXACT),
+        ("COPY|RENAME <key> <key>", EXACT),
+    ],
+};
+
+const BLOOM: Family = Family {
+    letter: 'b',
+    templates: &[
+        ("BF.RESERVE <key> 0.01|0.2 <offset> [ NONSCALING ]", EXACT),
+        ("BF.ADD|BF.EXISTS <key> <element>", EXACT),
+        ("BF.MADD <key> ( <element> )+", EXACT),
+        ("BF.INSERT <key> CAPACITY <count> [ NONSCALING ] ITEMS ( <element> )+", EXACT),
+        ("COPY|RENAME <key> <key>", EXACT),
+    ],
+};
+
+impl Generator {
+    pub fn step_of_module(&mut self) -> Step {
+        let family = self.pick(&[&JSON, &JSON, &BLOOM]);
+        self.step_of(family)
+    }
+
+    /// Like [`Generator::step`], but one command in four is of a module.
+    pub fn step_with_modules(&mut self) -> Step {
+        if self.rng.u32(..4) == 0 { self.step_of_module() } else { self.step() }
+    }
+}
