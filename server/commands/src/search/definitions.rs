@@ -190,6 +190,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .syntax("alias"),
     row::search("ft._list", 1, flags!(READONLY), list)
+        .acl(acl!(SEARCH | ADMIN | SLOW))
         .since("2.0.0")
         .summary("Lists the indexes.")
         .complexity("O(N) where N is the number of indexes"),
