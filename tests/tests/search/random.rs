@@ -15,9 +15,10 @@ const HASH_TAGS: [&str; 3] = ["b", "c", "a"];
 const TAGS: [&str; 3] = ["red", "green", "blue"];
 
 type Fields = BTreeMap<String, String>;
+type Test = Box<dyn Fn(&Fields) -> bool>;
 
 /// Returns a query, and a test for the fields of a hash with the same meaning.
-fn query(rng: &mut Rng, depth: u32) -> (String, Box<dyn Fn(&Fields) -> bool>) {
+fn query(rng: &mut Rng, depth: u32) -> (String, Test) {
     let kind = rng.u32(..if depth == 0 { 2 } else { 5 });
     if kind == 0 {
         let tag = TAGS[rng.usize(..TAGS.len())];
