@@ -177,7 +177,7 @@ fn keys_may_change_between_steps() {
     let mut changes = 0;
     run(&keyspace, ALL, 20, || {
         changes += 1;
-        let key = format!("object:{}", rng.usize(..14));
+        let key = format!("object:{}", rng.usize(..16));
         match changes {
             ..30 => insert(&keyspace, 0, &key, NewValue::Object(values[rng.usize(..values.len())].clone())),
             30 => {
@@ -187,12 +187,12 @@ fn keys_may_change_between_steps() {
             _ => {}
         }
     });
-    assert_eq!(keyspace.len(), 14, "seed {SEED}");
+    assert_eq!(keyspace.len(), 16, "seed {SEED}");
 }
 
 #[test]
 fn a_slot_that_stays_locked_is_left_out() {
     let keyspace = sample();
     let _script = keyspace.dbs()[2].lock(Slot::of(b"tag"));
-    assert_eq!(run(&keyspace, ALL, 1000, || ()).iter().map(|step| step.key_hits).sum::<u64>(), 14);
+    assert_eq!(run(&keyspace, ALL, 1000, || ()).iter().map(|step| step.key_hits).sum::<u64>(), 16);
 }

@@ -275,6 +275,8 @@ fn info_has_no_duplicate_fields() {
     let mut names: Vec<String> = info(&mut server.client(), "everything")
         .iter()
         .filter_map(|line| line.split_once(':'))
+        // As in stock, each module has a line with this name.
+        .filter(|(name, _)| *name != "module")
         .map(|(name, _)| name.to_owned())
         .collect();
     names.sort();
