@@ -3,11 +3,13 @@ use crate::entry::NewValue;
 use crate::object::{Object, TypedValue};
 use crate::types::Limits;
 use crate::types::hash::HashValue;
+use crate::types::json::JsonValue;
 use crate::types::list::{End, ListValue};
 use crate::types::listpack::Element;
 use crate::types::set::SetValue;
 use crate::types::stream::{NewId, StreamId, StreamValue};
 use crate::types::zset::ZSetValue;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 const ALL: IsSparse = |_| true;
@@ -29,10 +31,19 @@ fn objects(len: usize) -> Vec<Object> {
     }
     stream.create_group(b"group", StreamId::MIN, None);
     stream.group_mut(b"group").unwrap().create_consumer(b"consumer", 0);
+    // Shorter strings could be shared, and would stay.
+    let members: Vec<_> = (0..len).map(|index| format!(r#""{index}":[{{"text":"{index:0300}"}}]"#)).collect();
+    let document =
+        JsonValue::from(json::Value::parse(format!("{{{}}}", members.join(",")).as_bytes()).unwrap());
     let collections = [hash.into_object(), timed.into_object(), set.into_object(), zset.into_object()];
     collections
         .into_iter()
-        .chain([list.into_object(), stream.into_object(), Object::string(vec![b's'; 2000])])
+        .chain([
+            list.into_object(),
+            stream.into_object(),
+            document.into_object(),
+            Object::string(vec![b's'; 2000]),
+        ])
         .collect()
 }
 
@@ -43,6 +54,16 @@ fn elements(object: &Object) -> Vec<&[u8]> {
         Object::Set(set) => set.iter().collect(),
         Object::ZSet(zset) => zset.iter().map(|(member, _)| member).collect(),
         Object::Hash(hash) => hash.iter().map(|(field, _)| field).collect(),
+        Object::Bloom(filter) => {
+            let parts = filter.layers().iter().flat_map(|layer| layer.bitmap().parts_from(0));
+            return parts
+                .filter_map(|part| if let Cow::Borrowed(bytes) = part { Some(bytes) } else { None })
+                .collect();
+        }
+        Object::Json(document) => {
+            let strings = json::Path::parse(b"$..*").unwrap().select(document.root());
+            return strings.into_iter().filter_map(|value| value.as_str().map(str::as_bytes)).collect();
+        }
         Object::Stream(stream) => {
             let entries = stream.range(StreamId::MIN, StreamId::MAX);
             entries.flat_map(|entry| entry.fields()).map(|(_, value)| value).collect()
@@ -156,7 +177,7 @@ fn keys_may_change_between_steps() {
     let mut changes = 0;
     run(&keyspace, ALL, 20, || {
         changes += 1;
-        let key = format!("object:{}", rng.usize(..14));
+        let key = format!("object:{}", rng.usize(..16));
         match changes {
             ..30 => insert(&keyspace, 0, &key, NewValue::Object(values[rng.usize(..values.len())].clone())),
             30 => {
@@ -166,12 +187,12 @@ fn keys_may_change_between_steps() {
             _ => {}
         }
     });
-    assert_eq!(keyspace.len(), 14, "seed {SEED}");
+    assert_eq!(keyspace.len(), 16, "seed {SEED}");
 }
 
 #[test]
 fn a_slot_that_stays_locked_is_left_out() {
     let keyspace = sample();
     let _script = keyspace.dbs()[2].lock(Slot::of(b"tag"));
-    assert_eq!(run(&keyspace, ALL, 1000, || ()).iter().map(|step| step.key_hits).sum::<u64>(), 14);
+    assert_eq!(run(&keyspace, ALL, 1000, || ()).iter().map(|step| step.key_hits).sum::<u64>(), 16);
 }

@@ -3,9 +3,11 @@
 //! **Invariant:** this crate does not use the dataset and does no IO. Its functions read slices and write to
 //! buffers of the caller.
 
+mod absent;
 pub mod glob;
 pub mod lineage;
 pub mod link;
+pub mod module;
 pub mod number;
 pub mod slot;
 pub mod tags;
@@ -16,9 +18,11 @@ pub mod request;
 mod value;
 mod decode;
 
+pub use absent::AbsentType;
 pub use args::{ArgVec, Args, Argv};
 pub use decode::{Decoder, InvalidReply, Limits, Skipped, Skipper};
 pub use error::ReplyError;
+pub use module::{Module, Modules};
 pub use reply::{Reply, Resp};
 pub use slot::{SLOT_COUNT, Slot, slot_of};
 pub use value::Value;

@@ -3,12 +3,15 @@
 
 pub mod values;
 pub mod aof;
+pub mod bloom;
+pub mod document;
 pub mod bus;
 pub mod config;
 pub mod http;
 pub mod lua;
 pub mod rdb;
 pub mod resp;
+pub mod search;
 pub mod x509;
 
 fn register_commands() {

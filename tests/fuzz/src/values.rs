@@ -3,7 +3,9 @@
 use keyspace::intset::Intset;
 use keyspace::listpack::{Element, Listpack};
 use keyspace::types::Limits;
+use keyspace::types::bloom::{BloomValue, Full, Header};
 use keyspace::types::hash::HashValue;
+use keyspace::types::json::JsonValue;
 use keyspace::types::list::{End, ListValue, Place};
 use keyspace::types::set::SetValue;
 use keyspace::types::stream::{NewId, StreamId, StreamValue, Trim, TrimTo};
@@ -77,8 +79,30 @@ pub fn value(value: Value, rng: &mut fastrand::Rng, limits: &Limits) {
         Value::Object(Object::ZSet(zset)) => self::zset(zset, rng, limits),
         Value::Object(Object::Hash(hash)) => self::hash(hash, rng, limits),
         Value::Object(Object::Stream(stream)) => self::stream(stream, limits),
+        Value::Object(Object::Bloom(filter)) => bloom(filter),
+        Value::Object(Object::Json(document)) => json(&document),
         Value::Int(_) | Value::Str(_) | Value::Object(Object::String(_)) => {}
     }
+}
+
+/// Asserts that a filter keeps its header, and finds what it has accepted.
+pub fn bloom(mut filter: BloomValue) {
+    let header = filter.header();
+    assert_eq!(Header::parse(&header).expect("the header is valid").allocate().header(), header);
+    for item in [&b""[..], b"item", &header] {
+        match filter.insert(item) {
+            Ok(_) => assert!(filter.contains(item)),
+            Err(Full::NeedsLayer(shape)) if shape.bytes() < 1 << 16 => filter.grow(shape),
+            Err(_) => assert!(!filter.contains(item)),
+        }
+    }
+}
+
+/// Asserts that the text of a document means the same document.
+pub fn json(document: &JsonValue) {
+    let text = document.to_text();
+    let again = JsonValue::from(json::Value::parse_stored(&text).expect("the text is valid"));
+    assert!(again.root() == document.root() && again.to_text() == text);
 }
 
 /// Asserts that the value can be dumped and restored.

@@ -1,6 +1,6 @@
 //! The fuzz targets start from valid files, so their checks must hold for these.
 
-use balas_fuzz::{aof, bus, config, http, lua, rdb, resp, x509};
+use balas_fuzz::{aof, bloom, bus, config, document, http, lua, rdb, resp, search, x509};
 use balas_tests::mutate::{Mutator, corpus_folder};
 
 #[test]
@@ -39,6 +39,24 @@ fn check_damaged(seeds: &[Vec<u8>], check: fn(&[u8])) {
 }
 
 #[test]
+fn the_seeds_of_bloom_are_filters() {
+    let seeds = seeds("bloom");
+    assert!(seeds.iter().all(|seed| bloom::filter(seed).is_some()));
+    check_damaged(&seeds, bloom::check);
+}
+
+#[test]
+fn the_seeds_of_json_have_matches() {
+    let seeds = seeds("json");
+    for seed in &seeds {
+        let (Some(root), Some(path)) = document::parse(seed) else { panic!("{}", seed.escape_ascii()) };
+        assert!(!path.select(&root).is_empty());
+        document::check(seed);
+    }
+    check_damaged(&seeds, document::check);
+}
+
+#[test]
 fn the_seeds_of_x509_pass_all_checks_of_a_chain() {
     let seeds = seeds("x509");
     for seed in &seeds {
@@ -55,4 +73,11 @@ fn the_seeds_of_http_reach_the_handlers() {
     assert!(responses.iter().all(|response| response.starts_with("HTTP/1.1 200")), "{responses:?}");
     assert!(responses.iter().any(|response| response.contains("\"run_id\":")));
     check_damaged(&seeds, http::check);
+}
+
+#[test]
+fn the_seeds_of_search_find_documents() {
+    let seeds = seeds("search");
+    assert!(seeds.iter().all(|seed| search::matches(seed) > Some(0)));
+    check_damaged(&seeds, search::check);
 }

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 const ROOTS: &[&str] = &[
     "protocol/src/lib.rs",
+    "json/src/lib.rs",
     "keyspace/src/lib.rs",
     "persistence/src/lib.rs",
     "cluster-bus/src/lib.rs",
     "bench/src/lib.rs",
+    "search/src/lib.rs",
     "tools/client/src/lib.rs",
     "tools/cli/src/lib.rs",
     "tools/admin/src/lib.rs",

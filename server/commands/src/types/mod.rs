@@ -1,6 +1,8 @@
 //! The commands of each type of value, in a folder with its name.
 
+pub mod bloom;
 pub mod hash;
+pub mod json;
 pub mod list;
 pub mod set;
 pub mod stream;

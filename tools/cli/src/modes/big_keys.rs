@@ -18,6 +18,10 @@ const TYPES: [(&str, &str, &str); 6] = [
     ("zset", "ZCARD", "members"),
 ];
 
+/// These types are listed only if a key has them.
+const MODULE_TYPES: [(&str, &str, &str); 2] =
+    [("MBbloom--", "BF.CARD", "items"), ("ReJSON-RL", "MEMORY USAGE", "bytes")];
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Measure {
     Length,
@@ -26,7 +30,7 @@ pub enum Measure {
 
 pub struct TypeTotals {
     pub name: String,
-    /// The command that measures a key. The length of a module's value is unknown.
+    /// The command that measures a key. The length of most modules' values is unknown.
     pub command: Option<&'static str>,
     pub unit: &'static str,
     pub keys: u64,
@@ -94,7 +98,9 @@ impl Totals {
     /// Adds the type if it is unknown.
     pub fn index_of(&mut self, name: &str) -> usize {
         let known = self.types.iter().position(|of_type| of_type.name == name);
-        known.unwrap_or_else(|| self.add_type(name.to_owned(), None, "?"))
+        let module = MODULE_TYPES.into_iter().find(|(other, ..)| *other == name);
+        let (command, unit) = module.map_or((None, "?"), |(_, command, unit)| (Some(command), unit));
+        known.unwrap_or_else(|| self.add_type(name.to_owned(), command, unit))
     }
 
     /// Returns the keys that still exist, each with the index of its type.
@@ -126,7 +132,7 @@ impl Totals {
             let options = self.memory_options.iter().map(String::as_bytes);
             connection.queue(&[&b"MEMORY"[..], b"USAGE", key].into_iter().chain(options).collect::<Vec<_>>());
         } else if let Some(command) = self.types[index].command {
-            connection.queue(&[command.as_bytes(), key]);
+            connection.queue(&command.split(' ').map(str::as_bytes).chain([key]).collect::<Vec<_>>());
         }
     }
 

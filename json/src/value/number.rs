@@ -1,0 +1,73 @@
+//! `Number`: an exact integer or a double.
+
+use std::cmp::Ordering;
+
+/// `==` tells 2 from 2.0, and [`Number::compare`] does not.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Number {
+    Int(i64),
+    /// Larger than `i64::MAX`.
+    UInt(u64),
+    /// Finite.
+    Float(f64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Operator {
+    Add,
+    Multiply,
+    Power,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ArithmeticError {
+    #[error("ERR numeric overflow")]
+    Overflow,
+    #[error("ERR result is not a number")]
+    NotFinite,
+}
+
+impl Number {
+    /// The result is an integer if both operands are signed integers of 64 bits.
+    pub fn apply(self, operator: Operator, operand: Number) -> Result<Number, ArithmeticError> {
+        if let (Number::Int(left), Number::Int(right)) = (self, operand) {
+            let result = match operator {
+                Operator::Add => left.checked_add(right),
+                Operator::Multiply => left.checked_mul(right),
+                Operator::Power => u32::try_from(right).ok().and_then(|exponent| left.checked_pow(exponent)),
+            };
+            return result.map(Number::Int).ok_or(ArithmeticError::Overflow);
+        }
+        let (left, right) = (self.as_f64(), operand.as_f64());
+        let result = match operator {
+            Operator::Add => left + right,
+            Operator::Multiply => left * right,
+            Operator::Power => left.powf(right),
+        };
+        if result.is_finite() { Ok(Number::Float(result)) } else { Err(ArithmeticError::NotFinite) }
+    }
+
+    #[inline]
+    pub fn as_f64(self) -> f64 {
+        match self {
+            Number::Int(value) => value as f64,
+            Number::UInt(value) => value as f64,
+            Number::Float(value) => value,
+        }
+    }
+
+    pub fn compare(self, other: Number) -> Option<Ordering> {
+        match (self, other) {
+            (Number::Int(left), Number::Int(right)) => Some(left.cmp(&right)),
+            (Number::UInt(left), Number::UInt(right)) => Some(left.cmp(&right)),
+            _ => self.as_f64().partial_cmp(&other.as_f64()),
+        }
+    }
+}
+
+impl From<u64> for Number {
+    #[inline]
+    fn from(value: u64) -> Number {
+        i64::try_from(value).map_or(Number::UInt(value), Number::Int)
+    }
+}
