@@ -104,8 +104,14 @@ fn the_voters_refuse_a_replica_that_does_not_know_that_it_was_dropped_also_after
     });
     wait_for_status(&cluster.nodes[3], "outside");
     cluster.nodes[0].restart();
-    wait_for_reply(&cluster.nodes[0], &get(), "2");
-    wait_until_replicated(&cluster.nodes[0], &cluster.nodes[3]);
+    // The replica can catch up and be elected before the others have heard from its master again.
+    wait_until("the shard has the write twice", SOON, || {
+        [(0, 3), (3, 0)].into_iter().any(|(master, replica)| {
+            cluster.nodes[master].info("in_sync_status") == "replicated"
+                && cluster.nodes[replica].info("in_sync_status") == "member"
+                && cluster.nodes[master].ask_line(&get()) == "2"
+        })
+    });
 }
 
 #[test]
