@@ -82,7 +82,7 @@ impl Scope<'_> {
     }
 }
 
-/// What has happened to a hit between the search and the reading of its content.
+/// Whether a found key still matches the query when its content is read.
 #[derive(PartialEq)]
 enum Fate {
     Matches,
