@@ -100,21 +100,21 @@ impl SlotSet {
 
     /// Returns the set as ranges of consecutive slots.
     pub fn ranges(&self) -> Vec<RangeInclusive<u16>> {
-        let mut ranges: Vec<RangeInclusive<u16>> = Vec::new();
-        for (at, mut bits) in words(self.bitmap()).enumerate() {
-            let mut first = at as u16 * 64;
-            while bits != 0 {
-                first += bits.trailing_zeros() as u16;
-                bits >>= bits.trailing_zeros();
-                let count = bits.trailing_ones();
-                let last = first + count as u16 - 1;
-                match ranges.last_mut() {
-                    Some(range) if *range.end() + 1 == first => *range = *range.start()..=last,
-                    _ => ranges.push(first..=last),
+        let (mut ranges, mut first) = (Vec::new(), None);
+        let Some(bits) = &self.bits else { return ranges };
+        for (at, word) in words(bits).enumerate() {
+            // The slots that differ from the one before them.
+            let mut edges = word ^ (word << 1 | u64::from(first.is_some()));
+            while edges != 0 {
+                let slot = at as u16 * 64 + edges.trailing_zeros() as u16;
+                edges &= edges - 1;
+                match first.take() {
+                    Some(first) => ranges.push(first..=slot - 1),
+                    None => first = Some(slot),
                 }
-                (bits, first) = (bits.unbounded_shr(count), last + 1);
             }
         }
+        ranges.extend(first.map(|first| first..=SLOT_COUNT as u16 - 1));
         ranges
     }
 
@@ -181,6 +181,8 @@ mod tests {
         let set: SlotSet = [0, 1, 2, 7, 8, 16383].into_iter().filter_map(Slot::new).collect();
         assert_eq!(set.ranges(), [0..=2, 7..=8, 16383..=16383]);
         assert_eq!(set.len(), 6);
+        let set = SlotSet::parse("10-63 65-300 320-16383", ' ').unwrap();
+        assert_eq!(set.ranges(), [10..=63, 65..=300, 320..=16383]);
     }
 
     #[test]

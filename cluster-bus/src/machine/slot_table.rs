@@ -12,6 +12,8 @@ const NO_OWNER: u16 = u16::MAX;
 /// owners.
 pub(crate) struct SlotTable {
     owners: Box<[u16; SLOT_COUNT]>,
+    /// The number of slots that have an owner.
+    assigned: usize,
     pub migrating: BTreeMap<Slot, NodeIdx>,
     pub importing: BTreeMap<Slot, NodeIdx>,
     /// The open slots that this node has from the master that it has replaced.
@@ -37,6 +39,7 @@ impl Default for SlotTable {
     fn default() -> SlotTable {
         SlotTable {
             owners: Box::new([NO_OWNER; SLOT_COUNT]),
+            assigned: 0,
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
             inherited: BTreeSet::new(),
@@ -55,6 +58,8 @@ impl SlotTable {
     }
 
     pub fn set_owner(&mut self, slot: Slot, owner: Option<NodeIdx>) {
+        self.assigned =
+            self.assigned + usize::from(owner.is_some()) - usize::from(self.owner(slot).is_some());
         self.owners[slot.index()] = owner.map_or(NO_OWNER, |idx| idx.0);
     }
 
@@ -64,7 +69,7 @@ impl SlotTable {
     }
 
     pub fn is_fully_covered(&self) -> bool {
-        !self.owners.contains(&NO_OWNER)
+        self.assigned == SLOT_COUNT
     }
 
     /// Whether a slot is being migrated or imported.
