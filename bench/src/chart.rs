@@ -5,9 +5,9 @@
 use crate::figures::{Figure, Figures};
 use std::fmt::{self, Write};
 
-const TEXT_COLOUR: &str = "#78818c";
+pub(crate) const TEXT_COLOUR: &str = "#78818c";
 /// Orange, blue and grey can be told apart with each kind of colour blindness.
-const SERVER_COLOURS: [&str; 5] = ["#e8710a", "#3b82d6", "#8d96a0", "#a371c7", "#2a9d8f"];
+pub(crate) const SERVER_COLOURS: [&str; 5] = ["#e8710a", "#3b82d6", "#8d96a0", "#a371c7", "#2a9d8f"];
 
 const MARGIN: usize = 12;
 const PANEL_WIDTH: usize = 440;

@@ -33,5 +33,6 @@ pub mod serving;
 pub mod speed;
 pub mod deployed;
 pub mod threads;
+pub mod vectors;
 
 pub use error::BenchError;

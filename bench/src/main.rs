@@ -3,7 +3,7 @@
 use balas_bench::figures::{Figure, Figures};
 use balas_bench::server::{self, Server};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
-use balas_bench::{instructions, migration, restart, shapes, sync, threads};
+use balas_bench::{instructions, migration, restart, shapes, sync, threads, vectors};
 use clap::Parser;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -77,6 +77,15 @@ struct Cli {
     /// Measure the atomic migration of slots instead of speed
     #[arg(long)]
     migration: bool,
+    /// Measure the search for the nearest of the vectors in this fvecs file instead of speed
+    #[arg(long, value_name = "FILE")]
+    vectors: Option<PathBuf>,
+    /// Of --vectors: also measure hnswlib, with a Python that has it
+    #[arg(long, value_name = "PYTHON", requires = "vectors")]
+    hnswlib: Option<PathBuf>,
+    /// Of --vectors: write a chart in SVG of recall and throughput
+    #[arg(long, value_name = "FILE", requires = "vectors")]
+    recall_chart: Option<PathBuf>,
     /// Of --failover and --sync: cluster-node-timeout
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     node_timeout: u64,
@@ -171,7 +180,14 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     if args.migration {
         migration::compare(&programs, args.keys, &args.only, args.rounds)?;
     }
+    if let Some(file) = &args.vectors {
+        let engines = vectors::compare(&programs, args.hnswlib.as_deref(), file, args.rounds)?;
+        if let Some(path) = &args.recall_chart {
+            std::fs::write(path, vectors::draw(&engines)).map_err(BenchError::io("writing the chart"))?;
+        }
+    }
     if args.deployed
+        || args.vectors.is_some()
         || args.sync
         || args.migration
         || args.memory

@@ -45,6 +45,11 @@ fn random(s: &mut Script<'_>, below: u64) -> u64 {
     s.rng.u64(..below)
 }
 
+fn search_ten_numbers(s: &mut Script<'_>, index: &str, keys: u64) -> Result<(), BenchError> {
+    let first = random(s, keys - 10);
+    s.send(&["FT.SEARCH", index, &format!("@number:[{first} {}]", first + 9)])
+}
+
 /// Sends a command with a thousand random keys.
 fn thousand_keys(s: &mut Script<'_>, command: &str, with_values: bool) -> Result<(), BenchError> {
     let mut words = vec![command.to_owned()];
@@ -294,6 +299,19 @@ pub const GROUPS: &[Group] = &[
     Group { fill: &[(1, words!(|s, _| "BF.RESERVE filter 0.001 2000000"))], operations: &[
         op("BF.ADD", MILLION, 16, words!(|s, n| "BF.ADD filter item:{n}")),
         op("BF.EXISTS", MILLION, 16, words!(|s, n| "BF.EXISTS filter item:{}", 2 * n)),
+    ] },
+    Group { fill: &[
+        (1, words!(|s, _| "FT.CREATE small PREFIX 1 small: SCHEMA tag TAG number NUMERIC")),
+        (1, words!(|s, _| "FT.CREATE large PREFIX 1 large: SCHEMA tag TAG number NUMERIC")),
+        (50_000, words!(|s, n| "HSET small:{n} tag t{} number {n}", n / 10)),
+        (500_000, words!(|s, n| "HSET large:{n} tag t{} number {n}", n / 10)),
+        // A search waits until its index has all keys.
+        (2, words!(|s, n| "FT.SEARCH {} * LIMIT 0 0", ["small", "large"][n as usize])),
+    ], operations: &[
+        op("FT.SEARCH by tag, 10 of 50 k", 20_000, 16, words!(|s, _| "FT.SEARCH small @tag:{{t{}}}", random(s, 5000))),
+        op("FT.SEARCH by tag, 10 of 500 k", 20_000, 16, words!(|s, _| "FT.SEARCH large @tag:{{t{}}}", random(s, 50_000))),
+        op("FT.SEARCH by number, 10 of 50 k", 20_000, 16, |s, _| search_ten_numbers(s, "small", 50_000)),
+        op("FT.SEARCH by number, 10 of 500 k", 20_000, 16, |s, _| search_ten_numbers(s, "large", 500_000)),
     ] },
     Group { fill: &[(10, words!(|s, n| "SET key:{n} {n}"))], operations: &[
         op("KEYS * of 10", 2000, 1, words!(|s, _| "KEYS *")),
