@@ -42,6 +42,11 @@ impl Hit {
         &self.key
     }
 
+    /// Takes the value for SORTBY and the distances from a hit for a later state of the key.
+    pub fn update(&mut self, later: Hit) {
+        (self.sort_value, self.distances) = (later.sort_value, later.distances);
+    }
+
     pub(crate) fn distance(&self, similarity: usize) -> Option<f64> {
         *self.distances.get(similarity)?
     }

@@ -30,6 +30,6 @@ pub use definition::{Definition, KeyType};
 pub use document::{Document, Source};
 pub use error::Error;
 pub use hits::{Hit, Hits};
-pub use index::Index;
+pub use index::{Index, Visibility};
 pub use request::Request;
 pub use stats::{Stats, info};

@@ -1,5 +1,6 @@
 //! The documents that have a word, a tag or a vector.
 
+use crate::slab::Renumbering;
 use roaring::RoaringBitmap;
 
 /// The number of a document in its index.
@@ -58,6 +59,14 @@ impl Postings {
                 BITMAP_BYTES
             }
             _ => ENTRY_BYTES,
+        }
+    }
+
+    pub fn renumber(&mut self, new: &Renumbering) {
+        match self {
+            Postings::Empty => {}
+            Postings::One(doc) => new.apply(doc),
+            Postings::Many(docs) => **docs = new.of_all(docs),
         }
     }
 

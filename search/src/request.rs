@@ -305,9 +305,13 @@ impl Request {
             hits.truncate(knn.k);
             total = total.min(knn.k as u64);
         }
-        hits.sort_by(|a, b| self.order.compare(&a.rank(), &b.rank()));
+        self.sort(&mut hits);
         hits.truncate(self.page_end());
         hits.drain(..self.offset.min(hits.len()));
         Hits { total, hits }
+    }
+
+    pub fn sort(&self, hits: &mut [Hit]) {
+        hits.sort_by(|a, b| self.order.compare(&a.rank(), &b.rank()));
     }
 }

@@ -6,6 +6,7 @@ use super::terms::{TermId, Terms};
 use crate::definition::{Field, Kind};
 use crate::hits::SortValue;
 use crate::postings::{DocId, Postings};
+use crate::slab::Renumbering;
 use crate::vector::{VectorId, Vectors};
 use keyspace::types::allocated;
 
@@ -126,6 +127,27 @@ impl Column {
             Cell::Missing => self.bytes -= self.missing.as_mut().map_or(0, |missing| missing.remove(doc)),
             Cell::Vector(id) => self.vectors_mut().remove(doc, *id),
             _ => {}
+        }
+    }
+
+    pub fn unused_bytes(&self) -> usize {
+        self.tags.slab.unused_bytes() + self.vectors.as_ref().map_or(0, Vectors::unused_bytes)
+    }
+
+    /// Gives the documents their new numbers, and all `cells` those of their tags and vectors.
+    pub fn compact<'c>(&mut self, docs: &Renumbering, cells: impl Iterator<Item = &'c mut Cell>) {
+        self.numbers.renumber(docs);
+        self.missing.iter_mut().for_each(|missing| missing.renumber(docs));
+        let new = match &mut self.vectors {
+            Some(vectors) => vectors.compact(docs),
+            None => self.tags.compact(docs),
+        };
+        for cell in cells {
+            match cell {
+                Cell::Tag(id) | Cell::Vector(id) => new.apply(id),
+                Cell::Strings(strings) => strings.tags.iter_mut().for_each(|id| new.apply(id)),
+                _ => {}
+            }
         }
     }
 

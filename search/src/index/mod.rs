@@ -5,9 +5,13 @@ mod text;
 mod numbers;
 mod analysis;
 mod column;
+mod compaction;
+mod shortlist;
 mod plan;
 mod planner;
 mod search;
+
+pub use search::Visibility;
 
 use crate::definition::Definition;
 use crate::document::Document;
@@ -46,7 +50,6 @@ impl Record {
 
 pub struct Index {
     definition: Arc<Definition>,
-    seed: u64,
     ids: HashMap<Arc<[u8]>, DocId, FixedState>,
     records: Slab<Record>,
     /// The memory that the records point to.
@@ -61,7 +64,6 @@ pub struct Index {
 impl Index {
     pub fn new(definition: Arc<Definition>, seed: u64) -> Index {
         Index {
-            seed,
             ids: HashMap::with_hasher(FixedState::with_seed(seed)),
             records: Slab::default(),
             record_bytes: 0,
@@ -96,6 +98,7 @@ impl Index {
             .map(|(column, value)| column.put(doc, value, old.next()))
             .collect();
         self.record_bytes += record.heap_bytes();
+        self.compact_if_sparse();
     }
 
     fn add_record(&mut self, key: &[u8]) -> DocId {
@@ -112,25 +115,28 @@ impl Index {
 
     pub fn remove(&mut self, key: &[u8]) {
         let Some(doc) = self.ids.remove(key) else { return };
-        if self.ids.is_empty() {
-            // Tables do not shrink, so this is when their memory is returned.
-            let history = std::mem::take(&mut self.history);
-            *self = Index { history, ..Index::new(self.definition.clone(), self.seed) };
-            return;
-        }
         let record = self.records.remove(doc);
         self.record_bytes -= record.heap_bytes();
         self.text.remove(doc, &record.words);
         self.columns.iter_mut().zip(&record.cells).for_each(|(column, cell)| column.remove(doc, cell));
+        self.compact_if_sparse();
     }
 
-    /// Adds one vector to its graph, which takes far longer than [`Index::put`]. Until then, each search measures it.
+    /// Adds one vector to its graph or removes one, which takes far longer than [`Index::put`]. Searches are right without it.
     /// Returns false if there was none.
-    pub fn link_vector(&mut self) -> bool {
-        self.columns.iter_mut().flat_map(|column| &mut column.vectors).any(Vectors::link_one)
+    pub fn update_graph(&mut self) -> bool {
+        let has_worked =
+            self.columns.iter_mut().flat_map(|column| &mut column.vectors).any(Vectors::update_graph);
+        self.compact_if_sparse();
+        has_worked
     }
 
-    /// Returns the number of vectors that wait for [`Index::link_vector`].
+    /// Returns the memory that [`Index::update_graph`] will free, including what was shared with hashes.
+    pub fn orphan_bytes(&self) -> usize {
+        self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::orphan_bytes).sum()
+    }
+
+    /// Returns the number of vectors that [`Index::update_graph`] will add. Until then, each search measures them.
     pub fn unlinked_vectors(&self) -> usize {
         self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::unlinked).sum()
     }

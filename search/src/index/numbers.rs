@@ -1,6 +1,7 @@
 //! The values of a NUMERIC field in order. A GEO field has the scores of GEOADD as values.
 
 use crate::postings::DocId;
+use crate::slab::Renumbering;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
@@ -31,6 +32,11 @@ impl Numbers {
 
     pub fn remove(&mut self, number: f64, doc: DocId) {
         self.0.remove(&(ordered(number), doc));
+    }
+
+    pub fn renumber(&mut self, docs: &Renumbering) {
+        self.0 =
+            std::mem::take(&mut self.0).into_iter().map(|(number, doc)| (number, docs.of(doc))).collect();
     }
 
     /// Returns a document once for each of its values in the range. Requires: the range is not empty.

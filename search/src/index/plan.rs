@@ -7,6 +7,7 @@
 use super::Record;
 use super::column::Cell;
 use super::numbers::Numbers;
+use super::shortlist::{self, Shortlist};
 use super::terms::{TermId, Terms};
 use super::text::{Occurrence, Text, occurrences_of};
 use crate::postings::{DocId, Postings};
@@ -17,6 +18,8 @@ use std::ops::RangeInclusive;
 
 const K1: f64 = 1.2;
 const B: f64 = 0.75;
+/// Testing a part of an OR takes about as long as looking up so many words in its shortlist.
+const WORDS_PER_PART: usize = 8;
 
 /// A sorted set of terms.
 pub struct TermSet<'a> {
@@ -47,7 +50,7 @@ pub enum Plan<'a> {
     All,
     And(Vec<Plan<'a>>),
     /// Without parts, it matches nothing.
-    Or(Vec<Plan<'a>>),
+    Or(Vec<Plan<'a>>, Option<Shortlist>),
     Not(Box<Plan<'a>>),
     Optional(Box<Plan<'a>>),
     Weighted(Box<Plan<'a>>, f64),
@@ -130,13 +133,18 @@ fn capped_sum<T>(items: impl IntoIterator<Item = T>, cap: usize, size: impl Fn(T
     sum
 }
 
-impl Plan<'_> {
+impl<'a> Plan<'a> {
+    pub fn any_of(parts: Vec<Plan<'a>>) -> Plan<'a> {
+        let shortlist = (parts.len() >= shortlist::MIN_PARTS).then(|| Shortlist::new(&parts));
+        Plan::Or(parts, shortlist)
+    }
+
     /// Returns the number of candidates, or `cap` if there are more or they cannot be listed. Takes up to `cap` steps a part.
     pub fn size(&self, cap: usize) -> usize {
         match self {
             Plan::All | Plan::Not(_) | Plan::Optional(_) => cap,
             Plan::And(parts) => parts.iter().fold(cap, |cap, part| part.size(cap)),
-            Plan::Or(parts) => capped_sum(parts, cap, Plan::size),
+            Plan::Or(parts, _) => capped_sum(parts, cap, Plan::size),
             Plan::Weighted(plan, _) | Plan::Phrase { all: plan, .. } => plan.size(cap),
             Plan::Words { set, .. } | Plan::Inflections { set, .. } | Plan::Tags { set, .. } => {
                 capped_sum(set.postings(), cap, |docs, _| docs.len())
@@ -157,7 +165,7 @@ impl Plan<'_> {
                 let smallest = parts.iter().min_by_key(|part| part.size(cap));
                 smallest.expect("an AND has parts").collect(cap, out);
             }
-            Plan::Or(parts) => parts.iter().for_each(|part| part.collect(cap, out)),
+            Plan::Or(parts, _) => parts.iter().for_each(|part| part.collect(cap, out)),
             Plan::Weighted(plan, _) | Plan::Phrase { all: plan, .. } => plan.collect(cap, out),
             Plan::Words { set, .. } | Plan::Inflections { set, .. } | Plan::Tags { set, .. } => {
                 set.postings().for_each(|docs| docs.for_each(|doc| out.push(doc)));
@@ -175,7 +183,14 @@ impl Plan<'_> {
         let score = |plan: &Plan<'_>| plan.score(doc, record, scorer);
         match self {
             Plan::And(parts) => parts.iter().try_fold(0.0, |sum, part| Some(sum + score(part)?)),
-            Plan::Or(parts) => parts.iter().filter_map(score).reduce(|a, b| a + b),
+            Plan::Or(parts, Some(shortlist)) if record.words.len() < WORDS_PER_PART * parts.len() => {
+                shortlist
+                    .parts_for(record)
+                    .into_iter()
+                    .filter_map(|at| score(&parts[at]))
+                    .reduce(|a, b| a + b)
+            }
+            Plan::Or(parts, _) => parts.iter().filter_map(score).reduce(|a, b| a + b),
             Plan::Not(plan) => score(plan).is_none().then_some(0.0),
             Plan::Optional(plan) => Some(score(plan).unwrap_or(0.0)),
             Plan::Weighted(plan, weight) => Some((score(plan)? * weight).max(0.0)),

@@ -25,7 +25,7 @@ impl<'a> Planner<'a, '_> {
     pub fn plan(&mut self, node: &Node) -> Result<Plan<'a>, Error> {
         Ok(match node {
             Node::And(parts) => Plan::And(self.plan_all(parts)?),
-            Node::Or(parts) => Plan::Or(self.plan_all(parts)?),
+            Node::Or(parts) => Plan::any_of(self.plan_all(parts)?),
             Node::Not(node) => Plan::Not(Box::new(self.plan(node)?)),
             Node::Optional(node) => Plan::Optional(Box::new(self.plan(node)?)),
             Node::Weighted(node, weight) => Plan::Weighted(Box::new(self.plan(node)?), *weight),
@@ -44,7 +44,7 @@ impl<'a> Planner<'a, '_> {
     fn plan_leaf(&mut self, node: &Node) -> Result<Plan<'a>, Error> {
         match *node {
             Node::All => Ok(Plan::All),
-            Node::Nothing => Ok(Plan::Or(Vec::new())),
+            Node::Nothing => Ok(Plan::any_of(Vec::new())),
             Node::Words { fields, ref pattern } => self.words(fields, pattern),
             Node::Stemmed { fields, ref word } => self.stemmed(fields, word),
             Node::Phrase { fields, ref words } => Ok(self.phrase(fields, words)),
@@ -100,13 +100,13 @@ impl<'a> Planner<'a, '_> {
             fields: fields & text.stemmed_fields,
             doc_count: docs.len() as usize,
         });
-        Ok(Plan::Or(parts))
+        Ok(Plan::any_of(parts))
     }
 
     fn phrase(&self, fields: TextFields, words: &[Vec<u8>]) -> Plan<'a> {
         let terms = &self.index.text.terms;
         let Some(words) = words.iter().map(|word| terms.find(word)).collect::<Option<Vec<_>>>() else {
-            return Plan::Or(Vec::new());
+            return Plan::any_of(Vec::new());
         };
         let each = words.iter().map(|&id| Plan::Words { set: TermSet { terms, ids: vec![id] }, fields });
         Plan::Phrase { all: Box::new(Plan::And(each.collect())), words, fields }
@@ -123,7 +123,7 @@ impl<'a> Planner<'a, '_> {
             }
         }
         parts.push(Plan::Tags { field, set: self.set(terms, exact)?, are_exact: true });
-        Ok(Plan::Or(parts))
+        Ok(Plan::any_of(parts))
     }
 
     fn circle(&self, field: usize, center: Point, meters: f64) -> Result<Plan<'a>, Error> {

@@ -13,7 +13,7 @@ use crate::vector::{Neighbor, VectorId, Vectors};
 use std::cell::Cell;
 
 /// Decides by its key whether a client may find a document.
-type Visibility<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
+pub type Visibility<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
 
 impl Index {
     /// Returns the hits that [`Request::page`] needs: the best ones up to the end of the page, or those of KNN.

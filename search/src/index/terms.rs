@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::limits;
 use crate::postings::{DocId, Postings};
 use crate::query::Pattern;
-use crate::slab::Slab;
+use crate::slab::{Renumbering, Slab};
 use crate::words::is_within_edits;
 use keyspace::types::allocated;
 use std::collections::BTreeMap;
@@ -71,6 +71,14 @@ impl Terms {
         self.ids.remove(&text);
         self.bytes -= shared_bytes(&text) + TREE_ENTRY_BYTES;
         Some(text)
+    }
+
+    /// Gives the documents their new numbers, and returns those of the terms.
+    pub fn compact(&mut self, docs: &Renumbering) -> Renumbering {
+        let terms = self.slab.compact();
+        self.ids.values_mut().for_each(|id| terms.apply(id));
+        self.slab.values_mut().for_each(|term| term.docs.renumber(docs));
+        terms
     }
 
     /// Returns the terms that match. Only for a suffix, an infix or a fuzzy word does it look at others.

@@ -5,6 +5,7 @@ use crate::definition::{Definition, Kind};
 use crate::limits;
 use crate::postings::DocId;
 use crate::query::TextFields;
+use crate::slab::Renumbering;
 use crate::words::{MIN_STEMMED_BYTES, stem};
 use std::collections::BTreeSet;
 
@@ -124,6 +125,14 @@ impl Text {
                 self.stems.remove(&(stem, term));
             }
         }
+    }
+
+    /// Like [`Terms::compact`].
+    pub fn compact(&mut self, docs: &Renumbering) -> Renumbering {
+        let terms = self.terms.compact(docs);
+        self.stems =
+            std::mem::take(&mut self.stems).into_iter().map(|(stem, term)| (stem, terms.of(term))).collect();
+        terms
     }
 
     fn other_stem(&self, word: &[u8]) -> Option<Box<[u8]>> {

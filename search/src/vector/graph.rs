@@ -1,14 +1,14 @@
 //! HNSW, the hierarchical navigable small world graph of Malkov and Yashunin.
 //!
-//! A removed node is gone at once, and its neighbors are linked with each other. So there are no tombstones that
-//! searches have to pass, and the next node takes its number and its memory.
+//! When a node is removed, its neighbors are linked with each other. So the graph keeps its quality, and the next node takes
+//! the number and the memory.
 
 use super::links::Links;
 use super::space::{Space, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::Postings;
-use crate::slab::Slab;
+use crate::slab::{Renumbering, Slab};
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
@@ -131,6 +131,16 @@ impl Graph {
 
     pub fn memory_bytes(&self) -> usize {
         self.links.memory_bytes() + self.tall.len() * 2 * size_of::<(usize, u32)>()
+    }
+
+    pub fn node_bytes(&self) -> usize {
+        self.links.node_bytes()
+    }
+
+    pub fn renumber(&mut self, new: &Renumbering) {
+        self.links.renumber(new);
+        self.tall = self.tall.iter().map(|&(level, node)| (level, new.of(node))).collect();
+        self.entry = self.entry.map(|node| new.of(node));
     }
 
     /// Returns the nodes that were found, or `None` if the budget was too small.

@@ -1,5 +1,7 @@
 //! The links of a graph with several levels. Each link is also known at its target, so that a node can be removed.
 
+use crate::slab::{Renumbering, grow};
+
 /// The links of a node on one of the upper levels.
 #[derive(Default)]
 struct Upper {
@@ -43,10 +45,38 @@ impl Links {
         self.base.capacity() * size_of::<u32>() + self.nodes.capacity() * size_of::<Node>() + self.list_bytes
     }
 
+    /// Returns the memory that each number of a node takes.
+    pub fn node_bytes(&self) -> usize {
+        self.row(1) * size_of::<u32>() + size_of::<Node>()
+    }
+
+    pub fn renumber(&mut self, new: &Renumbering) {
+        let (end, mut len) = (self.nodes.len(), 0);
+        for old in new.kept().take_while(|&old| (old as usize) < end) {
+            let (from, to) = (self.row(old)..self.row(old + 1), self.row(len));
+            self.base.copy_within(from, to);
+            self.nodes.swap(old as usize, len as usize);
+            let (count, targets) = self.base[to..].split_first_mut().expect("a row has a count");
+            let Node { sources, upper } = &mut self.nodes[len as usize];
+            let upper = upper.iter_mut().flat_map(|level| level.targets.iter_mut().chain(&mut level.sources));
+            targets[..*count as usize]
+                .iter_mut()
+                .chain(sources)
+                .chain(upper)
+                .for_each(|node| new.apply(node));
+            len += 1;
+        }
+        self.base.truncate(self.row(len));
+        self.base.shrink_to_fit();
+        self.nodes.truncate(len as usize);
+        self.nodes.shrink_to_fit();
+    }
+
     pub fn add_node(&mut self, node: u32, top_level: usize) {
         if node as usize >= self.nodes.len() {
-            self.nodes.resize_with(node as usize + 1, Node::default);
-            self.base.resize(self.row(node + 1), 0);
+            let end = self.row(node + 1);
+            grow(&mut self.nodes, node as usize + 1, Node::default);
+            grow(&mut self.base, end, || 0);
         }
         self.nodes[node as usize].upper = (0..top_level)
             .map(|_| Upper { targets: Vec::with_capacity(self.m), sources: Vec::new() })

@@ -5,7 +5,7 @@ use super::space::{Space, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::{DocId, Postings};
-use crate::slab::Slab;
+use crate::slab::{Renumbering, Slab};
 use foldhash::fast::FixedState;
 use keyspace::types::allocated;
 use roaring::RoaringBitmap;
@@ -47,6 +47,8 @@ pub struct Vectors {
     graph: Option<(Graph, Hnsw)>,
     /// The vectors that are not in the graph yet. Each search measures them all.
     unlinked: RoaringBitmap,
+    /// The vectors without documents that are still in the graph. Searches pass through them.
+    orphans: RoaringBitmap,
     /// Finds an equal vector. After a collision, the second vector is not in here.
     by_hash: HashMap<u64, VectorId, FixedState>,
     /// The memory of lists of documents, and of the vectors that are not shared with a hash.
@@ -62,6 +64,7 @@ impl Vectors {
             graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
             by_hash: HashMap::with_hasher(FixedState::with_seed(seed)),
             unlinked: RoaringBitmap::new(),
+            orphans: RoaringBitmap::new(),
             owned_bytes: 0,
             shared: 0,
         }
@@ -85,9 +88,38 @@ impl Vectors {
         self.unlinked.len() as usize
     }
 
-    /// Adds one vector to the graph. Returns false if it has them all.
-    pub fn link_one(&mut self) -> bool {
-        let (Some((graph, _)), Some(id)) = (&mut self.graph, self.unlinked.min()) else { return false };
+    fn node_bytes(&self) -> usize {
+        self.graph.as_ref().map_or(0, |(graph, _)| graph.node_bytes())
+    }
+
+    pub fn orphan_bytes(&self) -> usize {
+        self.orphans.len() as usize * (self.points.space.vector_bytes() + self.node_bytes())
+    }
+
+    pub fn unused_bytes(&self) -> usize {
+        self.points.slab.unused_bytes() + self.points.slab.unused() * self.node_bytes()
+    }
+
+    /// Gives the documents their new numbers, and returns those of the vectors.
+    pub fn compact(&mut self, docs: &Renumbering) -> Renumbering {
+        let new = self.points.slab.compact();
+        self.points.slab.values_mut().for_each(|point| point.docs.renumber(docs));
+        self.graph.iter_mut().for_each(|(graph, _)| graph.renumber(&new));
+        (self.unlinked, self.orphans) = (new.of_all(&self.unlinked), new.of_all(&self.orphans));
+        self.by_hash.values_mut().for_each(|id| new.apply(id));
+        self.by_hash.shrink_to_fit();
+        new
+    }
+
+    /// Removes one orphan from the graph, or else adds one vector. Returns false if there is nothing to do.
+    pub fn update_graph(&mut self) -> bool {
+        let Some((graph, _)) = &mut self.graph else { return false };
+        if let Some(id) = self.orphans.min() {
+            graph.remove(&self.points, id, |other| !self.unlinked.contains(other));
+            self.free(id);
+            return self.orphans.remove(id);
+        }
+        let Some(id) = self.unlinked.min() else { return false };
         graph.insert(&self.points, id);
         self.unlinked.remove(id)
     }
@@ -110,6 +142,7 @@ impl Vectors {
             self.shared -= usize::from(!replaced.bytes.is_copy());
             if old != equal {
                 self.owned_bytes += point.docs.insert(doc);
+                self.orphans.remove(id);
             }
             return id;
         }
@@ -127,11 +160,14 @@ impl Vectors {
         if !docs.is_empty() {
             return;
         }
-        if let Some((graph, _)) = &mut self.graph
-            && !self.unlinked.remove(id)
-        {
-            graph.remove(&self.points, id, |other| !self.unlinked.contains(other));
+        if self.graph.is_some() && !self.unlinked.remove(id) {
+            self.orphans.insert(id);
+        } else {
+            self.free(id);
         }
+    }
+
+    fn free(&mut self, id: VectorId) {
         let vector = self.points.slab.remove(id).vector;
         self.owned_bytes -= copied_bytes(&vector);
         self.shared -= usize::from(!vector.bytes.is_copy());
@@ -153,7 +189,7 @@ impl Vectors {
         let (_, hnsw) = self.graph.as_ref()?;
         let width = ef_runtime.unwrap_or(hnsw.ef_runtime).max(k);
         let cost = width.saturating_add(16).saturating_mul(hnsw.m);
-        let len = self.points.slab.len() - self.unlinked();
+        let len = self.points.slab.len() - self.unlinked() - self.orphans.len() as usize;
         (cost < len).then(|| (width, cost.saturating_mul(len).isqrt()))
     }
 
@@ -166,8 +202,11 @@ impl Vectors {
         deadline: &Deadline<'_>,
     ) -> Result<Option<Vec<VectorId>>, Error> {
         let Some((graph, _)) = &self.graph else { return Ok(None) };
-        let accepts = filter.map(|(accepts, _)| move |id: VectorId| self.points.slab[id].docs.any(accepts));
-        let accepts = accepts.as_ref().map(|accepts| accepts as &dyn Fn(VectorId) -> bool);
+        let accepts = |id: VectorId| {
+            self.points.slab[id].docs.any(|doc| filter.is_none_or(|(accepts, _)| accepts(doc)))
+        };
+        let accepts =
+            (filter.is_some() || !self.orphans.is_empty()).then_some(&accepts as &dyn Fn(VectorId) -> bool);
         let budget = filter.map_or(usize::MAX, |(_, budget)| budget);
         let found =
             graph.search(&self.points, &Beam { query, width, radius: None, accepts, budget, deadline })?;

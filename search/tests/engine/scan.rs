@@ -63,7 +63,7 @@ fn condition(rng: &mut Rng, depth: u8) -> (String, Test) {
     let any_word = |test: Box<dyn Fn(&str) -> bool>| -> Test {
         Box::new(move |doc| doc.texts.iter().flatten().any(|word| test(word)))
     };
-    match rng.u8(..if depth == 0 { 10 } else { 22 }) {
+    match rng.u8(..if depth == 0 { 10 } else { 24 }) {
         0 => (word.into(), any_word(Box::new(move |own| own == word))),
         1 => (format!("{}*", &word[..2]), any_word(Box::new(move |own| own.starts_with(&word[..2])))),
         2 => (format!("*{}", &word[1..]), any_word(Box::new(move |own| own.ends_with(&word[1..])))),
@@ -100,6 +100,10 @@ fn condition(rng: &mut Rng, depth: u8) -> (String, Test) {
             let (query, test) = condition(rng, depth - 1);
             (format!("-{query}"), Box::new(move |doc| !test(doc)))
         }
+        22.. => {
+            let (queries, tests): (Vec<_>, Vec<_>) = (0..9).map(|_| narrow_condition(rng)).unzip();
+            (format!("({})", queries.join(" | ")), Box::new(move |doc| tests.iter().any(|test| test(doc))))
+        }
         kind => {
             let [(left, a), (right, b)] = [(); 2].map(|()| condition(rng, depth - 1));
             if kind % 2 == 0 {
@@ -109,6 +113,12 @@ fn condition(rng: &mut Rng, depth: u8) -> (String, Test) {
             }
         }
     }
+}
+
+/// A part of a long OR, which would match all documents if its parts were wide.
+fn narrow_condition(rng: &mut Rng) -> (String, Test) {
+    let (queries, tests): (Vec<_>, Vec<_>) = (0..3).map(|_| condition(rng, 0)).unzip();
+    (format!("({})", queries.join(" ")), Box::new(move |doc| tests.iter().all(|test| test(doc))))
 }
 
 fn compare(shards: &[Shard], docs: &BTreeMap<String, Doc>, rng: &mut Rng) {
@@ -176,4 +186,23 @@ fn nothing_is_left_of_removed_documents() {
         rounds.push(shard.index.memory_bytes());
     }
     assert!(rounds[5] < rounds[1] * 5 / 4, "{rounds:?}");
+}
+
+#[test]
+fn an_index_that_has_lost_most_documents_is_like_a_new_one() {
+    let mut rng = Rng::with_seed(1);
+    let [mut shrunk, mut new] = [(); 2].map(|()| Shard::new(&SCHEMA.replace("NOSTEM", "")));
+    for key in 0..1000 {
+        let mut fields = Doc::random(&mut rng, key).fields();
+        fields[0].1.extend(format!(" word{key}walking").bytes());
+        shrunk.hash(&key.to_string(), &fields);
+        if key % 10 == 9 {
+            new.hash(&key.to_string(), &fields);
+        }
+    }
+    (0..1000).filter(|key| key % 10 != 9).for_each(|key| shrunk.remove(&key.to_string()));
+    let bytes = [&shrunk, &new].map(|shard| shard.index.memory_bytes());
+    assert!(bytes[0] < bytes[1] * 5 / 4, "{bytes:?}");
+    assert_eq!(shrunk.find("word999walked", ""), "999");
+    assert_eq!(shrunk.find("word*", "LIMIT 0 100"), new.find("word*", "LIMIT 0 100"));
 }

@@ -69,7 +69,7 @@ impl Shard {
         self.index.put(key.as_bytes(), Document::extract(&self.definition, stored.source()));
         // Some vectors are searched and removed before they are in their graph.
         if self.index.unlinked_vectors() > 8 {
-            while self.index.link_vector() {}
+            while self.index.update_graph() {}
         }
         self.keys.insert(key.into(), stored);
     }

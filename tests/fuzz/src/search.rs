@@ -22,7 +22,7 @@ static INDEX: LazyLock<(Arc<Definition>, Index)> = LazyLock::new(|| {
         let mut hash = HashValue::new();
         hash.set_all(&fields[..len], &Default::default());
         index.put(&[len as u8], Document::extract(&definition, Source::Hash { hash: &hash, now_ms: 0 }));
-        index.link_vector();
+        index.update_graph();
     }
     (definition, index)
 });
