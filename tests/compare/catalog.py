@@ -11,6 +11,7 @@ from clients import (
     CachingReader,
     Changer,
     Scripts,
+    Searcher,
     SlowReader,
     Subscribers,
     Trackers,
@@ -31,10 +32,12 @@ def _another(kinds: Sequence[type[Part]], scenario: Scenario, rng: Random) -> tu
     return (rng.choice(fitting),) if fitting else ()
 
 
-def draw(seed: int, of_modules: bool) -> Scenario:
+def draw(seed: int, of_modules: bool, has_index: bool) -> Scenario:
     rng = Random(seed)
     data = Data.draw(rng, of_modules)
-    scenario = Scenario(data, Settings.draw(rng, data))
+    if has_index:
+        data = replace(data, type=HASH)
+    scenario = Scenario(data, Settings.draw(rng, data), (Searcher.draw(rng),) if has_index else ())
     # Most pressure needs writes.
     for kinds in [WRITERS if rng.random() < 0.8 else CLIENTS, *[CLIENTS] * rng.randint(0, 2)]:
         scenario = replace(scenario, clients=scenario.clients + _another(kinds, scenario, rng))

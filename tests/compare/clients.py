@@ -229,5 +229,29 @@ class Visitors(Part):
         return come_and_go
 
 
+@dataclass(frozen=True)
+class Searcher(Part):
+    """Stock servers have no search. So this shows what an index does to the other clients and to the keys."""
+
+    SEARCHES = 20
+
+    kind: str
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(kind=rng.choice(["TAG", "TEXT"]))
+
+    def __str__(self) -> str:
+        return f"searches an index of a {self.kind} field, only in Balas"
+
+    def prepare(self, stage: Stage) -> Action:
+        search: Command = ["PING"]
+        if stage.server.program.is_balas:
+            search = ["FT.SEARCH", "index", "*", "LIMIT", 0, 1, "RETURN", 0]
+            create: Command = ["FT.CREATE", "index", "PREFIX", 1, stage.data.key_prefix, "SCHEMA", "f0", self.kind]
+            stage.connect().require(pipeline([create, [*search, "TIMEOUT", 0]]))
+        return stage.sender(pipelines([search] * (self.SEARCHES * stage.size), 1))
+
+
 WRITERS: list[type[Part]] = [Adder, Changer, Scripts]
 CLIENTS: list[type[Part]] = [*WRITERS, Reader, CachingReader, SlowReader, Trackers, Subscribers, Workers, Visitors]

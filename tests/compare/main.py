@@ -43,6 +43,7 @@ def arguments() -> argparse.Namespace:
     add("--peers", type=Path, default=peers, help="the folder of stock servers: $BALAS_PEERS, or target/peers")
     add("--peer", choices=PEERS, help="compare with this one only. By default, they take turns")
     add("--modules", type=Path, nargs=2, default=[], metavar=("JSON", "BLOOM"), help="compare these types of the peer")
+    add("--search", action="store_true", help="give Balas a search index, and compare what the other clients notice")
     add("--seed", type=int, help="run this scenario, or with --minutes begin with it. By default, a random one")
     add("--minutes", type=float, help=f"start scenarios for so long. Without --seed, the default is {DEFAULT_MINUTES}")
     add("--quick", action="store_true", help="run a few fixed scenarios, and judge nothing by time")
@@ -81,6 +82,8 @@ def arguments() -> argparse.Namespace:
     names = [options.peer] if options.peer else ["valkey9"] if options.faults else PEERS
     if options.modules and (options.faults or options.quick or not options.peer):
         parser.error("--modules needs --peer, and takes neither --faults nor --quick")
+    if options.search and (options.faults or options.quick or options.modules):
+        parser.error("--search takes none of --faults, --quick and --modules")
     modules = tuple(module.absolute() for module in options.modules)
     options.stock = [Program(name, (options.peers / PEERS[name]).absolute(), False, modules) for name in names]
     # A stock server in the place of Balas shows how much noise the machine makes.
@@ -110,8 +113,9 @@ def comparisons(options: argparse.Namespace) -> Iterator[tuple[str, list[str], C
         return
     for seed in seeds(options):
         peer = options.stock[seed % len(options.stock)]
-        scenario = catalog.draw(seed, of_modules=bool(options.modules))
+        scenario = catalog.draw(seed, of_modules=bool(options.modules), has_index=options.search)
         repeat = ["--seed", str(seed), *(["--modules", *map(str, options.modules)] if options.modules else [])]
+        repeat += ["--search"] if options.search else []
         yield f"seed {seed}", repeat, Comparison(scenario, options.ours, peer, GROWTH, False)
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from clients import Workers
+from clients import Searcher, Workers
 from data import MB, STRING
 from events import Deletion
 from scenario import Scenario
@@ -92,7 +92,9 @@ def _recreates_long_strings(scenario: Scenario) -> bool:
 
 
 LONG_STRINGS = "docs/memory.md#long-strings"
+COSTS_OF_AN_INDEX = ["memory at the start", "peak memory", "additional memory", "memory at the end", "CPU time"]
 ACCEPTED = [
+    *(Accepted(cost, lambda s: s.has(Searcher), "docs/search.md#memory") for cost in COSTS_OF_AN_INDEX),
     Accepted("memory at the start", _has_long_strings, LONG_STRINGS),
     Accepted("peak memory", _has_long_strings, LONG_STRINGS),
     Accepted("additional memory", _recreates_long_strings, LONG_STRINGS),
