@@ -150,6 +150,11 @@ impl Machine {
         self.finish_call(cx, start);
     }
 
+    /// Whether this is a replica whose master migrates or imports a slot key by key.
+    pub fn has_master_with_open_slots(&self) -> bool {
+        self.me().is_replica() && !self.master_open_slots.is_empty()
+    }
+
     /// Returns the open slots that clients see, each with the other node of its migration.
     pub(super) fn shown_open_slots(&self, wanted: Direction) -> Vec<(Slot, NodeIdx)> {
         if self.me().is_replica() && self.config.shows_open_slots_of_master {

@@ -1,7 +1,7 @@
 //! One index for all shards.
 
 use super::{CREATE, figure, found, run};
-use balas_tests::cluster::Cluster;
+use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::load::Router;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -11,7 +11,11 @@ const KEYS: [&str; 3] = ["doc:{b}", "doc:{c}", "doc:{a}"];
 const ALL: &str = "3 doc:{a} doc:{b} doc:{c}";
 
 fn start(directives: &[&str]) -> Cluster {
-    let cluster = Cluster::start(&[Kind::Balas; 3], directives);
+    start_with_replicas(0, directives)
+}
+
+fn start_with_replicas(replicas: usize, directives: &[&str]) -> Cluster {
+    let cluster = Cluster::start(&vec![Kind::Balas; 3 + replicas], directives);
     cluster.form(3);
     run(&mut cluster.nodes[0].client(), CREATE);
     let mut router = Router::new(cluster.ports());
@@ -57,6 +61,9 @@ fn a_missing_shard_is_an_error_and_gets_the_definitions_later() {
     let client = &mut cluster.nodes[0].client();
     let error = found(client, "idx", "*");
     assert!(error.contains(&format!("{} does not answer", cluster.nodes[2].address())), "{error}");
+    assert!(client.call_line("FT.DROPINDEX idx DD").is_error());
+    assert_eq!(client.ask(&["FT._LIST"]), "idx", "the command must be repeatable");
+    (0..2).for_each(|at| run(&mut cluster.nodes[at].client(), &format!("HSET {} n 1", KEYS[at])));
     run(client, "FT.DROPINDEX idx\n FT.CREATE later SCHEMA n NUMERIC");
     cluster.nodes[2].restart();
     cluster.nodes.push(Cluster::start(&[Kind::Balas], &[]).nodes.remove(0));
@@ -67,4 +74,35 @@ fn a_missing_shard_is_an_error_and_gets_the_definitions_later() {
         wait_for_indexes(node, "later");
         assert_eq!(found(&mut node.client(), "later", "*"), ALL);
     }
+}
+
+#[test]
+fn a_replica_finds_keys_that_have_moved_and_replaces_a_frozen_master() {
+    let cluster = start_with_replicas(1, &["cluster-require-full-coverage no"]);
+    let [source, target, other, replica] = &cluster.nodes[..] else { panic!("four nodes") };
+    let slot = source.ask(&["CLUSTER", "KEYSLOT", KEYS[0]]).parse().unwrap();
+    wait_for_indexes(target, "idx");
+    start_migration(slot, source, target);
+    source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), KEYS[0], "0", "5000"]);
+    replica.wait_until_in_sync(source);
+    let client = &mut replica.client();
+    run(client, "READONLY");
+    wait_until("the replica asks the target", SOON, || found(client, "idx", "*") == ALL);
+
+    source.pause();
+    let client = &mut other.client();
+    client.send(&["FT.SEARCH", "idx", "*", "LIMIT", "0", "0", "TIMEOUT", "0"]);
+    replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_eq!(client.receive().to_string(), "3");
+}
+
+#[test]
+fn a_password_works_as_soon_as_it_is_set() {
+    let cluster = start(&[]);
+    let mut clients: Vec<_> = cluster.nodes.iter().map(Server::client).collect();
+    run(&mut clients[1], "CONFIG SET requirepass secret\n CLIENT KILL TYPE normal");
+    assert!(found(&mut clients[0], "idx", "*").contains("set masterauth"));
+    run(&mut clients[2], "CONFIG SET requirepass secret");
+    run(&mut clients[0], "CONFIG SET masterauth secret");
+    assert_eq!(found(&mut clients[0], "idx", "*"), ALL);
 }

@@ -97,6 +97,8 @@ fn pipelines_transactions_and_scripts_find_their_writes() {
         run(&mut client, "HSET doc:1 n 3");
         let script = "return redis.call('FT.SEARCH','idx','@n:[3 3]')";
         assert_eq!(client.ask(&["EVAL", script, "0"]), "1\ndoc:1\nn\n3");
+        let script = "redis.call('HINCRBY',KEYS[1],'n',1) return redis.call('ft.search','idx','*')";
+        assert_eq!(client.ask(&["EVAL", script, "1", "doc:1"]), "1\ndoc:1\nn\n4");
         run(&mut client, "HELLO 3");
         assert_eq!(client.call(&search).kind(), '%');
     }
@@ -122,6 +124,32 @@ fn vectors_are_found_before_and_after_they_are_in_the_graph() {
     wait_until("the graph is complete", SOON, || server.info("search_unlinked_vectors") == "0");
     run(client, "DEL 299");
     assert_eq!(client.ask(&nearest), "2\n298\n297");
+}
+
+#[test]
+fn a_new_index_waits_for_memory_if_no_key_may_be_evicted() {
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    let value = "x".repeat(2000);
+    for n in 0..2000 {
+        client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n}{value}")]);
+    }
+    let limit = server.info_number("used_memory") + 1_000_000;
+    run(client, &format!("CONFIG SET maxmemory {limit}\n {CREATE}"));
+    assert!(found(client, "idx", "*").starts_with("-OOM The index is not complete"));
+    assert!(server.info_number("search_documents") < 1500);
+    run(client, "CONFIG SET maxmemory 0");
+    assert!(found(client, "idx", "*").starts_with("2000 "));
+}
+
+#[test]
+fn a_key_is_in_each_index_with_one_of_its_prefixes() {
+    let (server, mut client) = start(&[]);
+    run(&mut client, "FT.CREATE all SCHEMA n NUMERIC\n FT.CREATE nested PREFIX 3 d doc:1 x SCHEMA n NUMERIC");
+    assert_eq!(server.info("search_scanning_indexes"), "0", "there are no keys to scan");
+    run(&mut client, "HSET doc:1 n 1\n HSET d n 1\n HSET e n 1");
+    let results = ["idx", "nested", "all"].map(|index| found(&mut client, index, "*"));
+    assert_eq!(results, ["1 doc:1", "2 d doc:1", "3 d doc:1 e"]);
 }
 
 #[test]

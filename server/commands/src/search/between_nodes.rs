@@ -6,8 +6,8 @@ use super::common::{
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
 use node::data::indexes::Access;
-use node::search::local::{Deadline, Query};
-use node::search::{Reach, SearchError, messages};
+use node::search::local::Query;
+use node::search::{Deadline, Reach, SearchError, messages};
 use persistence::index_catalog::Catalog;
 use protocol::ArgVec;
 use search::Request;
@@ -46,7 +46,7 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             Ok(())
         });
     }
-    let deadline = Deadline::after(args.u64()?);
+    let deadline = Deadline::of_client(cx.session, args.u64()?);
     let slots = match args.bytes()? {
         b"" => None,
         text => Some(SlotSet::parse(&String::from_utf8_lossy(text), ',').ok_or(ReplyError::SYNTAX)?),

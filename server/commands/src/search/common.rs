@@ -47,7 +47,7 @@ pub fn reply_later(
 
 /// Merges records into the catalog, and logs those that were new, in a form that stock servers ignore.
 pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
-    let taken = cx.server.data.indexes().merge(records, cx.server.data.loading().is_alone());
+    let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {
         cx.keys.effects.dirty += 1;
         cx.keys.effects.rewrite(cx.session.db, &wrapped::merge_catalog(&taken.encode()));

@@ -3,8 +3,7 @@
 use super::common::{NOT_IN_TRANSACTION, delete_documents, find, merge, refusal, reply_later, unknown_index};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use node::search::Reach;
-use node::search::local::Deadline;
+use node::search::{Deadline, Reach};
 use persistence::index_catalog::{Catalog, Kind, Record};
 use protocol::{Reply, Resp};
 use search::Definition;
@@ -12,16 +11,16 @@ use search::Definition;
 /// A new state for a name. Without words, it is dropped.
 type Edit<'n> = (Kind, &'n [u8], Vec<Vec<u8>>);
 
-fn apply<'n>(cx: &mut Cx<'_>, edits: impl IntoIterator<Item = Edit<'n>>) {
+fn records<'n>(cx: &Cx<'_>, edits: impl IntoIterator<Item = Edit<'n>>) -> Catalog {
     let (version, mut records) =
         (cx.server.data.indexes().current().catalog.next_version(cx.now_ms), Catalog::default());
     edits.into_iter().for_each(|(kind, name, words)| records.insert(kind, name, Record { version, words }));
-    merge(cx, records);
+    records
 }
 
 /// Changes the catalog. In a cluster, the reply waits for the other masters, so that the next command can go to any of them.
 fn commit(cx: &mut Cx<'_>, edit: Edit<'_>) -> HandlerResult {
-    apply(cx, [edit]);
+    merge(cx, records(cx, [edit]));
     confirm(cx)
 }
 
@@ -73,17 +72,14 @@ fn dropindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (set, name) = (cx.server.data.indexes().current(), index.definition.name().to_vec());
     let aliases = set.catalog.iter(Kind::Alias).filter(|(_, record)| record.words[0] == name);
     let aliases = aliases.map(|(alias, _)| (Kind::Alias, alias, Vec::new()));
-    let delay = is_everywhere.then(|| cx.server.searches.delay_spread());
-    apply(cx, aliases.chain([(Kind::Index, &name[..], Vec::new())]));
+    let dropped = records(cx, aliases.chain([(Kind::Index, &name[..], Vec::new())]));
     if !is_everywhere {
+        merge(cx, dropped);
         return confirm(cx);
     }
     let deadline = Deadline::after(cx.settings.search_timeout_ms);
     reply_later(cx, Reach::OtherNodes, move |searches, out| {
-        let result = searches.purge_others(&name, deadline);
-        drop(delay);
-        searches.spread_catalog();
-        result.map(|()| Reply::new(out, Resp::V2).ok())
+        searches.purge_and_drop(&name, dropped, &deadline).map(|()| Reply::new(out, Resp::V2).ok())
     })
 }
 

@@ -3,10 +3,13 @@
 use super::common::{NOT_IN_TRANSACTION, find, readable_patterns, refusal, reply_later};
 use crate::common::prelude::*;
 use node::data::indexes::Access;
-use node::search::local::{Deadline, Part, Query};
-use node::search::{Reach, SearchError, Searches};
+use node::search::local::{Part, Query};
+use node::search::{Deadline, Reach, SearchError, Searches};
 use protocol::{ArgVec, Resp};
 use search::Request;
+
+/// In a transaction or script, all other clients wait. This is the default timeout of Redis.
+const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
 
 /// Where a command reads an index.
 #[derive(Clone, Copy)]
@@ -39,7 +42,17 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args.bytes()?)?;
     let (patterns, words) = (readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
     let request = Request::parse(&index.definition, &words).map_err(refusal)?;
-    let deadline = Deadline::after(request.timeout_ms().unwrap_or(cx.settings.search_timeout_ms));
+    let timeout_ms = match cx.settings.search_timeout_ms {
+        timeout_ms @ 1..=EXCLUSIVE_TIMEOUT_MS => timeout_ms,
+        timeout_ms => {
+            if cx.may_wait() {
+                timeout_ms
+            } else {
+                EXCLUSIVE_TIMEOUT_MS
+            }
+        }
+    };
+    let deadline = Deadline::of_client(cx.session, request.timeout_ms().unwrap_or(timeout_ms));
     let args = if cx.server.cluster.is_some() { words.into_iter().collect() } else { ArgVec::default() };
     let query = Query { index, request, args, patterns, deadline };
     let (is_resp3, reads_here) = (cx.reply.resp == Resp::V3, cx.session.is(SessionFlags::READONLY));
@@ -55,11 +68,12 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args.bytes()?)?;
-    let (is_resp3, deadline) = (cx.reply.resp == Resp::V3, Deadline::after(cx.settings.search_timeout_ms));
+    let (is_resp3, deadline) =
+        (cx.reply.resp == Resp::V3, Deadline::of_client(cx.session, cx.settings.search_timeout_ms));
     run(cx, move |searches, place, out| {
         let (stats, scanned) = match place {
             Place::Here(access) => searches.stats_here(&index, access),
-            Place::AllShards => searches.stats_of_shards(&index, deadline)?,
+            Place::AllShards => searches.stats_of_shards(&index, &deadline)?,
         };
         search::info(&index.definition, &stats, scanned, out, is_resp3);
         Ok(())

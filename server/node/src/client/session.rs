@@ -103,6 +103,8 @@ pub struct Session {
     pub receipt: Option<std::sync::Weak<crate::client::receipt::Receipt>>,
     /// Set while the client is blocked on keys.
     pub blocked: Option<std::sync::Arc<crate::client::wait::Waiter>>,
+    /// Tells a search in another thread that the client still waits.
+    pub presence: Option<std::sync::Arc<()>>,
     /// The offset in the write log after the client's last write, for WAIT and held replies.
     pub last_write_offset: u64,
     /// The writes that the new replies must wait for, on a synchronous master.

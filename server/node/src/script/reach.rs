@@ -27,11 +27,11 @@ pub fn names_unbounded_command(code: &[u8]) -> bool {
     })
 }
 
-/// Returns all words of letters that are in quotes.
+/// Returns all words in quotes that can be the name of a command.
 fn quoted_words(code: &[u8]) -> impl Iterator<Item = &[u8]> {
     code.iter().enumerate().filter(|(_, b)| matches!(b, b'\'' | b'"')).filter_map(|(at, &quote)| {
         let rest = &code[at + 1..];
-        let len = rest.iter().take_while(|b| b.is_ascii_alphabetic()).count();
+        let len = rest.iter().take_while(|b| b.is_ascii_alphabetic() || b"._".contains(b)).count();
         (len > 0 && rest.get(len) == Some(&quote)).then_some(&rest[..len])
     })
 }

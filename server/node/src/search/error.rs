@@ -15,6 +15,10 @@ pub enum SearchError {
     /// The node that was asked has no such index, or another version of it.
     #[error("NOINDEX This node has another definition of the index")]
     OtherIndex,
+    #[error("OOM The index is not complete, because the used memory is above 'maxmemory'")]
+    Unfinished,
+    #[error("OOM The search was stopped, because it kept evicted keys in memory for too long")]
+    DelaysEviction,
     #[error("ERR The shard at {address} does not answer: {}", strerror(.error))]
     Silent { address: String, error: io::Error },
     #[error("ERR The shard at {address} refuses: {reply}")]

@@ -1,11 +1,11 @@
 //! A search in the keys of this node.
 
-use super::{SearchError, Searches};
+use super::{Deadline, SearchError, Searches};
 use crate::data::indexes::{Access, LiveIndex, with_source};
 use crate::os::clock;
 use cluster_bus::SlotSet;
 use protocol::{ArgVec, Slot, glob};
-use search::{Document, Hit, Hits, Index, Request, Source, Stats};
+use search::{Document, Hit, Hits, Index, Request, Source, Stats, Visibility};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,28 +15,11 @@ const REPETITIONS: usize = 2;
 /// So many hits are read with one lock of the gate.
 const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
-const STATS_PATIENCE_MS: i64 = 100;
-
-/// A time of the steady clock, or none.
-#[derive(Clone, Copy)]
-pub struct Deadline(Option<i64>);
-
-impl Deadline {
-    /// 0 means no deadline.
-    pub fn after(timeout_ms: u64) -> Deadline {
-        let timeout_ms = i64::try_from(timeout_ms).ok().filter(|&ms| ms > 0);
-        Deadline(timeout_ms.map(|ms| clock::steady_ms().saturating_add(ms)))
-    }
-
-    pub fn has_passed(self) -> bool {
-        self.0.is_some_and(|at_ms| clock::steady_ms() > at_ms)
-    }
-
-    /// Returns at least 1, or `None` without a deadline.
-    pub fn left_ms(self) -> Option<u64> {
-        self.0.map(|at_ms| (at_ms - clock::steady_ms()).max(1) as u64)
-    }
-}
+const STATS_PATIENCE_MS: u64 = 100;
+/// While a search runs, its index cannot free evicted keys. It fails if they take one part in so many of `maxmemory`.
+const HELD_SHARE: u64 = 20;
+/// They may always take this much.
+const HELD_MIN_BYTES: u64 = 4 << 20;
 
 pub struct Query {
     pub index: Arc<LiveIndex>,
@@ -92,7 +75,6 @@ enum Fate {
 impl Searches {
     /// Searches an index, and reads the content of the hits. Each hit matches the query with the content that it has.
     pub fn search_here(&self, query: &Query, part: Part<'_>, access: Access) -> Result<Hits, SearchError> {
-        let is_late = || query.deadline.has_passed();
         let is_visible = |key: &[u8]| {
             query.patterns.as_ref().is_none_or(|all| all.iter().any(|pattern| glob::matches(pattern, key)))
                 && !matches!(part, Part::Shard(scope) if !scope.accept(key))
@@ -103,10 +85,8 @@ impl Searches {
             if let Part::Shard(scope) = part {
                 scope.counted.take();
             }
-            let changes = self.data.catch_up(&query.index, access, &is_late).ok_or(SearchError::TIMEOUT)?;
-            let index = query.index.read(&is_late).ok_or(SearchError::TIMEOUT)?;
-            let mut hits = index.search(&query.request, is_filtered.then_some(&is_visible), &is_late)?;
-            drop(index);
+            let changes = self.catch_up(&query.index, access, &query.deadline)?;
+            let mut hits = self.find(query, is_filtered.then_some(&is_visible))?;
             if let Part::Page = part {
                 hits = query.request.page(vec![hits]);
             }
@@ -120,10 +100,37 @@ impl Searches {
                     scope.counted.borrow_mut().remove(gone.key());
                 }
             }
+            if hits.hits.len() < found
+                && !self.data.indexes().current().iter().any(|index| Arc::ptr_eq(index, &query.index))
+            {
+                return Err(search::Error::Altered.into());
+            }
             if hits.hits.len() == found || repetitions.next().is_none() {
+                query.request.sort(&mut hits.hits);
                 hits.total = hits.total.saturating_sub((found - hits.hits.len()) as u64);
                 return Ok(hits);
             }
+        }
+    }
+
+    /// Like [`Dataset::catch_up`](crate::data::Dataset::catch_up), but it does not build a new index beyond `maxmemory`.
+    fn catch_up(&self, index: &LiveIndex, access: Access, deadline: &Deadline) -> Result<u64, SearchError> {
+        let gives_up = || deadline.has_passed() || self.data.lacks_memory_for(index);
+        let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
+        self.data.catch_up(index, access, &gives_up).ok_or_else(error)
+    }
+
+    fn find(&self, query: &Query, is_visible: Visibility<'_>) -> Result<Hits, SearchError> {
+        let index = query.index.read(&|| query.deadline.has_passed()).ok_or(SearchError::TIMEOUT)?;
+        let limit_bytes = self.data.settings().maxmemory_bytes;
+        let most_bytes = query.index.garbage_bytes() + (limit_bytes / HELD_SHARE).max(HELD_MIN_BYTES);
+        let holds_too_much = || {
+            (1..crate::os::memory::used_bytes()).contains(&limit_bytes)
+                && query.index.garbage_bytes() > most_bytes
+        };
+        match index.search(&query.request, is_visible, &|| query.deadline.has_passed() || holds_too_much()) {
+            Err(search::Error::Timeout) if !query.deadline.has_passed() => Err(SearchError::DelaysEviction),
+            result => Ok(result?),
         }
     }
 
@@ -160,8 +167,9 @@ impl Searches {
             for (at, document) in changed {
                 let mut alone = Index::new(definition.clone(), 0);
                 alone.put(hits[at].key(), document);
-                if alone.search(&query.request, None, &|| false)?.total == 0 {
-                    fates[at] = Fate::Gone;
+                match alone.search(&query.request, None, &|| false)?.hits.pop() {
+                    Some(later) => hits[at].update(later),
+                    None => fates[at] = Fate::Gone,
                 }
             }
         }
@@ -170,8 +178,8 @@ impl Searches {
 
     /// Returns the figures of an index, and the share of the existing keys that it has.
     pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
-        let deadline = Deadline::after(STATS_PATIENCE_MS as u64);
-        self.data.catch_up(live, access, &|| deadline.has_passed());
+        // The figures show how far the index is.
+        let _ = self.catch_up(live, access, &Deadline::after(STATS_PATIENCE_MS));
         (live.read(&|| false).map(|index| index.stats()).unwrap_or_default(), live.scanned())
     }
 

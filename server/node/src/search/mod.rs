@@ -9,6 +9,7 @@
 //! The two kinds of threads are apart, so that nodes which ask each other cannot use up the threads that answer.
 
 mod error;
+mod deadline;
 mod pool;
 pub mod local;
 mod claim;
@@ -17,13 +18,14 @@ mod peers;
 mod spread;
 mod shards;
 
+pub use deadline::Deadline;
 pub use error::SearchError;
 
 use crate::client::uncommitted::Ticket;
 use crate::client::{Mail, Session};
 use crate::cluster::Cluster;
 use crate::data::Dataset;
-use crate::data::indexes::Access;
+use crate::data::indexes::{Access, LiveIndex};
 use crate::os::clock;
 use crate::os::tls::Tls;
 use pool::Pool;
@@ -38,6 +40,8 @@ const GATHER_THREADS_MAX: usize = 32;
 const INDEXER_TICK: Duration = Duration::from_secs(1);
 /// After work, it lets changes collect for this long. Otherwise, each write would have to wake it.
 const INDEXER_NAP: Duration = Duration::from_millis(1);
+/// It does so many steps for one index before it looks at all others, which may be thousands.
+const INDEXER_STEPS: usize = 32;
 
 pub struct Searches {
     data: Arc<Dataset>,
@@ -64,7 +68,7 @@ impl Searches {
                 std::thread::available_parallelism().map_or(1, usize::from).max(2)
             }),
             gathering: Pool::new("gather", || GATHER_THREADS_MAX),
-            peers: peers::Peers::new(data.clone(), tls),
+            peers: peers::Peers::new(data.clone(), tls, cluster.clone()),
             claims: Default::default(),
             spread: Default::default(),
             started: Once::new(),
@@ -104,9 +108,7 @@ impl Searches {
         loop {
             let mut has_worked = false;
             for index in self.data.indexes().current().iter() {
-                has_worked |= index.apply_some(u64::MAX)
-                    || self.data.feed_index(index, Access::Background, clock::now_ms())
-                    || index.link_vector();
+                has_worked |= (0..INDEXER_STEPS).take_while(|_| self.work_on(index)).count() > 0;
             }
             match (has_worked, std::mem::replace(&mut was_busy, has_worked)) {
                 (true, _) => {}
@@ -114,6 +116,14 @@ impl Searches {
                 (false, false) => std::thread::park_timeout(INDEXER_TICK),
             }
         }
+    }
+
+    /// Returns false if the index has nothing to do.
+    fn work_on(&self, index: &LiveIndex) -> bool {
+        index.apply_some(u64::MAX)
+            || !self.data.lacks_memory_for(index)
+                && self.data.feed_index(index, Access::Background, clock::now_ms())
+            || index.update_graph()
     }
 
     /// Has another thread make the reply for a client, which must wait with [`Wait::Search`](crate::client::wait::Wait::Search).

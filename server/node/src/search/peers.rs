@@ -1,15 +1,14 @@
 //! The connections to the client ports of other nodes. They log in as replicas do.
 
-use super::local::Deadline;
-use super::{SearchError, messages};
+use super::{Deadline, SearchError, messages};
+use crate::cluster::{Cluster, Routing};
 use crate::config::bytes::bytes_of;
 use crate::data::Dataset;
 use crate::os::tls::Tls;
 use crate::os::{clock, connect, log};
-use cluster_bus::RouteNode;
+use cluster_bus::{NodeId, RouteNode};
 use parking_lot::Mutex;
-use protocol::Value;
-use protocol::{Decoder, Limits};
+use protocol::{Decoder, Limits, Slot, Value};
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +17,8 @@ use transport::Stream;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that was not used for this long is closed.
 const IDLE_MAX_MS: i64 = 30_000;
+/// A call that waits for its reply checks this often whether that is still of use.
+const PATIENCE: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 16 * 1024;
 
 /// A host and a port.
@@ -26,41 +27,51 @@ type Address = (String, u16);
 pub(super) struct Peers {
     data: Arc<Dataset>,
     tls: Arc<Tls>,
+    cluster: Option<Arc<Cluster>>,
     /// The idle connections, with the time of their last use.
     idle: Mutex<Vec<(Address, Stream, i64)>>,
+}
+
+/// The node that a call goes to.
+struct Peer {
+    id: NodeId,
+    /// As it was when the call began.
+    routing: Option<Arc<Routing>>,
 }
 
 /// A command that has been sent.
 pub(super) struct Call<'p> {
     peers: &'p Peers,
+    peer: Peer,
     address: Address,
-    deadline: Deadline,
+    deadline: &'p Deadline,
     stream: io::Result<Stream>,
     /// The command, if it went to an idle connection. The other node may have closed that.
     repeatable: Option<Vec<u8>>,
 }
 
 impl Peers {
-    pub fn new(data: Arc<Dataset>, tls: Arc<Tls>) -> Peers {
-        Peers { data, tls, idle: Mutex::default() }
+    pub fn new(data: Arc<Dataset>, tls: Arc<Tls>, cluster: Option<Arc<Cluster>>) -> Peers {
+        Peers { data, tls, cluster, idle: Mutex::default() }
     }
 
     /// Sends a command that may run twice. [`Call::reply`] reports errors.
-    pub fn send(&self, node: &RouteNode, command: &[u8], deadline: Deadline) -> Call<'_> {
+    pub fn send<'p>(&'p self, node: &RouteNode, command: &[u8], deadline: &'p Deadline) -> Call<'p> {
         let address = (
             node.address.ip.as_str().to_owned(),
             node.address.client_port(self.data.settings().tls.replication),
         );
+        let peer = Peer { id: node.id, routing: self.routing() };
         let mut idle = self.idle.lock();
         let reused = idle.iter().rposition(|(to, ..)| *to == address).map(|at| idle.remove(at).1);
         drop(idle);
         let repeatable = reused.is_some().then(|| command.to_vec());
-        let stream = reused.map_or_else(|| self.open(&address, deadline), Ok);
+        let stream = reused.map_or_else(|| self.open(&peer, &address, deadline), Ok);
         let stream = stream.and_then(|mut stream| write(&mut stream, command, deadline).map(|()| stream));
-        Call { peers: self, address, deadline, stream, repeatable }
+        Call { peers: self, peer, address, deadline, stream, repeatable }
     }
 
-    fn open(&self, (host, port): &Address, deadline: Deadline) -> io::Result<Stream> {
+    fn open(&self, peer: &Peer, (host, port): &Address, deadline: &Deadline) -> io::Result<Stream> {
         let settings = self.data.settings();
         let timeout = time_left(deadline).map_or(CONNECT_TIMEOUT, |left| left.min(CONNECT_TIMEOUT));
         let socket = connect::to_host(host, *port, &settings.bind_source_addr, timeout)?;
@@ -73,11 +84,52 @@ impl Peers {
             let words: Vec<&[u8]> =
                 [&b"AUTH"[..], &user, &password].into_iter().filter(|word| !word.is_empty()).collect();
             write(&mut stream, &messages::command(&words), deadline)?;
-            if read(&mut stream, deadline)?.error().is_some() {
+            if self.read(peer, &mut stream, deadline)?.error().is_some() {
                 return Err(io::Error::other("it does not accept masteruser and masterauth"));
             }
         }
         Ok(stream)
+    }
+
+    fn read(&self, peer: &Peer, stream: &mut Stream, deadline: &Deadline) -> io::Result<Value> {
+        let (mut decoder, mut input, mut buffer) =
+            (Decoder::new(Limits::CLIENT), Vec::new(), [0; READ_BYTES]);
+        loop {
+            stream
+                .socket()
+                .set_read_timeout(Some(time_left(deadline).map_or(PATIENCE, |left| left.min(PATIENCE))))?;
+            match stream.read(&mut buffer).map_err(as_timeout) {
+                Ok(0) => return Err(ErrorKind::ConnectionReset.into()),
+                Ok(len) => input.extend_from_slice(&buffer[..len]),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error)
+                    if error.kind() == ErrorKind::TimedOut
+                        && !deadline.has_passed()
+                        && !self.is_lost(peer) => {}
+                Err(error) => return Err(error),
+            }
+            let mut rest = &input[..];
+            if let Some(value) =
+                decoder.decode(&mut rest).map_err(|error| io::Error::other(error.to_string()))?
+            {
+                return Ok(value);
+            }
+            input.drain(..input.len() - rest.len());
+        }
+    }
+
+    /// Whether a node has failed, or another one has taken its slots since the call began.
+    fn is_lost(&self, peer: &Peer) -> bool {
+        let (Some(before), Some(now)) = (&peer.routing, self.routing()) else { return true };
+        let has_slots = |routing: &Routing| {
+            Slot::all().any(|slot| routing.owner(slot).is_some_and(|node| node.id == peer.id))
+        };
+        !now.nodes.iter().any(|node| node.id == peer.id && !node.failed)
+            || has_slots(before) && !has_slots(&now)
+    }
+
+    fn routing(&self) -> Option<Arc<Routing>> {
+        self.cluster.as_ref().map(|cluster| cluster.routing())
     }
 
     pub fn close_idle(&self) {
@@ -88,18 +140,23 @@ impl Peers {
 impl Call<'_> {
     /// Waits for the reply, and returns what `parse` makes of it.
     pub fn reply<T>(self, parse: impl FnOnce(&Value) -> Option<T>) -> Result<T, SearchError> {
-        let Call { peers, address, deadline, stream, repeatable } = self;
-        let receive = |mut stream| read(&mut stream, deadline).map(|value| (stream, value));
+        let Call { peers, peer, address, deadline, stream, repeatable } = self;
+        let receive = |mut stream| peers.read(&peer, &mut stream, deadline).map(|value| (stream, value));
         let received = stream.and_then(receive).or_else(|error| {
             let command = repeatable.filter(|_| error.kind() != ErrorKind::TimedOut).ok_or(error)?;
-            let mut stream = peers.open(&address, deadline)?;
+            let mut stream = peers.open(&peer, &address, deadline)?;
             write(&mut stream, &command, deadline)?;
             receive(stream)
         });
         let name = format!("{}:{}", address.0, address.1);
-        let (stream, value) =
-            received.map_err(|error| SearchError::Silent { address: name.clone(), error })?;
-        peers.idle.lock().push((address, stream, clock::steady_ms()));
+        let (stream, value) = received.map_err(|error| match error.kind() {
+            ErrorKind::TimedOut if !deadline.has_passed() && peers.is_lost(&peer) => SearchError::Unsettled,
+            _ => SearchError::Silent { address: name.clone(), error },
+        })?;
+        // After an error, the next call logs in again: `masterauth` may have been corrected.
+        if value.error().is_none_or(|text| text.starts_with("TRYAGAIN")) {
+            peers.idle.lock().push((address, stream, clock::steady_ms()));
+        }
         let refused = |reply| SearchError::Refused { address: name, reply };
         match value.error() {
             None => parse(&value).ok_or_else(|| refused("its reply is not understood".into())),
@@ -110,7 +167,7 @@ impl Call<'_> {
             Some(text) if text.starts_with("ERR unknown command") => {
                 Err(refused("it has no search of Balas".into()))
             }
-            Some(text) if text.starts_with("NOAUTH") => {
+            Some(text) if text.starts_with("NOAUTH") || text.contains("Protocol error: unauthenticated") => {
                 Err(refused("it needs a password: set masterauth".into()))
             }
             Some(text) => Err(refused(log::error_reply(text.as_bytes()))),
@@ -118,7 +175,7 @@ impl Call<'_> {
     }
 }
 
-fn time_left(deadline: Deadline) -> Option<Duration> {
+fn time_left(deadline: &Deadline) -> Option<Duration> {
     deadline.left_ms().map(Duration::from_millis)
 }
 
@@ -127,25 +184,7 @@ fn as_timeout(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }
 
-fn write(stream: &mut Stream, command: &[u8], deadline: Deadline) -> io::Result<()> {
+fn write(stream: &mut Stream, command: &[u8], deadline: &Deadline) -> io::Result<()> {
     stream.socket().set_write_timeout(time_left(deadline))?;
     stream.write_all(command).and_then(|()| stream.flush()).map_err(as_timeout)
-}
-
-fn read(stream: &mut Stream, deadline: Deadline) -> io::Result<Value> {
-    let (mut decoder, mut input, mut buffer) = (Decoder::new(Limits::CLIENT), Vec::new(), [0; READ_BYTES]);
-    loop {
-        stream.socket().set_read_timeout(time_left(deadline))?;
-        match stream.read(&mut buffer) {
-            Ok(0) => return Err(ErrorKind::ConnectionReset.into()),
-            Ok(len) => input.extend_from_slice(&buffer[..len]),
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(as_timeout(error)),
-        }
-        let mut rest = &input[..];
-        if let Some(value) = decoder.decode(&mut rest).map_err(|error| io::Error::other(error.to_string()))? {
-            return Ok(value);
-        }
-        input.drain(..input.len() - rest.len());
-    }
 }

@@ -1,13 +1,14 @@
 //! Asks all shards of a cluster, and answers for this one.
 
 use super::claim::Claim;
-use super::local::{Deadline, KeySet, Part, Query, Scope};
+use super::local::{KeySet, Part, Query, Scope};
 use super::messages::{self, Answer};
-use super::{SearchError, Searches};
+use super::{Deadline, SearchError, Searches};
 use crate::data::indexes::{Access, LiveIndex};
-use cluster_bus::{NodeId, SlotSet};
+use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;
 use search::{Hits, Stats};
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,15 +53,20 @@ impl Searches {
         Ok(Answer { hits, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
     }
 
-    /// Searches all shards, and returns the page. With `reads_here`, a replica answers for its master.
+    /// Searches all shards, and returns the page. With `reads_here`, a replica answers for its master, unless
+    /// the keys of that move one by one.
     pub fn search_shards(&self, query: &Query, reads_here: bool) -> Result<Hits, SearchError> {
-        until_settled(query.deadline, || {
-            let claim = self.claim()?;
+        until_settled(&query.deadline, || {
+            let is_moving =
+                || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
+            let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
             let command = messages::ask_search(query, None, &KeySet::new());
             let here = || self.answer(query, None, &KeySet::new());
             let answers =
-                self.ask_owners(&claim, reads_here, (&command, query.deadline), Answer::read, here)?;
-            if !claim.is_covered_by(answers.iter().flat_map(|answer| answer.ranges.clone()).collect()) {
+                self.ask_owners(&claim, reads_here, (&command, &query.deadline), Answer::read, here)?;
+            if reads_here && is_moving()
+                || !claim.is_covered_by(answers.iter().flat_map(|answer| answer.ranges.clone()).collect())
+            {
                 return Err(SearchError::Unsettled);
             }
             let mut moving: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
@@ -84,7 +90,7 @@ impl Searches {
                     self.answer(query, Some(slots), &counted)?
                 } else {
                     let command = messages::ask_search(query, Some(slots), &counted);
-                    self.peers.send(node, &command, query.deadline).reply(Answer::read)?
+                    self.peers.send(node, &command, &query.deadline).reply(Answer::read)?
                 };
                 parts.push(answer.hits);
             }
@@ -96,7 +102,7 @@ impl Searches {
     pub fn stats_of_shards(
         &self,
         index: &LiveIndex,
-        deadline: Deadline,
+        deadline: &Deadline,
     ) -> Result<(Stats, f64), SearchError> {
         until_settled(deadline, || {
             let (claim, here) = (self.claim()?, || Ok(self.stats_here(index, Access::Background)));
@@ -119,7 +125,7 @@ impl Searches {
         &self,
         claim: &Claim,
         reads_here: bool,
-        (command, deadline): (&[u8], Deadline),
+        (command, deadline): (&[u8], &Deadline),
         parse: fn(&Value) -> Option<T>,
         here: impl FnOnce() -> Result<T, SearchError>,
     ) -> Result<Vec<T>, SearchError> {
@@ -142,10 +148,10 @@ impl Searches {
 }
 
 fn until_settled<T>(
-    deadline: Deadline,
+    deadline: &Deadline,
     mut attempt: impl FnMut() -> Result<T, SearchError>,
 ) -> Result<T, SearchError> {
-    let patience = Deadline::after(UNSETTLED_MAX_MS);
+    let patience = LazyCell::new(|| Deadline::after(UNSETTLED_MAX_MS));
     loop {
         match attempt() {
             Err(SearchError::Unsettled) if !deadline.has_passed() && !patience.has_passed() => {

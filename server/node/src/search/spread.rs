@@ -3,14 +3,16 @@
 //! A master sends its catalog when it has changed, and to masters that are new to it. Each second, it also compares it with that of one
 //! other master, which may have restarted without its data.
 
-use super::local::Deadline;
-use super::{SearchError, Searches, messages};
+use super::{Deadline, SearchError, Searches, messages};
+use crate::client::Mail;
 use crate::cluster::{Cluster, Routing};
+use crate::data::effects::Effects;
 use crate::data::indexes::IndexSet;
 use cluster_bus::{NodeId, RouteNode};
 use parking_lot::Mutex;
+use persistence::aof::wrapped;
+use persistence::index_catalog::Catalog;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_millis(200);
@@ -22,8 +24,6 @@ const TIMEOUT_MS: u64 = 1000;
 pub(super) struct Spread {
     /// The digest of the last catalog that each master has got or refused.
     sent: Mutex<BTreeMap<NodeId, [u8; 20]>>,
-    /// Nothing is sent while there are clones of this.
-    delays: Arc<()>,
 }
 
 fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone {
@@ -50,15 +50,11 @@ impl Searches {
     /// Sends the catalog to the masters that may lack it, and waits for those that answer.
     pub fn spread_catalog(&self) {
         let Some(routing) = self.cluster.as_ref().map(|cluster| cluster.routing()) else { return };
-        // In this order, because a delay begins before the change that it delays.
         let set = self.data.indexes().current();
-        if Arc::strong_count(&self.spread.delays) > 1 {
-            return;
-        }
         let lacks =
             |node: &&RouteNode| !node.failed && self.spread.sent.lock().get(&node.id) != Some(&set.digest);
         for node in other_masters(&routing).filter(lacks) {
-            let deadline = Deadline::after(TIMEOUT_MS);
+            let deadline = &Deadline::after(TIMEOUT_MS);
             let call = self.peers.send(node, &messages::ask_digest(), deadline);
             let result = match call.reply(|digest| Some(digest.bytes()? == set.digest)) {
                 Ok(false) => self.send_catalog(node, &set, deadline),
@@ -74,20 +70,37 @@ impl Searches {
         &self,
         node: &RouteNode,
         set: &IndexSet,
-        deadline: Deadline,
+        deadline: &Deadline,
     ) -> Result<(), SearchError> {
         self.peers
             .send(node, &messages::command(&[b"FT._MERGE", &set.catalog.encode()]), deadline)
             .reply(|_| Some(()))
     }
 
-    /// Keeps changes of the catalog on this node until the result is dropped.
-    pub fn delay_spread(&self) -> impl Send + use<> {
-        self.spread.delays.clone()
+    /// Has the other shards delete the keys of an index, and then drops it with `records`. After an error, the index stays,
+    /// so that the command can be repeated.
+    pub fn purge_and_drop(
+        &self,
+        name: &[u8],
+        records: Catalog,
+        deadline: &Deadline,
+    ) -> Result<(), SearchError> {
+        self.purge_others(name, deadline)?;
+        let exclusive = self.data.gate().enter_exclusive();
+        if self.data.is_replica() || self.data.are_writes_paused() {
+            return Err(SearchError::Unsettled);
+        }
+        let (taken, mut effects) = (self.data.merge_indexes(records), Effects::default());
+        effects.begin(self.data.logs_own_writes());
+        effects.also(0, &wrapped::merge_catalog(&taken.encode()));
+        effects.append_to(self.data.log());
+        drop(exclusive);
+        self.data.mailboxes().post_all(|| Mail::LogMoved);
+        self.spread_catalog();
+        Ok(())
     }
 
-    /// Has the other shards delete the keys of an index, which they must still have. Returns the first error.
-    pub fn purge_others(&self, name: &[u8], deadline: Deadline) -> Result<(), SearchError> {
+    fn purge_others(&self, name: &[u8], deadline: &Deadline) -> Result<(), SearchError> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let (claim, command) = (self.claims.of(cluster.routing()), messages::command(&[b"FT._PURGE", name]));
         let others = claim.owners.iter().filter(|&&owner| owner != claim.routing.me);

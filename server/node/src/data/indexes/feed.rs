@@ -1,13 +1,14 @@
 //! How keys get into the queues of indexes: by their changes, by the scan of existing keys, and when they expire.
 
 use super::LiveIndex;
-use super::live::ScanPosition;
-use crate::data::Dataset;
+use super::live::{Scan, ScanPosition};
+use crate::data::{Dataset, evict};
 use crate::os::clock;
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::{Entry, SlotGuard};
+use persistence::index_catalog::Catalog;
 use protocol::Slot;
 use search::{Definition, Document, KeyType, Source};
 use std::time::Duration;
@@ -57,6 +58,23 @@ fn next_expiry_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
 }
 
 impl Dataset {
+    /// Takes the newer records of `catalog`, and returns them.
+    ///
+    /// Requires: no other thread runs a write or begins a snapshot.
+    pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
+        // The keys that a load adds are not recorded as changes.
+        let (is_loading, has_keys) = (self.loading.is_alone(), !self.keyspace.dbs()[0].is_empty());
+        self.indexes.merge(catalog, |definition, is_altered| match is_loading {
+            true => Some(Scan::Again),
+            false => (has_keys && (is_altered || !definition.skips_initial_scan())).then_some(Scan::New),
+        })
+    }
+
+    /// Whether a new index must stop reading the existing keys, because no key may be evicted for it.
+    pub fn lacks_memory_for(&self, index: &LiveIndex) -> bool {
+        index.is_new && index.scan.lock().is_some() && evict::is_full(self, &self.settings())
+    }
+
     /// Tells the indexes that a key of database 0 has changed.
     #[cold]
     pub(in crate::data) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8]) {
@@ -64,7 +82,7 @@ impl Dataset {
         if self.loading.is_alone() {
             return;
         }
-        for index in self.indexes.set.load().iter().filter(|index| index.definition.covers(key)) {
+        for index in self.indexes.set.load().covering(key) {
             self.queue_key(index, key, slot.get(key), clock::now_ms());
         }
     }

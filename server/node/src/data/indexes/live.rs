@@ -20,6 +20,15 @@ pub(super) struct ScanPosition {
     pub cursor: u64,
 }
 
+/// Why an index reads the existing keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scan {
+    /// A command has created or altered it. This stops at `maxmemory`.
+    New,
+    /// The keys have been loaded or replaced.
+    Again,
+}
+
 pub struct LiveIndex {
     pub definition: Arc<Definition>,
     /// That of its record in the catalog.
@@ -28,25 +37,29 @@ pub struct LiveIndex {
     pub(super) queue: Mutex<Queue>,
     /// `None` after the scan.
     pub(super) scan: Mutex<Option<ScanPosition>>,
+    pub(super) is_new: bool,
     /// The figures of `index`, for readers that must not wait for its lock.
     documents: AtomicUsize,
     memory_bytes: AtomicUsize,
     shared_bytes: AtomicUsize,
+    orphan_bytes: AtomicUsize,
     unlinked_vectors: AtomicUsize,
 }
 
 impl LiveIndex {
-    pub(super) fn new(definition: Definition, version: u64, scans: bool) -> LiveIndex {
+    pub(super) fn new(definition: Definition, version: u64, scan: Option<Scan>) -> LiveIndex {
         let definition = Arc::new(definition);
         LiveIndex {
             index: RwLock::new(Index::new(definition.clone(), crate::os::random::seed())),
             definition,
             version,
             queue: Mutex::default(),
-            scan: Mutex::new(scans.then(ScanPosition::default)),
+            scan: Mutex::new(scan.map(|_| ScanPosition::default())),
+            is_new: scan == Some(Scan::New),
             documents: AtomicUsize::new(0),
             memory_bytes: AtomicUsize::new(0),
             shared_bytes: AtomicUsize::new(0),
+            orphan_bytes: AtomicUsize::new(0),
             unlinked_vectors: AtomicUsize::new(0),
         }
     }
@@ -61,6 +74,11 @@ impl LiveIndex {
 
     pub fn unlinked_vectors(&self) -> usize {
         self.unlinked_vectors.load(Relaxed)
+    }
+
+    /// Returns an estimate of the memory that is kept only until the indexer has done its work.
+    pub fn garbage_bytes(&self) -> u64 {
+        self.queue.lock().garbage_bytes() as u64
     }
 
     pub fn pending_changes(&self) -> usize {
@@ -91,7 +109,8 @@ impl LiveIndex {
     }
 
     fn estimate_garbage(&self, queue: &mut Queue) {
-        queue.estimate_garbage(self.documents(), self.memory_bytes() + self.shared_bytes.load(Relaxed));
+        let bytes = self.memory_bytes() + self.shared_bytes.load(Relaxed);
+        queue.estimate_garbage(self.documents(), bytes, self.orphan_bytes.load(Relaxed));
     }
 
     /// Applies some of the first `count` changes, unless a search holds the index for long. Returns whether any was pending.
@@ -111,13 +130,13 @@ impl LiveIndex {
         true
     }
 
-    /// Adds a vector to its graph, which searches do not wait for. Returns whether there was one.
-    pub fn link_vector(&self) -> bool {
-        if self.unlinked_vectors() == 0 {
+    /// Adds a vector to its graph or removes one, which searches do not wait for. Returns whether there was one.
+    pub fn update_graph(&self) -> bool {
+        if self.unlinked_vectors() == 0 && self.orphan_bytes.load(Relaxed) == 0 {
             return false;
         }
         let Some(mut index) = self.index.try_write_for(PATIENCE) else { return true };
-        index.link_vector();
+        index.update_graph();
         self.publish(index);
         true
     }
@@ -126,6 +145,7 @@ impl LiveIndex {
         self.documents.store(index.len(), Relaxed);
         self.memory_bytes.store(index.memory_bytes(), Relaxed);
         self.shared_bytes.store(index.shared_bytes(), Relaxed);
+        self.orphan_bytes.store(index.orphan_bytes(), Relaxed);
         self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);
         self.estimate_garbage(&mut self.queue.lock());
         // Otherwise, the indexer would take the lock again before a waiting search wakes up.

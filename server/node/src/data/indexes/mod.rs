@@ -18,6 +18,7 @@ pub use live::LiveIndex;
 use super::lazyfree;
 use crate::os::log;
 use arc_swap::ArcSwap;
+use live::Scan;
 use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, Kind, Record};
 use search::Definition;
@@ -34,9 +35,28 @@ pub struct IndexSet {
     /// The SHA-1 of the catalog, by which nodes compare theirs.
     pub digest: [u8; 20],
     live: BTreeMap<Vec<u8>, Arc<LiveIndex>>,
+    /// The indexes by the length of each of their prefixes, and by the prefix.
+    by_prefix: BTreeMap<usize, BTreeMap<Vec<u8>, Vec<Arc<LiveIndex>>>>,
 }
 
 impl IndexSet {
+    fn new(catalog: Catalog, live: BTreeMap<Vec<u8>, Arc<LiveIndex>>) -> IndexSet {
+        let mut set =
+            IndexSet { digest: Sha1::digest(catalog.encode()).into(), catalog, live, ..IndexSet::default() };
+        for index in set.live.values() {
+            let prefixes = index.definition.prefixes();
+            for prefix in prefixes.iter().cloned().chain(prefixes.is_empty().then(Vec::new)) {
+                set.by_prefix.entry(prefix.len()).or_default().entry(prefix).or_default().push(index.clone());
+            }
+        }
+        set
+    }
+
+    /// Returns an index once for each of its prefixes that the key has.
+    fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Arc<LiveIndex>> {
+        self.by_prefix.range(..=key.len()).filter_map(|(&len, prefixes)| prefixes.get(&key[..len])).flatten()
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &Arc<LiveIndex>> {
         self.live.values()
     }
@@ -76,33 +96,39 @@ impl Indexes {
         self.set.load_full()
     }
 
-    /// Takes the newer records of `other`, and returns them. `is_loading`: keys that follow are not recorded as changes.
+    /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and whether its name had another.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
-    pub fn merge(&self, other: Catalog, is_loading: bool) -> Catalog {
+    fn merge(&self, other: Catalog, scan: impl Fn(&Definition, bool) -> Option<Scan>) -> Catalog {
         let _changing = self.changing.lock();
         let old = self.current();
         let mut catalog = old.catalog.clone();
         let taken = catalog.merge(other);
         self.install(catalog, |name, record| match old.get(name) {
             Some(index) if old.catalog.get(Kind::Index, name) == Some(record) => Some(index.clone()),
-            Some(_) => build(name, record, |_| true),
-            None => build(name, record, |definition| is_loading || !definition.skips_initial_scan()),
+            earlier => build(name, record, |definition| scan(definition, earlier.is_some())),
         });
         taken
     }
 
+    /// Adds the indexes of a file that is being loaded.
+    ///
+    /// Requires: no other thread runs a write or begins a snapshot.
+    pub fn add_loaded(&self, catalog: Catalog) {
+        self.merge(catalog, |_, _| Some(Scan::Again));
+    }
+
     /// Replaces all indexes with those of a dataset that is loaded.
     ///
-    /// Requires: like [`Indexes::merge`].
+    /// Requires: no other thread runs a write or begins a snapshot.
     pub fn replace(&self, catalog: Catalog) {
         let _changing = self.changing.lock();
-        self.install(catalog, |name, record| build(name, record, |_| true));
+        self.install(catalog, |name, record| build(name, record, |_| Some(Scan::Again)));
     }
 
     /// Drops all indexes, and forgets the dropped ones.
     ///
-    /// Requires: like [`Indexes::merge`].
+    /// Requires: no other thread runs a write or begins a snapshot.
     pub fn clear(&self) {
         if !self.set.load().catalog.is_empty() {
             self.replace(Catalog::default());
@@ -124,11 +150,7 @@ impl Indexes {
         let live: BTreeMap<_, _> =
             records.filter_map(|(name, record)| Some((name.to_vec(), index_for(name, record)?))).collect();
         self.is_any.store(!live.is_empty(), Relaxed);
-        let old = self.set.swap(Arc::new(IndexSet {
-            digest: Sha1::digest(catalog.encode()).into(),
-            catalog,
-            live,
-        }));
+        let old = self.set.swap(Arc::new(IndexSet::new(catalog, live)));
         let set = self.set.load();
         let is_gone = |(name, index): &(&Vec<u8>, &Arc<LiveIndex>)| {
             !set.get(name).is_some_and(|new| Arc::ptr_eq(new, index))
@@ -150,7 +172,7 @@ impl Indexes {
 }
 
 /// Creates an empty index. A definition of a later release can have options that this one lacks: it stays in the catalog.
-fn build(name: &[u8], record: &Record, scans: impl Fn(&Definition) -> bool) -> Option<Arc<LiveIndex>> {
+fn build(name: &[u8], record: &Record, scan: impl Fn(&Definition) -> Option<Scan>) -> Option<Arc<LiveIndex>> {
     let args: Vec<&[u8]> = std::iter::once(name).chain(record.words.iter().map(Vec::as_slice)).collect();
     let definition = Definition::parse(&args).inspect_err(|error| {
         let (name, error) = (String::from_utf8_lossy(name), error.to_string());
@@ -161,6 +183,6 @@ fn build(name: &[u8], record: &Record, scans: impl Fn(&Definition) -> bool) -> O
         ));
     });
     let definition = definition.ok()?;
-    let scans = scans(&definition);
-    Some(Arc::new(LiveIndex::new(definition, record.version, scans)))
+    let scan = scan(&definition);
+    Some(Arc::new(LiveIndex::new(definition, record.version, scan)))
 }

@@ -100,8 +100,14 @@ impl Queue {
         self.expiries.first().cloned()
     }
 
-    /// Estimates the memory that the pending removals will free, from the size of the index.
-    pub fn estimate_garbage(&mut self, documents: usize, bytes: usize) {
-        self.garbage.set(self.removals.min(documents) * (bytes / documents.max(1)));
+    /// Estimates the memory that the pending removals will free, from the size of the index. `orphan_bytes` of it belong to
+    /// documents that it has removed already.
+    pub fn estimate_garbage(&mut self, documents: usize, bytes: usize, orphan_bytes: usize) {
+        let each = bytes.saturating_sub(orphan_bytes) / documents.max(1);
+        self.garbage.set(orphan_bytes + self.removals.min(documents) * each);
+    }
+
+    pub fn garbage_bytes(&self) -> usize {
+        self.garbage.bytes()
     }
 }

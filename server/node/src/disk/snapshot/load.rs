@@ -100,7 +100,7 @@ impl<'s> DatasetLoader<'s> {
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         if let Functions::Current(sole) = self.functions {
-            self.disk.data.indexes().merge(std::mem::take(&mut self.indexes), true);
+            self.disk.data.indexes().add_loaded(std::mem::take(&mut self.indexes));
             self.disk.data.record_load(sole);
         }
         self.disk.saves.dialect.note_producer(report.producer);
