@@ -1,7 +1,8 @@
 //! Changes of a document at the locations that a path has found.
 
 use crate::path::{Location, Target};
-use crate::value::{MAX_DEPTH, Number, Value, View};
+use crate::value::{MAX_DEPTH, Names, Number, Value, View};
+use std::mem;
 
 impl Location {
     /// Returns whether a value with this [depth](View::depth) may be put here.
@@ -86,7 +87,9 @@ impl Value {
         let Some((name, to_parent)) = location.0.split_last() else { return false };
         let add = |parent: &mut Value| match (parent.view(), name.view()) {
             (View::Object(object), View::String(name)) if object.get(name).is_none() => {
-                parent.set_member(name, value.clone());
+                let mut names = Names::default();
+                names.push(name);
+                parent.add_members(&names.0, &mut [value.clone()]);
                 true
             }
             _ => false,
@@ -99,15 +102,22 @@ impl Value {
         if self.view().as_object().is_none() {
             *self = Value::EMPTY_OBJECT;
         }
+        // New members are added together, at the latest before a removal, which moves the last member.
+        let (mut names, mut values) = (Names::default(), Vec::new());
         for (name, patch) in members.iter() {
             if patch.is_null() {
-                self.remove_member(name);
+                if self.view().as_object().is_some_and(|object| object.get(name).is_some()) {
+                    self.add_members(&mem::take(&mut names).0, &mut mem::take(&mut values));
+                    self.remove_member(name);
+                }
             } else if self.update_member(name, |member| member.patch(patch)).is_none() {
                 let mut member = Value::NULL;
                 member.patch(patch);
-                self.set_member(name, member);
+                names.push(name);
+                values.push(member);
             }
         }
+        self.add_members(&names.0, &mut values);
     }
 
     /// Appends to a string, and returns its new length in bytes. Returns `None` if this is no string.

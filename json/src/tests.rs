@@ -59,27 +59,110 @@ fn long_arrays_change_like_vectors() {
 }
 
 #[test]
-fn wide_objects_keep_the_order_of_redis() {
-    let (mut rng, mut object, mut model) = (seeded(), Value::EMPTY_OBJECT, Vec::<(String, Value)>::new());
-    for round in 0..6000 {
-        let name = rng.u32(..900).to_string();
-        let position = model.iter().position(|(other, _)| *other == name);
-        if rng.u8(..10) < if round < 2500 { 2 } else { 9 } {
-            assert_eq!(
-                object.remove_member(name.as_bytes()),
-                position.map(|at| model.swap_remove(at)).is_some()
-            );
-            continue;
+fn single_elements_change_like_those_of_vectors() {
+    let mut rng = seeded();
+    let elements: [fn(&mut fastrand::Rng) -> Value; 4] = [
+        |rng| Number::Int(rng.i64(..) >> if rng.u8(..) == 0 { rng.u8(..64) } else { 57 }).into(),
+        |rng| Number::Float(if rng.u8(..) == 0 { rng.f64() } else { f64::from(rng.i8(..)) / 2.0 }).into(),
+        |rng| if rng.u8(..) == 0 { Number::Float(0.0).into() } else { Number::Int(0).into() },
+        |rng| Value::from(&*"text".repeat(rng.usize(..9))),
+    ];
+    for element in elements {
+        let (mut array, mut model) = (Value::EMPTY_ARRAY, Vec::new());
+        for round in 0..3000 {
+            let clone = (round % 10 == 0).then(|| (array.clone(), model.clone()));
+            let (new, at) = (element(&mut rng), rng.usize(..=model.len()));
+            if at == model.len() || rng.u8(..10) < if round < 1200 { 6 } else { 1 } {
+                array.splice(at..at, std::slice::from_ref(&new));
+                model.insert(at, new);
+            } else if rng.bool() {
+                array.splice(at..at + 1, &[]);
+                model.remove(at);
+            } else {
+                array.update_element(at, |old| *old = new.clone());
+                model[at] = new;
+            }
+            assert_eq!(array.update_element(model.len(), |_| ()), None);
+            if let Some((before, model_before)) = clone {
+                for (array, model) in [(&array, &model), (&before, &model_before)] {
+                    assert!(array.elements().unwrap().eq(model.iter().map(Value::view)), "round {round}");
+                }
+            }
         }
-        let value = Value::from(Number::Int(round));
-        object.set_member(name.as_bytes(), value.clone());
-        match position {
-            Some(at) => model[at].1 = value,
-            None => model.push((name, value)),
-        }
-        let members = model.iter().map(|(name, value)| (name.as_bytes(), value.view()));
-        assert!(round % 20 > 0 || object.view().as_object().unwrap().iter().eq(members), "round {round}");
     }
+}
+
+#[test]
+fn the_memory_of_a_container_follows_its_changes() {
+    // No name or string occurs twice, so all blocks are unshared.
+    let string = |index: usize| Value::from(&*format!("a string with the number {index}"));
+    let (mut array, mut object) = (Value::EMPTY_ARRAY, Value::EMPTY_OBJECT);
+    for index in 0..200 {
+        array.splice(index / 2..index / 2, &[string(index)]);
+        set(&mut object, &format!("$.m{index}"), &string(1000 + index));
+        assert_eq!([&array, &object].map(Value::memory_bytes), [&array, &object].map(Value::unshared_bytes));
+    }
+    let full = array.memory_bytes() + object.memory_bytes();
+    for index in 0..195 {
+        array.splice(1..2, &[]);
+        assert!(object.remove_member(format!("m{index}").as_bytes()));
+        assert_eq!([&array, &object].map(Value::memory_bytes), [&array, &object].map(Value::unshared_bytes));
+    }
+    assert!(array.memory_bytes() + object.memory_bytes() < full / 15);
+}
+
+#[test]
+fn splitting_packed_leaves_does_not_deepen_an_array() {
+    let (mut array, numbers) = (Value::EMPTY_ARRAY, vec![Value::from(Number::Int(1)); 70]);
+    let change = || {
+        for len in (0..2000).map(|round| round * numbers.len()) {
+            array.splice(len..len, &numbers);
+            array.update_element(len, |element| *element = Value::NULL);
+        }
+    };
+    // One level for each round would overflow this stack.
+    std::thread::scope(|scope| {
+        std::thread::Builder::new().stack_size(128 << 10).spawn_scoped(scope, change).unwrap();
+    });
+    assert_eq!(array.elements().unwrap().filter(|element| element.is_null()).count(), 2000);
+}
+
+#[test]
+fn objects_keep_the_order_of_redis() {
+    let mut rng = seeded();
+    for (names, max_patch_len) in [(5, 3), (200, 8), (900, 1), (900, 8)] {
+        let (mut object, mut model) = (Value::EMPTY_OBJECT, Vec::<(String, Value)>::new());
+        for round in 0..1500 {
+            let chosen = rng.choose_multiple(0..names, max_patch_len);
+            let mut member = |name: u32| {
+                let is_removed = rng.u8(..10) < if round < 700 { 2 } else { 9 };
+                (name.to_string(), if is_removed { Value::NULL } else { Number::Int(round).into() })
+            };
+            let members: Vec<_> = chosen.into_iter().map(&mut member).collect();
+            let patch = Value::from_members(members.iter().map(|(name, value)| (&**name, value.clone())));
+            object.merge(Target::Matches(vec![Location::default()]), &patch);
+            for (name, value) in members {
+                match (model.iter().position(|(other, _)| *other == name), value.is_null()) {
+                    (Some(at), true) => drop(model.swap_remove(at)),
+                    (Some(at), false) => model[at].1 = value,
+                    (None, true) => {}
+                    (None, false) => model.push((name, value)),
+                }
+            }
+            let (object, members) = (object.view().as_object().unwrap(), model.iter());
+            let members = members.map(|(name, value)| (name.as_bytes(), value.view()));
+            assert_eq!(object.len(), model.len());
+            assert!(round % 20 > 0 || object.iter().eq(members), "round {round}");
+        }
+    }
+}
+
+#[test]
+fn an_object_takes_a_long_name() {
+    let (mut object, name) = (parse(r#"{"a":1}"#), "n".repeat(255));
+    set(&mut object, &name, &parse("2"));
+    assert!(object.remove_member(b"a"));
+    assert_eq!(text(&object), format!(r#"{{"{name}":2}}"#));
 }
 
 #[test]

@@ -27,8 +27,8 @@ impl Location {
                 .cmp(&index(right).map(Reverse))
                 .then_with(|| left.as_str().cmp(&right.as_str()))
         };
-        let difference = self.0.iter().zip(&other.0).map(compare).find(|order| order.is_ne());
-        difference.unwrap_or_else(|| other.depth().cmp(&self.depth()))
+        let difference = self.0.iter().zip(&other.0).find(|(left, right)| left != right);
+        difference.map_or_else(|| other.depth().cmp(&self.depth()), compare)
     }
 
     /// Sorts locations by [`Location::change_order`], and drops those that are within another one.

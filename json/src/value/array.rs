@@ -1,7 +1,7 @@
 //! Arrays. A short one is one leaf, and a long one is a tree of leaves, so a change anywhere takes logarithmic time.
 //!
-//! Leaves have no spare room: a change of the length builds a new one. Nodes are split when they are full, and removed when
-//! they are empty.
+//! A change within one leaf is made in place, and a leaf that has grown keeps some spare room. Nodes are split when they are
+//! full, and removed when they are empty.
 
 use super::block::{self, Block, Size};
 use super::packed::Kind;
@@ -12,10 +12,8 @@ use triomphe::Arc;
 
 /// The block of a full leaf has 1024 bytes.
 const MAX_ITEMS: usize = 63;
-/// The most numbers in a leaf of a new array. An embedding is one block.
-const MAX_NEW_PACKED: usize = 4096;
-/// The most numbers in a leaf that a change has built. Further changes are cheap.
-const MAX_CHANGED_PACKED: usize = 240;
+/// The most numbers in a packed leaf. An embedding is one block.
+const MAX_PACKED: usize = 4096;
 const MAX_PARTS: usize = 64;
 
 /// A child of a branch. It is not empty.
@@ -34,8 +32,8 @@ impl<'a> Array<'a> {
     #[inline]
     pub fn len(self) -> usize {
         match &self.0.0 {
-            Node::Items(_, items) => items.slice.len(),
-            Node::Packed(kind, bytes) => bytes.slice.len() >> kind.width().trailing_zeros(),
+            Node::Items(len, ..) => usize::from(*len),
+            Node::Packed(_, len, _) => usize::from(*len),
             Node::Branch(_, parts) => parts.last().map_or(0, |part| part.end),
             _ => 0,
         }
@@ -70,9 +68,12 @@ impl<'a> Array<'a> {
         let mut node = self.0;
         loop {
             match &node.0 {
-                Node::Items(_, items) => return Leaf::Items(items.slice.get(index..).unwrap_or(&[]).iter()),
-                Node::Packed(kind, bytes) => {
-                    let rest = bytes.slice.get(index.saturating_mul(kind.width())..);
+                Node::Items(len, _, items) => {
+                    return Leaf::Items(items.slice.get(index..usize::from(*len)).unwrap_or(&[]).iter());
+                }
+                Node::Packed(kind, len, bytes) => {
+                    let width = kind.width();
+                    let rest = bytes.slice.get(index.saturating_mul(width)..usize::from(*len) * width);
                     return Leaf::Packed(*kind, rest.unwrap_or(&[]));
                 }
                 Node::Branch(_, parts) => {
@@ -146,8 +147,8 @@ impl Value {
         let kind = Kind::of(items);
         match items.len() {
             0 => Value::EMPTY_ARRAY,
-            len if len <= kind.map_or(MAX_ITEMS, |_| MAX_NEW_PACKED) => leaf(items, kind),
-            _ => join(leaves(items, MAX_NEW_PACKED)),
+            len if len <= kind.map_or(MAX_ITEMS, |_| MAX_PACKED) => leaf(items, kind),
+            _ => join(leaves(items)),
         }
     }
 
@@ -156,36 +157,91 @@ impl Value {
     /// Requires: this is an array, which contains `range`.
     pub fn splice(&mut self, range: Range<usize>, new: &[Value]) {
         debug_assert!(matches!(self.view(), View::Array(array) if range.end <= array.len()));
-        *self = join(splice(mem::take(self), range, new));
+        if !splice_in_place(self, range.clone(), new) {
+            *self = join(splice(mem::take(self), range, new));
+        }
     }
 
     /// Lets `change` change an element. Returns `None` if there is no such element.
     pub fn update_element<R>(&mut self, index: usize, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
-        update(self, index, change)
+        let mut misfit = None;
+        let result = update(self, index, &mut misfit, change);
+        // The leaf may have to be split. Starting at the root keeps all leaves at one depth.
+        if let Some(element) = misfit {
+            self.splice(index..index + 1, &[element]);
+        }
+        result
     }
 }
 
-fn update<R>(node: &mut Value, index: usize, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
+/// If a packed leaf cannot hold the changed element, it stays as it was, and `misfit` gets the element.
+fn update<R>(
+    node: &mut Value,
+    index: usize,
+    misfit: &mut Option<Value>,
+    change: impl FnOnce(&mut Value) -> R,
+) -> Option<R> {
     match &mut node.0 {
-        Node::Items(size, items) if index < items.slice.len() => {
+        Node::Items(len, size, items) if index < usize::from(*len) => {
             block::modify(items, |items| Some(resized(size, &mut items[index], change)))
         }
-        Node::Packed(..) => {
-            let mut element = Array(node).get(index)?.to_value();
+        Node::Packed(kind, len, bytes) if index < usize::from(*len) => {
+            let place = index * kind.width()..(index + 1) * kind.width();
+            let mut element = Value::from(kind.read(&bytes.slice[place.clone()])?);
             let result = change(&mut element);
-            node.splice(index..index + 1, &[element]);
+            if kind.holds(&element) {
+                block::modify(bytes, |bytes| kind.pack(&[element], &mut bytes[place]));
+            } else {
+                *misfit = Some(element);
+            }
             Some(result)
         }
         Node::Branch(size, parts) => {
             let (at, start) = locate(parts, index);
             let part = &mut Arc::make_mut(parts)[at].array;
-            let before = part.memory_bytes();
-            let result = update(part, index - start, change);
-            size.adjust(before, part.memory_bytes());
-            result
+            resized(size, part, |part| update(part, index - start, misfit, change))
         }
         _ => None,
     }
+}
+
+/// Replaces a range that lies in one leaf, if this leaf can hold the result and does not get empty. Returns whether it did.
+fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool {
+    let old_len = Array(node).len();
+    let new_len = old_len - range.len() + new.len();
+    match &mut node.0 {
+        Node::Items(len, size, items) if (1..=MAX_ITEMS).contains(&new_len) => {
+            let before = block::bytes(items) + memory_bytes(&items.slice[range.clone()]);
+            block::splice(items, old_len, MAX_ITEMS, range, new.len(), |gap| gap.clone_from_slice(new));
+            size.adjust(before, block::bytes(items) + memory_bytes(new));
+            *len = new_len as u8;
+        }
+        Node::Packed(kind, len, bytes)
+            if (1..=MAX_PACKED).contains(&new_len) && new.iter().all(|item| kind.holds(item)) =>
+        {
+            let [start, end, used, max, added] =
+                [range.start, range.end, old_len, MAX_PACKED, new.len()].map(|count| count * kind.width());
+            block::splice(bytes, used, max, start..end, added, |gap| kind.pack(new, gap));
+            *len = new_len as u16;
+        }
+        Node::Branch(size, parts) => {
+            let (at, start) = locate(parts, range.start);
+            let (parts, inner) = (&mut Arc::make_mut(parts)[at..], range.start - start..range.end - start);
+            if range.end > parts[0].end
+                || !resized(size, &mut parts[0].array, |part| splice_in_place(part, inner, new))
+            {
+                return false;
+            }
+            parts.iter_mut().for_each(|part| part.end = part.end + new_len - old_len);
+        }
+        _ => return false,
+    }
+    true
+}
+
+#[inline]
+pub fn memory_bytes(values: &[Value]) -> usize {
+    values.iter().map(Value::memory_bytes).sum()
 }
 
 /// Lets `change` change a child, and adjusts the size of its parent.
@@ -200,11 +256,11 @@ fn leaf(items: &mut [Value], kind: Option<Kind>) -> Value {
     if let Some(kind) = kind {
         let mut bytes = Block::from_header_and_iter((), iter::repeat_n(0, items.len() * kind.width()));
         block::modify(&mut bytes, |bytes| kind.pack(items, bytes));
-        return Value(Node::Packed(kind, bytes));
+        return Value(Node::Packed(kind, items.len() as u16, bytes));
     }
-    let inner: usize = items.iter().map(Value::memory_bytes).sum();
+    let inner = memory_bytes(items);
     let items = Block::from_header_and_iter((), items.iter_mut().map(mem::take));
-    Value(Node::Items(Size::new(inner + block::bytes(&items)), items))
+    Value(Node::Items(items.slice.len() as u8, Size::new(inner + block::bytes(&items)), items))
 }
 
 /// Returns the length of the fewest equal pieces of at most `max`.
@@ -212,12 +268,12 @@ fn piece_len(len: usize, max: usize) -> usize {
     len.div_ceil(len.div_ceil(max).max(1)).max(1)
 }
 
-fn leaves(items: &mut [Value], max_packed: usize) -> Vec<Value> {
+fn leaves(items: &mut [Value]) -> Vec<Value> {
     let mut leaves = Vec::new();
     let is_packed = items.len() > MAX_ITEMS && Kind::of(items).is_some();
     // Full leaves fill their blocks. Two halves leave room for the next insertion.
     let len = match items.len() {
-        len if is_packed => piece_len(len, max_packed),
+        len if is_packed => piece_len(len, MAX_PACKED),
         len if len <= 2 * MAX_ITEMS => piece_len(len, MAX_ITEMS),
         _ => MAX_ITEMS,
     };
@@ -268,7 +324,7 @@ fn join(mut nodes: Vec<Value>) -> Value {
 /// Returns the nodes that replace `node`. None of them is higher.
 fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value> {
     let mut items = match &mut node.0 {
-        Node::Items(_, items) => block::take(items),
+        Node::Items(len, _, items) => block::take(items, *len),
         Node::Branch(_, parts) => {
             let (first, _) = locate(parts, range.start);
             let mut nodes = Vec::with_capacity(parts.len() + 1);
@@ -289,5 +345,5 @@ fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value>
         _ => Array(&node).iter().map(View::to_value).collect(),
     };
     items.splice(range, new.iter().cloned());
-    leaves(&mut items, MAX_CHANGED_PACKED)
+    leaves(&mut items)
 }

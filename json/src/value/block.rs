@@ -1,6 +1,7 @@
 //! `Block`: a header and a slice in one allocation, with a reference count.
 
 use std::mem;
+use std::ops::Range;
 use triomphe::{Arc, ThinArc};
 
 pub type Block<H, T> = ThinArc<H, T>;
@@ -52,12 +53,58 @@ pub fn modify<H: Clone, T: Clone, R>(block: &mut Block<H, T>, change: impl FnOnc
     block.with_arc_mut(|arc| change(Arc::get_mut(arc).expect("the block has one owner").slice_mut()))
 }
 
-/// Returns the items of a block that is about to be dropped, in a vector with room for one more.
-pub fn take<H, T: Clone + Default>(block: &mut Block<H, T>) -> Vec<T> {
-    let mut items = Vec::with_capacity(block.slice.len() + 1);
+/// Gives a block another header. A shared block is copied first.
+pub fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H) {
+    modify(block, |_| ());
+    block.with_arc_mut(|arc| *Arc::get_mut(arc).expect("the block has one owner").header_mut() = header);
+}
+
+/// Replaces a range of the first `len` items by `added` items, which `fill` writes.
+///
+/// The items after `len` are spare room. A block that is too small, or more than half empty, is replaced by one with a quarter
+/// to spare, but with room for at most `max_len` items.
+pub fn splice<H: Clone, T: Clone + Default>(
+    block: &mut Block<H, T>,
+    len: usize,
+    max_len: usize,
+    range: Range<usize>,
+    added: usize,
+    fill: impl FnOnce(&mut [T]),
+) {
+    let new_len = len - range.len() + added;
+    let capacity = (new_len + new_len / 4).min(max_len);
+    if new_len > block.slice.len() {
+        resize(block, capacity);
+    }
+    modify(block, |items| {
+        if new_len > len {
+            items[range.end..new_len].rotate_right(new_len - len);
+        } else {
+            items[range.start + added..len].rotate_left(len - new_len);
+            items[new_len..len].fill(T::default());
+        }
+        fill(&mut items[range.start..range.start + added]);
+    });
+    if new_len < block.slice.len() / 2 {
+        resize(block, capacity);
+    }
+}
+
+fn resize<H: Clone, T: Clone + Default>(block: &mut Block<H, T>, capacity: usize) {
+    let header = block.header.header.clone();
+    *block = modify(block, |items| {
+        let moved = (0..capacity).map(|index| items.get_mut(index).map(mem::take).unwrap_or_default());
+        Block::from_header_and_iter(header, moved)
+    });
+}
+
+/// Returns the first `len` items of a block that is about to be dropped, in a vector with room for one more.
+pub fn take<H, T: Clone + Default>(block: &mut Block<H, T>, len: u8) -> Vec<T> {
+    let len = usize::from(len);
+    let mut items = Vec::with_capacity(len + 1);
     block.with_arc_mut(|arc| match Arc::get_mut(arc) {
-        Some(unique) => items.extend(unique.slice_mut().iter_mut().map(mem::take)),
-        None => items.extend_from_slice(arc.slice()),
+        Some(unique) => items.extend(unique.slice_mut()[..len].iter_mut().map(mem::take)),
+        None => items.extend_from_slice(&arc.slice()[..len]),
     });
     items
 }

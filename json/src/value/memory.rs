@@ -20,9 +20,9 @@ impl Value {
             block::bytes(block) + block.slice.iter().map(Value::unshared_bytes).sum::<usize>()
         }
         match &self.0 {
-            Node::Text(block) | Node::Packed(_, block) if block::is_unique(block) => block::bytes(block),
-            Node::Items(_, block) if block::is_unique(block) => of_parent(block),
-            Node::Record(_, block) if block::is_unique(block) => {
+            Node::Text(block) | Node::Packed(.., block) if block::is_unique(block) => block::bytes(block),
+            Node::Items(.., block) if block::is_unique(block) => of_parent(block),
+            Node::Record(.., block) if block::is_unique(block) => {
                 let shape = &block.header.header;
                 of_parent(block) + if block::is_unique(shape) { block::bytes(shape) } else { 0 }
             }
@@ -47,10 +47,10 @@ impl Value {
             self.move_own_blocks(mover);
         }
         match &mut self.0 {
-            Node::Items(_, block) if block::is_unique(block) => {
+            Node::Items(.., block) if block::is_unique(block) => {
                 block::modify(block, |items| defragment_all(items, mover, from))
             }
-            Node::Record(_, block) if block::is_unique(block) => {
+            Node::Record(.., block) if block::is_unique(block) => {
                 block::modify(block, |values| defragment_all(values, mover, from))
             }
             Node::Branch(_, parts) => {
@@ -66,9 +66,9 @@ impl Value {
 
     fn move_own_blocks(&mut self, mover: &mut impl BlockMover) {
         match &mut self.0 {
-            Node::Text(block) | Node::Packed(_, block) => move_block(block, mover),
-            Node::Items(_, block) => move_block(block, mover),
-            Node::Record(_, block) if block::is_unique(block) => {
+            Node::Text(block) | Node::Packed(.., block) => move_block(block, mover),
+            Node::Items(.., block) => move_block(block, mover),
+            Node::Record(.., block) if block::is_unique(block) => {
                 move_block(block, mover);
                 block.with_arc_mut(|arc| {
                     Arc::get_mut(arc).into_iter().for_each(|record| move_block(record.header_mut(), mover));

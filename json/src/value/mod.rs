@@ -47,15 +47,15 @@ enum Node {
     Short(u8, [u8; MAX_SHORT_BYTES]),
     Text(Block<(), u8>),
     EmptyArray,
-    /// An array, or a leaf of a long one.
-    Items(Size, Block<(), Value>),
+    /// An array, or a leaf of a long one, with its length. The rest of the block is spare room.
+    Items(u8, Size, Block<(), Value>),
     /// The same, for numbers of one kind.
-    Packed(packed::Kind, Block<(), u8>),
+    Packed(packed::Kind, u16, Block<(), u8>),
     /// A long array.
     Branch(Size, Arc<Vec<array::Part>>),
     EmptyObject,
-    /// An object whose names are in a block that similar objects share.
-    Record(Size, Block<shape::Shape, Value>),
+    /// An object with its length. Its names are in a block that similar objects share.
+    Record(u8, Size, Block<shape::Shape, Value>),
     /// An object with many members, or a long name.
     Wide(Size, Arc<wide::Wide>),
 }
@@ -117,8 +117,8 @@ impl Value {
     #[inline]
     pub fn memory_bytes(&self) -> usize {
         match &self.0 {
-            Node::Text(block) | Node::Packed(_, block) => block::bytes(block),
-            Node::Items(size, _) | Node::Branch(size, _) | Node::Record(size, _) | Node::Wide(size, _) => {
+            Node::Text(block) | Node::Packed(.., block) => block::bytes(block),
+            Node::Items(_, size, _) | Node::Branch(size, _) | Node::Record(_, size, _) | Node::Wide(size, _) => {
                 size.get()
             }
             _ => 0,

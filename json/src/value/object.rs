@@ -15,7 +15,7 @@ pub struct Object<'a>(pub(super) &'a Value);
 impl<'a> Object<'a> {
     pub fn len(self) -> usize {
         match &self.0.0 {
-            Node::Record(_, record) => record.slice.len(),
+            Node::Record(len, ..) => usize::from(*len),
             Node::Wide(_, wide) => wide.len(),
             _ => 0,
         }
@@ -32,9 +32,9 @@ impl<'a> Object<'a> {
     /// Returns the stored name and the value of a member.
     pub(crate) fn entry(self, name: &[u8]) -> Option<(&'a [u8], View<'a>)> {
         match &self.0.0 {
-            Node::Record(_, record) => {
-                let mut members = NameIter(&record.header.header.slice).zip(&record.slice);
-                members.find(|(other, _)| *other == name).map(|(name, value)| (name, value.view()))
+            Node::Record(.., record) => {
+                let (position, name) = shape::find(&record.header.header, name)?;
+                Some((name, record.slice[position].view()))
             }
             Node::Wide(_, wide) => {
                 let position = wide.position(name)?;
@@ -47,7 +47,7 @@ impl<'a> Object<'a> {
     #[inline]
     pub fn iter(self) -> Members<'a> {
         Members(match &self.0.0 {
-            Node::Record(_, record) => {
+            Node::Record(.., record) => {
                 Source::Record(NameIter(&record.header.header.slice), record.slice.iter())
             }
             Node::Wide(_, wide) => {
@@ -59,7 +59,7 @@ impl<'a> Object<'a> {
 
     fn position(self, name: &[u8]) -> Option<usize> {
         match &self.0.0 {
-            Node::Record(_, record) => NameIter(&record.header.header.slice).position(|other| other == name),
+            Node::Record(.., record) => shape::find(&record.header.header, name).map(|(position, _)| position),
             Node::Wide(_, wide) => wide.position(name),
             _ => None,
         }
@@ -118,7 +118,7 @@ impl Value {
     pub fn update_member<R>(&mut self, name: &[u8], change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let position = Object(self).position(name)?;
         match &mut self.0 {
-            Node::Record(size, record) => {
+            Node::Record(_, size, record) => {
                 Some(block::modify(record, |values| array::resized(size, &mut values[position], change)))
             }
             Node::Wide(size, wide) => {
@@ -128,38 +128,50 @@ impl Value {
         }
     }
 
-    /// Adds or replaces a member. Does nothing unless this is an object.
+    /// Adds members, given as for [`Value::object`]. Does nothing unless this is an object.
     ///
-    /// Requires: `name` is UTF-8.
-    pub(crate) fn set_member(&mut self, name: &[u8], value: Value) {
-        if Object(self).position(name).is_some() {
-            self.update_member(name, |old| *old = value);
-            return;
+    /// Requires: the names are UTF-8, and differ from each other and from those of the object.
+    pub(crate) fn add_members(&mut self, names: &[u8], values: &mut [Value]) {
+        let old_len = Object(self).len();
+        match &mut self.0 {
+            _ if values.is_empty() => {}
+            Node::EmptyObject => *self = Value::object(names, values),
+            Node::Record(len, size, record)
+                if old_len + values.len() <= shape::MAX_NAMES && shape::are_short(names) =>
+            {
+                let (before, added) = (own_bytes(record), array::memory_bytes(values));
+                block::splice(record, old_len, shape::MAX_NAMES, old_len..old_len, values.len(), |gap| {
+                    gap.swap_with_slice(values);
+                });
+                block::set_header(record, shape::extended(&record.header.header, names));
+                size.adjust(before, own_bytes(record) + added);
+                *len += values.len() as u8;
+            }
+            Node::Record(len, _, record) => {
+                let mut all = block::take(record, *len);
+                all.extend(values.iter_mut().map(mem::take));
+                *self = Value::object(&[&record.header.header.slice, names].concat(), &mut all);
+            }
+            Node::Wide(size, wide) => change_wide(size, wide, |wide| {
+                NameIter(names).zip(values).for_each(|(name, value)| wide.push(name, mem::take(value)));
+            }),
+            _ => {}
         }
-        let (mut names, mut values) = match &mut self.0 {
-            Node::EmptyObject => (Names::default(), Vec::new()),
-            Node::Record(_, record) => (Names(record.header.header.slice.to_vec()), block::take(record)),
-            Node::Wide(size, wide) => return change_wide(size, wide, |wide| wide.push(name, value)),
-            _ => return,
-        };
-        names.push(name);
-        values.push(value);
-        *self = Value::object(&names.0, &mut values);
     }
 
     /// Removes a member, and returns whether there was one.
     pub fn remove_member(&mut self, name: &[u8]) -> bool {
         let Some(position) = Object(self).position(name) else { return false };
+        let last = Object(self).len() - 1;
         match &mut self.0 {
-            Node::Wide(size, wide) if wide.len() > 1 => {
-                change_wide(size, wide, |wide| wide.swap_remove(position))
-            }
-            Node::Record(_, record) => {
-                let mut values = block::take(record);
-                let mut names: Vec<_> = NameIter(&record.header.header.slice).collect();
-                names.swap_remove(position);
-                values.swap_remove(position);
-                *self = Value::object(&list(names).0, &mut values);
+            Node::Wide(size, wide) if last > 0 => change_wide(size, wide, |wide| wide.swap_remove(position)),
+            Node::Record(len, size, record) if last > 0 => {
+                let before = own_bytes(record) + record.slice[position].memory_bytes();
+                block::modify(record, |values| values.swap(position, last));
+                block::splice(record, last + 1, shape::MAX_NAMES, last..last + 1, 0, |_| {});
+                block::set_header(record, shape::swap_removed(&record.header.header, position));
+                size.adjust(before, own_bytes(record));
+                *len -= 1;
             }
             _ => *self = Value::EMPTY_OBJECT,
         }
@@ -175,9 +187,15 @@ fn list(names: Vec<&[u8]>) -> Names {
 
 #[inline]
 fn record(shape: Shape, values: &mut [Value]) -> Value {
-    let inner = block::bytes(&shape) + values.iter().map(Value::memory_bytes).sum::<usize>();
+    let inner = array::memory_bytes(values);
     let record = Block::from_header_and_iter(shape, values.iter_mut().map(mem::take));
-    Value(Node::Record(Size::new(inner + block::bytes(&record)), record))
+    Value(Node::Record(values.len() as u8, Size::new(inner + own_bytes(&record)), record))
+}
+
+/// Returns the memory of a record and its shape, without the blocks of its values.
+#[inline]
+fn own_bytes(record: &Block<Shape, Value>) -> usize {
+    block::bytes(record) + block::bytes(&record.header.header)
 }
 
 fn change_wide<R>(size: &mut Size, wide: &mut Arc<Wide>, change: impl FnOnce(&mut Wide) -> R) -> R {

@@ -2,6 +2,7 @@
 
 use super::{Node, Number, Value};
 use half::{bf16, f16};
+use std::slice;
 
 /// A precision to which arrays of floats can be rounded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,6 +90,18 @@ impl Kind {
             Kind::I32 | Kind::U32 | Kind::F32 => 4,
             Kind::I64 | Kind::F64 => 8,
         }
+    }
+
+    /// Returns whether `item` can be packed in this form without a loss.
+    pub fn holds(self, item: &Value) -> bool {
+        let number = match item.0 {
+            Node::Int(value) => Number::Int(value),
+            Node::Float(value) => Number::Float(value),
+            _ => return false,
+        };
+        let mut bytes = [0; 8];
+        self.pack(slice::from_ref(item), &mut bytes);
+        self.read(&bytes) == Some(number)
     }
 
     /// Requires: this kind holds the items.

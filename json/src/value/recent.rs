@@ -61,3 +61,8 @@ pub fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), 
     }
     NAMES.with_borrow_mut(|table| table.share(bytes, is_valid))
 }
+
+/// Returns a block with a list of names that needs no check.
+pub fn valid_names(bytes: &[u8]) -> Block<(), u8> {
+    names(bytes, || true).expect("the list is not refused")
+}

@@ -56,7 +56,34 @@ pub fn shape(names: &[u8], count: usize) -> Option<Shape> {
     recent::names(names, || {
         let mut sorted: Vec<_> = NameIter(names).collect();
         sorted.sort_unstable_by_key(|name| (name.len(), *name));
-        sorted.iter().all(|name| name.len() < usize::from(LONG))
-            && sorted.windows(2).all(|two| two[0] != two[1])
+        are_short(names) && sorted.windows(2).all(|two| two[0] != two[1])
     })
+}
+
+/// Returns whether a shape can have each of these names.
+pub fn are_short(names: &[u8]) -> bool {
+    NameIter(names).all(|name| name.len() < usize::from(LONG))
+}
+
+/// Returns the position of a name, and the name as it is stored.
+#[inline]
+pub fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
+    // The last byte tells most names apart without a call.
+    NameIter(&shape.slice).enumerate().find(|(_, other)| other.last() == name.last() && *other == name)
+}
+
+/// Returns a shape with further names at its end.
+///
+/// Requires: the names are new and [short](are_short).
+pub fn extended(shape: &Shape, names: &[u8]) -> Shape {
+    recent::valid_names(&[&shape.slice, names].concat())
+}
+
+/// Returns a shape in which the last name has taken the place of the one at `position`.
+pub fn swap_removed(shape: &Shape, position: usize) -> Shape {
+    let mut names = NameIter(&shape.slice);
+    let removed_bytes = names.nth(position).map_or(0, |name| 1 + name.len());
+    let (before, after) = (&shape.slice[..shape.slice.len() - names.0.len() - removed_bytes], names.0);
+    let (between, last) = after.split_at(after.len() - names.last().map_or(0, |name| 1 + name.len()));
+    recent::valid_names(&[before, last, between].concat())
 }

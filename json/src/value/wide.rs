@@ -17,7 +17,8 @@ pub struct Wide {
     pub table: Table,
 }
 
-/// Open addressing with linear probing. A place has a position plus 1, or is [`FREE`].
+/// Open addressing with linear probing. A place is [`FREE`], or has a position plus 1 in the bits of `mask`. Its other bits are
+/// those of the name's hash, so a search rarely reads another name.
 #[derive(Clone)]
 pub struct Table {
     pub segments: Vec<Arc<Vec<u32>>>,
@@ -33,29 +34,45 @@ impl Table {
         Table { segments, mask: places - 1, hasher: RandomState::default() }
     }
 
-    fn get(&self, place: usize) -> Option<usize> {
+    fn get(&self, place: usize) -> u32 {
         self.segments[place / SEGMENT_LEN][place % SEGMENT_LEN]
-            .checked_sub(1)
-            .map(|position| position as usize)
     }
 
-    fn set(&mut self, place: usize, position: Option<usize>) {
-        let entry =
-            position.map_or(FREE, |position| u32::try_from(position + 1).expect("fewer than 2^32 members"));
+    fn set(&mut self, place: usize, entry: u32) {
         Arc::make_mut(&mut self.segments[place / SEGMENT_LEN])[place % SEGMENT_LEN] = entry;
     }
 
-    fn home(&self, name: &[u8]) -> usize {
-        self.hasher.hash_one(name) as usize & self.mask
+    fn hash(&self, name: &[u8]) -> usize {
+        self.hasher.hash_one(name) as u32 as usize
     }
 
-    /// Returns the place and the position that `is_match` accepts, or else a free place for `name`.
-    fn probe(&self, name: &[u8], is_match: impl Fn(usize) -> bool) -> (usize, Option<usize>) {
-        let mut place = self.home(name);
-        while self.get(place).is_some_and(|position| !is_match(position)) {
+    fn position(&self, entry: u32) -> Option<usize> {
+        (entry as usize & self.mask).checked_sub(1)
+    }
+
+    /// Lets a place lead to the position of a name with this hash.
+    fn put(&mut self, place: usize, hash: usize, position: usize) {
+        let entry = u32::try_from(hash & !self.mask | (position + 1)).expect("fewer than 2^32 members");
+        self.set(place, entry);
+    }
+
+    /// Requires: the table does not have the name.
+    fn insert(&mut self, name: &[u8], position: usize) {
+        let hash = self.hash(name);
+        self.put(self.probe(hash, |_| false).0, hash, position);
+    }
+
+    /// Returns the place and the position that `is_match` accepts, or else a free place for this hash.
+    fn probe(&self, hash: usize, is_match: impl Fn(usize) -> bool) -> (usize, Option<usize>) {
+        let mut place = hash & self.mask;
+        loop {
+            let entry = self.get(place);
+            let Some(position) = self.position(entry) else { return (place, None) };
+            if (entry as usize ^ hash) & !self.mask == 0 && is_match(position) {
+                return (place, Some(position));
+            }
             place = (place + 1) & self.mask;
         }
-        (place, self.get(place))
     }
 
     pub fn shared_bytes(&self) -> usize {
@@ -84,10 +101,11 @@ pub fn without_duplicates<'a>(
     let (mut names, mut values) = (Vec::with_capacity(count), Vec::with_capacity(count));
     let mut table = Table::new(count);
     for (name, value) in members {
-        match table.probe(name, |position| names[position] == name) {
+        let hash = table.hash(name);
+        match table.probe(hash, |position| names[position] == name) {
             (_, Some(position)) => values[position] = value,
             (place, None) => {
-                table.set(place, Some(names.len()));
+                table.put(place, hash, names.len());
                 names.push(name);
                 values.push(value);
             }
@@ -106,7 +124,7 @@ impl Wide {
     }
 
     pub fn position(&self, name: &[u8]) -> Option<usize> {
-        self.table.probe(name, |position| self.name(position) == name).1
+        self.table.probe(self.table.hash(name), |position| self.name(position) == name).1
     }
 
     /// Requires: no member has this name.
@@ -117,16 +135,16 @@ impl Wide {
         if len + len / 3 >= self.table.mask {
             return self.rebuild_table();
         }
-        let (place, _) = self.table.probe(name, |_| false);
-        self.table.set(place, Some(len));
+        self.table.insert(name, len);
     }
 
     /// Removes a member, and moves the last one to its position.
     pub fn swap_remove(&mut self, position: usize) {
         let last = self.len() - 1;
-        self.free(self.place_of(position));
+        self.free(self.place_of(position).0);
         if position != last {
-            self.table.set(self.place_of(last), Some(position));
+            let (place, hash) = self.place_of(last);
+            self.table.put(place, hash, position);
         }
         for array in [&mut self.names, &mut self.values] {
             let moved = Array(array).get(last).map(View::to_value).unwrap_or_default();
@@ -138,30 +156,31 @@ impl Wide {
         }
     }
 
-    fn place_of(&self, position: usize) -> usize {
-        self.table.probe(self.name(position), |found| found == position).0
+    /// Returns the place of a member, and the hash of its name.
+    fn place_of(&self, position: usize) -> (usize, usize) {
+        let hash = self.table.hash(self.name(position));
+        (self.table.probe(hash, |found| found == position).0, hash)
     }
 
     /// Frees a place, and moves up the entries that have passed it.
     fn free(&mut self, mut hole: usize) {
         let mask = self.table.mask;
         let mut place = (hole + 1) & mask;
-        while let Some(position) = self.table.get(place) {
-            let home = self.table.home(self.name(position));
+        while let Some(position) = self.table.position(self.table.get(place)) {
+            let home = self.table.hash(self.name(position)) & mask;
             if place.wrapping_sub(home) & mask >= place.wrapping_sub(hole) & mask {
-                self.table.set(hole, Some(position));
+                self.table.set(hole, self.table.get(place));
                 hole = place;
             }
             place = (place + 1) & mask;
         }
-        self.table.set(hole, None);
+        self.table.set(hole, FREE);
     }
 
     fn rebuild_table(&mut self) {
         self.table = Table::new(self.len() + 1);
         for (position, name) in Array(&self.names).iter().enumerate() {
-            let (place, _) = self.table.probe(text(name), |_| false);
-            self.table.set(place, Some(position));
+            self.table.insert(text(name), position);
         }
     }
 
