@@ -1,6 +1,6 @@
 //! Writes JSON text as Redis does. Strings are copied as bytes, and floats have no plus sign in their exponent.
 
-use crate::value::{Number, Value, View};
+use crate::value::{Array, Number, Object, Value, View};
 
 /// The white space of JSON.GET.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -83,7 +83,7 @@ impl Value {
 
 impl View<'_> {
     /// Appends compact text.
-    #[inline]
+    #[inline(always)]
     pub fn write(self, out: &mut Vec<u8>) {
         match self {
             View::Null => out.extend_from_slice(b"null"),
@@ -91,41 +91,77 @@ impl View<'_> {
             View::Bool(false) => out.extend_from_slice(b"false"),
             View::Number(number) => write_number(number, out),
             View::String(text) => write_string(text, out),
-            View::Array(_) | View::Object(_) => self.write_container(out),
-        }
-    }
-
-    fn write_container(self, out: &mut Vec<u8>) {
-        let close = |out: &mut Vec<u8>, bracket| match out.last_mut() {
-            Some(last @ b',') => *last = bracket,
-            _ => out.push(bracket),
-        };
-        if let View::Array(array) = self {
-            out.push(b'[');
-            for element in array.iter() {
-                element.write(out);
-                out.push(b',');
-            }
-            close(out, b']');
-        } else if let View::Object(object) = self {
-            out.push(b'{');
-            for (name, value) in object.iter() {
-                write_string(name, out);
-                out.push(b':');
-                value.write(out);
-                out.push(b',');
-            }
-            close(out, b'}');
+            View::Array(array) => write_array(array, out),
+            View::Object(object) => write_object(object, out),
         }
     }
 }
 
+fn write_array(array: Array<'_>, out: &mut Vec<u8>) {
+    out.push(b'[');
+    array.for_each(|element| {
+        element.write(out);
+        out.push(b',');
+    });
+    close(b']', out);
+}
+
+fn write_object(object: Object<'_>, out: &mut Vec<u8>) {
+    out.push(b'{');
+    object.for_each(
+        #[inline(always)]
+        |name, value| {
+            write_string(name, out);
+            out.push(b':');
+            value.write(out);
+            out.push(b',');
+        },
+    );
+    close(b'}', out);
+}
+
+/// Writes a closing bracket in place of the last comma.
 #[inline]
+fn close(bracket: u8, out: &mut Vec<u8>) {
+    match out.last_mut() {
+        Some(last @ b',') => *last = bracket,
+        _ => out.push(bracket),
+    }
+}
+
+/// Appends bytes. A few are copied as two pieces of a fixed size that overlap, which needs no call.
+#[inline(always)]
+fn append(bytes: &[u8], out: &mut Vec<u8>) {
+    #[inline(always)]
+    fn in_two<const LEN: usize>(bytes: &[u8], out: &mut Vec<u8>) {
+        let last = bytes.len() - LEN;
+        out.extend_from_slice(&bytes[..LEN]);
+        out.truncate(out.len() - LEN + last);
+        out.extend_from_slice(&bytes[last..][..LEN]);
+    }
+    match bytes.len() {
+        2..4 => in_two::<2>(bytes, out),
+        4..8 => in_two::<4>(bytes, out),
+        8..16 => in_two::<8>(bytes, out),
+        _ => out.extend_from_slice(bytes),
+    }
+}
+
 fn write_number(number: Number, out: &mut Vec<u8>) {
     match number {
         Number::Int(value) => out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
         Number::UInt(value) => out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
-        Number::Float(value) => out.extend_from_slice(ryu::Buffer::new().format_finite(value).as_bytes()),
+        Number::Float(value) => write_float(value, out),
+    }
+}
+
+fn write_float(value: f64, out: &mut Vec<u8>) {
+    out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes());
+    // From here on, a number has an exponent with a plus sign.
+    if value.abs() >= 1e16
+        && let Some(plus) = out.iter().rposition(|&byte| byte == b'+')
+    {
+        out.remove(plus);
     }
 }
 
@@ -143,7 +179,7 @@ fn has_escape(word: u64) -> bool {
     found & (ONES * 0x80) != 0
 }
 
-#[inline]
+#[inline(always)]
 fn is_plain(text: &[u8]) -> bool {
     if let Some(last) = text.last_chunk::<8>() {
         let (words, _) = text.as_chunks::<8>();
@@ -157,17 +193,18 @@ fn is_plain(text: &[u8]) -> bool {
     !text.iter().copied().any(is_escaped)
 }
 
-#[inline]
+#[inline(always)]
 fn write_string(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     if is_plain(text) {
-        out.extend_from_slice(text);
+        append(text, out);
     } else {
         write_escaped(text, out);
     }
     out.push(b'"');
 }
 
+#[cold]
 fn write_escaped(mut text: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = text.iter().copied().position(is_escaped) {
         out.extend_from_slice(&text[..at]);

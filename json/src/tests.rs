@@ -37,6 +37,17 @@ fn every_float_survives_its_text() {
 }
 
 #[test]
+fn values_are_written_as_in_redis() {
+    let floats = "[1000000000000000.0,9999999999999998.0,1e16,-1.5e300,0.00001,1e-6,-0.0]";
+    assert_eq!(text(&parse(floats)), floats);
+    for len in 0..20 {
+        let plain = &"abcdefghijklmnopqrst"[..len];
+        let object = format!(r#"{{"{plain}":["{plain}+",1e21,"{plain}\n"]}}"#);
+        assert_eq!(text(&parse(&object)), object);
+    }
+}
+
+#[test]
 fn long_arrays_change_like_vectors() {
     let (mut rng, mut array, mut model) = (seeded(), Value::EMPTY_ARRAY, Vec::<Value>::new());
     for round in 0..300 {

@@ -52,6 +52,18 @@ impl<'a> Array<'a> {
         self.range(0..self.len())
     }
 
+    /// Calls `visit` for each element. This is faster than [`Array::iter`].
+    #[inline]
+    pub fn for_each(self, mut visit: impl FnMut(View<'a>)) {
+        let (mut index, len) = (0, self.len());
+        while index < len {
+            for element in self.leaf_from(index) {
+                visit(element);
+                index += 1;
+            }
+        }
+    }
+
     /// Returns the elements of the array that are in `range`.
     #[inline]
     pub fn range(self, range: Range<usize>) -> Elements<'a> {
@@ -101,7 +113,7 @@ enum Leaf<'a> {
 impl<'a> Iterator for Leaf<'a> {
     type Item = View<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<View<'a>> {
         match self {
             Leaf::Items(items) => items.next().map(Value::view),

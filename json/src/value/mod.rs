@@ -118,9 +118,10 @@ impl Value {
     pub fn memory_bytes(&self) -> usize {
         match &self.0 {
             Node::Text(block) | Node::Packed(.., block) => block::bytes(block),
-            Node::Items(_, size, _) | Node::Branch(size, _) | Node::Record(_, size, _) | Node::Wide(size, _) => {
-                size.get()
-            }
+            Node::Items(_, size, _)
+            | Node::Branch(size, _)
+            | Node::Record(_, size, _)
+            | Node::Wide(size, _) => size.get(),
             _ => 0,
         }
     }

@@ -57,9 +57,22 @@ impl<'a> Object<'a> {
         })
     }
 
+    /// Calls `visit` for each member. This is faster than [`Object::iter`].
+    #[inline]
+    pub fn for_each(self, mut visit: impl FnMut(&'a [u8], View<'a>)) {
+        if let Node::Record(.., record) = &self.0.0 {
+            let members = NameIter(&record.header.header.slice).zip(&record.slice);
+            members.for_each(|(name, value)| visit(name, value.view()));
+        } else {
+            self.iter().for_each(|(name, value)| visit(name, value));
+        }
+    }
+
     fn position(self, name: &[u8]) -> Option<usize> {
         match &self.0.0 {
-            Node::Record(.., record) => shape::find(&record.header.header, name).map(|(position, _)| position),
+            Node::Record(.., record) => {
+                shape::find(&record.header.header, name).map(|(position, _)| position)
+            }
             Node::Wide(_, wide) => wide.position(name),
             _ => None,
         }
