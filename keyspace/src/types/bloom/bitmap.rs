@@ -5,6 +5,7 @@
 //! into a copy of it when they are many.
 
 use crate::mover::Mover;
+use crate::prefetch::prefetch;
 use crate::types::counted;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -112,6 +113,15 @@ impl Bitmap {
             Repr::Large(all) => {
                 all.last().map_or(0, |last| (all.len() - 1) * SEGMENT_BYTES + last.bytes.len())
             }
+        }
+    }
+
+    /// Loads these bits into the cache, so that their misses overlap.
+    #[inline]
+    pub(super) fn prefetch(&self, bits: impl Iterator<Item = u64>) {
+        let Repr::Large(segments) = &self.0 else { return };
+        for at in bits.map(|bit| (bit / 8) as usize) {
+            prefetch(&segments[at / SEGMENT_BYTES].bytes[at % SEGMENT_BYTES]);
         }
     }
 

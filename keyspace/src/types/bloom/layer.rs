@@ -24,9 +24,32 @@ impl ItemHash {
     }
 
     #[inline]
-    fn positions(self, shape: &Shape) -> impl Iterator<Item = u64> + use<> {
-        let bits = shape.bits;
-        (0..u64::from(shape.hashes)).map(move |index| self.0.wrapping_add(index.wrapping_mul(self.1)) % bits)
+    fn positions(self, shape: &Shape) -> impl Iterator<Item = u64> + Clone + use<> {
+        let bits = Divisor::new(shape.bits);
+        (0..u64::from(shape.hashes))
+            .map(move |index| bits.remainder(self.0.wrapping_add(index.wrapping_mul(self.1))))
+    }
+}
+
+/// Calculates remainders with multiplications, which are much faster than a division (Barrett reduction).
+#[derive(Clone, Copy)]
+pub(super) struct Divisor {
+    value: u64,
+    reciprocal: u64,
+}
+
+impl Divisor {
+    #[inline]
+    pub fn new(value: u64) -> Divisor {
+        Divisor { value, reciprocal: u64::MAX / value }
+    }
+
+    #[inline]
+    pub fn remainder(self, dividend: u64) -> u64 {
+        // The quotient is exact, or too small by 1.
+        let quotient = ((u128::from(dividend) * u128::from(self.reciprocal)) >> 64) as u64;
+        let rest = dividend - quotient * self.value;
+        rest.checked_sub(self.value).unwrap_or(rest)
     }
 }
 
@@ -108,7 +131,9 @@ impl Layer {
     /// Returns whether the item is new.
     #[inline]
     pub(super) fn insert(&mut self, hash: ItemHash) -> bool {
-        let is_new = hash.positions(&self.shape).fold(false, |is_new, bit| self.bitmap.set(bit) | is_new);
+        let positions = hash.positions(&self.shape);
+        self.bitmap.prefetch(positions.clone());
+        let is_new = positions.fold(false, |is_new, bit| self.bitmap.set(bit) | is_new);
         self.count += u64::from(is_new);
         is_new
     }
