@@ -3,6 +3,7 @@
 mod syntax;
 mod parse;
 mod location;
+mod patterns;
 mod select;
 mod target;
 

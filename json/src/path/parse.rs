@@ -1,7 +1,7 @@
 //! Parses paths by recursive descent, without backtracking.
 
 use super::Path;
-use super::syntax::{self, Comparison, Filter, Step, Term};
+use super::syntax::{Comparison, Filter, Step, Term};
 use crate::value::{Number, Value};
 use std::borrow::Cow;
 
@@ -259,45 +259,54 @@ impl<'a> Parser<'a> {
     }
 
     fn test(&mut self) -> Parsed<Filter> {
-        const OPERATORS: [(&str, Comparison); 7] = [
+        const OPERATORS: [(&str, Comparison); 6] = [
             ("==", Comparison::Equal),
             ("!=", Comparison::Equal),
             ("<=", Comparison::LessOrEqual),
             (">=", Comparison::GreaterOrEqual),
             ("<", Comparison::Less),
             (">", Comparison::Greater),
-            ("=~", Comparison::Matches),
         ];
         if self.eat("(") {
             let inner = self.filter()?;
             return self.close_filter(")").map(|()| inner);
         }
         let left = self.term("single_filter")?;
+        if self.eat("=~") {
+            return self.pattern(left);
+        }
         let operator = OPERATORS.into_iter().find(|(token, _)| self.eat(token));
         let Some((token, comparison)) = operator else {
             self.could_compare = true;
             return Ok(Filter::Exists(left));
         };
-        let filter = match (comparison, self.term(TERMS)?) {
-            (Comparison::Matches, Term::Literal(pattern)) => {
-                Filter::Matches(left, pattern.as_str().and_then(syntax::regex))
-            }
-            (comparison, right) => Filter::Compare(left, comparison, right),
-        };
+        let filter = Filter::Compare(left, comparison, self.term(TERMS)?);
         self.could_compare = false;
         Ok(if token == "!=" { Filter::Not(Box::new(filter)) } else { filter })
+    }
+
+    /// Reads the right side of `=~`. As in Redis, a literal on the left matches nothing, nor does a pattern with an escape.
+    fn pattern(&mut self, left: Term) -> Parsed<Filter> {
+        let (start, right) = (self.at, self.term(TERMS)?);
+        self.could_compare = false;
+        Ok(match (left, right) {
+            (Term::Literal(_), _) => Filter::NEVER,
+            (_, Term::Literal(_)) if self.text[start..self.at].contains('\\') => Filter::NEVER,
+            (left, right) => Filter::Matches(left, right),
+        })
     }
 
     /// `rule` is for the error, if there is no term.
     fn term(&mut self, rule: &str) -> Parsed<Term> {
         let is_current = self.eat("@");
         if is_current || self.eat("$") {
+            let position = self.at;
             // The first name needs no dot.
             let has_name = self.peek().is_some_and(|byte| is_in_name(byte) || byte == b'*');
             let first = has_name.then(|| self.step()).transpose()?;
             let steps: Vec<_> = first.into_iter().chain(self.steps()?).collect();
             self.could_continue = Some(if steps.is_empty() { "root" } else { DESCENDANTS });
-            return Ok(if is_current { Term::Current(steps) } else { Term::Root(steps) });
+            return Ok(if is_current { Term::Current(steps) } else { Term::Root(steps, position) });
         }
         self.could_continue = None;
         let words = [("true", true.into()), ("false", false.into()), ("null", Value::NULL)];

@@ -3,18 +3,19 @@
 //! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length. So a search
 //! has a budget, which is the size of the document times the length of the path, plus a constant.
 
-use super::syntax::{self, Comparison, Filter, Step, Term};
+use super::patterns::Patterns;
+use super::syntax::{Comparison, Filter, Step, Term};
 use super::{Location, Path};
 use crate::value::{MAX_DEPTH, Value, View};
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
 const BASE_WORK: usize = 1 << 23;
 const BASE_MATCHES: usize = 1 << 20;
 const BASE_MATCHED_BYTES: usize = 256 << 20;
-/// Comparing or matching this many bytes counts as one visit.
+/// Comparing this many bytes counts as one visit.
 const BYTES_PER_VISIT: usize = 16;
-/// Compiling a regular expression counts as this many visits.
-const VISITS_PER_REGEX: usize = 64;
 const MAX_RECURSION: usize = 800;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -72,7 +73,16 @@ impl Path {
         let work = bytes.saturating_mul(self.text_len).saturating_add(BASE_WORK);
         let mut matches = BASE_MATCHES + bytes;
         let mut matched_bytes = BASE_MATCHED_BYTES + bytes * MAX_DEPTH;
-        let mut search = Search { root: root.view(), work, recursion: 0, trail: Vec::new(), has_trail };
+        let mut search = Search {
+            root: root.view(),
+            work,
+            recursion: 0,
+            trail: Vec::new(),
+            has_trail,
+            root_terms: BTreeMap::new(),
+            values_left: matches,
+            patterns: None,
+        };
         search.follow(steps, root.view(), &mut |value, trail| {
             spend(&mut matches, 1)?;
             spend(&mut matched_bytes, value.memory_bytes() + size_of_val(trail))?;
@@ -82,7 +92,7 @@ impl Path {
     }
 }
 
-fn spend(budget: &mut usize, amount: usize) -> Result<(), TooComplex> {
+pub(super) fn spend(budget: &mut usize, amount: usize) -> Result<(), TooComplex> {
     *budget = budget.checked_sub(amount).ok_or(TooComplex)?;
     Ok(())
 }
@@ -97,6 +107,11 @@ struct Search<'a> {
     /// The way to the current value, if `has_trail`.
     trail: Vec<Edge<'a>>,
     has_trail: bool,
+    /// The values of the terms with `$` that have been evaluated, by their positions.
+    root_terms: BTreeMap<usize, Rc<[View<'a>]>>,
+    /// The most values of a term. Those in `root_terms` are deducted.
+    values_left: usize,
+    patterns: Option<Patterns>,
 }
 
 impl<'a> Search<'a> {
@@ -188,18 +203,17 @@ impl<'a> Search<'a> {
             }
             Filter::Exists(term) => self.any(term, current, &mut |_, _| Ok(true)),
             Filter::Not(inner) => Ok(!self.test(inner, current)?),
-            Filter::Matches(term, regex) => self.any(term, current, &mut |search, value| {
-                let Some((text, regex)) = value.as_str().zip(regex.as_ref()) else { return Ok(false) };
-                spend(&mut search.work, text.len())?;
-                Ok(regex.is_match(text))
+            Filter::Matches(left, right) => self.any(left, current, &mut |search, text| {
+                search.any(right, current, &mut |search, pattern| {
+                    let (Some(text), Some(pattern)) = (text.as_str(), pattern.as_str()) else {
+                        return spend(&mut search.work, 1).map(|()| false);
+                    };
+                    search.patterns.get_or_insert_default().is_match(pattern, text, &mut search.work)
+                })
             }),
             Filter::Compare(left, comparison, right) => self.any(left, current, &mut |search, left| {
                 search.any(right, current, &mut |search, right| {
-                    let (left_bytes, right_bytes) = (left.memory_bytes(), right.memory_bytes());
-                    spend(&mut search.work, left_bytes.min(right_bytes) / BYTES_PER_VISIT)?;
-                    if *comparison == Comparison::Matches {
-                        spend(&mut search.work, VISITS_PER_REGEX + left_bytes + right_bytes)?;
-                    }
+                    spend(&mut search.work, left.memory_bytes().min(right.memory_bytes()) / BYTES_PER_VISIT)?;
                     Ok(compare(left, *comparison, right))
                 })
             }),
@@ -213,26 +227,52 @@ impl<'a> Search<'a> {
         current: View<'a>,
         accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
     ) -> Result<bool, TooComplex> {
-        let (steps, start) = match term {
-            Term::Literal(value) => return accepts(self, value.view()),
-            Term::Current(steps) => (steps, current),
-            Term::Root(steps) => (steps, self.root),
+        let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
+            values
+                .iter()
+                .map(|value| accepts(search, *value))
+                .find(|result| *result != Ok(false))
+                .unwrap_or(Ok(false))
         };
-        // Most terms have one value, which needs no allocation.
-        let (mut last, mut earlier) = (None, Vec::new());
-        let mut values_left = BASE_MATCHES + self.root.memory_bytes();
+        match term {
+            Term::Literal(value) => accepts(self, value.view()),
+            Term::Current(steps) => {
+                let (earlier, last) = self.values(steps, current)?;
+                Ok(first_accepted(self, &earlier)? || first_accepted(self, last.as_slice())?)
+            }
+            Term::Root(steps, position) => {
+                let values = self.root_values(steps, *position)?;
+                first_accepted(self, &values)
+            }
+        }
+    }
+
+    /// Returns the values of a term. The last one is apart, so the usual term with one value needs no allocation.
+    fn values(
+        &mut self,
+        steps: &[Step],
+        start: View<'a>,
+    ) -> Result<(Vec<View<'a>>, Option<View<'a>>), TooComplex> {
+        let (mut earlier, mut last, mut values_left) = (Vec::new(), None, self.values_left);
         self.nested(|search| {
             search.follow(steps, start, &mut |value, _| {
                 earlier.extend(last.replace(value));
                 spend(&mut values_left, 1)
             })
         })?;
-        for value in earlier.into_iter().chain(last) {
-            if accepts(self, value)? {
-                return Ok(true);
-            }
+        Ok((earlier, last))
+    }
+
+    /// A term with `$` has the same values for all candidates, so it is evaluated once.
+    fn root_values(&mut self, steps: &[Step], position: usize) -> Result<Rc<[View<'a>]>, TooComplex> {
+        if let Some(values) = self.root_terms.get(&position) {
+            return Ok(Rc::clone(values));
         }
-        Ok(false)
+        let (earlier, last) = self.values(steps, self.root)?;
+        let values: Rc<[_]> = earlier.into_iter().chain(last).collect();
+        spend(&mut self.values_left, values.len())?;
+        self.root_terms.insert(position, Rc::clone(&values));
+        Ok(values)
     }
 }
 
@@ -268,9 +308,5 @@ fn compare(left: View, comparison: Comparison, right: View) -> bool {
         Comparison::LessOrEqual => order.is_some_and(Ordering::is_le),
         Comparison::Greater => order.is_some_and(Ordering::is_gt),
         Comparison::GreaterOrEqual => order.is_some_and(Ordering::is_ge),
-        Comparison::Matches => {
-            let regex = right.as_str().and_then(syntax::regex);
-            left.as_str().zip(regex).is_some_and(|(text, regex)| regex.is_match(text))
-        }
     }
 }

@@ -1,7 +1,6 @@
 //! The parts of a parsed path.
 
 use crate::value::Value;
-use regex_lite::Regex;
 
 #[derive(Clone, Debug)]
 pub enum Step {
@@ -30,8 +29,12 @@ pub enum Filter {
     Exists(Term),
     /// Holds if it holds for one pair of the values of its terms.
     Compare(Term, Comparison, Term),
-    /// `=~` with a literal. An invalid expression matches nothing.
-    Matches(Term, Option<Regex>),
+    /// `=~`. Holds if one of the strings matches one of the patterns.
+    Matches(Term, Term),
+}
+
+impl Filter {
+    pub const NEVER: Filter = Filter::Any(Vec::new());
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,7 +44,6 @@ pub enum Comparison {
     LessOrEqual,
     Greater,
     GreaterOrEqual,
-    Matches,
 }
 
 #[derive(Clone, Debug)]
@@ -49,11 +51,6 @@ pub enum Term {
     Literal(Value),
     /// A path from `@`.
     Current(Vec<Step>),
-    /// A path from `$`.
-    Root(Vec<Step>),
-}
-
-/// Compiles the right side of `=~`. Matching takes time in proportion to the text and to the limited size of the automaton.
-pub fn regex(pattern: &str) -> Option<Regex> {
-    regex_lite::RegexBuilder::new(pattern).size_limit(256 << 10).build().ok()
+    /// A path from `$`, and its position in the text, which tells it from the others.
+    Root(Vec<Step>, usize),
 }
