@@ -19,6 +19,11 @@ fn set(root: &mut Value, at: &str, value: &Value) {
     assert!(root.set(target, value));
 }
 
+fn selected(at: &str, root: &Value) -> String {
+    let matches = path(at).try_select(root).unwrap();
+    text(&Value::array(&mut matches.into_iter().map(View::to_value).collect::<Vec<_>>()))
+}
+
 fn seeded() -> fastrand::Rng {
     const SEED: u64 = 51;
     println!("seed {SEED}");
@@ -110,13 +115,13 @@ fn the_memory_of_a_container_follows_its_changes() {
     let (mut array, mut object) = (Value::EMPTY_ARRAY, Value::EMPTY_OBJECT);
     for index in 0..200 {
         array.splice(index / 2..index / 2, &[string(index)]);
-        set(&mut object, &format!("$.m{index}"), &string(1000 + index));
+        set(&mut object, &format!("$.only{index}"), &string(1000 + index));
         assert_eq!([&array, &object].map(Value::memory_bytes), [&array, &object].map(Value::unshared_bytes));
     }
     let full = array.memory_bytes() + object.memory_bytes();
     for index in 0..195 {
         array.splice(1..2, &[]);
-        assert!(object.remove_member(format!("m{index}").as_bytes()));
+        assert!(object.remove_member(format!("only{index}").as_bytes()));
         assert_eq!([&array, &object].map(Value::memory_bytes), [&array, &object].map(Value::unshared_bytes));
     }
     assert!(array.memory_bytes() + object.memory_bytes() < full / 15);
@@ -141,15 +146,16 @@ fn splitting_packed_leaves_does_not_deepen_an_array() {
 #[test]
 fn objects_keep_the_order_of_redis() {
     let mut rng = seeded();
-    for (names, max_patch_len) in [(5, 3), (200, 8), (900, 1), (900, 8)] {
+    for (names, patch_len) in [(5, 3), (200, 8), (900, 1), (900, 8)] {
         let (mut object, mut model) = (Value::EMPTY_OBJECT, Vec::<(String, Value)>::new());
         for round in 0..1500 {
-            let chosen = rng.choose_multiple(0..names, max_patch_len);
-            let mut member = |name: u32| {
+            let first = rng.u32(..names);
+            let chosen = (0..patch_len).map(|index| (first + 7 * index) % names);
+            let member = |name: u32| {
                 let is_removed = rng.u8(..10) < if round < 700 { 2 } else { 9 };
                 (name.to_string(), if is_removed { Value::NULL } else { Number::Int(round).into() })
             };
-            let members: Vec<_> = chosen.into_iter().map(&mut member).collect();
+            let members: Vec<_> = chosen.map(member).collect();
             let patch = Value::from_members(members.iter().map(|(name, value)| (&**name, value.clone())));
             object.merge(Target::Matches(vec![Location::default()]), &patch);
             for (name, value) in members {
@@ -177,6 +183,15 @@ fn an_object_takes_a_long_name() {
 }
 
 #[test]
+fn equal_strings_are_shared() {
+    for len in [20, 2000, 30_000] {
+        let document = format!(r#"["{}"]"#, "x".repeat(len));
+        let [_, _, third] = [(); 3].map(|()| parse(&document));
+        assert_eq!(third.unshared_bytes(), parse("[null]").memory_bytes(), "{len}");
+    }
+}
+
+#[test]
 fn a_change_copies_only_a_part_of_a_large_document() {
     let members: Vec<_> = (0..30_000).map(|index| format!(r#""m{index}":{{"id":{index}}}"#)).collect();
     let mut root =
@@ -197,6 +212,30 @@ fn paths_with_exponentially_many_matches_are_refused() {
     assert!(matches!(Path::parse(format!("$[?{}", "(".repeat(100_000)).as_bytes()), Err(PathError::TooDeep)));
     let strings = parse(&format!(r#"["{}!"]"#, "a".repeat(200)));
     assert_eq!(path("$[?(@=~'^(a+)+$')]").try_select(&strings), Ok(Vec::new()));
+}
+
+#[test]
+fn a_term_from_the_root_is_evaluated_once() {
+    let items: Vec<_> = (0..2000).map(|id| format!(r#"{{"id":{id}}}"#)).collect();
+    let root = parse(&format!(r#"{{"settings":{{"x":7,"y":9}},"items":[{}]}}"#, items.join(",")));
+    assert_eq!(selected("$.items[?(@.id==$..x || $..y==@.id)].id", &root), "[7,9]");
+}
+
+#[test]
+fn patterns_match_as_in_redis() {
+    let root = parse(r#"{"words":["Émile","bob","日本","7"],"han":"\\p{Han}","word":"^\\w{2,64}$"}"#);
+    for (filter, matches) in [
+        (r#"@ =~ "(?i)^émile""#, r#"["Émile"]"#),
+        (r#"@ =~ "[a-z&&[^bo]]""#, r#"["Émile"]"#),
+        ("@ =~ $.han", r#"["日本"]"#),
+        ("@ =~ $.word", r#"["Émile","bob","日本"]"#),
+        (r#"@ =~ "[" || @ =~ "7""#, r#"["7"]"#),
+        (r#"@ =~ "\\d""#, "[]"),
+        (r#""bob" =~ "b" || "bob" =~ @"#, "[]"),
+    ] {
+        assert_eq!(selected(&format!("$.words[?({filter})]"), &root), matches, "{filter}");
+    }
+    assert_eq!(path(&format!("$.words[?(@=~'{}')]", "a".repeat(70_000))).try_select(&root), Err(TooComplex));
 }
 
 #[test]

@@ -9,8 +9,10 @@ use std::cell::RefCell;
 use std::hash::BuildHasher;
 
 const PLACES: usize = 2048;
-/// Longer strings are not shared.
+/// Longer strings have a table with fewer places, because a table keeps its blocks after their documents are gone.
 const MAX_TEXT_BYTES: usize = 256;
+/// Longer strings are not shared.
+const MAX_LONG_TEXT_BYTES: usize = 32 << 10;
 /// Longer lists of names are not shared.
 const MAX_NAMES_BYTES: usize = 4096;
 
@@ -24,6 +26,7 @@ struct Table(Vec<Place>);
 
 thread_local! {
     static TEXTS: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES]));
+    static LONG_TEXTS: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES / 32]));
     static NAMES: RefCell<Table> = RefCell::new(Table(vec![Place::default(); PLACES / 4]));
 }
 
@@ -49,8 +52,9 @@ impl Table {
 }
 
 pub fn text(bytes: &[u8]) -> Block<(), u8> {
-    let shared =
-        (bytes.len() <= MAX_TEXT_BYTES).then(|| TEXTS.with_borrow_mut(|table| table.share(bytes, || true)));
+    let table = if bytes.len() <= MAX_TEXT_BYTES { &TEXTS } else { &LONG_TEXTS };
+    let shared = (bytes.len() <= MAX_LONG_TEXT_BYTES)
+        .then(|| table.with_borrow_mut(|table| table.share(bytes, || true)));
     shared.flatten().unwrap_or_else(|| Block::from_header_and_slice((), bytes))
 }
 
