@@ -1,7 +1,7 @@
 //! Changes of a document at the locations that a path has found.
 
 use crate::path::{Location, Target};
-use crate::value::{MAX_DEPTH, Names, Number, Value, View};
+use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value, View};
 use std::mem;
 
 impl Location {
@@ -18,6 +18,18 @@ impl Value {
             (View::Array(array), View::Number(Number::Int(index))) => array.get(index as usize),
             (View::Object(object), View::String(name)) => object.get(name),
             _ => None,
+        })
+    }
+
+    /// Returns whether a location is in an array of only floats, of which one needs all 64 bits.
+    pub fn is_among_doubles(&self, location: &Location) -> bool {
+        let Some((_, to_parent)) = location.0.split_last() else { return false };
+        let elements = self.at(&Location(to_parent.to_vec())).and_then(View::elements);
+        let float =
+            |element| if let View::Number(Number::Float(float)) = element { Some(float) } else { None };
+        elements.is_some_and(|mut elements| {
+            elements.clone().all(|element| float(element).is_some())
+                && elements.any(|element| float(element).is_some_and(|x| FloatType::F32.round(x) != x))
         })
     }
 

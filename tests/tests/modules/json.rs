@@ -125,6 +125,34 @@ fn copies_that_would_not_fit_are_refused() {
 }
 
 #[test]
+fn appending_to_shared_strings_needs_room_for_their_copies() {
+    let server = Server::start(Kind::Balas, &[]);
+    server.ok(&["JSON.SET", "k", "$", &format!("[{}]", ["0"; 2000].join(","))]);
+    server.ok(&["JSON.SET", "k", "$[*]", &format!(r#""{}""#, "x".repeat(100_000))]);
+    assert_replies(
+        &server,
+        r#"
+        CONFIG SET maxmemory 50mb => +OK
+        JSON.STRAPPEND k $[*] "y" => -OOM command not allowed when used memory > 'maxmemory'.
+        JSON.STRAPPEND k $[:2] "y" => *[:100001, :100001]"#,
+    );
+}
+
+#[test]
+fn the_error_for_an_infinite_result_depends_on_the_array() {
+    assert_replies(
+        &Server::start(Kind::Balas, &[]),
+        r#"
+        JSON.SET k $ {"doubles":[1.5,1e308],"halves":[1.5],"mixed":[1e308,1],"single":1e308} => +OK
+        JSON.NUMMULTBY k $.doubles[*] 10 => -ERR numeric overflow
+        JSON.NUMPOWBY k $.halves[0] 5000 => -ERR result is not a number
+        JSON.NUMMULTBY k $.mixed[0] 10 => -ERR result is not a number
+        JSON.NUMMULTBY k $.single 10 => -ERR result is not a number
+        JSON.GET k .doubles => $"[1.5,1e308]""#,
+    );
+}
+
+#[test]
 fn the_payload_of_redis_is_read_and_text_is_written() {
     let server = Server::start(Kind::Balas, &["rdbcompression no"]);
     server.ok(&[b"RESTORE", &b"k"[..], b"0", &from_hex(PAYLOAD)]);

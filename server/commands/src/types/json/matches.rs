@@ -14,6 +14,8 @@ pub struct Change<'a> {
     pub applies_to: fn(View<'_>) -> bool,
     /// The memory that each match grows by.
     pub added_bytes: usize,
+    /// The change builds a longer copy of each match. The old one may be shared, so its memory may stay in use.
+    pub copies_match: bool,
     /// The change moves elements, so the matches are changed in [`Location::change_order`].
     pub moves_elements: bool,
 }
@@ -28,7 +30,7 @@ pub struct Results<R> {
 
 impl<'a> Change<'a> {
     pub fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> Change<'a> {
-        Change { key, path, applies_to, added_bytes: 0, moves_elements: false }
+        Change { key, path, applies_to, added_bytes: 0, copies_match: false, moves_elements: false }
     }
 
     /// Calls `change` for each match that it applies to. If a call fails, the document stays as it was.
@@ -49,7 +51,9 @@ impl<'a> Change<'a> {
         if self.moves_elements {
             order.sort_by(|&left, &right| locations[left].change_order(&locations[right]));
         }
-        room.check_copies(order.len(), self.added_bytes)?;
+        // The first match is admitted like any write.
+        let needed = order.iter().skip(1).map(|&index| self.needed_bytes(root, &locations[index]));
+        room.check(needed.fold(0, usize::saturating_add) as u64)?;
 
         let mut all: Vec<_> = locations.iter().map(|_| None).collect();
         // A clone shares all blocks, and keeps those that change.
@@ -63,6 +67,11 @@ impl<'a> Change<'a> {
             *root = before;
         }
         outcome.map(|()| Results { all, last: order.last().copied(), is_legacy: path.is_legacy() })
+    }
+
+    fn needed_bytes(&self, root: &Value, location: &Location) -> usize {
+        let copied = self.copies_match.then(|| root.at(location)).flatten();
+        self.added_bytes + copied.map_or(0, View::memory_bytes)
     }
 
     /// Counts the change and publishes the event, if the command has applied to a match.

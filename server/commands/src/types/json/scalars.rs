@@ -3,22 +3,31 @@
 use super::matches::{Change, reply_length};
 use super::{EXPECTED_STRING, ROOT, WRITES, error, operand, values};
 use crate::common::prelude::*;
-use json::{Operator, Value, View};
+use json::{ArithmeticError, Location, Operator, Value, View};
+use keyspace::types::json::JsonValue;
 use protocol::Resp;
 
 /// As in stock, an invalid operand is an error only if the path has a match of the right type.
 fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &str) -> HandlerResult {
     let (key, path, operand) = (args.key()?, args.bytes()?, operand(args.bytes()?));
     let change = Change::new(key, path, |value| matches!(value, View::Number(_)));
-    let results = change.run(cx, |value, _| {
+    let mut failed_at = None;
+    let results = change.run(cx, |value, location| {
         let operand = operand.as_ref().map_err(Clone::clone)?;
         let (View::Number(old), View::Number(operand)) = (value.view(), operand.view()) else {
             return Err(ReplyError::fixed("bad input number"));
         };
-        let new = old.apply(operator, operand).map_err(error)?;
+        let new = old
+            .apply(operator, operand)
+            .inspect_err(|_| failed_at = Some(location.clone()))
+            .map_err(error)?;
         *value = new.into();
         Ok(new)
-    })?;
+    });
+    if failed_at.is_some_and(|location| is_overflow(cx, key, &location)) {
+        return Err(error(ArithmeticError::Overflow));
+    }
+    let results = results?;
     change.announce(cx, &results, event);
     if cx.reply.resp == Resp::V3 {
         results.reply_all(&mut cx.reply, |reply, number| values::number(reply, *number));
@@ -35,6 +44,12 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     };
     values::written(&mut cx.reply, |out| shown.write(out));
     Ok(())
+}
+
+/// In an array that stock stores as doubles, a result that is not finite gets the error for integers.
+fn is_overflow(cx: &mut Cx<'_>, key: &[u8], location: &Location) -> bool {
+    let document = cx.keys.find_typed::<JsonValue>(key).ok().flatten();
+    document.is_some_and(|document| document.root().is_among_doubles(location))
 }
 
 fn numincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -56,6 +71,7 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let suffix = operand(text);
     let change = Change {
         added_bytes: text.len(),
+        copies_match: true,
         ..Change::new(key, path, |value| matches!(value, View::String(_)))
     };
     let results = change.run(cx, |value, _| {
