@@ -27,10 +27,12 @@ use prelude::*;
 /// What files and other servers get of a type of value.
 pub(crate) trait Codec: ValueType {
     /// The contents of this type that only some dialects have.
-    const FEATURES: &'static [Feature];
+    const FEATURES: &'static [Feature] = &[];
 
     /// Returns the one of [`Codec::FEATURES`] that this value uses.
-    fn feature(&self) -> Option<&'static Feature>;
+    fn feature(&self) -> Option<&'static Feature> {
+        None
+    }
 
     /// Returns the type byte of the value in a dialect.
     fn kind(&self, dialect: Dialect) -> u8;

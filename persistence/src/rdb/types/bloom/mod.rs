@@ -17,12 +17,6 @@ const CHUNK_BYTES: usize = 256 << 10;
 const INVALID: &str = "Invalid Bloom filter";
 
 impl Codec for BloomValue {
-    const FEATURES: &'static [Feature] = &[];
-
-    fn feature(&self) -> Option<&'static Feature> {
-        None
-    }
-
     fn kind(&self, _: Dialect) -> u8 {
         kind::MODULE_2
     }

@@ -12,12 +12,6 @@ const TEXT: u64 = 3;
 const CBOR: u64 = 4;
 
 impl Codec for JsonValue {
-    const FEATURES: &'static [Feature] = &[];
-
-    fn feature(&self) -> Option<&'static Feature> {
-        None
-    }
-
     fn kind(&self, _: Dialect) -> u8 {
         kind::MODULE_2
     }
