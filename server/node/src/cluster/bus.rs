@@ -430,6 +430,8 @@ impl<'s> Bus<'s> {
         let unsent = self.cluster.links.unsent(link);
         let to_thread = self.to_thread.clone();
         let counter = unsent.clone();
+        // The state of the handshakes has 16 KB. In the task itself, it would stay as long as the link.
+        let open = Box::pin(open);
         let task = tokio::spawn(async move {
             // Sending fails only if the process is ending.
             let send = |message| drop(to_thread.send((link, message)));
