@@ -16,10 +16,6 @@ const REPETITIONS: usize = 2;
 const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
 const STATS_PATIENCE_MS: u64 = 100;
-/// While a search runs, its index cannot free evicted keys. It fails if they take one part in so many of `maxmemory`.
-const HELD_SHARE: u64 = 20;
-/// They may always take this much.
-const HELD_MIN_BYTES: u64 = 4 << 20;
 
 pub struct Query {
     pub index: Arc<LiveIndex>,
@@ -122,12 +118,10 @@ impl Searches {
 
     fn find(&self, query: &Query, is_visible: Visibility<'_>) -> Result<Hits, SearchError> {
         let index = query.index.read(&|| query.deadline.has_passed()).ok_or(SearchError::TIMEOUT)?;
-        let limit_bytes = self.data.settings().maxmemory_bytes;
-        let most_bytes = query.index.garbage_bytes() + (limit_bytes / HELD_SHARE).max(HELD_MIN_BYTES);
-        let holds_too_much = || {
-            (1..crate::os::memory::used_bytes()).contains(&limit_bytes)
-                && query.index.garbage_bytes() > most_bytes
-        };
+        // The index cannot free evicted keys meanwhile.
+        let before_bytes = query.index.garbage_bytes();
+        let holds_too_much =
+            || self.data.is_too_much_garbage(query.index.garbage_bytes().saturating_sub(before_bytes));
         match index.search(&query.request, is_visible, &|| query.deadline.has_passed() || holds_too_much()) {
             Err(search::Error::Timeout) if !query.deadline.has_passed() => Err(SearchError::DelaysEviction),
             result => Ok(result?),

@@ -3,7 +3,7 @@
 use super::LiveIndex;
 use super::live::{Scan, ScanPosition};
 use crate::data::{Dataset, evict};
-use crate::os::clock;
+use crate::os::{clock, memory};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
@@ -17,6 +17,10 @@ use std::time::Duration;
 const STEP_KEYS: usize = 128;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
+/// With full memory, an index may keep deleted keys of one part in so many of `maxmemory`.
+const GARBAGE_SHARE: u64 = 20;
+/// It may always keep this much.
+const GARBAGE_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index keeps flushes and loads away.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,6 +88,18 @@ impl Dataset {
         }
         for index in self.indexes.set.load().covering(key) {
             self.queue_key(index, key, slot.get(key), clock::now_ms());
+            // Writes that are faster than the indexer would take ever more memory. So they do a part of its work.
+            if self.is_too_much_garbage(index.garbage_bytes()) {
+                index.free_some();
+            }
+        }
+    }
+
+    /// Whether an index must not keep so many bytes of deleted keys, which do not count for `maxmemory`.
+    pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
+        bytes > GARBAGE_MIN_BYTES && {
+            let limit_bytes = self.settings().maxmemory_bytes;
+            bytes > limit_bytes / GARBAGE_SHARE && (1..memory::used_bytes()).contains(&limit_bytes)
         }
     }
 

@@ -141,6 +141,13 @@ impl LiveIndex {
         true
     }
 
+    /// Does a step of the work that frees [`LiveIndex::garbage_bytes`].
+    pub(super) fn free_some(&self) {
+        if self.apply_some(u64::MAX) && self.orphan_bytes.load(Relaxed) > 0 {
+            self.update_graph();
+        }
+    }
+
     fn publish(&self, index: RwLockWriteGuard<'_, Index>) {
         self.documents.store(index.len(), Relaxed);
         self.memory_bytes.store(index.memory_bytes(), Relaxed);
