@@ -17,6 +17,8 @@ from migrate.wire import Wire
 
 # Much less than the slots need.
 FREE_BYTES = 1_000_000
+# An import of Balas leaves this much unused.
+SPARE_BYTES = 2 << 20
 POLL_SECONDS = 0.05
 
 
@@ -158,7 +160,7 @@ class FullTarget(MoveFault):
     seconds: float = 10
 
     def __str__(self) -> str:
-        return f"the target has {FREE_BYTES // 1000} KB below maxmemory, with {self.policy}"
+        return f"the target has room for {FREE_BYTES // 1000} KB below maxmemory, with {self.policy}"
 
     def perform(self, scene: Scene) -> None:
         target, end = scene.hosts[Role.TARGET], time.monotonic() + self.seconds
@@ -166,6 +168,7 @@ class FullTarget(MoveFault):
             with scene.wire.holding(scene.hosts_of(None), [target], SERVER_PORT):
                 memory = fields(target, "INFO", "memory")
                 limit = int(memory["used_memory"]) - int(memory["mem_not_counted_for_evict"]) + FREE_BYTES
+                limit += 0 if target in scene.stage.deployment.mixed_hosts else SPARE_BYTES
                 ask(target, "CONFIG", "SET", "maxmemory-policy", self.policy, "maxmemory", limit)
             while scene.wire.migrations and time.monotonic() < end:
                 time.sleep(POLL_SECONDS)

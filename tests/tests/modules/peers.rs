@@ -44,10 +44,12 @@ fn data_of_modules_outside_keys_is_skipped() {
     let mut server = Server::new(Kind::Balas, &[]);
     // The ID, the time of saving, a number and a string; then a key, and no checksum.
     let aux = b"\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x02\x02\x01\x02\x00\x05\x01x\x00";
-    let file = [&b"REDIS0011"[..], aux, b"\xfe\x00\x00\x01k\x01v\xff", &[0; 8]].concat();
+    let of_search = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x19\x02\x01\x02\x00\x00";
+    let file = [&b"REDIS0011"[..], aux, of_search, b"\xfe\x00\x00\x01k\x01v\xff", &[0; 8]].concat();
     std::fs::write(server.folder.join("dump.rdb"), file).unwrap();
     server.launch();
     server.wait_until_ready();
     assert_eq!(server.ask_line("GET k"), "v");
     assert!(server.log().contains("Skipping the data of the module 'scdtype00'"), "{}", server.log());
+    assert!(server.log().contains("create them again with FT.CREATE"), "{}", server.log());
 }
