@@ -3,7 +3,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, dataset, fill};
 use balas_tests::server::{Kind, Server};
-use balas_tests::wait::{SOON, wait_until};
+use balas_tests::wait::{SOON, now, wait_until};
 
 fn start_moving(source: &Server, target: &Server) {
     source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "99", "NODE", &target.id()]);
@@ -239,6 +239,21 @@ fn the_successors_of_both_sides_clean_up() {
     [2, 3].into_iter().for_each(|node| assert_ends(&cluster.nodes[node], "failed"));
     assert_eq!([2, 3].map(|node| keys_of_slot_0(&cluster.nodes[node])), [0, 2000]);
     cluster.nodes[3].ok(&["SET", "{06S}0", "1"]);
+}
+
+#[test]
+fn a_target_takes_keys_only_when_its_replica_knows_of_the_import() {
+    let cluster = Cluster::start(&[Kind::Balas; 4], &["cluster-node-timeout 60000"]);
+    cluster.form(2);
+    let [source, target, _, replica] = &cluster.nodes[..] else { unreachable!() };
+    set_keys(source, 10, 10);
+    replica.pause();
+    let start = now();
+    start_moving(source, target);
+    wait_until("keys have arrived", SOON, || keys_of_slot_0(target) > 0);
+    assert!(start.elapsed().as_millis() > 900, "the target waits a second for a silent replica");
+    replica.resume();
+    assert_ends(source, "success");
 }
 
 #[test]

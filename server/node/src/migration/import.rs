@@ -144,6 +144,13 @@ impl Import<'_> {
     fn receive_all(&mut self) -> Result<(), Failure> {
         let (Task { job, data, cluster, .. }, mut pace) = (self.task, Pace::default());
         self.link.write_unchecked(b"+OK\r\n")?;
+        // The bus can be slower than the replication stream. A replica that gets keys must know that it has to delete them
+        // if it is promoted.
+        let mut backoff = Backoff::default();
+        while self.task.stage() != Some((Stage::Importing, true)) {
+            self.task.check()?;
+            backoff.sleep();
+        }
         // Keys that an earlier, unfinished migration has left here would come back.
         if job.slots.iter().any(|slot| data.keys_in_slot(slot) > 0) {
             self.task.delete_keys();
