@@ -4,19 +4,19 @@
 use super::Index;
 use super::column::Column;
 
-/// Unused numbers may take one part in so many of the memory. So a compaction follows removals in proportion to its work.
-const UNUSED_SHARE: usize = 8;
+/// An index is sparse if its unused numbers take more than 1/8 of its memory. So many removals lie between two compactions.
+const SPARSE_DIVISOR: usize = 8;
 
 impl Index {
-    pub(super) fn compact_if_sparse(&mut self) {
+    /// Whether [`Index::compact`] is worth its time.
+    pub fn is_sparse(&self) -> bool {
         let of_columns: usize = self.columns.iter().map(Column::unused_bytes).sum();
         let unused = self.records.unused_bytes() + self.text.terms.slab.unused_bytes() + of_columns;
-        if unused > 0 && unused * UNUSED_SHARE > self.memory_bytes() {
-            self.compact();
-        }
+        unused * SPARSE_DIVISOR > self.memory_bytes()
     }
 
-    fn compact(&mut self) {
+    /// Gives all documents, terms and vectors consecutive numbers. The time is proportional to the size of the index.
+    pub fn compact(&mut self) {
         let docs = self.records.compact();
         self.ids.values_mut().for_each(|doc| docs.apply(doc));
         self.ids.shrink_to_fit();

@@ -98,7 +98,6 @@ impl Index {
             .map(|(column, value)| column.put(doc, value, old.next()))
             .collect();
         self.record_bytes += record.heap_bytes();
-        self.compact_if_sparse();
     }
 
     fn add_record(&mut self, key: &[u8]) -> DocId {
@@ -119,16 +118,12 @@ impl Index {
         self.record_bytes -= record.heap_bytes();
         self.text.remove(doc, &record.words);
         self.columns.iter_mut().zip(&record.cells).for_each(|(column, cell)| column.remove(doc, cell));
-        self.compact_if_sparse();
     }
 
     /// Adds one vector to its graph or removes one, which takes far longer than [`Index::put`]. Searches are right without it.
     /// Returns false if there was none.
     pub fn update_graph(&mut self) -> bool {
-        let has_worked =
-            self.columns.iter_mut().flat_map(|column| &mut column.vectors).any(Vectors::update_graph);
-        self.compact_if_sparse();
-        has_worked
+        self.columns.iter_mut().flat_map(|column| &mut column.vectors).any(Vectors::update_graph)
     }
 
     /// Returns the memory that [`Index::update_graph`] will free, including what was shared with hashes.

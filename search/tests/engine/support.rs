@@ -72,6 +72,7 @@ impl Shard {
             while self.index.update_graph() {}
         }
         self.keys.insert(key.into(), stored);
+        self.compact_if_sparse();
     }
 
     pub fn hash<V: AsRef<[u8]>>(&mut self, key: &str, fields: &[(&str, V)]) {
@@ -87,6 +88,13 @@ impl Shard {
     pub fn remove(&mut self, key: &str) {
         self.index.remove(key.as_bytes());
         self.keys.remove(key.as_bytes());
+        self.compact_if_sparse();
+    }
+
+    pub fn compact_if_sparse(&mut self) {
+        if self.index.is_sparse() {
+            self.index.compact();
+        }
     }
 
     /// The dialect is 2 unless the options name another. `$v` is the vector.

@@ -143,6 +143,18 @@ fn a_new_index_waits_for_memory_if_no_key_may_be_evicted() {
 }
 
 #[test]
+fn an_index_returns_the_memory_of_deleted_keys() {
+    let (server, mut client) = start(&[]);
+    (0..1000).for_each(|n| run(&mut client, &format!("HSET doc:{n} tag t{n} n {n}")));
+    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
+    let index_bytes = || server.info_number("search_used_memory_indexes");
+    let full_bytes = index_bytes();
+    (0..999).for_each(|n| run(&mut client, &format!("DEL doc:{n}")));
+    wait_until("the index has shrunk", SOON, || index_bytes() < full_bytes / 50);
+    assert_eq!(found(&mut client, "idx", "@tag:{t999} @n:[999 999]"), "1 doc:999");
+}
+
+#[test]
 fn a_key_is_in_each_index_with_one_of_its_prefixes() {
     let (server, mut client) = start(&[]);
     run(&mut client, "FT.CREATE all SCHEMA n NUMERIC\n FT.CREATE nested PREFIX 3 d doc:1 x SCHEMA n NUMERIC");

@@ -5,7 +5,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use protocol::SLOT_COUNT;
 use search::{Definition, Document, Index};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A thread that waits for the lock of an index asks this often whether it is too late.
@@ -44,6 +44,7 @@ pub struct LiveIndex {
     shared_bytes: AtomicUsize,
     orphan_bytes: AtomicUsize,
     unlinked_vectors: AtomicUsize,
+    is_sparse: AtomicBool,
 }
 
 impl LiveIndex {
@@ -61,6 +62,7 @@ impl LiveIndex {
             shared_bytes: AtomicUsize::new(0),
             orphan_bytes: AtomicUsize::new(0),
             unlinked_vectors: AtomicUsize::new(0),
+            is_sparse: AtomicBool::new(false),
         }
     }
 
@@ -141,6 +143,17 @@ impl LiveIndex {
         true
     }
 
+    /// Returns whether the index was sparse. This takes long, so no thread may call it that clients wait for.
+    pub fn compact_if_sparse(&self) -> bool {
+        if !self.is_sparse.load(Relaxed) {
+            return false;
+        }
+        let Some(mut index) = self.index.try_write_for(PATIENCE) else { return true };
+        index.compact();
+        self.publish(index);
+        true
+    }
+
     /// Does a step of the work that frees [`LiveIndex::garbage_bytes`].
     pub(super) fn free_some(&self) {
         if self.apply_some(u64::MAX) && self.orphan_bytes.load(Relaxed) > 0 {
@@ -153,6 +166,7 @@ impl LiveIndex {
         self.memory_bytes.store(index.memory_bytes(), Relaxed);
         self.shared_bytes.store(index.shared_bytes(), Relaxed);
         self.orphan_bytes.store(index.orphan_bytes(), Relaxed);
+        self.is_sparse.store(index.is_sparse(), Relaxed);
         self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);
         self.estimate_garbage(&mut self.queue.lock());
         // Otherwise, the indexer would take the lock again before a waiting search wakes up.
