@@ -45,6 +45,8 @@ pub struct LiveIndex {
     orphan_bytes: AtomicUsize,
     unlinked_vectors: AtomicUsize,
     is_sparse: AtomicBool,
+    /// That of `queue`, which each write reads.
+    garbage_bytes: AtomicUsize,
 }
 
 impl LiveIndex {
@@ -63,6 +65,7 @@ impl LiveIndex {
             orphan_bytes: AtomicUsize::new(0),
             unlinked_vectors: AtomicUsize::new(0),
             is_sparse: AtomicBool::new(false),
+            garbage_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -80,7 +83,7 @@ impl LiveIndex {
 
     /// Returns an estimate of the memory that is kept only until the indexer has done its work.
     pub fn garbage_bytes(&self) -> u64 {
-        self.queue.lock().garbage_bytes() as u64
+        self.garbage_bytes.load(Relaxed) as u64
     }
 
     pub fn pending_changes(&self) -> usize {
@@ -113,6 +116,7 @@ impl LiveIndex {
     fn estimate_garbage(&self, queue: &mut Queue) {
         let bytes = self.memory_bytes() + self.shared_bytes.load(Relaxed);
         queue.estimate_garbage(self.documents(), bytes, self.orphan_bytes.load(Relaxed));
+        self.garbage_bytes.store(queue.garbage_bytes(), Relaxed);
     }
 
     /// Applies some of the first `count` changes, unless a search holds the index for long. Returns whether any was pending.
