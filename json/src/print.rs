@@ -156,12 +156,13 @@ fn write_number(number: Number, out: &mut Vec<u8>) {
 }
 
 fn write_float(value: f64, out: &mut Vec<u8>) {
+    let start = out.len();
     out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes());
-    // From here on, a number has an exponent with a plus sign.
+    // Only numbers from 1e16 on have an exponent with a plus sign.
     if value.abs() >= 1e16
-        && let Some(plus) = out.iter().rposition(|&byte| byte == b'+')
+        && let Some(plus) = out[start..].iter().position(|&byte| byte == b'+')
     {
-        out.remove(plus);
+        out.remove(start + plus);
     }
 }
 
