@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 
 const K1: f64 = 1.2;
 const B: f64 = 0.75;
-/// Testing a part of an OR takes about as long as looking up so many words in its shortlist.
+/// A shortlist looks up each word of a document. With more than so many words for each part of the OR, the parts are tested instead.
 const WORDS_PER_PART: usize = 8;
 
 /// A sorted set of terms.

@@ -8,7 +8,7 @@ use node::search::{Deadline, Reach, SearchError, Searches};
 use protocol::{ArgVec, Resp};
 use search::Request;
 
-/// In a transaction or script, all other clients wait. This is the default timeout of Redis.
+/// Limits `search-timeout` in a transaction or script, because all other clients wait meanwhile.
 const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
 
 /// Where a command reads an index.
@@ -42,16 +42,10 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args.bytes()?)?;
     let (patterns, words) = (readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
     let request = Request::parse(&index.definition, &words).map_err(refusal)?;
-    let timeout_ms = match cx.settings.search_timeout_ms {
-        timeout_ms @ 1..=EXCLUSIVE_TIMEOUT_MS => timeout_ms,
-        timeout_ms => {
-            if cx.may_wait() {
-                timeout_ms
-            } else {
-                EXCLUSIVE_TIMEOUT_MS
-            }
-        }
-    };
+    let mut timeout_ms = cx.settings.search_timeout_ms;
+    if !cx.may_wait() && !(1..=EXCLUSIVE_TIMEOUT_MS).contains(&timeout_ms) {
+        timeout_ms = EXCLUSIVE_TIMEOUT_MS;
+    }
     let deadline = Deadline::of_client(cx.session, request.timeout_ms().unwrap_or(timeout_ms));
     let args = if cx.server.cluster.is_some() { words.into_iter().collect() } else { ArgVec::default() };
     let query = Query { index, request, args, patterns, deadline };

@@ -430,7 +430,7 @@ impl<'s> Bus<'s> {
         let unsent = self.cluster.links.unsent(link);
         let to_thread = self.to_thread.clone();
         let counter = unsent.clone();
-        // The state of the handshakes has 16 KB. In the task itself, it would stay as long as the link.
+        // The future of the handshakes is large. As a part of the task, it would take memory as long as the link is open.
         let open = Box::pin(open);
         let task = tokio::spawn(async move {
             // Sending fails only if the process is ending.

@@ -4,7 +4,6 @@ use crate::client::Session;
 use crate::os::clock;
 use std::sync::{Arc, Weak};
 
-#[derive(Clone)]
 pub struct Deadline {
     /// A time of the steady clock.
     at_ms: Option<i64>,

@@ -54,7 +54,7 @@ impl Searches {
     }
 
     /// Searches all shards, and returns the page. With `reads_here`, a replica answers for its master, unless
-    /// the keys of that move one by one.
+    /// that master migrates or imports a slot key by key.
     pub fn search_shards(&self, query: &Query, reads_here: bool) -> Result<Hits, SearchError> {
         until_settled(&query.deadline, || {
             let is_moving =

@@ -17,8 +17,8 @@ use std::time::Duration;
 const STEP_KEYS: usize = 128;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
-/// With full memory, an index may keep deleted keys of one part in so many of `maxmemory`.
-const GARBAGE_SHARE: u64 = 20;
+/// With full memory, an index may keep deleted keys of up to 1/20 of `maxmemory`.
+const GARBAGE_DIVISOR: u64 = 20;
 /// It may always keep this much.
 const GARBAGE_MIN_BYTES: u64 = 4 << 20;
 
@@ -99,7 +99,7 @@ impl Dataset {
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
         bytes > GARBAGE_MIN_BYTES && {
             let limit_bytes = self.settings().maxmemory_bytes;
-            bytes > limit_bytes / GARBAGE_SHARE && (1..memory::used_bytes()).contains(&limit_bytes)
+            bytes > limit_bytes / GARBAGE_DIVISOR && (1..memory::used_bytes()).contains(&limit_bytes)
         }
     }
 

@@ -37,6 +37,7 @@ pub struct LiveIndex {
     pub(super) queue: Mutex<Queue>,
     /// `None` after the scan.
     pub(super) scan: Mutex<Option<ScanPosition>>,
+    /// Its scan is [`Scan::New`].
     pub(super) is_new: bool,
     /// The figures of `index`, for readers that must not wait for its lock.
     documents: AtomicUsize,

@@ -96,7 +96,7 @@ impl Indexes {
         self.set.load_full()
     }
 
-    /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and whether its name had another.
+    /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and whether it replaces an index.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     fn merge(&self, other: Catalog, scan: impl Fn(&Definition, bool) -> Option<Scan>) -> Catalog {
