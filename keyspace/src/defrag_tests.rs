@@ -31,8 +31,9 @@ fn objects(len: usize) -> Vec<Object> {
     }
     stream.create_group(b"group", StreamId::MIN, None);
     stream.group_mut(b"group").unwrap().create_consumer(b"consumer", 0);
-    // Shorter strings could be shared, and would stay.
-    let members: Vec<_> = (0..len).map(|index| format!(r#""{index}":[{{"text":"{index:0300}"}}]"#)).collect();
+    // The strings differ between the documents. Equal ones would share a block, which is not moved.
+    let members: Vec<_> =
+        (0..len).map(|index| format!(r#""{index}":[{{"text":"{len}{index:0300}"}}]"#)).collect();
     let document =
         JsonValue::from(json::Value::parse(format!("{{{}}}", members.join(",")).as_bytes()).unwrap());
     let collections = [hash.into_object(), timed.into_object(), set.into_object(), zset.into_object()];
