@@ -274,10 +274,14 @@ fn unusual_keys_and_files_can_be_used() {
         );
         assert!(pki.is_served(port, "node", "-tls1_3") && pki.is_served(port, "node", "-tls1_2"), "{what}");
     };
-    for key in [P521, "rsa:2176", "rsa-pss", P384] {
-        pki.issue_with("other", "ca", NO_CA, key, "");
-        assert_usable("other.crt", "other.key", key);
+    // CONFIG SET loads the files only if their names change.
+    for (name, key) in [("p521", P521), ("rsa", "rsa:2176"), ("other", P384)] {
+        pki.issue_with(name, "ca", NO_CA, key, "");
+        assert_usable(&format!("{name}.crt"), &format!("{name}.key"), key);
     }
+    pki.issue_with("pss", "ca", NO_CA, "rsa-pss", "");
+    assert_eq!(pki.set(&server, &[("tls-cert-file", "pss.crt"), ("tls-key-file", "pss.key")]), "OK");
+    assert!(pki.is_served(port, "node", "-tls1_3") && !pki.is_served(port, "node", "-tls1_2"));
     pki.openssl("ec -in other.key -no_public -out short.key");
     assert_usable("other.crt", "short.key", "no public part");
     for conversion in [
