@@ -97,6 +97,21 @@ fn a_replica_finds_keys_that_have_moved_and_replaces_a_frozen_master() {
 }
 
 #[test]
+fn keys_count_once_if_only_the_target_has_ended_their_migration() {
+    let cluster = start(&[]);
+    let [source, target, _] = &cluster.nodes[..] else { panic!("three nodes") };
+    let slot = source.ask(&["CLUSTER", "KEYSLOT", KEYS[0]]);
+    cluster.nodes.iter().for_each(|node| wait_for_indexes(node, "idx"));
+    start_migration(slot.parse().unwrap(), source, target);
+    source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), KEYS[0], "0", "5000"]);
+    target.ok(&["CLUSTER", "SETSLOT", &slot, "NODE", &target.id()]);
+    wait_until("the source has lost the slot", SOON, || source.ask(&["HLEN", KEYS[0]]).starts_with("-MOVED"));
+    for node in &cluster.nodes {
+        assert_eq!(found(&mut node.client(), "idx", "*"), ALL);
+    }
+}
+
+#[test]
 fn a_password_works_as_soon_as_it_is_set() {
     let cluster = start(&[]);
     let mut clients: Vec<_> = cluster.nodes.iter().map(Server::client).collect();

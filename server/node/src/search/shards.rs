@@ -48,8 +48,9 @@ impl Searches {
         if slots.is_none() && may_have_lost_keys {
             return Err(SearchError::Unsettled);
         }
-        let migrating =
-            routing.migrating.iter().map(|(&slot, &target)| (routing.node(target).id, slot)).collect();
+        // A slot stays MIGRATING after its target has taken it. The target then answers for it as its owner.
+        let migrating = routing.migrating.iter().filter(|&(&slot, _)| before.slots.contains(slot));
+        let migrating = migrating.map(|(&slot, &target)| (routing.node(target).id, slot)).collect();
         Ok(Answer { hits, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
     }
 
