@@ -263,6 +263,20 @@ fn extensions_are_accepted_and_refused_as_by_openssl() {
 }
 
 #[test]
+fn config_set_reads_files_again_whose_names_stay_the_same() {
+    let pki = Pki::new();
+    for kind in [Kind::Stock, Kind::Balas] {
+        let (server, port) = pki.serve(kind, &[]);
+        pki.join("renewed.crt", &["node.crt"]);
+        let set = || pki.set(&server, &[("tls-cert-file", "renewed.crt")]);
+        assert_eq!(set(), "OK");
+        pki.join("renewed.crt", &["node.key"]);
+        assert!(set().contains("Unable to update TLS configuration"), "{kind:?}");
+        assert!(pki.is_served(port, "node", "-tls1_3"), "{kind:?}");
+    }
+}
+
+#[test]
 fn unusual_keys_and_files_can_be_used() {
     let pki = Pki::new();
     let (server, port) = pki.serve(Kind::Balas, &["tls-key-file-pass secret"]);
@@ -274,7 +288,6 @@ fn unusual_keys_and_files_can_be_used() {
         );
         assert!(pki.is_served(port, "node", "-tls1_3") && pki.is_served(port, "node", "-tls1_2"), "{what}");
     };
-    // CONFIG SET loads the files only if their names change.
     for (name, key) in [("p521", P521), ("rsa", "rsa:2176"), ("other", P384)] {
         pki.issue_with(name, "ca", NO_CA, key, "");
         assert_usable(&format!("{name}.crt"), &format!("{name}.key"), key);

@@ -66,7 +66,10 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     new.normalise();
     let warning = new.warning_of_ignored(&old);
-    apply::replace(cx, cx.proof(), old, new)
+    let mut reactions = new.reactions_since(&old);
+    let files = rows.iter().map(|&(row, ..)| &PARAMS[row]).filter(|param| param.flags.rereads_files);
+    reactions.extend(files.flat_map(|param| param.on_change));
+    apply::replace(cx, cx.proof(), old, new, reactions)
         .map_err(|failure| failed(failure.name.as_bytes(), &failure.reason))?;
     warning.as_deref().into_iter().for_each(node::os::log::warning);
     cx.reply.ok();

@@ -408,16 +408,18 @@ table! {
     Param::bool("tls-prefer-server-ciphers", false).on_change(&[ReloadTls]) =>
         .tls.options.prefers_own_ciphers;
     Param::bool("tls-session-caching", true).on_change(&[ReloadTls]) => .tls.options.resumes_sessions;
-    Param::text("tls-cert-file", "").on_change(&[ReloadTls]) => .tls.options.cert_file;
-    Param::text("tls-key-file", "").on_change(&[ReloadTls]) => .tls.options.key_file;
+    Param::text("tls-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.cert_file;
+    Param::text("tls-key-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.key_file;
     Param::text("tls-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.key_password;
-    Param::text("tls-client-cert-file", "").on_change(&[ReloadTls]) => .tls.options.client_cert_file;
-    Param::text("tls-client-key-file", "").on_change(&[ReloadTls]) => .tls.options.client_key_file;
+    Param::text("tls-client-cert-file", "").rereads_files().on_change(&[ReloadTls]) =>
+        .tls.options.client_cert_file;
+    Param::text("tls-client-key-file", "").rereads_files().on_change(&[ReloadTls]) =>
+        .tls.options.client_key_file;
     Param::text("tls-client-key-file-pass", "").sensitive().on_change(&[ReloadTls]) =>
         .tls.options.client_key_password;
     Param::text("tls-dh-params-file", "");
-    Param::text("tls-ca-cert-file", "").on_change(&[ReloadTls]) => .tls.options.ca_file;
-    Param::text("tls-ca-cert-dir", "").on_change(&[ReloadTls]) => .tls.options.ca_folder;
+    Param::text("tls-ca-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_file;
+    Param::text("tls-ca-cert-dir", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_folder;
     Param::text("tls-protocols", "").on_change(&[ReloadTls]) => .tls.options.protocols;
     Param::text("tls-ciphers", "").on_change(&[ReloadTls]) => .tls.options.ciphers;
     Param::text("tls-ciphersuites", "").on_change(&[ReloadTls]) => .tls.options.ciphersuites;

@@ -54,6 +54,8 @@ pub struct Flags {
     pub multi: bool,
     /// CONFIG SET fails while the dataset is being loaded.
     pub not_while_loading: bool,
+    /// CONFIG SET reacts also if the value stays the same, because the files that it names may have changed.
+    pub rereads_files: bool,
 }
 
 /// How CONFIG REWRITE writes a parameter.
@@ -93,6 +95,7 @@ const NO_FLAGS: Flags = Flags {
     protected: false,
     multi: false,
     not_while_loading: false,
+    rereads_files: false,
 };
 
 impl Param {
@@ -208,6 +211,11 @@ impl Param {
 
     pub const fn not_while_loading(mut self) -> Param {
         self.flags.not_while_loading = true;
+        self
+    }
+
+    pub const fn rereads_files(mut self) -> Param {
+        self.flags.rereads_files = true;
         self
     }
 

@@ -24,10 +24,15 @@ fn failure(name: &'static str, reason: impl Into<String>) -> Failure {
     Failure { name, reason: reason.into() }
 }
 
-/// Replaces the configuration and applies the changes. If this fails, restores the old configuration.
-pub fn replace(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>, old: Values, new: Values) -> Result<(), Failure> {
+/// Replaces the configuration and performs the reactions. If this fails, restores the old configuration.
+pub fn replace(
+    cx: &mut Cx<'_>,
+    proof: ExclusiveProof<'_>,
+    old: Values,
+    new: Values,
+    mut reactions: BTreeSet<Reaction>,
+) -> Result<(), Failure> {
     let config = &cx.server.config;
-    let mut reactions = new.reactions_since(&old);
     let before = config.settings_shared();
     config.replace(proof, new);
     let after = config.settings_shared();
