@@ -178,6 +178,16 @@ fn a_user_finds_and_deletes_only_its_keys() {
 }
 
 #[test]
+fn a_user_who_reads_and_writes_can_search_but_not_manage_indexes() {
+    let (_server, mut client) = start(&["user ann on nopass ~* +@read +@write -@dangerous"]);
+    run(&mut client, "AUTH ann x\n HSET doc:1 n 1");
+    assert_eq!(found(&mut client, "idx", "*"), "1 doc:1");
+    for line in ["FT.INFO idx", "FT._LIST", "FT.CREATE own SCHEMA n NUMERIC", "FT.DROPINDEX idx"] {
+        assert!(client.call_line(line).to_string().starts_with("-NOPERM"), "{line}");
+    }
+}
+
+#[test]
 fn an_index_counts_for_maxmemory_and_loses_evicted_keys() {
     let (server, mut client) = start(&["maxmemory-policy allkeys-random"]);
     for n in 0..1000 {

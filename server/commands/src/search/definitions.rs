@@ -165,7 +165,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(1). The index is built again in the background")
         .syntax("index SCHEMA ADD=field..."),
     row::search("ft.dropindex", -2, flags!(WRITE | EXCLUSIVE), dropindex)
-        .acl(acl!(SEARCH | DANGEROUS))
+        .acl(acl!(SEARCH | WRITE | DANGEROUS))
         .since("2.0.0")
         .summary("Removes an index, and with DD its keys.")
         .complexity("O(1), or O(N) with DD, where N is the number of keys in the index")

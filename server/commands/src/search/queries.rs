@@ -76,6 +76,7 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 pub const COMMANDS: &[CommandSpec] = &[
     row::search("ft.search", -3, flags!(READONLY | WALKS), search)
+        .acl(acl!(SEARCH | READ))
         .since("1.0.0")
         .summary("Finds the keys of an index that match a query.")
         .complexity("O(N) where N is the number of matches")

@@ -65,7 +65,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Replaces the ACL categories. Those that follow from the flags need not be named.
+    /// Replaces the ACL categories. Those that follow from the flags need not be named, except beside `SEARCH`.
     pub const fn acl(mut self, acl: Acl) -> Row<H> {
         self.spec.acl = acl;
         self

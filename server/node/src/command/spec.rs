@@ -419,6 +419,10 @@ impl Spec {
     /// Returns the ACL categories, including those that follow from the flags.
     pub fn acl_categories(&self) -> Acl {
         let mut acl = self.acl;
+        // In Redis, @read and @write do not allow a user to create or inspect indexes.
+        if acl.contains(Acl::SEARCH) {
+            return acl;
+        }
         let mut add = |condition: bool, category: Acl| {
             if condition {
                 acl |= category;
