@@ -153,12 +153,17 @@ impl SharedBytes {
         self.start == 0 && self.behind == 0
     }
 
-    /// Prefetches the header of the block and the first `len` bytes, without waiting for either.
+    /// Prefetches the header of the block, which each access reads.
     #[inline]
-    pub fn prefetch(&self, len: usize) {
+    pub fn prefetch_header(&self) {
         self.block.prefetch(1);
-        let first = self.block.0.as_ptr().wrapping_add(bytes_at(0) + self.start as usize);
-        (0..=len / CACHE_LINE).for_each(|line| prefetch(first.wrapping_add(line * CACHE_LINE)));
+    }
+
+    /// Prefetches about `len` bytes from `offset` on, without waiting for the header.
+    #[inline(always)]
+    pub fn prefetch(&self, offset: usize, len: usize) {
+        let first = self.block.0.as_ptr().wrapping_add(bytes_at(0) + self.start as usize + offset);
+        (0..len.div_ceil(CACHE_LINE)).for_each(|line| prefetch(first.wrapping_add(line * CACHE_LINE)));
     }
 }
 

@@ -13,7 +13,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
 const MAX_LEVEL: usize = 16;
-/// The bytes of a vector that are prefetched while the distance of the one before it is computed.
+/// While a distance is computed, the vector this many places later is prefetched.
+const LOOKAHEAD: usize = 2;
+/// So many bytes of the first vectors are prefetched at once.
 const PREFETCH_BYTES: usize = 2048;
 
 /// A vector, and all documents that have it. Equal vectors as separate nodes would use all links for each other.
@@ -31,19 +33,22 @@ pub struct Points {
 impl Points {
     #[inline]
     fn near(&self, query: &Vector, node: u32) -> Near {
-        Near::new(self.space.distance(query, &self.slab[node].vector), node)
+        Near::new(self.space.distance(query, &self.slab[node].vector, None), node)
     }
 
     /// Visits the nodes with their distances. Waiting for memory takes longer than computing, so it prefetches.
     #[inline]
     pub fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
-        let ahead = self.space.vector_bytes().min(PREFETCH_BYTES);
-        nodes.iter().for_each(|&node| self.slab[node].vector.bytes.prefetch(0));
+        let (len, bytes_of) = (self.space.vector_bytes(), |node: &u32| &self.slab[*node].vector.bytes);
+        for bytes in nodes.iter().map(bytes_of) {
+            bytes.prefetch_header();
+            // The end can be in another page, whose address must be translated too.
+            bytes.prefetch(len - 1, 1);
+        }
+        nodes.iter().take(LOOKAHEAD).for_each(|node| bytes_of(node).prefetch(0, len.min(PREFETCH_BYTES)));
         for (at, &node) in nodes.iter().enumerate() {
-            if let Some(&next) = nodes.get(at + 1) {
-                self.slab[next].vector.bytes.prefetch(ahead);
-            }
-            visit(node, self.space.distance(query, &self.slab[node].vector));
+            let later = nodes.get(at + LOOKAHEAD).map(bytes_of);
+            visit(node, self.space.distance(query, &self.slab[node].vector, later));
         }
     }
 

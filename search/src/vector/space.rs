@@ -65,17 +65,17 @@ impl Element {
         match self {
             Element::Float32 => sum(a, b, f32::from_le_bytes),
             Element::BFloat16 => sum(a, b, read_bf16),
-            Element::Float64 | Element::Float16 => self.sum::<false>(a, b),
+            Element::Float64 | Element::Float16 => self.sum::<false>(a, b, None),
         }
     }
 
     #[inline]
-    fn sum<const L2: bool>(self, a: &[u8], b: &[u8]) -> f64 {
+    fn sum<const L2: bool>(self, a: &[u8], b: &[u8], later: Option<&SharedBytes>) -> f64 {
         match self {
-            Element::Float32 => sum_f32::<L2>(a, b).into(),
-            Element::Float64 => sum_f64::<L2>(a, b),
-            Element::Float16 => sum_f16::<L2>(a, b).into(),
-            Element::BFloat16 => sum_bf16::<L2>(a, b).into(),
+            Element::Float32 => sum_f32::<L2>(a, b, later).into(),
+            Element::Float64 => sum_f64::<L2>(a, b, later),
+            Element::Float16 => sum_f16::<L2>(a, b, later).into(),
+            Element::BFloat16 => sum_bf16::<L2>(a, b, later).into(),
         }
     }
 }
@@ -127,7 +127,7 @@ impl Space {
         if bytes.len() != self.vector_bytes() || !self.element.are_finite(&bytes) {
             return None;
         }
-        let mut square = self.element.sum::<false>(&bytes, &bytes);
+        let mut square = self.element.sum::<false>(&bytes, &bytes, None);
         if !ORDINARY_SQUARES.contains(&square) {
             square = self.element.wide_product(&bytes, &bytes);
         }
@@ -135,16 +135,18 @@ impl Space {
     }
 
     /// Returns the distance, which is never NaN. Only FLOAT64 has double precision.
+    ///
+    /// Meanwhile it prefetches `later` piece by piece. A whole vector is more than a processor can request at once.
     #[inline]
-    pub fn distance(&self, a: &Vector, b: &Vector) -> f64 {
+    pub fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
         let distance = match self.metric {
-            Metric::L2 => self.element.sum::<true>(&a.bytes, &b.bytes),
-            Metric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes),
+            Metric::L2 => self.element.sum::<true>(&a.bytes, &b.bytes, later),
+            Metric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes, later),
             Metric::Cosine if a.square == 0.0 || b.square == 0.0 => 1.0,
             Metric::Cosine => {
                 let product = if ORDINARY_SQUARES.contains(&a.square) && ORDINARY_SQUARES.contains(&b.square)
                 {
-                    self.element.sum::<false>(&a.bytes, &b.bytes)
+                    self.element.sum::<false>(&a.bytes, &b.bytes, later)
                 } else {
                     self.element.wide_product(&a.bytes, &b.bytes)
                 };
@@ -164,7 +166,7 @@ impl Space {
 macro_rules! sum {
     ($name:ident, $float:ty, $size:literal, $lanes:literal, $read:expr) => {
         #[multiversion(targets("x86_64+avx2"))]
-        fn $name<const L2: bool>(a: &[u8], b: &[u8]) -> $float {
+        fn $name<const L2: bool>(a: &[u8], b: &[u8], later: Option<&SharedBytes>) -> $float {
             #[inline(always)]
             fn term<const L2: bool>(a: [u8; $size], b: [u8; $size]) -> $float {
                 let (a, b) = ($read(a), $read(b));
@@ -173,7 +175,10 @@ macro_rules! sum {
             let (a_blocks, a_rest) = a.as_chunks::<$size>().0.as_chunks::<$lanes>();
             let (b_blocks, b_rest) = b.as_chunks::<$size>().0.as_chunks::<$lanes>();
             let mut sums = [0.0; $lanes];
-            for (a, b) in a_blocks.iter().zip(b_blocks) {
+            for (block, (a, b)) in a_blocks.iter().zip(b_blocks).enumerate() {
+                if let Some(later) = later {
+                    later.prefetch(block * $size * $lanes, $size * $lanes);
+                }
                 for lane in 0..$lanes {
                     sums[lane] += term::<L2>(a[lane], b[lane]);
                 }
