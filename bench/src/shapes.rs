@@ -35,7 +35,10 @@ const SHAPES: &[Shape] = &[
     Shape { name: "10 k lists capped at 100", count: 1_500_000, add: |s, n| push_capped(s, n % 10_000, n) },
     Shape { name: "20 k strings of 30 APPENDs of 100 B", count: 600_000, add: |s, n| append(s, n % 20_000) },
     Shape { name: "1 k strings of 700 APPENDs of 100 B", count: 700_000, add: |s, n| append(s, n % 1000) },
+    Shape { name: "300 strings of 3000 APPENDs of 100 B", count: 900_000, add: |s, n| append(s, n % 300) },
     Shape { name: "5 k streams with 100 pending entries", count: 500_000, add: add_pending },
+    Shape { name: "50 k emptied streams with a group", count: 50_000, add: add_and_consume },
+    Shape { name: "100 streams of 10 entries of 100 KB", count: 1000, add: |s, n| s.words(&format!("XADD files:{} * data {}", n % 100, "x".repeat(100_000))) },
     Shape { name: "100 strings of 1 MB, overwritten", count: 1000, add: overwrite_megabyte },
     Shape { name: "50 k JSON documents of 1 KB", count: 50_000, add: |s, n| documents::store(s, 1, n) },
     Shape { name: "500 JSON documents of 100 KB", count: 500, add: |s, n| documents::store(s, 100, n) },
@@ -59,6 +62,14 @@ fn add_pending(s: &mut Script<'_>, n: u64) -> Result<(), BenchError> {
         s.words(&format!("XREADGROUP GROUP workers first STREAMS {key} >"))?;
     }
     Ok(())
+}
+
+fn add_and_consume(s: &mut Script<'_>, n: u64) -> Result<(), BenchError> {
+    s.words(&format!("XADD jobs:{n} 1-0 user {n}"))?;
+    s.words(&format!("XGROUP CREATE jobs:{n} workers 0"))?;
+    s.words(&format!("XREADGROUP GROUP workers first STREAMS jobs:{n} >"))?;
+    s.words(&format!("XACK jobs:{n} workers 1-0"))?;
+    s.words(&format!("XDEL jobs:{n} 1-0"))
 }
 
 fn overwrite_megabyte(s: &mut Script<'_>, n: u64) -> Result<(), BenchError> {

@@ -20,8 +20,9 @@ use std::ops::Range;
 
 /// The header of an empty string. Smaller ones belong to integers.
 const EMPTY_STRING: u64 = 9;
-/// Chunks of at most this size are rounded up to the allocator's size classes.
-const ROUNDED_BYTES: usize = 512 << 10;
+/// Chunks of at most this size are rounded up to the allocator's size classes. A larger one leaves the end of its block
+/// untouched, so that these pages take no memory.
+const ROUNDED_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Default, Debug)]
 pub struct Chunk {
@@ -293,9 +294,14 @@ impl Chunk {
         self.headers = headers_end - used.headers..headers_end;
         let (data, headers) = (indices(&self.data), indices(&self.headers));
         if capacity != self.capacity() {
-            let old = std::mem::replace(&mut self.bytes, vec![0; capacity].into());
-            self.bytes[data].copy_from_slice(&old[old_data]);
-            self.bytes[headers].copy_from_slice(&old[old_headers]);
+            // With `vec![0; capacity]`, the allocator would clear its whole block.
+            let mut new = Vec::with_capacity(capacity);
+            for (start, old) in [(data.start, old_data), (headers.start, old_headers)] {
+                new.resize(start, 0);
+                new.extend_from_slice(&self.bytes[old]);
+            }
+            new.resize(capacity, 0);
+            self.bytes = new.into();
         } else if data.start <= old_data.start {
             self.bytes.copy_within(old_data, data.start);
             self.bytes.copy_within(old_headers, headers.start);

@@ -255,6 +255,9 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     pub fn remove(&mut self, key: K) -> Option<V> {
         let value = self.root.remove(key)?;
         self.len -= 1;
+        if self.len == 0 {
+            self.root = Node::default();
+        }
         while let Node::Branch(children) = &mut self.root
             && children.len() <= 1
         {

@@ -1,9 +1,10 @@
 //! Consumer groups: the consumers, the last delivered ID, and the entries that were delivered but not
 //! acknowledged.
 
+use super::names::Names;
 use super::queue::Queue;
 use super::{MAX_COUNT, StreamId};
-use crate::mover::{Mover, is_name_sparse};
+use crate::mover::Mover;
 use crate::types::ordered::Ordered;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -22,7 +23,7 @@ pub struct Group {
     /// Can be [`UNKNOWN`].
     entries_read: i64,
     pending: Ordered<StreamId, Pending>,
-    names: BTreeMap<Box<[u8]>, ConsumerId>,
+    names: Names<ConsumerId>,
     /// The consumers by index. The index of a removed consumer is used again.
     consumers: Vec<Option<Consumer>>,
     queue: Option<Box<Queue>>,
@@ -77,7 +78,7 @@ impl Group {
             last_id,
             entries_read: entries_read.unwrap_or(UNKNOWN),
             pending: Ordered::default(),
-            names: BTreeMap::new(),
+            names: Names::default(),
             consumers: Vec::new(),
             queue: None,
         }
@@ -126,7 +127,7 @@ impl Group {
 
     /// Adds a consumer. Returns `false` if the name exists.
     pub fn create_consumer(&mut self, name: &[u8], now_ms: i64) -> bool {
-        if self.names.contains_key(name) {
+        if self.id_of(name).is_some() {
             return false;
         }
         let consumer = Consumer {
@@ -145,8 +146,7 @@ impl Group {
             }
         };
         self.consumers[id] = Some(consumer);
-        self.names.insert(name.into(), id as ConsumerId);
-        true
+        self.names.insert(name, id as ConsumerId)
     }
 
     /// Records an attempt to read or claim. Creates the consumer if necessary, and returns whether it did.
@@ -285,7 +285,7 @@ impl Group {
     pub fn memory_bytes(&self) -> usize {
         let owned = self.pending.len() * size_of::<StreamId>() * 5 / 4;
         let pending = self.pending.memory_bytes() + owned;
-        let names: usize = self.names.keys().map(|name| 2 * name.len() + 64).sum();
+        let names: usize = self.names.iter().map(|(name, _)| 2 * name.len() + 64).sum();
         let queue = self.queue.as_ref().map_or(0, |queue| queue.memory_bytes());
         pending + queue + names + self.consumers.capacity() * size_of::<Option<Consumer>>()
     }
@@ -391,10 +391,7 @@ impl Group {
         /// The indexes of the consumers follow that of the group and the two of its queue.
         const FIRST_CONSUMER: usize = 3;
         if (index, rank) == (0, 0) {
-            let names = &mut self.names;
-            mover.tree(names, names.len(), |names, is_sparse| {
-                names.keys().any(|name| is_name_sparse(name, is_sparse))
-            });
+            self.names.defragment(mover);
             mover.vec(&mut self.consumers);
         }
         let next_rank = match index {

@@ -11,6 +11,7 @@ mod group;
 mod id;
 mod idempotency;
 mod lag;
+mod names;
 mod node;
 mod queue;
 mod radix;
@@ -25,9 +26,10 @@ pub use read::{AutoClaim, AutoClaimed, Claim, Claimed, Gone, Release};
 pub use references::{Acknowledged, References, Trimmed};
 
 use super::{Corrupt, Limits};
-use crate::mover::{MAX_TREE_LEN, Mover, is_name_sparse};
+use crate::mover::{MAX_TREE_LEN, Mover};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
+use names::Names;
 use std::collections::{BTreeMap, btree_map};
 use std::fmt;
 use std::iter::{Peekable, Rev};
@@ -55,8 +57,7 @@ struct Inner {
     nodes: Nodes,
     /// The number of nodes that the radix tree of Redis would have.
     radix_nodes: u64,
-    /// Boxed, because a node of this map has room for eleven, and most streams have one.
-    groups: BTreeMap<Box<[u8]>, Box<Group>>,
+    groups: Names<Box<Group>>,
     marks: StreamMarks,
     /// `None` stands for the default limits and no records.
     idempotency: Option<Box<Idempotency>>,
@@ -168,6 +169,10 @@ impl Inner {
 
     fn remove_node(&mut self, master: StreamId) {
         self.nodes.remove(&master);
+        if self.nodes.is_empty() {
+            // An emptied map keeps its root.
+            self.nodes = Nodes::new();
+        }
         self.radix_nodes -= radix::nodes_for(&self.nodes, master);
     }
 }
@@ -246,7 +251,7 @@ impl ValueType for StreamValue {
             }
             rest.next().map(|(id, _)| u128::from(id.ms) << 64 | u128::from(id.seq))
         });
-        mover.once(|mover| move_groups(groups, mover));
+        mover.once(|mover| groups.defragment(mover));
         // The position consists of the number of a group, that of one of its indexes, and a rank in this index.
         mover.part(|mover, at| {
             let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
@@ -584,7 +589,7 @@ impl StreamValue {
 
     /// Returns the groups, sorted by name.
     pub fn groups(&self) -> impl Iterator<Item = (&[u8], &Group)> {
-        self.inner.groups.iter().map(|(name, group)| (&name[..], &**group))
+        self.inner.groups.iter().map(|(name, group)| (name, &**group))
     }
 
     /// Returns the groups, sorted by name.
@@ -607,13 +612,7 @@ impl StreamValue {
 
     /// Adds a loaded group. Returns `false` if the name exists.
     pub fn insert_group(&mut self, name: &[u8], group: Group) -> bool {
-        match self.inner.groups.entry(name.into()) {
-            btree_map::Entry::Vacant(vacant) => {
-                vacant.insert(Box::new(group));
-                true
-            }
-            btree_map::Entry::Occupied(_) => false,
-        }
+        self.inner.groups.insert(name, Box::new(group))
     }
 
     /// Removes a group. Returns `false` if it does not exist.
@@ -724,15 +723,6 @@ impl StreamValue {
             }
         }
         Ok(stream)
-    }
-}
-
-/// Moves the nodes and names of a small map of groups. A clone would also copy all consumers.
-fn move_groups(groups: &mut BTreeMap<Box<[u8]>, Box<Group>>, mover: &mut Mover) {
-    if mover
-        .must_move_tree(groups.len(), |is_sparse| groups.keys().any(|name| is_name_sparse(name, is_sparse)))
-    {
-        *groups = std::mem::take(groups).into_iter().map(|(name, group)| (name.clone(), group)).collect();
     }
 }
 

@@ -48,7 +48,7 @@ impl StreamValue {
     /// order of their names, it ends at once for all but the last.
     pub fn is_referred_to(&self, id: StreamId, first: &[u8]) -> bool {
         let groups = &self.inner.groups;
-        let refer = |names| groups.range::<[u8], _>(names).any(|(_, group)| group.refers_to(id));
+        let refer = |names| groups.values_in(names).any(|group| group.refers_to(id));
         refer((Bound::Included(first), Bound::Unbounded)) || refer((Bound::Unbounded, Bound::Excluded(first)))
     }
 
@@ -56,11 +56,11 @@ impl StreamValue {
     pub fn acknowledge_everywhere(&mut self, ids: &[StreamId]) -> Acknowledged {
         let (Some(&first), Some(&last)) = (ids.first(), ids.last()) else { return Vec::new() };
         let mut all = Vec::new();
-        for (name, group) in &mut self.inner.groups {
+        for (name, group) in self.inner.groups.iter_mut() {
             if group.pending_edges().is_some_and(|(low, high)| low <= last && first <= high) {
                 let pending: Vec<_> = ids.iter().copied().filter(|&id| group.acknowledge(id)).collect();
                 if !pending.is_empty() {
-                    all.push((name.clone(), pending));
+                    all.push((name.into(), pending));
                 }
             }
         }
@@ -70,13 +70,13 @@ impl StreamValue {
     /// Acknowledges all entries up to an ID in all groups, whether the stream contains them or not.
     fn acknowledge_up_to(&mut self, last: StreamId) -> Acknowledged {
         let mut all = Vec::new();
-        for (name, group) in &mut self.inner.groups {
+        for (name, group) in self.inner.groups.iter_mut() {
             let pending: Vec<_> = group.pending_in(StreamId::MIN..=last).map(|(id, _)| id).collect();
             for &id in &pending {
                 group.acknowledge(id);
             }
             if !pending.is_empty() {
-                all.push((name.clone(), pending));
+                all.push((name.into(), pending));
             }
         }
         all
