@@ -121,6 +121,28 @@ fn valkey_cli_moves_slots_atomically() {
 }
 
 #[test]
+fn slots_of_valkey_move_key_by_key_if_another_database_has_keys() {
+    if !Kind::Valkey9.is_installed() {
+        return;
+    }
+    let cluster = Cluster::start(&[Kind::Balas, Kind::Valkey9], &["cluster-databases 3"]);
+    cluster.form(2);
+    let [ours, valkey] = &cluster.nodes[..] else { unreachable!() };
+    let reshard = |from: &Server, to: &Server| {
+        let options = format!("--cluster-from {} --cluster-to {} --cluster-slots 9", from.id(), to.id());
+        balas(&format!("cli --cluster reshard {} {options} --cluster-yes", from.address()))
+    };
+    assert_output(reshard(ours, valkey), 0, "");
+    let (mut before, mut after) = (valkey.client(), ours.client());
+    before.ok(&["SELECT", "2"]);
+    before.ok(&["SET", "{3560}key", "kept"]);
+    assert_output(reshard(valkey, ours), 0, "Valkey can lose writes");
+    assert_eq!(migration_states(ours), ["success"]);
+    after.ok(&["SELECT", "2"]);
+    assert_eq!(after.call(&["GET", "{3560}key"]).to_string(), "kept");
+}
+
+#[test]
 fn rebalance_evens_out_a_load_and_says_what_is_in_its_way() {
     let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
     cluster.form(2);

@@ -31,7 +31,7 @@ const PROGRESS_MS: u64 = 250;
 /// The time for a target to notice that its source has ended a migration.
 const TARGET_TIMEOUT_MS: u64 = 5000;
 
-/// Whether both nodes have atomic migration, and the user may watch it.
+/// Whether both nodes have atomic migration, it is safe, and the user may watch it.
 pub fn is_available(cluster: &mut Cluster, step: &Move, observer: Observer<'_>) -> Result<bool, Error> {
     for member in [step.source, step.target] {
         match cluster.members[member].migrations() {
@@ -44,7 +44,22 @@ pub fn is_available(cluster: &mut Cluster, step: &Move, observer: Observer<'_>) 
             Err(error) => return Err(error),
         }
     }
+    if has_valkey_and_databases(cluster, step)? {
+        observer(key_by_key(cluster, step, "Valkey can lose writes if other databases than 0 have keys"));
+        return Ok(false);
+    }
     Ok(true)
+}
+
+/// With several databases, an atomic migration makes Valkey 9.1 and its replicas lose writes, also to slots that stay.
+fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, Error> {
+    let (mut has_valkey, mut has_databases) = (false, false);
+    for member in cluster.pair(step.source, step.target) {
+        let info = Info::parse(&member.request(&["INFO", "server"])?.text());
+        has_valkey |= info.text("balas_version").is_empty();
+        has_databases |= keys::databases(member)?.iter().any(|&db| db != 0);
+    }
+    Ok(has_valkey && has_databases)
 }
 
 fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
