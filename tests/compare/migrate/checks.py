@@ -93,12 +93,14 @@ def _require_equal_replicas(stage: Stage, layout: Layout, masters_contents: dict
             if cells := sorted({cell for cell, _ in found.items() ^ expected.items()}):
                 theirs, masters = (describe(cells[0], each.get(cells[0])) for each in (found, expected))
                 raise ServerFailure(f"{len(cells)} cells of {keys}: on {host}, {theirs}; on its master, {masters}")
+    replicas = set(stage.present(stage.deployment.hosts)) - set(layout.masters.values())
+    _require_no_orphans(replicas, layout, masters_contents)
 
 
-def _require_no_orphans(stage: Stage, layout: Layout, key_sets: Iterable[KeySet]) -> None:
+def _require_no_orphans(hosts: Iterable[str], layout: Layout, key_sets: Iterable[KeySet]) -> None:
     for keys in key_sets:
         owner = layout.owner_of(keys.slot, keys.slot)
-        for host in set(stage.present(stage.deployment.hosts)) - set(owner.hosts):
+        for host in set(hosts) - set(owner.hosts):
             try:
                 with closing(keys.connect(host, TIMEOUT_SECONDS)) as client:
                     (count,) = client.ask("CLUSTER", "COUNTKEYSINSLOT", keys.slot)
@@ -120,7 +122,7 @@ def check_data(stage: Stage, layout: Layout, clients: Sequence[ClusterClient], e
     findings = {name: summarise(lines) for name, lines in details.items() if lines}
     for name, check in [
         ("replicas that differ", lambda: _require_equal_replicas(stage, layout, contents)),
-        ("orphaned keys", lambda: _require_no_orphans(stage, layout, contents)),
+        ("orphaned keys", lambda: _require_no_orphans(layout.masters.values(), layout, contents)),
     ]:
         try:
             wait_until_passes(check, CATCH_UP_SECONDS)
