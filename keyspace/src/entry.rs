@@ -22,7 +22,7 @@ use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::table::Item;
 use crate::types::string::{PatchedString, StringValue, extend_with_zeros};
-use crate::types::{allocated, grow_for};
+use crate::types::{grow_for, usable};
 use block::{Block, Stored, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
@@ -431,7 +431,7 @@ impl fmt::Debug for Entry {
 /// Returns a copy of a small collection, with memory for `extra_bytes` more.
 #[inline]
 fn unpack(packing: Packing, bytes: &[u8], extra_bytes: usize) -> Object {
-    let mut copy = Vec::with_capacity(allocated(bytes.len() + extra_bytes));
+    let mut copy = Vec::with_capacity(usable(bytes.len() + extra_bytes));
     copy.extend_from_slice(bytes);
     Object::from_pack(packing, copy.into())
 }

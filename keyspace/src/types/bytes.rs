@@ -3,7 +3,7 @@
 //! A small collection is stored in its entry, without memory of its own (`entry.rs`). Commands use a copy of it, with
 //! the same types as a larger one.
 
-use super::{allocated, grow_for};
+use super::{grow_for, usable};
 use crate::mover::Mover;
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -21,7 +21,7 @@ impl PackBytes {
     #[inline]
     pub fn edit(&mut self, extra_bytes: usize) -> &mut Vec<u8> {
         if let Cow::Borrowed(bytes) = self.0 {
-            let mut copy = Vec::with_capacity(allocated(bytes.len() + extra_bytes));
+            let mut copy = Vec::with_capacity(usable(bytes.len() + extra_bytes));
             copy.extend_from_slice(bytes);
             self.0 = Cow::Owned(copy);
         }

@@ -31,7 +31,7 @@ mod value_type;
 mod varint;
 pub mod zset;
 
-pub use crate::blocks::{LARGE_BYTES, allocated, counted};
+pub use crate::blocks::{LARGE_BYTES, LARGE_OFFSET, allocated, counted, usable};
 pub use limits::Limits;
 
 use std::fmt;
@@ -55,7 +55,7 @@ impl std::error::Error for Corrupt {}
 pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
     let needed = bytes.len() + extra_bytes;
     if needed > bytes.capacity() {
-        bytes.reserve_exact(allocated(needed) - bytes.len());
+        bytes.reserve_exact(usable(needed) - bytes.len());
     }
 }
 

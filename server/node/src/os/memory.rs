@@ -9,7 +9,7 @@
 
 use crossbeam_utils::CachePadded;
 use keyspace::defrag::InBlock;
-use keyspace::types::{self, LARGE_BYTES};
+use keyspace::types::{self, LARGE_BYTES, LARGE_OFFSET};
 use mimalloc::{self as mi, PLAIN_ALIGN};
 use nix::unistd::{SysconfVar, sysconf};
 use std::alloc::{GlobalAlloc, Layout};
@@ -41,11 +41,6 @@ pub struct CountingAllocator;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// A large block begins this many bytes after its allocation.
-///
-/// If a large string began at a page, sending it as a reply could take twice as long: on AMD processors, the kernel copies
-/// slowly if the source begins at a page and the destination a few bytes after one.
-const LARGE_OFFSET: usize = 256;
 /// Large blocks of at least this size are mapped separately.
 const MAPPED_BYTES: usize = 64 << 20;
 
@@ -313,13 +308,17 @@ pub fn resident_bytes() -> u64 {
 mod tests {
     use super::*;
 
+    fn least_distance(blocks: &[Vec<u8>]) -> Option<usize> {
+        let mut addresses: Vec<usize> = blocks.iter().map(|block| block.as_ptr().addr()).collect();
+        addresses.sort_unstable();
+        addresses.windows(2).map(|pair| pair[1] - pair[0]).min()
+    }
+
     #[test]
     fn small_blocks_have_sizes_in_steps_of_eight_bytes() {
         for size in (8..=64).step_by(8) {
             let blocks: Vec<Vec<u8>> = (0..1000).map(|_| vec![1; size]).collect();
-            let mut addresses: Vec<usize> = blocks.iter().map(|block| block.as_ptr().addr()).collect();
-            addresses.sort_unstable();
-            assert_eq!(addresses.windows(2).map(|pair| pair[1] - pair[0]).min(), Some(size));
+            assert_eq!(least_distance(&blocks), Some(size));
         }
     }
 
@@ -327,12 +326,15 @@ mod tests {
     fn a_block_counts_with_the_size_that_it_occupies() {
         for size in [1, 65, 1030, 2049, 9000] {
             let blocks: Vec<Vec<u8>> = (0..100).map(|_| vec![1; size]).collect();
-            let mut addresses: Vec<usize> = blocks.iter().map(|block| block.as_ptr().addr()).collect();
-            addresses.sort_unstable();
-            assert_eq!(
-                addresses.windows(2).map(|pair| (pair[1] - pair[0]) as i64).min(),
-                Some(counted(size))
-            );
+            assert_eq!(least_distance(&blocks), Some(types::counted(size)));
+        }
+    }
+
+    #[test]
+    fn the_usable_size_needs_no_larger_block() {
+        for size in [9000, 120_000, 300_000] {
+            let blocks: Vec<Vec<u8>> = (0..30).map(|_| vec![1; types::usable(size)]).collect();
+            assert_eq!(least_distance(&blocks), Some(types::allocated(size)));
         }
     }
 
