@@ -105,6 +105,8 @@ class Comparison:
         return has_all_earlier_rounds and is_large_enough and self._always_grows_faster(measure)
 
     def _judge(self, measure: Measure) -> Difference | None:
+        if not all(measure.is_fair(pair.ours, pair.theirs) for pair in self.large):
+            return None
         rows = (row for row in ACCEPTED if row.measure == measure.name and row.applies(self.scenario))
         manual, figures = next((row.manual for row in rows), None), self.figures(measure, self.large)
         if len(self.small) == len(self.large) and self._always_grows_faster(measure):

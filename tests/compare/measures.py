@@ -25,6 +25,8 @@ class Measure:
     is_quick: bool = False
     # By this factor it may grow at `GROWTH` times the size, whatever stock does. With None, growth is not judged.
     normal_growth: float | None = None
+    # Whether the outcomes of Balas and of stock can be compared by it.
+    is_fair: Callable[[Outcome, Outcome], bool] = lambda _ours, _theirs: True
 
     def is_worse(self, ours: float, theirs: float) -> bool:
         return ours > self.ratio * theirs and ours > theirs + self.margin
@@ -56,8 +58,18 @@ def _additional_memory(outcome: Outcome) -> float:
     return (outcome.peak_memory_bytes - outcome.memory_before_bytes) / MB
 
 
+def _evicts_more(ours: Outcome, theirs: Outcome) -> bool:
+    """Otherwise, a writer has only created the keys of stock again before they were counted."""
+    return ours.evicted_keys > theirs.evicted_keys
+
+
+def _stock_keeps_its_keys(ours: Outcome, theirs: Outcome) -> bool:
+    """A server that has evicted most of its keys has little left to save."""
+    return _keys_lost(theirs) < _keys_lost(ours) + 50
+
+
 MEASURES = [
-    Measure("keys lost at the lowest point", "%", _keys_lost, ratio=2, margin=15, is_quick=True),
+    Measure("keys lost at the lowest point", "%", _keys_lost, ratio=2, margin=15, is_quick=True, is_fair=_evicts_more),
     Measure("keys evicted", "%", _keys_evicted, ratio=2, margin=15, is_quick=True),
     Measure("memory at the start", "MB", lambda o: o.memory_before_bytes / MB, ratio=1.25, margin=10),
     Measure("peak memory", "MB", lambda o: o.peak_memory_bytes / MB, ratio=1.25, margin=16),
@@ -65,7 +77,15 @@ MEASURES = [
     Measure("memory at the end", "MB", lambda o: o.memory_after_bytes / MB, ratio=1.5, margin=16),
     Measure("longest wait", "ms", lambda o: 1000 * o.longest_wait_seconds, ratio=3, margin=60, normal_growth=1),
     Measure("CPU time", "s", lambda o: o.cpu_seconds, ratio=1.75, margin=0.3, normal_growth=GROWTH),
-    Measure("background work", "s", lambda o: o.background_seconds, ratio=2, margin=1.5, normal_growth=GROWTH),
+    Measure(
+        "background work",
+        "s",
+        lambda o: o.background_seconds,
+        ratio=2,
+        margin=1.5,
+        normal_growth=GROWTH,
+        is_fair=_stock_keeps_its_keys,
+    ),
 ]
 
 
