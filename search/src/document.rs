@@ -6,6 +6,10 @@ use crate::vector::Space;
 use keyspace::thin::SharedBytes;
 use keyspace::types::hash::HashValue;
 
+/// An index needs up to so many bytes for each field of a document, and for each byte of a text whose words are all new.
+const GROWTH_PER_FIELD: usize = 256;
+const GROWTH_PER_BYTE: usize = 24;
+
 /// The value of a key.
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
@@ -28,21 +32,59 @@ pub(crate) enum Raw {
 
 #[derive(Debug)]
 pub struct Document {
-    /// In the order of the schema.
-    pub(crate) values: Result<Vec<Raw>, Misfit>,
+    content: Content,
+    growth_bytes: usize,
+}
+
+#[derive(Debug)]
+enum Content {
+    /// The values of a hash, in the order of the schema.
+    Fields(Vec<Raw>),
+    /// Shares its blocks with the key. Its paths are evaluated later, because they can have many matches.
+    Json(json::Value),
 }
 
 impl Document {
     /// Shares or copies the values of the definition's fields.
     pub fn extract(definition: &Definition, source: Source<'_>) -> Document {
-        let value_of = |field: &Field| match source {
+        let mut growth_bytes = GROWTH_PER_FIELD * (1 + definition.fields.len());
+        let content = match source {
             Source::Hash { hash, now_ms } => {
-                let value = hash.live(now_ms).share(&field.location.identifier);
-                Ok(value.map_or(Raw::Missing, |value| Raw::Strings(vec![value])))
+                let value_of = |field: &Field| {
+                    let Some(value) = hash.live(now_ms).share(&field.location.identifier) else {
+                        return Raw::Missing;
+                    };
+                    growth_bytes += match field.kind {
+                        Kind::Tag { .. } | Kind::Text { .. } => GROWTH_PER_BYTE * value.len(),
+                        _ => value.len(),
+                    };
+                    Raw::Strings(vec![value])
+                };
+                Content::Fields(definition.fields.iter().map(value_of).collect())
             }
-            Source::Json(document) => from_json(field, &field.location.select(document)),
+            Source::Json(root) => {
+                growth_bytes += GROWTH_PER_BYTE * root.memory_bytes();
+                Content::Json(root.clone())
+            }
         };
-        Document { values: definition.fields.iter().map(value_of).collect() }
+        Document { content, growth_bytes }
+    }
+
+    /// Returns a high estimate of the memory that an index needs for this document.
+    pub fn growth_bytes(&self) -> usize {
+        self.growth_bytes
+    }
+
+    /// Returns the values in the order of the schema.
+    pub(crate) fn into_values(self, definition: &Definition) -> Result<Vec<Raw>, Misfit> {
+        match self.content {
+            Content::Fields(values) => Ok(values),
+            Content::Json(root) => definition
+                .fields
+                .iter()
+                .map(|field| from_json(field, &field.location.select(&root)))
+                .collect(),
+        }
     }
 }
 

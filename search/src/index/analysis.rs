@@ -37,7 +37,7 @@ pub struct Analysis {
 impl Analysis {
     pub fn of(definition: &Definition, document: Document) -> Result<Analysis, Misfit> {
         let mut analysis = Analysis::default();
-        let mut raws = document.values?.into_iter();
+        let mut raws = document.into_values(definition)?.into_iter();
         for field in &definition.fields {
             let value = match raws.next().unwrap_or(Raw::Missing) {
                 Raw::Missing => Value::Missing,

@@ -142,6 +142,16 @@ impl Graph {
         self.links.node_bytes()
     }
 
+    /// Allocates a node, which must happen before [`Graph::insert`]. So a vector counts for `maxmemory` while it waits.
+    pub fn reserve(&mut self, node: u32) {
+        self.links.add_node(node);
+    }
+
+    /// Frees a node that was reserved, but not inserted.
+    pub fn release(&mut self, node: u32) {
+        self.links.remove_node(node);
+    }
+
     pub fn renumber(&mut self, new: &Renumbering) {
         self.links.renumber(new);
         self.tall = self.tall.iter().map(|&(level, node)| (level, new.of(node))).collect();
@@ -205,7 +215,7 @@ impl Graph {
     pub fn insert(&mut self, points: &Points, node: u32) {
         let m = self.links.capacity(1);
         let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
-        self.links.add_node(node, top_level);
+        self.links.raise_node(node, top_level);
         if top_level > 0 {
             self.tall.insert((top_level, node));
         }

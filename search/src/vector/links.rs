@@ -72,12 +72,20 @@ impl Links {
         self.nodes.shrink_to_fit();
     }
 
-    pub fn add_node(&mut self, node: u32, top_level: usize) {
+    /// Adds a node on level 0, with the memory for a usual number of links.
+    pub fn add_node(&mut self, node: u32) {
         if node as usize >= self.nodes.len() {
             let end = self.row(node + 1);
             grow(&mut self.nodes, node as usize + 1, Node::default);
             grow(&mut self.base, end, || 0);
         }
+        let sources = Vec::with_capacity(self.m * 3 / 2);
+        self.list_bytes += sources.capacity() * size_of::<u32>();
+        self.nodes[node as usize].sources = sources;
+    }
+
+    /// Requires: the node is only on level 0.
+    pub fn raise_node(&mut self, node: u32, top_level: usize) {
         self.nodes[node as usize].upper = (0..top_level)
             .map(|_| Upper { targets: Vec::with_capacity(self.m), sources: Vec::new() })
             .collect();

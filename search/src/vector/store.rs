@@ -148,7 +148,8 @@ impl Vectors {
         }
         let id = self.points.slab.insert(Point { vector, docs: Postings::One(doc) });
         self.by_hash.entry(hash).or_insert(id);
-        if self.graph.is_some() {
+        if let Some((graph, _)) = &mut self.graph {
+            graph.reserve(id);
             self.unlinked.insert(id);
         }
         id
@@ -163,6 +164,7 @@ impl Vectors {
         if self.graph.is_some() && !self.unlinked.remove(id) {
             self.orphans.insert(id);
         } else {
+            self.graph.iter_mut().for_each(|(graph, _)| graph.release(id));
             self.free(id);
         }
     }

@@ -1,6 +1,7 @@
 //! Distances, and the recall of HNSW.
 
 use crate::support::{Shard, Stored, blob, keys_of};
+use balas_search::{Document, Source};
 use fastrand::Rng;
 use keyspace::types::Limits;
 
@@ -62,6 +63,23 @@ fn recall_and_memory_stay_when_all_vectors_are_replaced() {
     }
     assert!(shard.index.orphan_bytes() == 0 && recall(&shard, "*") > 0.95);
     assert!(shard.index.memory_bytes() < memory * 2 / 5, "{memory} {}", shard.index.memory_bytes());
+}
+
+#[test]
+fn vectors_have_most_of_their_memory_before_they_are_in_the_graph() {
+    let mut shard = Shard::new(&format!(
+        "ON JSON SCHEMA $ AS v VECTOR HNSW 8 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC L2 EF_CONSTRUCTION 30"
+    ));
+    let mut rng = Rng::with_seed(3);
+    for key in 0..COUNT {
+        let text = format!("{:?}", [(); DIMENSIONS].map(|()| rng.f32()));
+        let value = json::Value::parse(text.as_bytes()).expect("JSON");
+        shard.index.put(&key.to_le_bytes(), Document::extract(&shard.definition, Source::Json(&value)));
+    }
+    assert_eq!(shard.index.unlinked_vectors(), COUNT);
+    let before = shard.index.memory_bytes();
+    while shard.index.update_graph() {}
+    assert!(shard.index.memory_bytes() < before * 11 / 10, "{before} {}", shard.index.memory_bytes());
 }
 
 #[test]

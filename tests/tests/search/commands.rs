@@ -1,16 +1,8 @@
 //! The FT commands on one node.
 
-use super::{CREATE, figure, found, run};
-use balas_tests::resp::Client;
+use super::{CREATE, figure, found, run, start};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-
-fn start(directives: &[&str]) -> (Server, Client) {
-    let server = Server::start(Kind::Balas, directives);
-    let mut client = server.client();
-    run(&mut client, CREATE);
-    (server, client)
-}
 
 #[test]
 fn an_index_is_created_altered_named_and_dropped() {
@@ -127,34 +119,6 @@ fn vectors_are_found_before_and_after_they_are_in_the_graph() {
 }
 
 #[test]
-fn a_new_index_waits_for_memory_if_no_key_may_be_evicted() {
-    let server = Server::start(Kind::Balas, &[]);
-    let client = &mut server.client();
-    let value = "x".repeat(2000);
-    for n in 0..2000 {
-        client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n}{value}")]);
-    }
-    let limit = server.info_number("used_memory") + 1_000_000;
-    run(client, &format!("CONFIG SET maxmemory {limit}\n {CREATE}"));
-    assert!(found(client, "idx", "*").starts_with("-OOM The index is not complete"));
-    assert!(server.info_number("search_documents") < 1500);
-    run(client, "CONFIG SET maxmemory 0");
-    assert!(found(client, "idx", "*").starts_with("2000 "));
-}
-
-#[test]
-fn an_index_returns_the_memory_of_deleted_keys() {
-    let (server, mut client) = start(&[]);
-    (0..1000).for_each(|n| run(&mut client, &format!("HSET doc:{n} tag t{n} n {n}")));
-    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
-    let index_bytes = || server.info_number("search_used_memory_indexes");
-    let full_bytes = index_bytes();
-    (0..999).for_each(|n| run(&mut client, &format!("DEL doc:{n}")));
-    wait_until("the index has shrunk", SOON, || index_bytes() < full_bytes / 50);
-    assert_eq!(found(&mut client, "idx", "@tag:{t999} @n:[999 999]"), "1 doc:999");
-}
-
-#[test]
 fn a_key_is_in_each_index_with_one_of_its_prefixes() {
     let (server, mut client) = start(&[]);
     run(&mut client, "FT.CREATE all SCHEMA n NUMERIC\n FT.CREATE nested PREFIX 3 d doc:1 x SCHEMA n NUMERIC");
@@ -185,23 +149,4 @@ fn a_user_who_reads_and_writes_can_search_but_not_manage_indexes() {
     for line in ["FT.INFO idx", "FT._LIST", "FT.CREATE own SCHEMA n NUMERIC", "FT.DROPINDEX idx"] {
         assert!(client.call_line(line).to_string().starts_with("-NOPERM"), "{line}");
     }
-}
-
-#[test]
-fn an_index_counts_for_maxmemory_and_loses_evicted_keys() {
-    let (server, mut client) = start(&["maxmemory-policy allkeys-random"]);
-    for n in 0..1000 {
-        client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n:0>1000}")]);
-    }
-    assert_eq!(figure(&mut client, "idx", "index_name"), "idx");
-    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
-    assert!(server.info_number("search_used_memory_indexes") > 1_000_000);
-    let limit = server.info_number("used_memory") - 1_000_000;
-    client.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
-    wait_until("keys are evicted", SOON, || server.info_number("evicted_keys") > 200);
-    client.ok(&["CONFIG", "SET", "maxmemory", "0"]);
-    let mut keys = client.call(&["KEYS", "*"]).texts();
-    keys.sort();
-    assert!(!keys.is_empty());
-    assert_eq!(found(&mut client, "idx", "*"), format!("{} {}", keys.len(), keys.join(" ")));
 }

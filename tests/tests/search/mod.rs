@@ -2,12 +2,21 @@
 
 mod cluster;
 mod commands;
+mod memory;
 mod random;
 mod storage;
 
 use balas_tests::resp::Client;
+use balas_tests::server::{Kind, Server};
 
 const CREATE: &str = "FT.CREATE idx PREFIX 1 doc: SCHEMA tag TAG n NUMERIC";
+
+fn start(directives: &[&str]) -> (Server, Client) {
+    let server = Server::start(Kind::Balas, directives);
+    let mut client = server.client();
+    run(&mut client, CREATE);
+    (server, client)
+}
 
 /// Returns the total and the sorted keys, separated by spaces, or the error.
 fn found(client: &mut Client, index: &str, query: &str) -> String {

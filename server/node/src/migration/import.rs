@@ -228,7 +228,10 @@ impl Import<'_> {
     fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
         let Some((offset, until_ms)) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
-        if !self.lagging.is_empty() && clock::steady_ms() < until_ms || self.awaits_save()? {
+        if !self.lagging.is_empty() && clock::steady_ms() < until_ms
+            || self.awaits_indexes()
+            || self.awaits_save()?
+        {
             return if has_more { Ok(()) } else { self.link.receive(1).map(drop) };
         }
         for replica in &self.lagging {
@@ -239,6 +242,12 @@ impl Import<'_> {
         }
         self.task.job.set_state(State::WaitingForPaused);
         self.link.send(Message::RequestPause)
+    }
+
+    /// Whether the keys may still turn out not to fit into the search indexes. After the handover, others would be evicted for them.
+    fn awaits_indexes(&self) -> bool {
+        let data = self.task.data;
+        self.reprieve.is_some() && data.lacks_room_for(data.indexes().growth_bytes() + SPARE_BYTES)
     }
 
     /// Saves the dataset if an RDB file is all that this shard has after a crash. The source deletes the keys from its own.

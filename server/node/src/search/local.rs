@@ -117,12 +117,14 @@ impl Searches {
     }
 
     fn find(&self, query: &Query, is_visible: Visibility<'_>) -> Result<Hits, SearchError> {
-        let index = query.index.read(&|| query.deadline.has_passed()).ok_or(SearchError::TIMEOUT)?;
-        // The index cannot free evicted keys meanwhile.
-        let before_bytes = query.index.garbage_bytes();
-        let holds_too_much =
-            || self.data.is_too_much_garbage(query.index.garbage_bytes().saturating_sub(before_bytes));
-        match index.search(&query.request, is_visible, &|| query.deadline.has_passed() || holds_too_much()) {
+        let search = |index: &Index| {
+            // The index cannot free evicted keys meanwhile.
+            let before_bytes = query.index.garbage_bytes();
+            let holds_too_much =
+                || self.data.is_too_much_garbage(query.index.garbage_bytes().saturating_sub(before_bytes));
+            index.search(&query.request, is_visible, &|| query.deadline.has_passed() || holds_too_much())
+        };
+        match query.index.read(&|| query.deadline.has_passed(), search).ok_or(SearchError::TIMEOUT)? {
             Err(search::Error::Timeout) if !query.deadline.has_passed() => Err(SearchError::DelaysEviction),
             result => Ok(result?),
         }
@@ -174,7 +176,7 @@ impl Searches {
     pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
         // The figures show how far the index is.
         let _ = self.catch_up(live, access, &Deadline::after(STATS_PATIENCE_MS));
-        (live.read(&|| false).map(|index| index.stats()).unwrap_or_default(), live.scanned())
+        (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned())
     }
 
     /// Returns all keys in an index.
@@ -182,6 +184,6 @@ impl Searches {
     /// Requires: exclusive access, and no slot is locked.
     pub fn indexed_keys(&self, live: &LiveIndex) -> Vec<Box<[u8]>> {
         self.data.catch_up(live, Access::Exclusive, &|| false);
-        live.read(&|| false).map(|index| index.keys().map(Box::from).collect()).unwrap_or_default()
+        live.read(&|| false, |index| index.keys().map(Box::from).collect()).unwrap_or_default()
     }
 }

@@ -17,10 +17,10 @@ use std::time::Duration;
 const STEP_KEYS: usize = 128;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
-/// With full memory, an index may keep deleted keys of up to 1/20 of `maxmemory`.
-const GARBAGE_DIVISOR: u64 = 20;
-/// It may always keep this much.
-const GARBAGE_MIN_BYTES: u64 = 4 << 20;
+/// With full memory, an index may lag by 1/20 of `maxmemory`: in deleted keys that it keeps, and in new ones that it lacks.
+const LAG_DIVISOR: u64 = 20;
+/// It may always lag by this much.
+const LAG_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index keeps flushes and loads away.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,15 +91,27 @@ impl Dataset {
             // Writes that are faster than the indexer would take ever more memory. So they do a part of its work.
             if self.is_too_much_garbage(index.garbage_bytes()) {
                 index.free_some();
+            } else if self.will_outgrow_memory(index) && !index.is_busy() {
+                index.apply_some(u64::MAX);
             }
         }
     }
 
+    /// Whether the pending changes may take an index too far beyond the limit. One key may always wait, so that a large
+    /// document is not indexed again for each of its changes.
+    fn will_outgrow_memory(&self, index: &LiveIndex) -> bool {
+        let bytes = index.growth_bytes();
+        bytes > LAG_MIN_BYTES
+            && bytes > self.settings().maxmemory_bytes / LAG_DIVISOR
+            && self.lacks_room_for(self.indexes.growth_bytes())
+            && index.pending_changes() > 1
+    }
+
     /// Whether an index must not keep so many bytes of deleted keys, which do not count for `maxmemory`.
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
-        bytes > GARBAGE_MIN_BYTES && {
+        bytes > LAG_MIN_BYTES && {
             let limit_bytes = self.settings().maxmemory_bytes;
-            bytes > limit_bytes / GARBAGE_DIVISOR && (1..memory::used_bytes()).contains(&limit_bytes)
+            bytes > limit_bytes / LAG_DIVISOR && (1..memory::used_bytes()).contains(&limit_bytes)
         }
     }
 

@@ -1,7 +1,7 @@
 //! One index, with the changes that it has not applied yet.
 
 use super::queue::{Key, Queue};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use protocol::SLOT_COUNT;
 use search::{Definition, Document, Index};
 use std::sync::Arc;
@@ -10,8 +10,9 @@ use std::time::Duration;
 
 /// A thread that waits for the lock of an index asks this often whether it is too late.
 const PATIENCE: Duration = Duration::from_millis(10);
-/// So many changes are applied with one lock.
+/// So many changes are applied with one lock, or fewer if their [`Document::growth_bytes`] exceed the second number.
 const BATCH: usize = 32;
+const BATCH_BYTES: usize = 256 << 10;
 
 /// Where the scan of the existing keys continues.
 #[derive(Clone, Copy, Default)]
@@ -34,6 +35,8 @@ pub struct LiveIndex {
     /// That of its record in the catalog.
     pub version: u64,
     index: RwLock<Index>,
+    /// The number of threads that have locked `index` for reading.
+    readers: AtomicUsize,
     pub(super) queue: Mutex<Queue>,
     /// `None` after the scan.
     pub(super) scan: Mutex<Option<ScanPosition>>,
@@ -46,8 +49,9 @@ pub struct LiveIndex {
     orphan_bytes: AtomicUsize,
     unlinked_vectors: AtomicUsize,
     is_sparse: AtomicBool,
-    /// That of `queue`, which each write reads.
+    /// Those of `queue`, which each write reads.
     garbage_bytes: AtomicUsize,
+    growth_bytes: AtomicUsize,
 }
 
 impl LiveIndex {
@@ -55,6 +59,7 @@ impl LiveIndex {
         let definition = Arc::new(definition);
         LiveIndex {
             index: RwLock::new(Index::new(definition.clone(), crate::os::random::seed())),
+            readers: AtomicUsize::new(0),
             definition,
             version,
             queue: Mutex::default(),
@@ -67,6 +72,7 @@ impl LiveIndex {
             unlinked_vectors: AtomicUsize::new(0),
             is_sparse: AtomicBool::new(false),
             garbage_bytes: AtomicUsize::new(0),
+            growth_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -85,6 +91,16 @@ impl LiveIndex {
     /// Returns an estimate of the memory that is kept only until the indexer has done its work.
     pub fn garbage_bytes(&self) -> u64 {
         self.garbage_bytes.load(Relaxed) as u64
+    }
+
+    /// Returns a high estimate of the memory that the pending changes will need.
+    pub fn growth_bytes(&self) -> u64 {
+        self.growth_bytes.load(Relaxed) as u64
+    }
+
+    /// Whether a search or a compaction may hold the index, which can take long.
+    pub(super) fn is_busy(&self) -> bool {
+        self.readers.load(Relaxed) > 0 || self.is_sparse.load(Relaxed)
     }
 
     pub fn pending_changes(&self) -> usize {
@@ -110,14 +126,15 @@ impl LiveIndex {
     pub(super) fn push(&self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) -> bool {
         let mut queue = self.queue.lock();
         queue.push(key, document, expiry_ms);
-        self.estimate_garbage(&mut queue);
+        self.estimate_memory(&mut queue);
         queue.len() == 1
     }
 
-    fn estimate_garbage(&self, queue: &mut Queue) {
+    fn estimate_memory(&self, queue: &mut Queue) {
         let bytes = self.memory_bytes() + self.shared_bytes.load(Relaxed);
         queue.estimate_garbage(self.documents(), bytes, self.orphan_bytes.load(Relaxed));
         self.garbage_bytes.store(queue.garbage_bytes(), Relaxed);
+        self.growth_bytes.store(queue.growth_bytes(), Relaxed);
     }
 
     /// Applies some of the first `count` changes, unless a search holds the index for long. Returns whether any was pending.
@@ -127,10 +144,15 @@ impl LiveIndex {
         }
         // A change leaves the queue only under this lock, so a reader finds it in one of the two.
         let Some(mut index) = self.index.try_write_for(PATIENCE) else { return true };
+        let mut bytes = 0;
         for (key, document) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
+            bytes += document.as_ref().map_or(0, Document::growth_bytes);
             match document {
                 Some(document) => index.put(&key, document),
                 None => index.remove(&key),
+            }
+            if bytes > BATCH_BYTES {
+                break;
             }
         }
         self.publish(index);
@@ -173,18 +195,22 @@ impl LiveIndex {
         self.orphan_bytes.store(index.orphan_bytes(), Relaxed);
         self.is_sparse.store(index.is_sparse(), Relaxed);
         self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);
-        self.estimate_garbage(&mut self.queue.lock());
+        self.estimate_memory(&mut self.queue.lock());
         // Otherwise, the indexer would take the lock again before a waiting search wakes up.
         RwLockWriteGuard::unlock_fair(index);
     }
 
-    /// Locks the index for a search. `None` if it has become too late meanwhile.
-    pub fn read(&self, is_late: &dyn Fn() -> bool) -> Option<RwLockReadGuard<'_, Index>> {
-        loop {
+    /// Calls `work` with the locked index. `None` if it has become too late before.
+    pub fn read<R>(&self, is_late: &dyn Fn() -> bool, work: impl FnOnce(&Index) -> R) -> Option<R> {
+        let index = loop {
             match self.index.try_read_for(PATIENCE) {
                 None if !is_late() => {}
-                result => return result,
+                result => break result?,
             }
-        }
+        };
+        self.readers.fetch_add(1, Relaxed);
+        let result = work(&index);
+        self.readers.fetch_sub(1, Relaxed);
+        Some(result)
     }
 }

@@ -28,6 +28,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 
+/// A high estimate of what a vector needs in its graph, beyond the memory that is reserved for it.
+const LINK_BYTES: u64 = 128;
+
 /// The indexes at one moment.
 #[derive(Default)]
 pub struct IndexSet {
@@ -94,6 +97,15 @@ impl Indexes {
 
     pub fn current(&self) -> Arc<IndexSet> {
         self.set.load_full()
+    }
+
+    /// Returns a high estimate of the memory that all indexes will still need for the changes so far.
+    pub fn growth_bytes(&self) -> u64 {
+        self.set
+            .load()
+            .iter()
+            .map(|index| index.growth_bytes() + LINK_BYTES * index.unlinked_vectors() as u64)
+            .sum()
     }
 
     /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and whether it replaces an index.

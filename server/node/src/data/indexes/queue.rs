@@ -25,6 +25,8 @@ pub(super) struct Queue {
     /// The number of pending removals, and the memory that they will free. Evicting more keys would not free it sooner.
     removals: usize,
     garbage: Charge,
+    /// The sum of [`Document::growth_bytes`] of the pending changes.
+    growth_bytes: usize,
 }
 
 impl Default for Queue {
@@ -38,6 +40,7 @@ impl Default for Queue {
             expiry_of: HashMap::default(),
             removals: 0,
             garbage: QUEUED.charge(0),
+            growth_bytes: 0,
         }
     }
 }
@@ -59,9 +62,17 @@ impl Queue {
             self.expiries.insert((at_ms, key.clone()));
         }
         self.removals += usize::from(document.is_none());
+        self.growth_bytes += document.as_ref().map_or(0, Document::growth_bytes);
         match self.pending.insert(key.clone(), document) {
             None => self.order.push_back((self.pushed, key)),
-            Some(replaced) => self.removals -= usize::from(replaced.is_none()),
+            Some(replaced) => self.uncount(replaced.as_ref()),
+        }
+    }
+
+    fn uncount(&mut self, change: Option<&Document>) {
+        match change {
+            Some(document) => self.growth_bytes -= document.growth_bytes(),
+            None => self.removals -= 1,
         }
     }
 
@@ -70,7 +81,7 @@ impl Queue {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (_, key) = self.order.pop_front()?;
         let document = self.pending.remove(&key)?;
-        self.removals -= usize::from(document.is_none());
+        self.uncount(document.as_ref());
         if self.order.is_empty() && self.order.capacity() > 1024 {
             (self.order, self.pending) = Default::default();
         }
@@ -105,6 +116,10 @@ impl Queue {
     pub fn estimate_garbage(&mut self, documents: usize, bytes: usize, orphan_bytes: usize) {
         let each = bytes.saturating_sub(orphan_bytes) / documents.max(1);
         self.garbage.set(orphan_bytes + self.removals.min(documents) * each);
+    }
+
+    pub fn growth_bytes(&self) -> usize {
+        self.growth_bytes
     }
 
     pub fn garbage_bytes(&self) -> usize {

@@ -1,0 +1,92 @@
+//! The memory of indexes, and `maxmemory`.
+
+use super::{CREATE, figure, found, run, start};
+use balas_tests::cluster::Cluster;
+use balas_tests::resp::Client;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+/// Writes hashes of 1 KB to slot 0 in one pipeline. Each takes about 12 KB in the index. Returns how many were accepted.
+fn write_unique_tags(client: &mut Client, count: usize) -> usize {
+    let tags = |n| Vec::from_iter((0..100).map(|tag| format!("{n:06}{tag:02}"))).join(",");
+    let command = |n| ["HSET".to_owned(), format!("doc:{{06S}}{n}"), "tag".to_owned(), tags(n)];
+    client.send_all(&Vec::from_iter((0..count).map(command)));
+    (0..count).filter(|_| !client.receive().is_error()).count()
+}
+
+#[test]
+fn writes_that_are_faster_than_the_index_stop_near_maxmemory() {
+    let (server, mut client) = start(&["maxmemory 10mb"]);
+    let accepted = write_unique_tags(&mut client, 4000);
+    assert!(accepted > 500, "{accepted}");
+    assert!(found(&mut client, "idx", "*").starts_with(&format!("{accepted} ")));
+    let used_bytes = server.info_number("used_memory");
+    assert!(used_bytes < 16 << 20, "{used_bytes}");
+}
+
+#[test]
+fn a_migration_fails_if_the_target_has_room_for_the_keys_but_not_for_their_index() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &["maxmemory-policy allkeys-lru"]);
+    cluster.form(2);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    run(&mut target.client(), &format!("{CREATE}\n SET a own"));
+    assert_eq!(write_unique_tags(&mut source.client(), 1000), 1000);
+    for (room_bytes, state) in [(8 << 20, "failed"), (20 << 20, "success")] {
+        let limit = target.info_number("used_memory") + room_bytes;
+        target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+        source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "0", "NODE", &target.id()]);
+        let has_state =
+            |node: &Server| node.ask_line("CLUSTER GETSLOTMIGRATIONS").contains(&format!("state\n{state}"));
+        wait_until(state, SOON, || has_state(source) && has_state(target));
+        assert!(found(&mut target.client(), "idx", "*").starts_with("1000 "));
+        target.ok(&["SET", "a", "own"]);
+        assert_eq!(target.info_number("evicted_keys"), 0);
+    }
+}
+
+#[test]
+fn a_new_index_waits_for_memory_if_no_key_may_be_evicted() {
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    let value = "x".repeat(2000);
+    for n in 0..2000 {
+        client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n}{value}")]);
+    }
+    let limit = server.info_number("used_memory") + 1_000_000;
+    run(client, &format!("CONFIG SET maxmemory {limit}\n {CREATE}"));
+    assert!(found(client, "idx", "*").starts_with("-OOM The index is not complete"));
+    assert!(server.info_number("search_documents") < 1500);
+    run(client, "CONFIG SET maxmemory 0");
+    assert!(found(client, "idx", "*").starts_with("2000 "));
+}
+
+#[test]
+fn an_index_returns_the_memory_of_deleted_keys() {
+    let (server, mut client) = start(&[]);
+    (0..1000).for_each(|n| run(&mut client, &format!("HSET doc:{n} tag t{n} n {n}")));
+    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
+    let index_bytes = || server.info_number("search_used_memory_indexes");
+    let full_bytes = index_bytes();
+    (0..999).for_each(|n| run(&mut client, &format!("DEL doc:{n}")));
+    wait_until("the index has shrunk", SOON, || index_bytes() < full_bytes / 50);
+    assert_eq!(found(&mut client, "idx", "@tag:{t999} @n:[999 999]"), "1 doc:999");
+}
+
+#[test]
+fn an_index_counts_for_maxmemory_and_loses_evicted_keys() {
+    let (server, mut client) = start(&["maxmemory-policy allkeys-random"]);
+    for n in 0..1000 {
+        client.call(&["HSET", &format!("doc:{n}"), "tag", &format!("{n:0>1000}")]);
+    }
+    assert_eq!(figure(&mut client, "idx", "index_name"), "idx");
+    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
+    assert!(server.info_number("search_used_memory_indexes") > 1_000_000);
+    let limit = server.info_number("used_memory") - 1_000_000;
+    client.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    wait_until("keys are evicted", SOON, || server.info_number("evicted_keys") > 200);
+    client.ok(&["CONFIG", "SET", "maxmemory", "0"]);
+    let mut keys = client.call(&["KEYS", "*"]).texts();
+    keys.sort();
+    assert!(!keys.is_empty());
+    assert_eq!(found(&mut client, "idx", "*"), format!("{} {}", keys.len(), keys.join(" ")));
+}
