@@ -242,6 +242,23 @@ fn the_successors_of_both_sides_clean_up() {
 }
 
 #[test]
+fn the_successor_of_a_valkey_target_ends_its_import() {
+    use Kind::{Balas, Valkey9};
+    if !Valkey9.is_installed() {
+        return;
+    }
+    let cluster = Cluster::start(&[Balas, Valkey9, Balas, Balas], &[]);
+    cluster.form(2);
+    let [source, target, _, successor] = &cluster.nodes[..] else { unreachable!() };
+    start_moving_slowly(source, target);
+    successor.ok(&["CLUSTER", "FAILOVER"]);
+    cluster.wait_promoted(3, SOON);
+    [source, target].into_iter().for_each(|node| assert_ends(node, "failed"));
+    wait_until("the keys are deleted", SOON, || [target, successor].map(keys_of_slot_0) == [0, 0]);
+    assert_eq!(keys_of_slot_0(source), 2000);
+}
+
+#[test]
 fn a_target_takes_keys_only_when_its_replica_knows_of_the_import() {
     let cluster = Cluster::start(&[Kind::Balas; 4], &["cluster-node-timeout 60000"]);
     cluster.form(2);

@@ -144,6 +144,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         }
         Action::BecomeMaster => {
             cluster.replication.promote(proof);
+            finish_valkey_imports(cluster);
             let slots = cluster.abandon_imports();
             if !slots.is_empty() {
                 cluster.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots }));
@@ -162,6 +163,22 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         Action::DeleteSlotKeys { slots } => slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot)),
         // `Cluster::perform` and the bus thread carry out the others.
         _ => {}
+    }
+}
+
+/// Ends the imports of the previous master on the Valkey nodes of this shard, which hide the keys of their slots until then.
+fn finish_valkey_imports(cluster: &Cluster) {
+    for (name, slots) in cluster.data.imports().of_valkey() {
+        // An import of a Balas master gets a job here, which ends it.
+        if cluster.view(|machine| machine.transfers().any(|transfer| name == transfer.name.as_bytes())) {
+            continue;
+        }
+        let (routing, mut command) = (cluster.view(|machine| machine.routing()), Vec::new());
+        let state: &[u8] =
+            if slots.iter().any(|&slot| routing.is_mine(slot)) { b"SUCCESS" } else { b"FAILED" };
+        let words: [&[u8]; 7] = [b"CLUSTER", b"SYNCSLOTS", b"FINISH", b"STATE", state, b"NAME", &name];
+        protocol::reply::write_command(&mut command, words.into_iter());
+        cluster.data.log().append_transient(&command);
     }
 }
 

@@ -12,13 +12,28 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The first and the last slot of each range.
 pub type SlotRanges = Vec<(u64, u64)>;
 
-/// The slots of each running migration, by its name.
+struct Import {
+    ranges: SlotRanges,
+    is_of_valkey: bool,
+}
+
+impl Import {
+    fn slots(&self) -> BTreeSet<Slot> {
+        let contains = |slot: &Slot| {
+            self.ranges.iter().any(|&(first, last)| (first..=last).contains(&slot.get().into()))
+        };
+        Slot::all().filter(contains).collect()
+    }
+}
+
+/// The running migrations by their names.
 #[derive(Default)]
-pub struct SlotImports(Mutex<BTreeMap<Vec<u8>, SlotRanges>>);
+pub struct SlotImports(Mutex<BTreeMap<Vec<u8>, Import>>);
 
 impl SlotImports {
+    /// Records a migration in Valkey's protocol.
     pub fn begin(&self, name: &[u8], ranges: SlotRanges) {
-        self.0.lock().insert(name.to_vec(), ranges);
+        self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: true });
     }
 
     pub fn end(&self, name: &[u8]) {
@@ -36,7 +51,15 @@ impl SlotImports {
             let mut ends = text.split(|&byte| byte == b'-').map(parse_u64);
             ends.next().flatten().zip(ends.next().flatten())
         };
-        self.begin(name, ranges.split(|&byte| byte == b' ').filter_map(range).collect());
+        let ranges = ranges.split(|&byte| byte == b' ').filter_map(range).collect();
+        self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: false });
+    }
+
+    /// Returns the name and the slots of each migration in Valkey's protocol.
+    pub fn of_valkey(&self) -> Vec<(Vec<u8>, BTreeSet<Slot>)> {
+        let imports = self.0.lock();
+        let of_valkey = imports.iter().filter(|(_, import)| import.is_of_valkey);
+        of_valkey.map(|(name, import)| (name.clone(), import.slots())).collect()
     }
 
     /// Takes the migrations of a dataset that replaces the current one.
@@ -46,9 +69,6 @@ impl SlotImports {
 
     /// Forgets all migrations, and returns their slots.
     pub fn take_slots(&self) -> BTreeSet<Slot> {
-        let ranges: SlotRanges = std::mem::take(&mut *self.0.lock()).into_values().flatten().collect();
-        let contains =
-            |slot: &Slot| ranges.iter().any(|&(first, last)| (first..=last).contains(&slot.get().into()));
-        Slot::all().filter(contains).collect()
+        std::mem::take(&mut *self.0.lock()).values().flat_map(Import::slots).collect()
     }
 }
