@@ -20,7 +20,7 @@ START_ATTEMPTS = 3
 COMMON_DIRECTIVES = [
     'save ""',
     "auto-aof-rewrite-percentage 0",
-    "repl-backlog-size 64kb",
+    "repl-backlog-size 1mb",
     "repl-diskless-sync-delay 0",
     "cluster-node-timeout 60000",
 ]
