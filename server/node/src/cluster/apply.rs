@@ -4,6 +4,7 @@ use super::{Cluster, Routing, endpoint};
 use crate::client::Mail;
 use crate::client::conn::ExclusiveAccess;
 use crate::client::holds::{HoldOwner, PauseScope};
+use crate::data::imports::encode_syncslots;
 use crate::replication::Master;
 use crate::threads::gate::ExclusiveProof;
 use cluster_bus::{Action, Event};
@@ -169,16 +170,14 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
 /// Ends the imports of the previous master on the Valkey nodes of this shard, which hide the keys of their slots until then.
 fn finish_valkey_imports(cluster: &Cluster) {
     for (name, slots) in cluster.data.imports().of_valkey() {
-        // An import of a Balas master gets a job here, which ends it.
+        // For the import of a Balas master, `Migrations::cron` starts a job that sends FINISH.
         if cluster.view(|machine| machine.transfers().any(|transfer| name == transfer.name.as_bytes())) {
             continue;
         }
-        let (routing, mut command) = (cluster.view(|machine| machine.routing()), Vec::new());
+        let routing = cluster.view(|machine| machine.routing());
         let state: &[u8] =
             if slots.iter().any(|&slot| routing.is_mine(slot)) { b"SUCCESS" } else { b"FAILED" };
-        let words: [&[u8]; 7] = [b"CLUSTER", b"SYNCSLOTS", b"FINISH", b"STATE", state, b"NAME", &name];
-        protocol::reply::write_command(&mut command, words.into_iter());
-        cluster.data.log().append_transient(&command);
+        cluster.data.log().append_transient(&encode_syncslots(&[b"FINISH", b"STATE", state, b"NAME", &name]));
     }
 }
 

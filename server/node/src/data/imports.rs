@@ -7,10 +7,18 @@
 use parking_lot::Mutex;
 use protocol::Slot;
 use protocol::number::parse_u64;
+use protocol::reply::write_command;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first and the last slot of each range.
 pub type SlotRanges = Vec<(u64, u64)>;
+
+/// Returns CLUSTER SYNCSLOTS with these arguments, in RESP.
+pub fn encode_syncslots(args: &[&[u8]]) -> Vec<u8> {
+    let mut command = Vec::new();
+    write_command(&mut command, [&[&b"CLUSTER"[..], b"SYNCSLOTS"], args].concat().into_iter());
+    command
+}
 
 struct Import {
     ranges: SlotRanges,

@@ -3,9 +3,9 @@
 use super::Task;
 use super::job::{Failure, Operation, State};
 use super::readers::{Backoff, Pace};
+use crate::data::imports::encode_syncslots;
 use crate::data::removed::SlotDeletion;
 use cluster_bus::{ReplicaKinds, Stage};
-use protocol::reply::write_command;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A step of the deletion ends after this many keys.
@@ -59,9 +59,7 @@ impl Task<'_> {
                 backoff.sleep();
                 continue;
             };
-            let mut command = Vec::new();
-            write_command(&mut command, [&[&b"CLUSTER"[..], b"SYNCSLOTS"], words].concat().into_iter());
-            self.data.log().append_transient(&command);
+            self.data.log().append_transient(&encode_syncslots(words));
             return self.leave(step);
         }
     }

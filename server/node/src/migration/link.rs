@@ -5,6 +5,7 @@ use super::job::Failure;
 use super::stream::Commands;
 use crate::config::bytes::bytes_of;
 use crate::config::strerror;
+use crate::data::imports::encode_syncslots;
 use crate::os::socket::Socket;
 use crate::os::{clock, connect, log};
 use nix::poll::{PollFd, PollFlags, poll};
@@ -207,9 +208,7 @@ impl<'t> Link<'t> {
     }
 
     fn send_words(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
-        let mut command = Vec::new();
-        write_command(&mut command, [&[&b"CLUSTER"[..], b"SYNCSLOTS"], words].concat().into_iter());
-        self.write_unchecked(&command)
+        self.write_unchecked(&encode_syncslots(words))
     }
 
     pub fn write_unchecked(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -257,11 +256,7 @@ impl<'t> Link<'t> {
             } else {
                 failure.to_string()
             };
-            let mut command = Vec::new();
-            write_command(
-                &mut command,
-                [&b"CLUSTER"[..], b"SYNCSLOTS", b"FAILED", text.as_bytes()].into_iter(),
-            );
+            let command = encode_syncslots(&[b"FAILED", text.as_bytes()]);
             let _ = self.socket.write(&command).and_then(|_| self.socket.flush());
         }
     }
