@@ -45,7 +45,7 @@ enum Content {
 }
 
 impl Document {
-    /// Shares or copies the values of the definition's fields.
+    /// Shares or copies the definition's fields of a hash, or shares a whole JSON document.
     pub fn extract(definition: &Definition, source: Source<'_>) -> Document {
         let mut growth_bytes = GROWTH_PER_FIELD * (1 + definition.fields.len());
         let content = match source {

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 /// A thread that waits for the lock of an index asks this often whether it is too late.
 const PATIENCE: Duration = Duration::from_millis(10);
-/// So many changes are applied with one lock, or fewer if their [`Document::growth_bytes`] exceed the second number.
+/// So many changes are applied with one lock.
 const BATCH: usize = 32;
+/// A batch also ends when the sum of [`Document::growth_bytes`] exceeds this.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Where the scan of the existing keys continues.
@@ -200,7 +201,7 @@ impl LiveIndex {
         RwLockWriteGuard::unlock_fair(index);
     }
 
-    /// Calls `work` with the locked index. `None` if it has become too late before.
+    /// Calls `work` with the locked index. Returns `None` if `is_late` becomes true while it waits for the lock.
     pub fn read<R>(&self, is_late: &dyn Fn() -> bool, work: impl FnOnce(&Index) -> R) -> Option<R> {
         let index = loop {
             match self.index.try_read_for(PATIENCE) {
