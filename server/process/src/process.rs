@@ -184,6 +184,7 @@ fn run(config: Config, users: &[Vec<String>]) -> io::Result<i32> {
         start_sentinel(sentinel.clone())?;
     } else {
         log::notice("Server initialized");
+        load::take_role(&server, &settings);
         start_helpers(&server)?;
     }
     let cron = server.clone();

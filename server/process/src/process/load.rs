@@ -13,7 +13,6 @@ use std::sync::Arc;
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
-    take_role(server, &settings);
     let files = if settings.appendonly {
         make_aof_folder(&settings)?;
         Loader::new(server, &sole).open_aof()?
@@ -48,7 +47,10 @@ pub fn is_small(settings: &Settings) -> bool {
 ///
 /// A replica must keep expired keys, because its master may have extended their life meanwhile. It must not log their
 /// deletion either, because its offset would then be a wrong position in the master's stream.
-fn take_role(server: &Server, settings: &Settings) {
+///
+/// Requires: the bus has not started. A master that learns of its successor must still load its files as a master, and
+/// change its role afterwards. Otherwise, they would not count as a copy of the successor's dataset.
+pub fn take_role(server: &Server, settings: &Settings) {
     let mut exclusive = server.gate.enter_exclusive();
     if let Some(cluster) = &server.cluster {
         // The state machine of the bus names the master later.
