@@ -2,12 +2,17 @@
 
 use crate::mover::Mover;
 use crate::prefetch::{prefetch, prefetch_all};
-use crate::types::{allocated, grow_for};
+use crate::thin::ThinBytes;
+use crate::types::{allocated, counted, grow_for};
 
 /// A leaf with more members is split.
 pub const MAX_MEMBERS: usize = 64;
-/// A leaf with more bytes is split, if it has several members.
+/// A leaf with more bytes in short members is split.
 pub const MAX_BYTES: usize = 16 * 1024;
+/// A longer member has a block of its own, which a copy of the leaf shares.
+const MAX_SHORT_BYTES: usize = 4096;
+/// A leaf with more long members is split, so that moving or freeing it takes little time.
+const MAX_LONG: usize = 4;
 /// The number of members by which the arrays grow.
 const STEP: usize = 8;
 /// How much of `bytes` a lookup prefetches. With short members, this is all of it.
@@ -17,7 +22,7 @@ const PREFETCHED_BYTES: usize = 1024;
 /// scores  │ s₀ │ s₁ │ s₂ │ …        used by most comparisons
 /// hashes  │ h₀ │ h₁ │ h₂ │ …        used to find a member
 /// ends    │ e₀ │ e₁ │ e₂ │ …        the end of each member, which is the beginning of the next one
-/// bytes   │ member₀ member₁ member₂ …
+/// bytes   │ member₀ member₁ member₂ …  without the long ones
 /// ```
 #[derive(Clone, Default, Debug)]
 pub struct Leaf {
@@ -25,6 +30,28 @@ pub struct Leaf {
     hashes: Vec<u32>,
     ends: Vec<u32>,
     bytes: Vec<u8>,
+    /// If this exists, it has an entry for each member.
+    #[expect(clippy::box_collection, reason = "most leaves have no long member")]
+    long: Option<Box<Vec<Option<ThinBytes>>>>,
+}
+
+/// A member that is about to be inserted.
+pub enum Member<'a> {
+    Short(&'a [u8]),
+    Long(ThinBytes),
+}
+
+impl Member<'_> {
+    pub fn new(bytes: &[u8]) -> Member<'_> {
+        if bytes.len() > MAX_SHORT_BYTES { Member::Long(bytes.into()) } else { Member::Short(bytes) }
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        match self {
+            Member::Short(bytes) => bytes,
+            Member::Long(block) => block,
+        }
+    }
 }
 
 impl Leaf {
@@ -52,18 +79,36 @@ impl Leaf {
         if index == 0 { 0 } else { self.ends[index - 1] as usize }
     }
 
+    #[inline]
     pub fn member(&self, index: usize) -> &[u8] {
-        &self.bytes[self.start(index)..self.ends[index] as usize]
+        match self.long_member(index) {
+            Some(block) => block,
+            None => &self.bytes[self.start(index)..self.ends[index] as usize],
+        }
+    }
+
+    #[inline]
+    pub fn long_member(&self, index: usize) -> Option<&ThinBytes> {
+        self.long.as_ref()?[index].as_ref()
+    }
+
+    fn long_members(&self) -> impl Iterator<Item = &ThinBytes> {
+        self.long.iter().flat_map(|long| long.iter().flatten())
+    }
+
+    fn long_mut(&mut self) -> &mut Vec<Option<ThinBytes>> {
+        self.long.get_or_insert_with(|| Box::new(vec![None; self.scores.len()]))
     }
 
     pub fn is_full(&self) -> bool {
-        self.len() > MAX_MEMBERS || (self.bytes.len() > MAX_BYTES && self.len() > 1)
+        self.len() > MAX_MEMBERS || self.bytes.len() > MAX_BYTES || self.long_members().count() > MAX_LONG
     }
 
     /// Whether both leaves fit into one with space for further members.
     pub fn may_merge_with(&self, other: &Leaf) -> bool {
         self.len() + other.len() <= MAX_MEMBERS * 3 / 4
             && self.bytes.len() + other.bytes.len() <= MAX_BYTES / 2
+            && self.long_members().count() + other.long_members().count() <= MAX_LONG / 2
     }
 
     /// Prefetches what [`Leaf::find`] reads first.
@@ -98,10 +143,16 @@ impl Leaf {
         None
     }
 
-    pub fn insert(&mut self, index: usize, score: f64, hash: u32, member: &[u8]) {
+    pub fn insert(&mut self, index: usize, score: f64, hash: u32, member: Member<'_>) {
+        let (member, block) = match member {
+            Member::Short(bytes) => (bytes, None),
+            Member::Long(block) => (&[][..], Some(block)),
+        };
+        if block.is_some() || self.long.is_some() {
+            self.long_mut().insert(index, block);
+        }
         let start = self.start(index);
         let len = member.len() as u32;
-        assert!(self.bytes.len() + member.len() <= u32::MAX as usize, "members are shorter than 4 GiB");
         if self.scores.len() == self.scores.capacity() {
             self.scores.reserve_exact(STEP);
             self.hashes.reserve_exact(STEP);
@@ -132,6 +183,10 @@ impl Leaf {
         self.ends.drain(index..index + count);
         self.ends[index..].iter_mut().for_each(|bound| *bound -= (end - start) as u32);
         self.bytes.drain(start..end);
+        if let Some(long) = &mut self.long {
+            long.drain(index..index + count);
+            self.drop_unused_long();
+        }
         if self.scores.capacity() > 2 * self.len() + STEP {
             self.shrink_to_fit();
         }
@@ -145,6 +200,7 @@ impl Leaf {
             hashes: self.hashes.split_off(index),
             ends: self.ends.split_off(index),
             bytes: self.bytes.split_off(start),
+            long: self.long.as_mut().map(|long| Box::new(long.split_off(index))),
         };
         tail.ends.iter_mut().for_each(|end| *end -= start as u32);
         self.shrink_to_fit();
@@ -153,6 +209,9 @@ impl Leaf {
     }
 
     pub fn append(&mut self, other: &Leaf) {
+        if self.long.is_some() || other.long.is_some() {
+            self.long_mut().extend((0..other.len()).map(|index| other.long_member(index).cloned()));
+        }
         let offset = self.bytes.len() as u32;
         self.scores.extend_from_slice(&other.scores);
         self.hashes.extend_from_slice(&other.hashes);
@@ -165,15 +224,31 @@ impl Leaf {
         self.hashes.shrink_to_fit();
         self.ends.shrink_to_fit();
         self.bytes.shrink_to_fit();
+        self.drop_unused_long();
+    }
+
+    fn drop_unused_long(&mut self) {
+        self.long.take_if(|long| long.iter().all(Option::is_none));
     }
 
     /// Returns the memory in use, including the block with the leaf and its reference count.
     pub fn memory_bytes(&self) -> usize {
+        self.bytes_with(ThinBytes::memory_bytes)
+    }
+
+    /// Like [`Leaf::memory_bytes`], without the long members that other leaves have too.
+    pub fn unshared_bytes(&self) -> usize {
+        self.bytes_with(ThinBytes::unshared_bytes)
+    }
+
+    fn bytes_with(&self, of_long: fn(&ThinBytes) -> usize) -> usize {
         allocated(size_of::<usize>() + size_of::<Leaf>())
             + allocated(8 * self.scores.capacity())
             + allocated(4 * self.hashes.capacity())
             + allocated(4 * self.ends.capacity())
             + allocated(self.bytes.capacity())
+            + self.long.as_ref().map_or(0, |long| size_of_val(&**long) + allocated(8 * long.capacity()))
+            + self.long_members().map(|block| counted(of_long(block))).sum::<usize>()
     }
 }
 
@@ -183,5 +258,10 @@ impl Leaf {
         mover.vec(&mut self.hashes);
         mover.vec(&mut self.ends);
         mover.vec(&mut self.bytes);
+        if let Some(long) = &mut self.long {
+            mover.boxed(long);
+            mover.vec(long);
+            long.iter_mut().flatten().for_each(|block| block.defragment(mover));
+        }
     }
 }

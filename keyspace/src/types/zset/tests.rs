@@ -278,13 +278,48 @@ fn leaves_with_large_members_have_few_members() {
     let limits = limits(0);
     let mut zset = ZSetValue::new();
     for index in 0..100u32 {
-        let mut member = vec![b'x'; 9000];
+        let mut member = vec![b'x'; 4000];
         member[..2].copy_from_slice(&(index as u16).to_be_bytes());
         zset.insert(&member, 1.0, &limits);
     }
     let Repr::Tree(tree) = &zset.repr else { panic!("a listpack") };
     tree.check();
-    assert!(tree.leaf_count() >= 50);
+    assert!(tree.leaf_count() >= 25);
+}
+
+#[test]
+fn short_and_long_members_mix() {
+    let (limits, mut rng) = (limits(0), fastrand::Rng::with_seed(1));
+    let (mut zset, mut model) = (ZSetValue::new(), Model::default());
+    for round in 0..40 {
+        let (snapshot, before) = (zset.clone(), Model(model.0.clone()));
+        for _ in 0..300 {
+            let number = rng.usize(..400);
+            let len = [0, 4096, 4097, 70_000].get(number % 20).copied().unwrap_or(8);
+            let mut member = number.to_string().into_bytes();
+            member.resize(len, b'x');
+            if round % 8 < 4 {
+                let score = f64::from(rng.u8(..));
+                assert_eq!(zset.insert(&member, score, &limits), model.0.insert(member, score).is_none());
+            } else {
+                assert_eq!(zset.remove(&member), model.0.remove(&member));
+            }
+        }
+        check(&zset, &model, &mut rng);
+        check(&snapshot, &before, &mut rng);
+    }
+}
+
+#[test]
+fn new_scores_do_not_copy_the_long_members_of_a_snapshot() {
+    const LEN: usize = 100_000;
+    let (limits, mut zset) = (limits(0), ZSetValue::new());
+    (0..80).for_each(|n| assert!(zset.insert(&vec![n; LEN], n.into(), &limits)));
+    let snapshot = zset.clone();
+    (0..80).for_each(|n| assert!(!zset.insert(&vec![n; LEN], -f64::from(n), &limits)));
+    assert!(snapshot.unshared_bytes() < LEN, "{}", snapshot.unshared_bytes());
+    zset.remove_ranks(0..10);
+    assert!((10 * LEN..13 * LEN).contains(&snapshot.unshared_bytes()), "{}", snapshot.unshared_bytes());
 }
 
 #[test]

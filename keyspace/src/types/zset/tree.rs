@@ -11,7 +11,7 @@
 //! the [`Index`] can contain the leaf of each member, and no member is stored twice.
 
 use super::index::{Index, LeafId};
-use super::leaf::Leaf;
+use super::leaf::{Leaf, Member};
 use crate::mover::Mover;
 use crate::types::segments::Segments;
 use std::ops::Range;
@@ -145,7 +145,7 @@ impl Tree {
 
     pub fn unshared_bytes(&self) -> usize {
         let branches: usize = self.branches.iter().map(|branch| branch.leaves.capacity() * 16).sum();
-        let of_leaf = |leaf: &Arc<Leaf>| if leaf.is_unique() { leaf.memory_bytes() } else { 0 };
+        let of_leaf = |leaf: &Arc<Leaf>| if leaf.is_unique() { leaf.unshared_bytes() } else { 0 };
         branches + self.index.unshared_bytes() + self.leaves.leaves.unshared_bytes(of_leaf)
     }
 
@@ -320,12 +320,12 @@ impl DoubleEndedIterator for Iter<'_> {
 impl Tree {
     /// Adds a new member.
     pub fn insert(&mut self, score: f64, hash: u32, member: &[u8]) {
-        self.put_in(score, hash, member, None);
+        self.put_in(score, hash, Member::new(member), None);
     }
 
     /// Inserts a member into its leaf. If the index already contains the member, `was_in` is its leaf there.
-    fn put_in(&mut self, score: f64, hash: u32, member: &[u8], was_in: Option<LeafId>) {
-        let place = self.locate(&At(score, member)).unwrap_or_else(|| self.add_first_leaf());
+    fn put_in(&mut self, score: f64, hash: u32, member: Member<'_>, was_in: Option<LeafId>) {
+        let place = self.locate(&At(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
         let id = self.branches[place.branch].leaves[place.slot];
         self.leaves.get_mut(id).insert(place.offset, score, hash, member);
         match was_in {
@@ -355,6 +355,8 @@ impl Tree {
         }
         // The index is updated only once, with the new leaf. Until then, it contains the old one.
         if let Some(place) = self.place_of(spot, member) {
+            let block = self.leaves.get(spot.leaf).long_member(spot.offset).cloned();
+            let member = block.map_or(Member::Short(member), Member::Long);
             self.take_out(place, 1);
             self.put_in(score, spot.hash, member, Some(spot.leaf));
         }
