@@ -1,15 +1,46 @@
 //! The clients that have read the keys of a slot, for client-side caching.
 
-use super::{ClientId, Waiting};
+use super::ClientId;
 use crate::hash::hash;
 use crate::table::{Item, Table};
+use crate::thin::ThinBytes;
 
 /// The clients for each key, sorted by ID.
 #[derive(Default)]
 pub struct Readers {
-    by_key: Table<Waiting>,
+    by_key: Table<Box<TrackedKey>>,
     /// The number of pairs of a key and a client.
     items: usize,
+}
+
+struct TrackedKey {
+    key: ThinBytes,
+    clients: Clients,
+}
+
+impl Item for Box<TrackedKey> {
+    fn key(&self) -> &[u8] {
+        &self.key
+    }
+}
+
+enum Clients {
+    One(ClientId),
+    #[expect(clippy::box_collection, reason = "most keys have one client")]
+    Many(Box<Vec<ClientId>>),
+}
+
+impl Clients {
+    fn new(ids: Vec<ClientId>) -> Clients {
+        if let [only] = ids[..] { Clients::One(only) } else { Clients::Many(Box::new(ids)) }
+    }
+
+    fn ids(&self) -> &[ClientId] {
+        match self {
+            Clients::One(id) => std::slice::from_ref(id),
+            Clients::Many(ids) => ids,
+        }
+    }
 }
 
 impl Readers {
@@ -33,12 +64,21 @@ impl Readers {
     /// Adds a client to a key. Before the list of the key grows, `prune` may remove clients from it. So its length depends on
     /// the clients that stay, and not on those that come and go.
     pub fn add(&mut self, key: &[u8], client: ClientId, prune: impl FnOnce(&mut Vec<ClientId>)) {
-        let make = || Waiting(Box::new((key.into(), Vec::new())));
-        let clients = &mut self.by_key.find_or_insert_with(hash(key), key, make).0.0.1;
-        if clients.binary_search(&client).is_ok() {
+        let make = || Box::new(TrackedKey { key: key.into(), clients: Clients::One(client) });
+        let (tracked, is_new) = self.by_key.find_or_insert_with(hash(key), key, make);
+        if tracked.clients.ids().binary_search(&client).is_ok() {
+            self.items += usize::from(is_new);
             return;
         }
-        if !clients.is_empty() && clients.len() == clients.capacity() {
+        self.items += 1;
+        let clients = match tracked.clients {
+            Clients::Many(ref mut clients) => clients,
+            Clients::One(other) => {
+                tracked.clients = Clients::new(vec![client.min(other), client.max(other)]);
+                return;
+            }
+        };
+        if clients.len() == clients.capacity() {
             self.items -= clients.len();
             prune(clients);
             self.items += clients.len();
@@ -46,12 +86,12 @@ impl Readers {
             clients.reserve(clients.len());
         }
         clients.insert(clients.partition_point(|&other| other < client), client);
-        self.items += 1;
     }
 
     /// Removes and returns all clients of a key.
     pub fn take(&mut self, key: &[u8]) -> Vec<ClientId> {
-        let clients = self.by_key.remove(hash(key), key).map_or(Vec::new(), |waiting| waiting.0.1);
+        let clients =
+            self.by_key.remove(hash(key), key).map_or(Vec::new(), |tracked| tracked.clients.ids().to_vec());
         self.items -= clients.len();
         clients
     }
@@ -68,8 +108,8 @@ impl Readers {
     /// pair of a key and a client. Returns the next cursor, as [`Table::scan`] does.
     pub fn prune(&mut self, cursor: u64, mut is_wanted: impl FnMut(ClientId) -> bool) -> u64 {
         let mut changed = Vec::new();
-        let next = self.by_key.scan(cursor, |Waiting(waiting)| {
-            let (key, clients) = &**waiting;
+        let next = self.by_key.scan(cursor, |tracked| {
+            let (key, clients) = (&tracked.key, tracked.clients.ids());
             let wanted: Vec<ClientId> = clients.iter().copied().filter(|&client| is_wanted(client)).collect();
             if wanted.len() < clients.len() {
                 changed.push((key.clone(), wanted));
@@ -79,7 +119,7 @@ impl Readers {
             self.take(&key);
             if !wanted.is_empty() {
                 self.items += wanted.len();
-                self.by_key.insert(hash(&key), Waiting(Box::new((key, wanted))));
+                self.by_key.insert(hash(&key), Box::new(TrackedKey { key, clients: Clients::new(wanted) }));
             }
         }
         next
