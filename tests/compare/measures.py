@@ -63,9 +63,9 @@ def _loses_more(ours: Outcome, theirs: Outcome) -> bool:
     return not ours.evicted_keys == theirs.evicted_keys == 1
 
 
-def _stock_keeps_its_keys(ours: Outcome, theirs: Outcome) -> bool:
-    """A server that has evicted most of its keys has little left to save."""
-    return _keys_lost(theirs) < _keys_lost(ours) + 50
+def _stock_does_the_same_work(ours: Outcome, theirs: Outcome) -> bool:
+    """A server that has evicted most of its keys has little left to save. Unfinished work has no known time."""
+    return theirs.is_background_finished and _keys_lost(theirs) < _keys_lost(ours) + 50
 
 
 MEASURES = [
@@ -84,7 +84,7 @@ MEASURES = [
         ratio=2,
         margin=1.5,
         normal_growth=GROWTH,
-        is_fair=_stock_keeps_its_keys,
+        is_fair=_stock_does_the_same_work,
     ),
 ]
 

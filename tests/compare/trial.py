@@ -29,6 +29,7 @@ class Outcome:
     longest_wait_seconds: float
     cpu_seconds: float
     background_seconds: float
+    is_background_finished: bool
     seconds: float
 
 
@@ -120,7 +121,7 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
     if server.has_ended():
         raise ServerFailure(f"the server has ended: {server.end_of_log()}")
     stage.count_errors(f"{actor.name} is unfinished" for actor in actors if actor.is_alive())
-    background_ends = [actor.end or end for actor, part in zip(actors, parts, strict=True) if part.is_background_work]
+    background_ends = [actor.end for actor, part in zip(actors, parts, strict=True) if part.is_background_work]
     return Outcome(
         errors=stage.errors(),
         keys_before=keys.before,
@@ -131,7 +132,8 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
         memory_after_bytes=server.memory_bytes(),
         longest_wait_seconds=stage.longest_wait_seconds,
         cpu_seconds=server.cpu_seconds() - cpu_before,
-        background_seconds=max(background_ends, default=stage.begin) - stage.begin,
+        background_seconds=max((at or end for at in background_ends), default=stage.begin) - stage.begin,
+        is_background_finished=None not in background_ends,
         seconds=end - stage.begin,
     )
 
