@@ -64,6 +64,8 @@ struct Import<'t> {
     /// The count of changes at the end of the snapshot, and whether a save has been started for them.
     changes_to_save: u64,
     is_saving: bool,
+    /// The lowest estimate of what the search indexes still need during the wait for them, and its time.
+    least_growth: (u64, i64),
     counted_ms: i64,
 }
 
@@ -84,6 +86,7 @@ impl Task<'_> {
             lagging: Vec::new(),
             changes_to_save: 0,
             is_saving: false,
+            least_growth: (u64::MAX, 0),
             counted_ms: 0,
         };
         match import.receive_all() {
@@ -229,7 +232,7 @@ impl Import<'_> {
         let Some((offset, until_ms)) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
         if !self.lagging.is_empty() && clock::steady_ms() < until_ms
-            || self.awaits_indexes()
+            || self.awaits_indexes()?
             || self.awaits_save()?
         {
             return if has_more { Ok(()) } else { self.link.receive(1).map(drop) };
@@ -245,9 +248,17 @@ impl Import<'_> {
     }
 
     /// Whether the keys may still turn out not to fit into the search indexes. After the handover, others would be evicted for them.
-    fn awaits_indexes(&self) -> bool {
-        let data = self.task.data;
-        self.reprieve.is_some() && data.lacks_room_for(data.indexes().growth_bytes() + SPARE_BYTES)
+    fn awaits_indexes(&mut self) -> Result<bool, Failure> {
+        let (data, now_ms) = (self.task.data, clock::steady_ms());
+        let bytes = data.indexes().growth_bytes();
+        if self.reprieve.is_none() || !data.lacks_room_for(bytes + SPARE_BYTES) {
+            self.least_growth.0 = u64::MAX;
+            return Ok(false);
+        }
+        // Writes can keep the indexes behind for ever.
+        self.least_growth = self.least_growth.min((bytes, now_ms));
+        let is_stuck = now_ms.abs_diff(self.least_growth.1) > data.settings().cluster_node_timeout_ms;
+        if is_stuck { Err(Failure::OutOfMemory) } else { Ok(true) }
     }
 
     /// Saves the dataset if an RDB file is all that this shard has after a crash. The source deletes the keys from its own.
