@@ -25,6 +25,19 @@ fn writes_that_are_faster_than_the_index_stop_near_maxmemory() {
 }
 
 #[test]
+fn many_indexes_together_stay_near_maxmemory() {
+    let server = Server::start(Kind::Balas, &["maxmemory 10mb"]);
+    let client = &mut server.client();
+    (0..20).for_each(|n| run(client, &format!("FT.CREATE idx{n} SCHEMA tag TAG")));
+    let accepted = write_unique_tags(client, 400);
+    for n in 0..20 {
+        assert!(found(client, &format!("idx{n}"), "*").starts_with(&format!("{accepted} ")));
+    }
+    let used_bytes = server.info_number("used_memory");
+    assert!(accepted > 15 && used_bytes < 16 << 20, "{accepted} {used_bytes}");
+}
+
+#[test]
 fn a_migration_fails_if_the_target_has_room_for_the_keys_but_not_for_their_index() {
     let cluster = Cluster::start(&[Kind::Balas; 2], &["maxmemory-policy allkeys-lru"]);
     cluster.form(2);

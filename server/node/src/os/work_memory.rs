@@ -20,7 +20,7 @@ pub static QUEUED: Account = Account::new();
 pub struct Account(CachePadded<AtomicI64>);
 
 impl Account {
-    const fn new() -> Account {
+    pub(crate) const fn new() -> Account {
         Account(CachePadded::new(AtomicI64::new(0)))
     }
 

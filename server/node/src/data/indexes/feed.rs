@@ -2,6 +2,7 @@
 
 use super::LiveIndex;
 use super::live::{Scan, ScanPosition};
+use super::queue::{GARBAGE, GROWTH};
 use crate::data::{Dataset, evict};
 use crate::os::{clock, memory};
 use keyspace::table::Item;
@@ -17,9 +18,10 @@ use std::time::Duration;
 const STEP_KEYS: usize = 128;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
-/// With full memory, an index may lag by 1/20 of `maxmemory`: in deleted keys that it keeps, and in new ones that it lacks.
+/// With full memory, all indexes together may lag by 1/20 of `maxmemory`: in deleted keys that they keep, and in new ones that
+/// they lack.
 const LAG_DIVISOR: u64 = 20;
-/// It may always lag by this much.
+/// They may always lag by this much.
 const LAG_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index keeps flushes and loads away.
@@ -89,25 +91,24 @@ impl Dataset {
         for index in self.indexes.set.load().covering(key) {
             self.queue_key(index, key, slot.get(key), clock::now_ms());
             // Writes that are faster than the indexer would take ever more memory. So they do a part of its work.
-            if self.is_too_much_garbage(index.garbage_bytes()) {
+            let garbage_bytes = if index.is_busy() { index.garbage_bytes() } else { GARBAGE.bytes() };
+            if self.is_too_much_garbage(garbage_bytes) {
                 index.free_some();
-            } else if self.will_outgrow_memory(index) && !index.is_busy() {
+            } else if self.will_outgrow_memory() && !index.is_busy() {
                 index.apply_some(u64::MAX);
             }
         }
     }
 
-    /// Whether the pending changes may take an index too far beyond the limit. One key may always wait, so that a large
-    /// document is not indexed again for each of its changes.
-    fn will_outgrow_memory(&self, index: &LiveIndex) -> bool {
-        let bytes = index.growth_bytes();
+    /// Whether the pending changes may take the indexes too far beyond the limit.
+    fn will_outgrow_memory(&self) -> bool {
+        let bytes = GROWTH.bytes();
         bytes > LAG_MIN_BYTES
             && bytes > self.settings().maxmemory_bytes / LAG_DIVISOR
             && self.lacks_room_for(self.indexes.growth_bytes())
-            && index.pending_changes() > 1
     }
 
-    /// Whether an index must not keep so many bytes of deleted keys, which do not count for `maxmemory`.
+    /// Whether indexes must not keep so many bytes of deleted keys, which do not count for `maxmemory`.
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
         bytes > LAG_MIN_BYTES && {
             let limit_bytes = self.settings().maxmemory_bytes;

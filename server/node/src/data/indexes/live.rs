@@ -50,9 +50,8 @@ pub struct LiveIndex {
     orphan_bytes: AtomicUsize,
     unlinked_vectors: AtomicUsize,
     is_sparse: AtomicBool,
-    /// Those of `queue`, which each write reads.
+    /// That of `queue`, which each write reads.
     garbage_bytes: AtomicUsize,
-    growth_bytes: AtomicUsize,
 }
 
 impl LiveIndex {
@@ -73,7 +72,6 @@ impl LiveIndex {
             unlinked_vectors: AtomicUsize::new(0),
             is_sparse: AtomicBool::new(false),
             garbage_bytes: AtomicUsize::new(0),
-            growth_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -92,11 +90,6 @@ impl LiveIndex {
     /// Returns an estimate of the memory that is kept only until the indexer has done its work.
     pub fn garbage_bytes(&self) -> u64 {
         self.garbage_bytes.load(Relaxed) as u64
-    }
-
-    /// Returns a high estimate of the memory that the pending changes will need.
-    pub fn growth_bytes(&self) -> u64 {
-        self.growth_bytes.load(Relaxed) as u64
     }
 
     /// Whether a search or a compaction may hold the index, which can take long.
@@ -135,7 +128,6 @@ impl LiveIndex {
         let bytes = self.memory_bytes() + self.shared_bytes.load(Relaxed);
         queue.estimate_garbage(self.documents(), bytes, self.orphan_bytes.load(Relaxed));
         self.garbage_bytes.store(queue.garbage_bytes(), Relaxed);
-        self.growth_bytes.store(queue.growth_bytes(), Relaxed);
     }
 
     /// Applies some of the first `count` changes, unless a search holds the index for long. Returns whether any was pending.

@@ -101,11 +101,8 @@ impl Indexes {
 
     /// Returns a high estimate of the memory that all indexes will still need for the changes so far.
     pub fn growth_bytes(&self) -> u64 {
-        self.set
-            .load()
-            .iter()
-            .map(|index| index.growth_bytes() + LINK_BYTES * index.unlinked_vectors() as u64)
-            .sum()
+        let unlinked: usize = self.set.load().iter().map(|index| index.unlinked_vectors()).sum();
+        queue::GROWTH.bytes() + LINK_BYTES * unlinked as u64
     }
 
     /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and whether it replaces an index.

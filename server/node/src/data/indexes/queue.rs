@@ -1,6 +1,6 @@
 //! The changes that an index has not applied yet, and the times at which its documents change without a write.
 
-use crate::os::work_memory::{Charge, QUEUED};
+use crate::os::work_memory::{Account, Charge, QUEUED};
 use foldhash::HashMap;
 use search::Document;
 use std::collections::{BTreeSet, VecDeque};
@@ -8,6 +8,13 @@ use std::sync::Arc;
 
 /// Keys share so many numbers of their last change.
 const STAMPS: usize = 256;
+/// Above so many [`Document::growth_bytes`], a change counts only by how much the document has grown.
+const LARGE_BYTES: usize = 256 << 10;
+
+/// A high estimate of the memory that the pending changes of all indexes will need.
+pub(super) static GROWTH: Account = Account::new();
+/// The memory that they will free. It is a part of [`QUEUED`].
+pub(super) static GARBAGE: Account = Account::new();
 
 pub(super) type Key = Arc<[u8]>;
 
@@ -24,9 +31,10 @@ pub(super) struct Queue {
     expiry_of: HashMap<Key, i64>,
     /// The number of pending removals, and the memory that they will free. Evicting more keys would not free it sooner.
     removals: usize,
-    garbage: Charge,
-    /// The sum of [`Document::growth_bytes`] of the pending changes.
-    growth_bytes: usize,
+    garbage: [Charge; 2],
+    growth: Charge,
+    /// The [`Document::growth_bytes`] of the large documents that have been applied.
+    large: HashMap<Key, usize>,
 }
 
 impl Default for Queue {
@@ -39,8 +47,9 @@ impl Default for Queue {
             expiries: BTreeSet::new(),
             expiry_of: HashMap::default(),
             removals: 0,
-            garbage: QUEUED.charge(0),
-            growth_bytes: 0,
+            garbage: [QUEUED.charge(0), GARBAGE.charge(0)],
+            growth: GROWTH.charge(0),
+            large: HashMap::default(),
         }
     }
 }
@@ -62,16 +71,20 @@ impl Queue {
             self.expiries.insert((at_ms, key.clone()));
         }
         self.removals += usize::from(document.is_none());
-        self.growth_bytes += document.as_ref().map_or(0, Document::growth_bytes);
+        self.growth.add(document.as_ref().map_or(0, |document| self.growth_of(&key, document)));
         match self.pending.insert(key.clone(), document) {
             None => self.order.push_back((self.pushed, key)),
-            Some(replaced) => self.uncount(replaced.as_ref()),
+            Some(replaced) => self.uncount(&key, replaced.as_ref()),
         }
     }
 
-    fn uncount(&mut self, change: Option<&Document>) {
+    fn growth_of(&self, key: &Key, document: &Document) -> usize {
+        document.growth_bytes().saturating_sub(self.large.get(key).copied().unwrap_or(0))
+    }
+
+    fn uncount(&mut self, key: &Key, change: Option<&Document>) {
         match change {
-            Some(document) => self.growth_bytes -= document.growth_bytes(),
+            Some(document) => self.growth.set(self.growth.bytes() - self.growth_of(key, document)),
             None => self.removals -= 1,
         }
     }
@@ -81,7 +94,11 @@ impl Queue {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (_, key) = self.order.pop_front()?;
         let document = self.pending.remove(&key)?;
-        self.uncount(document.as_ref());
+        self.uncount(&key, document.as_ref());
+        match document.as_ref().map(Document::growth_bytes) {
+            Some(bytes @ LARGE_BYTES..) => self.large.insert(key.clone(), bytes),
+            _ => self.large.remove(&key),
+        };
         if self.order.is_empty() && self.order.capacity() > 1024 {
             (self.order, self.pending) = Default::default();
         }
@@ -115,14 +132,45 @@ impl Queue {
     /// documents that it has removed already.
     pub fn estimate_garbage(&mut self, documents: usize, bytes: usize, orphan_bytes: usize) {
         let each = bytes.saturating_sub(orphan_bytes) / documents.max(1);
-        self.garbage.set(orphan_bytes + self.removals.min(documents) * each);
-    }
-
-    pub fn growth_bytes(&self) -> usize {
-        self.growth_bytes
+        let garbage_bytes = orphan_bytes + self.removals.min(documents) * each;
+        self.garbage.iter_mut().for_each(|charge| charge.set(garbage_bytes));
     }
 
     pub fn garbage_bytes(&self) -> usize {
-        self.garbage.bytes()
+        self.garbage[0].bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keyspace::types::Limits;
+    use keyspace::types::hash::HashValue;
+    use search::{Definition, Source};
+
+    fn document(len: usize) -> Document {
+        let words = Vec::from_iter("idx SCHEMA t TEXT".split(' ').map(str::as_bytes));
+        let mut hash = HashValue::new();
+        hash.set(b"t", &vec![b'x'; len], &Limits::default());
+        Document::extract(&Definition::parse(&words).unwrap(), Source::Hash { hash: &hash, now_ms: 0 })
+    }
+
+    #[test]
+    fn a_change_of_a_large_document_counts_only_by_its_growth() {
+        let mut queue = Queue::default();
+        let mut growth_for = |lens: &[Option<usize>]| {
+            lens.iter().for_each(|len| queue.push(b"key"[..].into(), len.map(document), None));
+            let bytes = queue.growth.bytes();
+            queue.pop(u64::MAX);
+            assert_eq!(queue.growth.bytes(), 0);
+            bytes
+        };
+        let (small, large) = (100_000, 200_000);
+        let [small_bytes, large_bytes] = [small, large].map(|len| document(len).growth_bytes());
+        assert_eq!(growth_for(&[Some(small)]), small_bytes);
+        assert_eq!(growth_for(&[Some(large), None, Some(small)]), 0);
+        assert_eq!(growth_for(&[Some(large)]), large_bytes - small_bytes);
+        assert_eq!(growth_for(&[None]), 0);
+        assert_eq!(growth_for(&[Some(small)]), small_bytes);
     }
 }
