@@ -568,7 +568,11 @@ impl<const PARTS: usize> Packed<PARTS> {
         if moving.is_empty() {
             return;
         }
-        let (staying, moving) = (Block::build(&staying), Block::build(&moving));
+        let (staying, moving) = match staying.is_empty() {
+            // The block can be large, and shared with a snapshot.
+            true => (None, self.bucket(count - half).clone()),
+            false => (Block::build(&staying), Block::build(&moving)),
+        };
         self.put(count - half, staying);
         self.put(count, moving);
     }
@@ -579,6 +583,9 @@ impl<const PARTS: usize> Packed<PARTS> {
         self.count_out(&taken);
         if taken.is_some() {
             let index = self.bucket_count() & !(1 << self.bucket_count().ilog2());
+            if self.bucket(index).is_none() {
+                return self.put(index, taken);
+            }
             let (held, taken) = (Block::of(self.bucket(index)), Block::of(&taken));
             let all = held.iter::<PARTS>().chain(taken.iter::<PARTS>());
             let all: Vec<_> = all.map(|(tag, record, _)| (tag, record)).collect();
@@ -735,5 +742,16 @@ mod tests {
         }
         assert_eq!(counts.len(), 1000);
         assert!(counts.values().all(|count| (50..=160).contains(count)), "expected 100 each");
+    }
+
+    #[test]
+    fn a_bucket_that_moves_as_a_whole_stays_shared() {
+        let mut table = Packed::<1>::default();
+        table.insert([&[b'x'; 100_000]]);
+        let snapshot = table.clone();
+        (0..4096).for_each(|_| table.split());
+        (0..4096).for_each(|_| table.merge());
+        assert!(table.find(&[b'x'; 100_000]).is_some());
+        assert!(snapshot.unshared_bytes() < 10_000, "{}", snapshot.unshared_bytes());
     }
 }

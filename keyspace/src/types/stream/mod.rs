@@ -310,7 +310,10 @@ impl StreamValue {
                 // The new node will probably be as large as the last one.
                 let mut capacity_bytes = 0;
                 if let Some(mut full) = full {
-                    Arc::make_mut(full.get_mut()).shrink_to_fit();
+                    // A node that a snapshot shares is not worth a copy.
+                    if let Some(node) = Arc::get_mut(full.get_mut()) {
+                        node.shrink_to_fit();
+                    }
                     capacity_bytes = full.get().memory_bytes().min(MAX_RESERVED_BYTES);
                 }
                 let mut node = Node::new(fields, capacity_bytes);

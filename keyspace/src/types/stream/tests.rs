@@ -406,3 +406,12 @@ fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentatio
     }
     assert_eq!(moved, 10_000);
 }
+
+#[test]
+fn a_new_entry_does_not_copy_the_full_node_of_a_snapshot() {
+    let mut stream = StreamValue::new();
+    stream.append(NewId::Exact(id(1, 0)), &[(b"f", vec![b'x'; 100_000])], 0, &Limits::default()).unwrap();
+    let snapshot = stream.clone();
+    stream.append(NewId::Exact(id(2, 0)), &[(b"f", b"1")], 0, &Limits::default()).unwrap();
+    assert!(snapshot.unshared_bytes() < 10_000, "{}", snapshot.unshared_bytes());
+}
