@@ -81,23 +81,21 @@ impl Census {
     /// Returns the slot of a key, by the number of keys before it.
     pub fn slot_of_key(&self, before: u64) -> Option<Slot> {
         let mut left = before;
-        let group = self.groups.iter().position(|group| {
-            let count = group.load(Relaxed);
-            let is_here = left < count;
-            left -= if is_here { 0 } else { count };
-            is_here
-        });
-        let group = group.unwrap_or(0);
-        let slots = self.slots[group].get().map_or(&[][..], |slots| &slots[..]);
-        let slot = slots.iter().position(|slot| {
-            let count = slot.load(Relaxed) as u64;
-            let is_here = left < count;
-            left = left.saturating_sub(count);
-            is_here
-        });
+        let group = locate(&self.groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
+        let slots = self.slots[group].get();
+        let slot = slots.and_then(|slots| locate(slots, |slot| slot.load(Relaxed).into(), &mut left));
         // If keys were removed meanwhile, the result is any slot that has keys.
         slot.map_or_else(|| self.next(0), |slot| Slot::new((group * GROUP + slot) as u16))
     }
+}
+
+/// Returns the index at which the sum of `counts` exceeds `left`, and subtracts the counts before it from `left`.
+fn locate<T, const N: usize>(counts: &[T; N], count_of: impl Fn(&T) -> u64, left: &mut u64) -> Option<usize> {
+    /// So many counts are added without a branch.
+    const RUN: usize = 8;
+    let mut is_here = |count: u64| left.checked_sub(count).map(|rest| *left = rest).is_none();
+    let start = RUN * counts.chunks(RUN).position(|run| is_here(run.iter().map(&count_of).sum()))?;
+    Some(start + counts[start..].iter().position(|count| is_here(count_of(count)))?)
 }
 
 /// The slots whose keys belong to another node: they are neither listed, counted, expired nor evicted.

@@ -9,7 +9,7 @@ use protocol::slot::Slot;
 
 use crate::access::{LfuKnobs, lfu_counter, lru_idle_ms};
 use crate::census::Visible;
-use crate::db::{Db, Keyspace};
+use crate::db::{Db, Keyspace, SlotGuard};
 use crate::entry::Entry;
 use crate::table::Item;
 
@@ -141,6 +141,21 @@ pub struct Evictor {
     policy: Policy,
     /// At most [`POOL`] candidates, with the highest score at the end.
     pool: Vec<Candidate>,
+    /// The next buckets to sample. As one moves to the front, its slot is prefetched, then the bucket, and then its keys.
+    ahead: [Option<Bucket>; 3],
+}
+
+#[derive(Clone, Copy)]
+struct Bucket {
+    db: usize,
+    slot: Slot,
+    hash: u64,
+}
+
+impl Bucket {
+    fn try_lock(self, keyspace: &Keyspace) -> Option<(Bucket, SlotGuard<'_>)> {
+        Some((self, keyspace.db(self.db)?.try_lock(self.slot)?))
+    }
 }
 
 struct Candidate {
@@ -201,16 +216,34 @@ impl Evictor {
         rng: &mut fastrand::Rng,
     ) {
         let mut sampled = 0;
-        for _ in 0..knobs.samples.max(1) {
+        // The slots that were drawn earlier may be empty by now.
+        for _ in 0..knobs.samples.max(1) + self.ahead.len() {
             let Some((db, slot)) = population.draw(rng) else { return };
-            let Some(guard) = db.try_lock(slot) else { continue };
-            sampled += guard.sample(population.is_volatile, rng, |entry| {
-                self.add_candidate(knobs.policy.score(entry, now_ms, knobs.lfu), db.index(), slot, entry);
+            db.prefetch_slot(slot);
+            let drawn = Bucket { db: db.index(), slot, hash: rng.u64(..) };
+            let Some((Bucket { db, slot, hash }, guard)) = self.advance(population.keyspace, drawn) else {
+                continue;
+            };
+            sampled += guard.sample(population.is_volatile, hash, |entry| {
+                self.add_candidate(knobs.policy.score(entry, now_ms, knobs.lfu), db, slot, entry);
             });
             if sampled >= knobs.samples {
                 return;
             }
         }
+    }
+
+    /// Adds a bucket to those ahead, and locks the first one.
+    fn advance<'k>(&mut self, keyspace: &'k Keyspace, drawn: Bucket) -> Option<(Bucket, SlotGuard<'k>)> {
+        let [first, second, third] = self.ahead;
+        self.ahead = [second, third, Some(drawn)];
+        if let Some((bucket, guard)) = third.and_then(|bucket| bucket.try_lock(keyspace)) {
+            guard.prefetch_bucket(bucket.hash);
+        }
+        if let Some((bucket, guard)) = second.and_then(|bucket| bucket.try_lock(keyspace)) {
+            guard.prefetch_sample(bucket.hash);
+        }
+        first?.try_lock(keyspace)
     }
 
     fn add_candidate(&mut self, score: u64, db: usize, slot: Slot, entry: &Entry) {
@@ -248,32 +281,33 @@ struct Population<'a> {
     keyspace: &'a Keyspace,
     is_volatile: bool,
     total: usize,
+    /// The first database with keys, and their number. Usually, it is the only one.
+    first: Option<(&'a Db, Visible<'a>, usize)>,
 }
 
 impl<'a> Population<'a> {
     fn new(keyspace: &'a Keyspace, is_volatile: bool) -> Population<'a> {
-        let mut population = Population { keyspace, is_volatile, total: 0 };
-        population.total = population.censuses().map(|(_, census)| census.total()).sum();
+        let mut population = Population { keyspace, is_volatile, total: 0, first: None };
+        let mut used = population.censuses(0).filter(|(.., keys)| *keys > 0);
+        population.first = used.next();
+        population.total = population.first.into_iter().chain(used).map(|(.., keys)| keys).sum();
         population
     }
 
-    /// Returns the databases that were used, with their numbers of keys.
-    fn censuses(&self) -> impl Iterator<Item = (&'a Db, Visible<'a>)> {
+    /// Returns the databases from `from` on that were used, with their numbers of keys.
+    fn censuses(&self, from: usize) -> impl Iterator<Item = (&'a Db, Visible<'a>, usize)> + use<'a> {
         let is_volatile = self.is_volatile;
-        self.keyspace.dbs().iter().filter_map(move |db| {
+        self.keyspace.dbs()[from..].iter().filter_map(move |db| {
             let census = if is_volatile { db.visible_expires() } else { db.visible_keys() };
-            census.map(|census| (db, census))
+            census.map(|census| (db, census, census.total()))
         })
     }
 
     /// Returns the slot of a random key.
     fn draw(&self, rng: &mut fastrand::Rng) -> Option<(&'a Db, Slot)> {
-        if self.total == 0 {
-            return None;
-        }
+        let first = self.first?;
         let mut left = rng.usize(..self.total);
-        for (db, census) in self.censuses() {
-            let keys = census.total();
+        for (db, census, keys) in std::iter::once(first).chain(self.censuses(first.0.index() + 1)) {
             if left < keys {
                 return census.slot_of_key(left as u64).map(|slot| (db, slot));
             }

@@ -240,17 +240,14 @@ impl SlotData {
         drawn.or_else(|| self.table.find_from(rng.u64(..), |entry| entry.expire_at_ms().is_some()))
     }
 
-    /// Calls `visit` for the keys of a random bucket, or of the first one behind it that has any. As many random keys of the
+    /// Calls `visit` for the keys in the bucket of `hash`, or in the first one behind it that has any. As many random keys of the
     /// whole slot would need several times the cache misses. Returns the number of keys.
-    pub fn sample(
-        &self,
-        only_expiring: bool,
-        rng: &mut fastrand::Rng,
-        mut visit: impl FnMut(&Entry),
-    ) -> usize {
+    pub fn sample(&self, only_expiring: bool, hash: u64, mut visit: impl FnMut(&Entry)) -> usize {
+        if only_expiring && self.expires() == 0 {
+            return 0;
+        }
         let mut count = 0;
-        for bucket in self.table.buckets_from(rng.u64(..)) {
-            bucket.clone().for_each(Entry::prefetch);
+        for bucket in self.table.buckets_from(crate::table::position(hash)) {
             for entry in bucket.filter(|entry| !only_expiring || entry.expire_at_ms().is_some()) {
                 count += 1;
                 visit(entry);
@@ -260,6 +257,11 @@ impl SlotData {
             }
         }
         count
+    }
+
+    /// Prefetches the keys that [`SlotData::sample`] reads first. Must follow [`SlotData::prefetch_bucket`].
+    pub(crate) fn prefetch_sample(&self, hash: u64) {
+        self.table.bucket_items(hash).for_each(Entry::prefetch);
     }
 
     /// Returns all keys.
