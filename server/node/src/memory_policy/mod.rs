@@ -267,8 +267,13 @@ impl Policy {
 fn interval(sample: &Sample, usage: Usage, settings: &Settings) -> Duration {
     let is_near = (1..2 * usage.resident_bytes()).contains(&settings.maxmemory_bytes)
         || sample.groups().any(|group| group.is_half_full());
+    // Each command interrupts the eviction of the `memory` thread until the next sample.
+    let is_evicting = sample.is_eviction_unfinished && !sample.never_evicts;
     // A snapshot can grow while writes wait for it, or with the first write of a burst.
-    if sample.snapshot_bytes.is_some() || is_near && (sample.is_written || sample.bus_bytes > 0) {
+    if is_evicting
+        || sample.snapshot_bytes.is_some()
+        || is_near && (sample.is_written || sample.bus_bytes > 0)
+    {
         BUSY_INTERVAL
     } else if sample.is_written && settings.defrag_always {
         // Passes over few keys are short, so the share determines how often they begin.
