@@ -25,6 +25,22 @@ fn writes_that_are_faster_than_the_index_stop_near_maxmemory() {
 }
 
 #[test]
+fn large_documents_stop_near_maxmemory_also_if_they_replace_others() {
+    let tags = |n, step| Vec::from_iter((0..20_000).map(|tag| format!("{n:03}{:05}", tag * step))).join(",");
+    for old_keys in [0, 40] {
+        let (server, mut client) = start(&["maxmemory 20mb"]);
+        for (keys, step) in [(old_keys, 0), (40, 1)] {
+            let command = |n| ["HSET".to_owned(), format!("doc:{n}"), "tag".to_owned(), tags(n, step)];
+            client.send_all(&Vec::from_iter((0..keys).map(command)));
+            let accepted = (0..keys).filter(|_| !client.receive().is_error()).count();
+            assert!(found(&mut client, "idx", "*").starts_with(&accepted.max(old_keys).to_string()));
+        }
+        let used_bytes = server.info_number("used_memory");
+        assert!((18 << 20..32 << 20).contains(&used_bytes), "{used_bytes}");
+    }
+}
+
+#[test]
 fn many_indexes_together_stay_near_maxmemory() {
     let server = Server::start(Kind::Balas, &["maxmemory 10mb"]);
     let client = &mut server.client();

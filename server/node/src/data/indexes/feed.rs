@@ -89,13 +89,18 @@ impl Dataset {
             return;
         }
         for index in self.indexes.set.load().covering(key) {
+            let before_bytes = GROWTH.bytes();
             self.queue_key(index, key, slot.get(key), clock::now_ms());
             // Writes that are faster than the indexer would take ever more memory. So they do a part of its work.
             let garbage_bytes = if index.is_busy() { index.garbage_bytes() } else { GARBAGE.bytes() };
             if self.is_too_much_garbage(garbage_bytes) {
                 index.free_some();
-            } else if self.will_outgrow_memory() && !index.is_busy() {
-                index.apply_some(u64::MAX);
+            }
+            let must_help =
+                || GROWTH.bytes() > before_bytes && self.will_outgrow_memory() && !index.is_busy();
+            if must_help() {
+                let count = index.changes();
+                while index.apply_some(count) && must_help() {}
             }
         }
     }

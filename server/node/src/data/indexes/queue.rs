@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 /// Keys share so many numbers of their last change.
 const STAMPS: usize = 256;
-/// Above so many [`Document::growth_bytes`], a change counts only by how much the document has grown.
+/// A document with so many [`Document::growth_bytes`] is large.
 const LARGE_BYTES: usize = 256 << 10;
+/// For so many large documents, a further change counts only by its growth. That is too little if it brings new words.
+const RECENT: usize = 4;
 
 /// A high estimate of the memory that the pending changes of all indexes will need.
 pub(super) static GROWTH: Account = Account::new();
@@ -20,8 +22,8 @@ pub(super) type Key = Arc<[u8]>;
 
 /// Has one change for each key, so it is never longer than the index is or will be.
 pub(super) struct Queue {
-    /// `None` removes the key.
-    pending: HashMap<Key, Option<Document>>,
+    /// `None` removes the key. The number is the change's part of `growth`.
+    pending: HashMap<Key, (Option<Document>, usize)>,
     /// The keys in the order of their first pending change, with its number. A key that is not pending has been applied.
     order: VecDeque<(u64, Key)>,
     /// The number of changes so far.
@@ -31,10 +33,11 @@ pub(super) struct Queue {
     expiry_of: HashMap<Key, i64>,
     /// The number of pending removals, and the memory that they will free. Evicting more keys would not free it sooner.
     removals: usize,
+    /// The same bytes in [`QUEUED`] and in [`GARBAGE`].
     garbage: [Charge; 2],
     growth: Charge,
-    /// The [`Document::growth_bytes`] of the large documents that have been applied.
-    large: HashMap<Key, usize>,
+    /// The large documents that were applied last, with their [`Document::growth_bytes`].
+    recent: VecDeque<(Key, usize)>,
 }
 
 impl Default for Queue {
@@ -49,7 +52,7 @@ impl Default for Queue {
             removals: 0,
             garbage: [QUEUED.charge(0), GARBAGE.charge(0)],
             growth: GROWTH.charge(0),
-            large: HashMap::default(),
+            recent: VecDeque::new(),
         }
     }
 }
@@ -71,34 +74,32 @@ impl Queue {
             self.expiries.insert((at_ms, key.clone()));
         }
         self.removals += usize::from(document.is_none());
-        self.growth.add(document.as_ref().map_or(0, |document| self.growth_of(&key, document)));
-        match self.pending.insert(key.clone(), document) {
+        let applied_bytes =
+            self.recent.iter().find(|(other, _)| *other == key).map_or(0, |(_, bytes)| *bytes);
+        let growth_bytes = document.as_ref().map_or(0, Document::growth_bytes).saturating_sub(applied_bytes);
+        self.growth.add(growth_bytes);
+        match self.pending.insert(key.clone(), (document, growth_bytes)) {
             None => self.order.push_back((self.pushed, key)),
-            Some(replaced) => self.uncount(&key, replaced.as_ref()),
+            Some((replaced, growth_bytes)) => self.uncount(replaced.as_ref(), growth_bytes),
         }
     }
 
-    fn growth_of(&self, key: &Key, document: &Document) -> usize {
-        document.growth_bytes().saturating_sub(self.large.get(key).copied().unwrap_or(0))
-    }
-
-    fn uncount(&mut self, key: &Key, change: Option<&Document>) {
-        match change {
-            Some(document) => self.growth.set(self.growth.bytes() - self.growth_of(key, document)),
-            None => self.removals -= 1,
-        }
+    fn uncount(&mut self, change: Option<&Document>, growth_bytes: usize) {
+        self.removals -= usize::from(change.is_none());
+        self.growth.set(self.growth.bytes() - growth_bytes);
     }
 
     /// Takes the oldest change, if it is one of the first `count`.
     pub fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>)> {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (_, key) = self.order.pop_front()?;
-        let document = self.pending.remove(&key)?;
-        self.uncount(&key, document.as_ref());
-        match document.as_ref().map(Document::growth_bytes) {
-            Some(bytes @ LARGE_BYTES..) => self.large.insert(key.clone(), bytes),
-            _ => self.large.remove(&key),
-        };
+        let (document, growth_bytes) = self.pending.remove(&key)?;
+        self.uncount(document.as_ref(), growth_bytes);
+        self.recent.retain(|(other, _)| *other != key);
+        if let Some(bytes @ LARGE_BYTES..) = document.as_ref().map(Document::growth_bytes) {
+            self.recent.truncate(RECENT - 1);
+            self.recent.push_front((key.clone(), bytes));
+        }
         if self.order.is_empty() && self.order.capacity() > 1024 {
             (self.order, self.pending) = Default::default();
         }
