@@ -35,6 +35,13 @@ impl Clients {
         if let [only] = ids[..] { Clients::One(only) } else { Clients::Many(Box::new(ids)) }
     }
 
+    fn into_ids(self) -> Vec<ClientId> {
+        match self {
+            Clients::One(id) => vec![id],
+            Clients::Many(ids) => *ids,
+        }
+    }
+
     fn ids(&self) -> &[ClientId] {
         match self {
             Clients::One(id) => std::slice::from_ref(id),
@@ -91,7 +98,7 @@ impl Readers {
     /// Removes and returns all clients of a key.
     pub fn take(&mut self, key: &[u8]) -> Vec<ClientId> {
         let clients =
-            self.by_key.remove(hash(key), key).map_or(Vec::new(), |tracked| tracked.clients.ids().to_vec());
+            self.by_key.remove(hash(key), key).map_or(Vec::new(), |tracked| tracked.clients.into_ids());
         self.items -= clients.len();
         clients
     }
