@@ -247,7 +247,11 @@ impl SlotData {
             return 0;
         }
         let mut count = 0;
-        for bucket in self.table.buckets_from(crate::table::position(hash)) {
+        for (step, bucket) in self.table.buckets_from(crate::table::position(hash)).enumerate() {
+            // `prefetch_sample` covers only the first bucket.
+            if step > 0 {
+                bucket.clone().for_each(Entry::prefetch);
+            }
             for entry in bucket.filter(|entry| !only_expiring || entry.expire_at_ms().is_some()) {
                 count += 1;
                 visit(entry);
