@@ -58,7 +58,7 @@ def _additional_memory(outcome: Outcome) -> float:
     return (outcome.peak_memory_bytes - outcome.memory_before_bytes) / MB
 
 
-def _loses_more(ours: Outcome, theirs: Outcome) -> bool:
+def _is_loss_measurable(ours: Outcome, theirs: Outcome) -> bool:
     """If both evict a single key, the count misses it on the server where a writer creates it again at once."""
     return not ours.evicted_keys == theirs.evicted_keys == 1
 
@@ -69,7 +69,9 @@ def _stock_does_the_same_work(ours: Outcome, theirs: Outcome) -> bool:
 
 
 MEASURES = [
-    Measure("keys lost at the lowest point", "%", _keys_lost, ratio=2, margin=15, is_quick=True, is_fair=_loses_more),
+    Measure(
+        "keys lost at the lowest point", "%", _keys_lost, ratio=2, margin=15, is_quick=True, is_fair=_is_loss_measurable
+    ),
     Measure("keys evicted", "%", _keys_evicted, ratio=2, margin=15, is_quick=True),
     Measure("memory at the start", "MB", lambda o: o.memory_before_bytes / MB, ratio=1.25, margin=10),
     Measure("peak memory", "MB", lambda o: o.peak_memory_bytes / MB, ratio=1.25, margin=16),

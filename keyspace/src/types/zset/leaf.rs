@@ -30,7 +30,7 @@ pub struct Leaf {
     hashes: Vec<u32>,
     ends: Vec<u32>,
     bytes: Vec<u8>,
-    /// If this exists, it has an entry for each member.
+    /// The block of each long member, at the member's index. `None` if all members are short.
     #[expect(clippy::box_collection, reason = "most leaves have no long member")]
     long: Option<Box<Vec<Option<ThinBytes>>>>,
 }
