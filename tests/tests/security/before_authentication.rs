@@ -164,3 +164,23 @@ fn without_a_password_local_clients_are_administrators() {
     assert_eq!(server.client().receive().to_string(), FULL);
     clients[1].ok(&["CONFIG", "SET", "maxclients", "10"]);
 }
+
+#[test]
+fn requirepass_holds_beside_an_acl_file_or_the_log_says_what_overrides_it() {
+    let mut server = Server::new(Kind::Balas, &["requirepass secret", "aclfile users.acl"]);
+    let file = server.folder.join("users.acl");
+    std::fs::write(&file, "user app on >app +@all\n").unwrap();
+    server.restart();
+    let mut admin = server.client();
+    admin.ok(&["AUTH", "secret"]);
+    for command in ["LOAD", "SAVE", "LOAD"] {
+        admin.ok(&["ACL", command]);
+        assert!(server.ask_line("PING").starts_with("-NOAUTH") && !server.log().contains("requirepass"));
+    }
+    std::fs::write(&file, "user default on nopass +@all\n").unwrap();
+    admin.ok(&["ACL", "LOAD"]);
+    assert!(server.log().contains("users.acl overrides requirepass, so clients need NO password"));
+
+    let edited = Server::start(Kind::Balas, &["requirepass fresh", "user default on >leaked +@all"]);
+    assert!(edited.log().contains("overrides requirepass, so only the passwords of that line work"));
+}

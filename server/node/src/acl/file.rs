@@ -22,11 +22,28 @@ impl Acl {
         for line in lines {
             self.load_line(settings, line)?;
         }
-        if !settings.aclfile.is_empty() {
+        if settings.aclfile.is_empty() {
+            self.warn_if_password_is_overridden(settings, "the configuration file");
+        } else {
             self.load_file(settings)
                 .map_err(|errors| format!("Aborting Redis startup because of ACL errors: {errors}"))?;
         }
         Ok(())
+    }
+
+    /// CONFIG REWRITE and ACL SAVE write a line for the user `default`. From then on, editing `requirepass` has no effect.
+    fn warn_if_password_is_overridden(&self, settings: &Settings, file: &str) {
+        let rules = self.default.rules();
+        let effect = match () {
+            () if settings.requirepass.is_empty() || !rules.is_on => return,
+            () if rules.needs_no_password => "clients need NO password",
+            () if !rules.accepts(&bytes_of(&settings.requirepass)) => "only the passwords of that line work",
+            () if rules.passwords.len() > 1 => "other passwords work, too",
+            () => return,
+        };
+        log::warning(&format!(
+            "WARNING: the line 'user default' in {file} overrides requirepass, so {effect}. To use requirepass, remove that line."
+        ));
     }
 
     fn load_line(&self, settings: &Settings, line: &[String]) -> Result<(), String> {
@@ -75,7 +92,9 @@ impl Acl {
             }
         }
         if errors.is_empty() {
-            return Ok(self.replace_all(users));
+            let replaced = self.replace_all(settings, users);
+            self.warn_if_password_is_overridden(settings, name);
+            return Ok(replaced);
         }
         errors += "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
         Err(errors)

@@ -61,9 +61,7 @@ pub struct Acl {
 impl Acl {
     /// Creates only the user `default`, with the password `requirepass`.
     pub fn new(settings: &Settings) -> Acl {
-        let mut rules = Rules::of_default();
-        rules.require_password(&settings.requirepass);
-        let default = Arc::new(User::new(DEFAULT, rules));
+        let default = Arc::new(User::new(DEFAULT, initial_default(settings)));
         let users = RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())]));
         Acl { users, default, log: Log::default(), failures: Failures::default() }
     }
@@ -128,8 +126,8 @@ impl Acl {
     }
 
     /// Replaces the rules of all users. Without a `default` among the new ones, this user gets its initial rules.
-    fn replace_all(&self, users: Vec<(Box<[u8]>, Rules)>) -> Replaced {
-        let mut rules = BTreeMap::from([(DEFAULT.into(), Rules::of_default())]);
+    fn replace_all(&self, settings: &Settings, users: Vec<(Box<[u8]>, Rules)>) -> Replaced {
+        let mut rules = BTreeMap::from([(DEFAULT.into(), initial_default(settings))]);
         rules.extend(users);
         let mut users = self.users.write();
         let (mut old, mut kept) = (std::mem::take(&mut *users), Vec::new());
@@ -146,6 +144,14 @@ impl Acl {
         }
         Replaced { kept, removed: old.into_values().collect() }
     }
+}
+
+/// Returns the rules of the user `default` if no line describes it. With an ACL file, Redis ignores `requirepass` then, and
+/// lets everybody in.
+fn initial_default(settings: &Settings) -> Rules {
+    let mut rules = Rules::of_default();
+    rules.require_password(&settings.requirepass);
+    rules
 }
 
 /// Returns the category with this name, without the `@`.
