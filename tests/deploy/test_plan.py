@@ -69,6 +69,12 @@ class Plan(unittest.TestCase):
     def test_a_node_without_its_files_returns_to_its_shard(self) -> None:
         self.assertEqual(plan("abcabc", 1, MASTERS, {1: 0, 5: 4}), ["replica 3 2"])
 
+    def test_nodes_are_freed_for_a_shard_that_lacks_replicas(self) -> None:
+        four = {0: "0-4999", 1: "5000-8191", 2: "8192-12287", 4: "12288-16383"}
+        self.assertEqual(plan("abcabc", 1, four, {3: 2, 5: 4}), ["remove 1"])
+        self.assertEqual(plan("abcabcabc", 2, four, {3: 2, 5: 4, 6: 0, 7: 1, 8: 0}), ["remove 7", "remove 1"])
+        self.assertEqual(plan("abcabc", 1, MASTERS, {1: 0, 3: 0, 5: 4}), ["remove 3"])
+
     def test_a_shape_that_needs_other_roles_is_reported(self) -> None:
         self.assertEqual(plan("abcabc", 0, MASTERS, REPLICAS), ["warning the cluster has 3 masters instead of 6."])
 

@@ -69,6 +69,26 @@ class Pods(unittest.TestCase):
         namespace.run_job()
         self.expect_shards(namespace, 4)
 
+    def test_a_cluster_shrinks_to_whole_shards_if_its_last_pods_are_in_different_ones(self) -> None:
+        namespace = self.install("bcbabcaa", config=CONFIG, masters=4)
+        for _ in range(2):
+            pod = namespace.pods.pop()
+            result = pod.execute("balas", "cluster", "remove-node", pod.address)
+            self.assertEqual(result.returncode, 0, result)
+            kill(pod.process)
+        namespace.apply(Release(config=CONFIG, allowFewerPods=True))
+        namespace.run_job()
+        shards = namespace.shards()
+        self.assertEqual([len(shard) for shard in shards], [2, 2, 2])
+        self.assertEqual(self.ask_for_each_key([shard[0] for shard in shards], "get {0}"), KEYS)
+
+    def test_a_pod_without_a_password_is_not_ready(self) -> None:
+        pod = self.install("abc", config=CONFIG, replicasPerMaster=0).pods[0]
+        pod.cli("acl", "setuser", "default", "nopass")
+        self.assertFalse(pod.is_ready())
+        pod.cli("config", "set", "protected-mode", "no")
+        self.assertTrue(pod.is_ready())
+
     def test_a_pod_stops_only_when_its_shard_can_do_without_it(self) -> None:
         namespace = self.install("abcabc", config=CONFIG)
         (master, replica), (second, second_replica), (third, third_replica) = namespace.shards()

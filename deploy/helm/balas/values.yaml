@@ -117,7 +117,7 @@ affinity: {}
 # A constraint without a labelSelector selects the pods of the nodes.
 topologySpreadConstraints: []
 
-# For the pods of the nodes, for example with an ACL file.
+# For the pods of the nodes, for example with an ACL file. Leave the user `default` out of that file: it has the password of `auth`.
 extraVolumes: []
 extraVolumeMounts: []
 extraEnv: []
