@@ -186,7 +186,7 @@ fn a_file_is_not_replaced_if_the_claim_fails() {
     temporary.file().write_all(b"new").unwrap();
     let error =
         temporary.replace_if(&target, || Err::<(), _>(io::ErrorKind::Interrupted.into())).unwrap_err();
-    assert_eq!(io::Error::from(error).kind(), io::ErrorKind::Interrupted);
+    assert_eq!(error.kind(), io::ErrorKind::Interrupted);
     assert_eq!(fs::read(&target).unwrap(), b"old");
     assert!(!path.exists());
 }

@@ -12,7 +12,7 @@ mod replace;
 
 pub use disk::{Disk, finished_syncs, parent_folder, sync_folder};
 pub use memory::{Loss, Memory, MemoryFile};
-pub use replace::{ReplaceError, TemporaryFile, write_atomically};
+pub use replace::{TemporaryFile, write_atomically};
 
 use std::io::{self, Read, Write};
 

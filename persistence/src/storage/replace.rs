@@ -18,23 +18,6 @@ pub struct TemporaryFile {
     is_renamed: bool,
 }
 
-/// The step of [`TemporaryFile::replace`] that has failed.
-#[derive(Debug)]
-pub enum ReplaceError {
-    Sync(io::Error),
-    Rename(io::Error),
-    /// The file is replaced, but a crash may bring the old one back.
-    SyncFolder(io::Error),
-}
-
-impl From<ReplaceError> for io::Error {
-    fn from(error: ReplaceError) -> io::Error {
-        let (ReplaceError::Sync(error) | ReplaceError::Rename(error) | ReplaceError::SyncFolder(error)) =
-            error;
-        error
-    }
-}
-
 impl TemporaryFile {
     pub fn create(path: impl Into<PathBuf>) -> io::Result<TemporaryFile> {
         let path = path.into();
@@ -50,20 +33,16 @@ impl TemporaryFile {
     }
 
     /// Syncs the file, renames it to `target`, and syncs the folder.
-    pub fn replace(self, target: &Path) -> Result<(), ReplaceError> {
+    pub fn replace(self, target: &Path) -> io::Result<()> {
         self.replace_if(target, || Ok(()))
     }
 
     /// Like [`TemporaryFile::replace`]. Calls `claim` between the sync and the rename, and keeps the guard that it
     /// returns until the file is renamed. If `claim` fails, `target` stays as it is.
-    pub fn replace_if<G>(
-        self,
-        target: &Path,
-        claim: impl FnOnce() -> io::Result<G>,
-    ) -> Result<(), ReplaceError> {
-        self.file.sync_all().map_err(ReplaceError::Sync)?;
-        claim().and_then(|_claim| self.rename(target)).map_err(ReplaceError::Rename)?;
-        sync_folder(parent_folder(target)).map_err(ReplaceError::SyncFolder)
+    pub fn replace_if<G>(self, target: &Path, claim: impl FnOnce() -> io::Result<G>) -> io::Result<()> {
+        self.file.sync_all()?;
+        claim().and_then(|_claim| self.rename(target))?;
+        sync_folder(parent_folder(target))
     }
 
     /// Only renames the file, for a caller that must not wait for the disk now. The caller has synced the file, and
@@ -108,5 +87,5 @@ pub fn write_atomically(
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
     let mut temporary = TemporaryFile { path, file, is_renamed: false };
     write(&mut temporary)?;
-    Ok(temporary.replace(&folder.join(name))?)
+    temporary.replace(&folder.join(name))
 }

@@ -277,3 +277,26 @@ fn a_master_that_loses_a_slot_while_it_loads_deletes_its_keys_and_does_not_impor
     let nodes = node.ask(&["CLUSTER", "NODES"]);
     assert!(!nodes.contains("-<-"), "{nodes}");
 }
+
+#[test]
+fn nodes_conf_has_each_change_when_it_is_confirmed() {
+    for mode in ["replication-mode async", "replication-mode sync"] {
+        let cluster = cluster(4, &[mode]);
+        let (node, other, replica) = (&cluster.nodes[0], cluster.nodes[1].id(), cluster.nodes[3].id());
+        let mut client = node.client();
+        for (line, text, is_there) in [
+            (format!("SETSLOT 7 MIGRATING {other}"), "[7->-", true),
+            ("SETSLOT 7 STABLE".to_owned(), "[7->-", false),
+            (format!("SETSLOT 6000 IMPORTING {other}"), "[6000-<-", true),
+            ("DELSLOTSRANGE 0 99".to_owned(), " 100-", true),
+            ("ADDSLOTS 50".to_owned(), " 50 100-", true),
+            (format!("FORGET {replica}"), "slave", false),
+            ("RESET HARD".to_owned(), &other, false),
+            ("SET-CONFIG-EPOCH 77".to_owned(), " 77 connected", true),
+        ] {
+            assert_eq!(client.call_line(&format!("CLUSTER {line}")).to_string(), "OK", "{line}");
+            let file = fs::read_to_string(node.folder.join("nodes.conf")).unwrap();
+            assert_eq!(file.contains(text), is_there, "{mode}: {line}: {file}");
+        }
+    }
+}

@@ -53,6 +53,10 @@ bitflags::bitflags! {
         const RESERVED = 1 << 20;
         /// The client has named itself as Sentinels do, and its user may change the role of this server.
         const SENTINEL = 1 << 24;
+        /// The client has used keys under the name of a Sentinel, so it is none.
+        const NO_SENTINEL = 1 << 26;
+        /// A command has changed the cluster. nodes.conf must have the change before the reply is sent.
+        const CHANGED_CLUSTER = 1 << 27;
         /// The client is or was a Sentinel that watches this server. It takes an orderly close for the end of the process.
         const RESET_ON_CLOSE = 1 << 25;
         /// SCRIPT DEBUG YES: no script of EVAL may run on the dataset.
@@ -309,7 +313,9 @@ impl Session {
     pub fn recognize_sentinel(&mut self) {
         let has_name = self.name.starts_with("sentinel-")
             && (self.name.ends_with("-cmd") || self.name.ends_with("-pubsub"));
-        let is_sentinel = has_name && self.user.as_ref().is_some_and(|user| user.may_set_role());
+        let is_sentinel = has_name
+            && !self.is(SessionFlags::NO_SENTINEL)
+            && self.user.as_ref().is_some_and(|user| user.may_set_role());
         self.flags.set(SessionFlags::SENTINEL, is_sentinel);
     }
 

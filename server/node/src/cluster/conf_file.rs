@@ -5,15 +5,19 @@
 //!
 //! Redis locks the file that it finds at the start, and later replaces it with one that is not locked. Here,
 //! the new file is locked before it replaces the old one.
+//!
+//! **Invariant:** a power failure leaves the newest synced version, or a later one. While nodes.conf is not synced, that
+//! version has the name `nodes.conf.synced`.
 
 use crate::config::strerror;
 use crate::config::text_file::{self, Pitfall, Syntax};
+use crate::os::log;
 use cluster_bus::NodesConf;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use parking_lot::Mutex;
-use persistence::storage::{ReplaceError, TemporaryFile};
-use std::fs::{File, OpenOptions};
+use persistence::storage::{TemporaryFile, parent_folder, sync_folder};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -22,6 +26,9 @@ pub struct ConfFile {
     path: PathBuf,
     /// The name in the configuration.
     name: String,
+    /// The serial of the newest synced draft. Locked during a save, and before `held`.
+    synced: Mutex<u64>,
+    /// Is not locked during a sync.
     held: Mutex<LockedFile>,
 }
 
@@ -29,6 +36,7 @@ pub struct ConfFile {
 struct LockedFile {
     _locked: Flock<File>,
     serial: u64,
+    is_synced: bool,
 }
 
 /// A version of nodes.conf. A greater serial means a newer version.
@@ -43,6 +51,7 @@ impl ConfFile {
     /// Locks the file, and creates it if necessary. Also returns its decoded contents. The error explains the reason.
     pub fn open(dir: &Path, name: &str) -> io::Result<(ConfFile, Vec<u8>)> {
         let path = dir.join(name);
+        let has_existed = path.exists();
         let mut file = loop {
             let file = open_locked(&path, name)?;
             // Another node may have replaced the file since it was opened. Then the lock is useless.
@@ -52,9 +61,18 @@ impl ConfFile {
         };
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
+        if has_existed
+            && let Ok(synced) = fs::read(synced_path(&path))
+            && !is_whole(&bytes)
+        {
+            log::warning(&format!(
+                "{name} is incomplete, as after a power failure. Loading {name}.synced instead."
+            ));
+            bytes = synced;
+        }
         let bytes = decode(&bytes, &path)?;
-        let held = Mutex::new(LockedFile { _locked: file, serial: 0 });
-        Ok((ConfFile { path, name: name.to_owned(), held }, bytes))
+        let held = Mutex::new(LockedFile { _locked: file, serial: 0, is_synced: false });
+        Ok((ConfFile { path, name: name.to_owned(), synced: Mutex::new(0), held }, bytes))
     }
 
     pub fn path(&self) -> &Path {
@@ -64,31 +82,72 @@ impl ConfFile {
     /// Replaces the file with a draft, unless the file is newer. It is replaced atomically, so a crash leaves
     /// either the old or the new version. Errors have the same text as in Redis.
     pub fn save(&self, draft: &Draft) -> io::Result<()> {
+        let mut synced = self.synced.lock();
+        if *synced > draft.serial {
+            return Ok(());
+        }
+        let (temporary, locked) = self.prepare(draft, "tmp")?;
+        temporary.file().sync_all().map_err(failed("Could not sync tmp cluster config file"))?;
+        let (mut held, fallback) = (self.held.lock(), synced_path(&self.path));
+        let is_newest = held.serial <= draft.serial;
+        let renamed = temporary.rename(if is_newest { &self.path } else { &fallback });
+        renamed.map_err(failed("Could not rename tmp cluster config file"))?;
+        if is_newest {
+            *held = LockedFile { _locked: locked, serial: draft.serial, is_synced: true };
+            // Usually, there is none.
+            let _ = fs::remove_file(fallback);
+        }
+        drop(held);
+        sync_folder(parent_folder(&self.path)).map_err(failed("Could not sync cluster config file dir"))?;
+        *synced = draft.serial;
+        Ok(())
+    }
+
+    /// Like [`ConfFile::save`], without waiting for the disk. The draft survives the end of the process.
+    ///
+    /// Requires: a save has succeeded.
+    pub fn write(&self, draft: &Draft) -> io::Result<()> {
         let mut held = self.held.lock();
         if held.serial > draft.serial {
             return Ok(());
         }
-        *held = LockedFile { _locked: self.replace(&draft.text)?, serial: draft.serial };
+        let (temporary, locked) = self.prepare(draft, "new")?;
+        if held.is_synced {
+            fs::hard_link(&self.path, synced_path(&self.path))?;
+        }
+        temporary.rename(&self.path)?;
+        *held = LockedFile { _locked: locked, serial: draft.serial, is_synced: false };
         Ok(())
     }
 
-    fn replace(&self, text: &str) -> io::Result<Flock<File>> {
+    /// Writes a draft to a temporary file, and locks it.
+    fn prepare(&self, draft: &Draft, extension: &str) -> io::Result<(TemporaryFile, Flock<File>)> {
         const OPEN: &str = "Could not open temp cluster config file";
-        let failed =
-            |what, error: io::Error| io::Error::new(error.kind(), format!("{what}: {}", strerror(&error)));
-        let path = self.path.with_extension(format!("tmp-{}", std::process::id()));
-        let mut temporary = TemporaryFile::create(path).map_err(|error| failed(OPEN, error))?;
+        let path = self.path.with_extension(format!("{extension}-{}", std::process::id()));
+        let mut temporary = TemporaryFile::create(path).map_err(failed(OPEN))?;
         // This cannot fail because of another process, because only this one knows the name.
-        let locked = lock(temporary.file().try_clone().map_err(|error| failed(OPEN, error))?, &self.name)?;
-        let written = temporary.write_all(text.as_bytes());
-        written.map_err(|error| failed("Failed after writing to tmp cluster config file", error))?;
-        temporary.replace(&self.path).map_err(|error| match error {
-            ReplaceError::Sync(error) => failed("Could not sync tmp cluster config file", error),
-            ReplaceError::Rename(error) => failed("Could not rename tmp cluster config file", error),
-            ReplaceError::SyncFolder(error) => failed("Could not sync cluster config file dir", error),
-        })?;
-        Ok(locked)
+        let locked = lock(temporary.file().try_clone().map_err(failed(OPEN))?, &self.name)?;
+        let written = temporary.write_all(draft.text.as_bytes());
+        written.map_err(failed("Failed after writing to tmp cluster config file"))?;
+        Ok((temporary, locked))
     }
+}
+
+fn failed(what: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{what}: {}", strerror(&error)))
+}
+
+fn synced_path(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".synced");
+    name.into()
+}
+
+/// Whether a file that this node has written has reached the disk completely.
+fn is_whole(file: &[u8]) -> bool {
+    file.ends_with(b"\n")
+        && !file.contains(&0)
+        && NodesConf::parse(file, false).is_ok_and(|conf| conf.saw_vars)
 }
 
 /// Decodes the file. Fails if an editor has damaged it in a way that cannot be seen in the error of the parser.
@@ -155,6 +214,37 @@ mod tests {
         drop(held);
         assert_eq!(open().unwrap().1, b"three", "the newest");
         assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 1, "no temporary files are left");
+    }
+
+    #[test]
+    fn a_power_failure_leaves_the_newest_synced_version_or_a_later_one() {
+        let text = |serial| {
+            format!(
+                "{} :0@0 myself,master - 0 0 0 connected\nvars currentEpoch {serial} lastVoteEpoch 10\n",
+                "a".repeat(40)
+            )
+        };
+        let draft = |serial| Draft { serial, text: text(serial), set_changes: 0 };
+        for (lost_bytes, is_overtaken, left) in
+            [(0, false, 4), (0, true, 4), (2, false, 1), (text(4).len(), true, 3)]
+        {
+            let folder = tempfile::tempdir().unwrap();
+            let open = || ConfFile::open(folder.path(), "nodes.conf").unwrap();
+            let (held, _) = open();
+            held.save(&draft(1)).unwrap();
+            held.write(&draft(2)).unwrap();
+            held.write(&draft(4)).unwrap();
+            if is_overtaken {
+                held.save(&draft(3)).unwrap();
+            }
+            let file = File::options().write(true).open(held.path()).unwrap();
+            file.set_len((text(4).len() - lost_bytes) as u64).unwrap();
+            drop(held);
+            let (held, bytes) = open();
+            assert_eq!(bytes, text(left).as_bytes());
+            held.save(&draft(1)).unwrap();
+            assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+        }
     }
 
     #[test]

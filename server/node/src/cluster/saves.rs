@@ -1,15 +1,17 @@
 //! When nodes.conf is saved, and what waits for that.
 //!
-//! **Invariant:** no other node hears of a vote or an epoch, and no role changes, before it is on disk.
+//! **Invariant:** no other node hears of a vote or an epoch, and no role changes, before it is on disk. No client gets
+//! the reply to a change before the file has it.
 //!
 //! Usually, the thread that calls the state machine saves it at once. A node of a synchronous shard would look dead while its
 //! disk is slow. So it saves in the background, holds its actions until then, and sends only the messages about leases.
 
 use super::conf_file::Draft;
 use super::{Cluster, Core};
+use crate::client::{Session, SessionFlags};
 use crate::os::log;
-use cluster_bus::Action;
 use cluster_bus::wire::ShortMessage;
+use cluster_bus::{Action, Cx as BusCx, Machine};
 use std::collections::VecDeque;
 use std::io;
 
@@ -88,6 +90,38 @@ impl Cluster {
         // Tells the state machine.
         self.with(|_, _| ());
         result
+    }
+
+    /// Like [`Cluster::with`], for the command of a client.
+    pub fn change_for<R>(
+        &self,
+        session: &mut Session,
+        f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R,
+    ) -> R {
+        self.with(|machine, cx| {
+            let result = f(machine, cx);
+            if cx.out.iter().any(|action| matches!(action, Action::SaveConfig { .. })) {
+                session.flags.insert(SessionFlags::CHANGED_CLUSTER);
+            }
+            result
+        })
+    }
+
+    /// Writes the changes of a client to nodes.conf, once for all commands of a pipeline. The bus thread syncs them.
+    #[cold]
+    pub fn write_changes_of(&self, session: &mut Session) {
+        session.flags.remove(SessionFlags::CHANGED_CLUSTER);
+        let mut core = self.core.lock();
+        if !core.saves.is_behind && core.saves.ended == core.saves.drafted {
+            return;
+        }
+        let draft = core.draft();
+        core.saves.is_behind = true;
+        drop(core);
+        if self.conf.write(&draft).is_err() {
+            // The file system may have no hard links. Other errors are logged.
+            let _ = self.save();
+        }
     }
 
     /// Whether nodes.conf has changes that the bus thread must save.

@@ -412,7 +412,7 @@ impl Replication {
         if self.keeps_file() && !kind.functions_only && suits_folder {
             let kept =
                 written.replace_if(Path::new(&settings.dbfilename), || self.disk.snapshots.claim_files());
-            self.disk.snapshots.note_background_save(&kept.map_err(io::Error::from), changes);
+            self.disk.snapshots.note_background_save(&kept, changes);
         } else {
             // This removes the file. It can still be read, because it is open.
             drop(written);

@@ -165,6 +165,11 @@ impl Outbox {
         meter: &mut Meter,
         conn: &mut Conn,
     ) -> Result<(), Closed> {
+        if conn.session.is(SessionFlags::CHANGED_CLUSTER)
+            && let Some(cluster) = &turn.server.cluster
+        {
+            cluster.write_changes_of(&mut conn.session);
+        }
         self.hold_uncommitted(conn);
         self.string_bytes = 0;
         self.awaits_mail |= conn.session.receipt.is_some();

@@ -39,7 +39,7 @@ pub(super) fn step<R>(
     cluster: &Cluster,
     f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R,
 ) -> R {
-    let result = cluster.with(f);
+    let result = cluster.change_for(cx.session, f);
     apply_decisions(cx, cluster);
     result
 }

@@ -168,7 +168,7 @@ fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         (cx.session.is(SessionFlags::MASTER), require_cluster(cx), SetSlot::parse(args, cx.now_ms))
     {
         // The `cluster` thread applies the decisions. One of them can close the connection of this command.
-        cluster.with(|machine, bus| machine.follow_slot_change(bus, slot, change));
+        cluster.change_for(cx.session, |machine, bus| machine.follow_slot_change(bus, slot, change));
     }
     cx.reply.ok();
     Ok(())

@@ -188,5 +188,5 @@ fn write_dump<C>(
     let mut file = io::BufWriter::with_capacity(256 * 1024, temporary);
     write(&mut file)?;
     let temporary = file.into_inner().map_err(io::IntoInnerError::into_error)?;
-    Ok(temporary.replace_if(path, claim)?)
+    temporary.replace_if(path, claim)
 }
