@@ -151,3 +151,22 @@ fn with_appendfsync_always_a_replica_acknowledges_after_its_sync() {
     replica.ok(&["DEBUG", "AOF-FLUSH-SLEEP", "0"]);
     assert_eq!(writer.receive().to_string(), "OK");
 }
+
+#[test]
+fn the_name_of_a_sentinel_skips_no_wait() {
+    const NAME: &str = "CLIENT SETNAME sentinel-app-cmd";
+    let (master, replica) = pair(Kind::Balas, &[]);
+    let mut clients = [master.client(), master.client(), master.client()];
+    replica.pause();
+    let lines = [(&[NAME][..], "SET k 1"), (&["MULTI", "GET k", NAME], "EXEC"), (&[NAME], "FLUSHALL")];
+    for (index, (before, last)) in lines.into_iter().enumerate() {
+        before.iter().for_each(|line| drop(clients[index].call_line(line)));
+        clients[index].send(&last.split(' ').collect::<Vec<_>>());
+        wait_for(&master, "uncommitted_clients", &(index + 1).to_string());
+    }
+    let mut sentinel = sending(&master, &["MULTI", "CONFIG REWRITE", "EXEC"]);
+    assert_eq!([(); 3].map(|()| sentinel.receive().to_string()), ["OK", "QUEUED", "OK"]);
+    assert_eq!(clients.iter_mut().position(has_output), None);
+    replica.resume();
+    assert_eq!(clients.map(|mut client| client.receive().to_string()), ["OK", "1\nOK", "OK"]);
+}

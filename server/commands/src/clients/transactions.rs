@@ -43,6 +43,8 @@ fn discard(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let Some(mut multi) = cx.session.multi.take() else { return Err(ReplyError::EXEC_WITHOUT_MULTI) };
+    cx.keys.effects.queue_shows_data = !cx.session.watched.is_empty()
+        || multi.queue.iter().any(|queued| crate::exec::shows_data(queued.command));
     let done = run(cx, &mut multi);
     if matches!(cx.wait, Some(Wait::Exclusive)) {
         cx.session.multi = Some(multi);

@@ -181,6 +181,10 @@ fn check(
     argv: Argv<'_>,
     out: &mut Vec<u8>,
 ) -> Result<bool, ReplyError> {
+    if session.is(SessionFlags::SENTINEL) && shows_data(command) && !command.has(Flags::RUNS_QUEUE) {
+        session.flags.insert(SessionFlags::NO_SENTINEL);
+        session.recognize_sentinel();
+    }
     let (evicted, is_out_of_memory) = (Cell::default(), Cell::default());
     let asking = session.is(SessionFlags::ASKING);
     let checked =

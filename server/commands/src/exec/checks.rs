@@ -130,10 +130,12 @@ checks! {
 
 const ALL_BUT_ROUTING: Trigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING);
 
-/// Whether a check can fail. For most commands, none can.
+/// Whether a check can fail. For most commands, none can. The commands of a Sentinel are always checked, because
+/// they show whether it is one.
 #[inline]
 pub fn can_fail(batch: &Batch, session: &Session, command: &Command) -> bool {
-    const { ALL_BUT_ROUTING.or(ROUTING) }.is_present(batch, session, command)
+    const { ALL_BUT_ROUTING.or(ROUTING).or(session_differs_in(SessionFlags::SENTINEL)) }
+        .is_present(batch, session, command)
 }
 
 /// Whether the routing is the only check for a command, as for most commands in a cluster.

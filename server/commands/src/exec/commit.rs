@@ -2,7 +2,6 @@
 //! [committed](node::data::commits).
 
 use super::Cx;
-use node::client::SessionFlags;
 use node::client::uncommitted::Ticket;
 use node::command::spec::Flags;
 use node::command::table::Command;
@@ -10,7 +9,7 @@ use node::data::Keys;
 
 /// Whether the reply to a command can depend on keys.
 #[inline]
-pub(super) fn shows_data(command: &Command) -> bool {
+pub(crate) fn shows_data(command: &Command) -> bool {
     const READS: Flags =
         Flags::READONLY.union(Flags::WALKS).union(Flags::RUNS_SCRIPT).union(Flags::RUNS_QUEUE);
     !command.spec.keys.is_empty() || command.spec.flags.intersects(READS)
@@ -27,6 +26,8 @@ pub(super) fn add_shown(
     let has_written = end.is_some() && keys.effects.dirty > 0;
     let offset = match end {
         Some(end) if has_written => end,
+        // The transaction with which a Sentinel changes the role must not wait for replicas that are gone.
+        _ if command.has(Flags::RUNS_QUEUE) && !keys.effects.queue_shows_data => 0,
         // A key that it has found expired is among these writes.
         _ if shows_data(command) => keys.last_write_shown(),
         _ => 0,
@@ -38,8 +39,7 @@ pub(super) fn add_shown(
 /// Lets the reply and the messages of a command wait.
 #[inline(never)]
 pub(super) fn hold_output(cx: &mut Cx<'_>, term: u32, end: Option<u64>) {
-    // The transaction with which a Sentinel changes the role shows no keys, and must not wait for replicas that are gone.
-    if !cx.session.must_obey() && !cx.session.is(SessionFlags::SENTINEL) {
+    if !cx.session.must_obey() {
         add_shown(&mut cx.session.ticket, &mut cx.keys, cx.command, term, end);
     }
     if !cx.keys.effects.publications.is_empty()

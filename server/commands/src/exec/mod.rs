@@ -32,6 +32,7 @@ pub mod writes;
 
 pub use batch::{Batch, Conditions};
 pub use call::call;
+pub(crate) use commit::shows_data;
 pub use cx::Cx;
 pub use dispatch::{Executor, Invocation, Outcome, Replies, SpecialAccess};
 pub use ending::end_command;

@@ -42,6 +42,8 @@ pub struct Effects {
     pub appended_bytes: usize,
     /// The slot that the last transaction or script has used, for CLUSTER SLOT-STATS.
     pub slot: Option<Slot>,
+    /// The reply to the last transaction can depend on keys.
+    pub queue_shows_data: bool,
     /// The commands to be logged, in RESP.
     stream: Vec<u8>,
     /// Ranges of `stream` that are not for all who read the log, and places of large arguments.
