@@ -4,6 +4,7 @@ use balas_tests::cluster::Cluster;
 use balas_tests::load::{Acknowledged, Load};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
+use std::fs;
 
 /// A key in the slots of the first master.
 const KEY: &str = "{b}key";
@@ -29,6 +30,11 @@ fn wait_until_replicated(master: &Server, replica: &Server) {
 
 fn wait_for_reply(node: &Server, line: &str, reply: &str) {
     wait_until(&format!("{line} gets {reply}"), SOON, || node.ask_line(line) == reply);
+}
+
+fn says_intact(node: &Server) -> bool {
+    let record = node.folder.join(format!("replication-{}.state", node.port));
+    fs::read_to_string(record).is_ok_and(|text| text.contains("intact"))
 }
 
 fn get() -> String {
@@ -91,10 +97,7 @@ fn a_replica_that_was_dropped_waits_for_its_master_until_an_operator_accepts_the
 #[test]
 fn the_voters_refuse_a_replica_that_does_not_know_that_it_was_dropped_also_after_their_restart() {
     let mut cluster = start(&["appendonly yes", "appendfsync always"]);
-    let record = cluster.nodes[3].folder.join(format!("replication-{}.state", cluster.nodes[3].port));
-    wait_until("its files are intact", SOON, || {
-        std::fs::read_to_string(&record).is_ok_and(|text| text.contains("intact"))
-    });
+    wait_until("its files are intact", SOON, || says_intact(&cluster.nodes[3]));
     cluster.nodes[3].kill();
     cluster.nodes[0].ok(&["SET", KEY, "2"]);
     (0..3).for_each(|n| cluster.nodes[n].kill());
@@ -118,9 +121,7 @@ fn the_voters_refuse_a_replica_that_does_not_know_that_it_was_dropped_also_after
 fn a_member_that_has_restarted_stands_only_if_its_files_have_all_writes() {
     for fsync in ["always", "everysec"] {
         let mut cluster = start(&["appendonly yes", &format!("appendfsync {fsync}")]);
-        let record = cluster.nodes[3].folder.join(format!("replication-{}.state", cluster.nodes[3].port));
-        let is_intact = || std::fs::read_to_string(&record).is_ok_and(|text| text.contains("intact"));
-        wait_until("the record is saved", SOON, || is_intact() == (fsync == "always"));
+        wait_until("the record is saved", SOON, || says_intact(&cluster.nodes[3]) == (fsync == "always"));
         [0, 3].into_iter().for_each(|n| cluster.nodes[n].pause());
         [0, 3].into_iter().for_each(|n| cluster.nodes[n].kill());
         cluster.nodes[3].restart();
@@ -233,4 +234,29 @@ fn a_stock_replica_is_no_member_and_the_master_says_so() {
     assert_eq!(master.info("in_sync_status"), "alone");
     assert!(master.info("in_sync_warning").contains(&cluster.nodes[3].id()));
     wait_until("the log says so", SOON, || master.log().contains("cannot join or store an in-sync set"));
+}
+
+#[test]
+fn a_node_whose_aof_was_cut_or_edited_waits_for_the_complete_copy() {
+    for (damaged, is_cut) in [(0, true), (3, true), (0, false)] {
+        let mut cluster = start(&["appendonly yes", "appendfsync always"]);
+        wait_until("the files are intact", SOON, || [0, 3].iter().all(|n| says_intact(&cluster.nodes[*n])));
+        cluster.nodes[0].ok(&["SET", KEY, "old"]);
+        let files = fs::read_dir(cluster.nodes[damaged].folder.join("appendonlydir")).unwrap();
+        let paths = files.map(|file| file.unwrap().path());
+        let path = paths.filter(|path| path.to_string_lossy().ends_with("incr.aof")).max().unwrap();
+        let sealed = fs::read_to_string(&path).unwrap();
+        cluster.nodes[0].ok(&["SET", KEY, "new"]);
+        [0, 3].into_iter().for_each(|n| cluster.nodes[n].pause());
+        [0, 3].into_iter().for_each(|n| cluster.nodes[n].kill());
+        let edited = fs::read_to_string(&path).unwrap().replace("new", "bad");
+        fs::write(&path, if is_cut { sealed } else { edited }).unwrap();
+        cluster.nodes[damaged].restart();
+        wait_until("it doubts its files", SOON, || {
+            !cluster.nodes[damaged].info("in_sync_warning").is_empty()
+        });
+        cluster.nodes[3 - damaged].restart();
+        wait_for_reply(&cluster.nodes[3 - damaged], &get(), "new");
+        wait_until_replicated(&cluster.nodes[3 - damaged], &cluster.nodes[damaged]);
+    }
 }

@@ -11,7 +11,7 @@ use node::config::Settings;
 use node::data::SoleAccess;
 use node::data::history::{Files, Position};
 use node::disk::LoadError;
-use node::disk::aof::{Seal, names};
+use node::disk::aof::{Seal, SyncMark, names};
 use node::disk::snapshot;
 use node::disk::snapshot::DatasetLoader;
 use node::os::clock;
@@ -76,10 +76,14 @@ impl<'a> Loader<'a> {
         self.server.disk.note_dialect_of(Path::new(&self.settings.dbfilename));
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
-        let end = self.begin(found, last_seal).map_err(LoadError::AofStart)?;
+        let (end, is_cut) = self.begin(found, last_seal).map_err(LoadError::AofStart)?;
         let seal = seal.filter(|_| end != End::Edited);
         let quiet = seal.as_ref().filter(|_| end == End::Sealed).map(Seal::quiet);
-        Ok(Files::Aof { point: seal.map(|seal| seal.position.point()), quiet })
+        Ok(Files::Aof {
+            point: seal.map(|seal| seal.position.point()),
+            quiet,
+            is_damaged: is_cut || end == End::Edited,
+        })
     }
 
     /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
@@ -96,8 +100,8 @@ impl<'a> Loader<'a> {
     }
 
     /// Opens the AOF for writing after its files were loaded. Continues the replication history if the last seal of
-    /// the last file is valid.
-    fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<End> {
+    /// the last file is valid. Also returns whether the AOF was cut.
+    fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<(End, bool)> {
         let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
         let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
         let write_base =
@@ -112,6 +116,7 @@ impl<'a> Loader<'a> {
             Some(seal) if seal.shows_edit(&writer) => End::Edited,
             _ => End::Open,
         };
+        let is_cut = SyncMark::shows_cut(&self.settings, &writer);
         let manifest = writer.manifest();
         if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
             log::notice(&format!("Creating AOF base file {} on server start", base.name));
@@ -122,7 +127,7 @@ impl<'a> Loader<'a> {
         }
         self.server.disk.aof.base_bytes.store(size, Ordering::Relaxed);
         self.server.disk.aof.current_bytes.store(size, Ordering::Relaxed);
-        self.server.disk.aof.start(exclusive.proof(), writer).map(|()| end)
+        self.server.disk.aof.start(exclusive.proof(), writer).map(|()| (end, is_cut))
     }
 
     /// Loads one file. Returns its last seal.
@@ -218,6 +223,7 @@ impl<'a> Loader<'a> {
                     return Err(LoadError::Truncated { file: file.name.clone(), valid_up_to });
                 }
                 Err(source @ AofError::Format { .. }) if file.is_last => {
+                    SyncMark::note_damage(&self.settings);
                     let is_cut = self.cuts_corrupt_tail(path, reader.valid_up_to())?;
                     return if is_cut {
                         Ok(seal)

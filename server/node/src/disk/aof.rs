@@ -20,11 +20,13 @@
 //!
 //! **Order of locks:** `syncing`, then `core`.
 
+mod mark;
 mod rewrite;
 mod rewrite_state;
 mod seal;
 mod writing;
 
+pub use mark::SyncMark;
 pub use rewrite::Rewrite;
 pub use seal::Seal;
 
@@ -66,6 +68,7 @@ pub struct Aof {
     is_switching: AtomicBool,
     /// How often a sync has gone on for two seconds after a write: `aof_delayed_fsync` of INFO.
     pub delayed_syncs: AtomicU64,
+    pub(crate) mark: SyncMark,
     rewrite: RewriteState,
     /// The AOF has no base yet. The running rewrite creates it.
     waits_for_base: AtomicBool,
@@ -108,6 +111,7 @@ impl Aof {
             progress_ms: AtomicI64::new(clock::steady_ms()),
             is_switching: Default::default(),
             delayed_syncs: Default::default(),
+            mark: Default::default(),
             rewrite: Default::default(),
             waits_for_base: Default::default(),
             last_rewrite_failed: Default::default(),

@@ -95,6 +95,11 @@ impl Record {
         Restart { lineage, is_provisional, is_complete: is_complete && !self.may_lack_data }
     }
 
+    /// Whether the AOF of a process that has crashed was cut or edited since. Other files show that by their point.
+    pub fn was_aof_changed(&self, files: &Files) -> bool {
+        self.end == End::Open && matches!(files, Files::Aof { is_damaged: true, .. })
+    }
+
     /// Returns the point that the files have reached. An RDB file has none in it if no offsets were counted.
     pub fn point_of(&self, files: &Files) -> Option<Term> {
         match files {
@@ -211,7 +216,7 @@ mod tests {
     }
 
     fn aof(point: &str, is_sealed: bool) -> Files {
-        Files::Aof { point: Term::parse(point), quiet: is_sealed.then_some(0..0) }
+        Files::Aof { point: Term::parse(point), quiet: is_sealed.then_some(0..0), is_damaged: false }
     }
 
     /// Returns the lineage that a master reports after this restart, with `n` as its new term.

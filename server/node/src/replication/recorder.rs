@@ -104,7 +104,8 @@ impl Replication {
         let (last, settings) = (&self.recorder.last, self.data.settings());
         let mut restart = last.restart(files, self.has_data());
         let is_replaced = restart.lineage.start == Start::Replaced;
-        let is_intact = last.is_intact && restart.is_complete && restart.lineage.start == Start::Own;
+        let is_own = restart.lineage.start == Start::Own && !last.was_aof_changed(files);
+        let is_intact = last.is_intact && restart.is_complete && is_own;
         self.begin_role(proof, self.is_replica());
         if take_backup_mark(&settings.dir) {
             (restart.lineage.start, restart.is_provisional) = (Start::Restored, false);
@@ -269,17 +270,23 @@ impl Replication {
             return;
         }
         self.settle_if_due();
-        let record = self.keeps_record().then(|| {
+        let mut record = self.keeps_record().then(|| {
             self.observe();
             self.record()
         });
         drop(no_exclusive);
         if let Some(file) = &mut *self.recorder.file.lock() {
-            file.store(&self.data.settings(), record);
+            let (settings, mark) = (self.data.settings(), &self.disk.aof.mark);
+            if let Some(record) = record.as_mut().filter(|record| record.is_intact) {
+                record.is_intact = mark.keep(&settings).is_ok();
+            }
+            file.store(&settings, record);
             self.recorder.notes.lock().saved_rules = file.saved().and_then(|record| record.rules);
-            self.recorder
-                .says_intact
-                .store(file.saved().is_some_and(|record| record.is_intact), Ordering::Relaxed);
+            let says_intact = file.saved().is_some_and(|record| record.is_intact);
+            self.recorder.says_intact.store(says_intact, Ordering::Relaxed);
+            if !says_intact {
+                mark.release();
+            }
         }
     }
 

@@ -116,6 +116,7 @@ impl Aof {
             replaces_failed: !self.saves.aof_write_ok.load(Ordering::Relaxed),
         };
         self.data.set_aof_offset(Some(end));
+        self.mark.advance(&core.writer);
         self.set_synced(end);
         let mut present = self.core.lock();
         self.release_replies(&self.data.settings(), Some(&core));
@@ -459,6 +460,7 @@ impl Core {
     }
 
     fn synced(&mut self, aof: &Aof, offset: u64) {
+        aof.mark.advance(&self.writer);
         aof.set_synced(offset);
         aof.note_progress();
         // Even if no reply waits, clients may wait for the sync with WAITAOF.
