@@ -2,6 +2,7 @@
 
 mod change_of_master;
 mod full_sync;
+mod messages;
 mod newest_data;
 mod safety;
 mod stalls;

@@ -225,7 +225,7 @@ pub const COMMANDS: &[CommandSpec] = &[
     row::connection(
         "ping",
         -1,
-        flags!(FAST | SENTINEL | WHILE_SUBSCRIBED | TELLS_OF_DISK | LOGGED_WITHOUT_DATA),
+        flags!(FAST | SENTINEL | WHILE_SUBSCRIBED | TELLS_OF_DISK | LOGGED_WITHOUT_DATA | NOT_STORED),
         ping,
     )
     .since("1.0.0")

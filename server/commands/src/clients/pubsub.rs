@@ -112,6 +112,10 @@ fn spublish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// in the replication stream.
 fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerResult {
     let (channel, message) = (args.bytes()?, args.bytes()?);
+    if is_from_before_start(cx) {
+        cx.reply.integer(0);
+        return Ok(());
+    }
     let receivers =
         cx.server.data.pubsub().address(is_shard, channel, message, &mut cx.keys.effects.deliveries);
     if is_shard && cx.settings.counts_slots() {
@@ -127,17 +131,29 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
             });
         }
         Some(cluster) => cluster.with(|machine, bus| machine.publish(bus, channel, message, is_shard)),
-        // The messages of Sentinels do not wait for the end of a pause, during which the log must not grow.
-        None if cx.batch.writes_paused && cx.session.is(SessionFlags::SENTINEL) => {}
-        None if cx.server.replication.has_replicas() => {
-            let db = cx.session.db;
+        None if goes_to_replicas(cx) => {
             let name: &[u8] = if is_shard { b"SPUBLISH" } else { b"PUBLISH" };
-            cx.keys.effects.also(db, &[name, channel, message]);
+            cx.keys.effects.also_for_replicas(cx.server.data.log(), cx.session.db, &[name, channel, message]);
         }
         None => {}
     }
     cx.reply.integer(receivers as i64);
     Ok(())
+}
+
+/// Whether subscribers may have got this message from the last process. The AOFs of formats 1 to 4 contain messages.
+fn is_from_before_start(cx: &Cx<'_>) -> bool {
+    cx.session.is(SessionFlags::AOF_REPLAY)
+        || cx.session.is(SessionFlags::MASTER) && cx.server.replication.is_catching_up_after_start()
+}
+
+/// Whether a message goes into the write log, where a replica also finds it after a partial resync.
+fn goes_to_replicas(cx: &Cx<'_>) -> bool {
+    if cx.session.is(SessionFlags::SENTINEL) {
+        // Sentinels repeat their messages. These do not wait for the end of a pause, during which the log must not grow.
+        return cx.server.replication.has_replicas() && !cx.batch.writes_paused;
+    }
+    cx.server.data.history().may_have_followers()
 }
 
 fn names(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -> HandlerResult {
@@ -307,7 +323,7 @@ pub const COMMANDS: &[CommandSpec] = &[
     row::pubsub(
         "publish",
         3,
-        flags!(PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE | SENTINEL | LOGGED_WITHOUT_DATA),
+        flags!(PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE | SENTINEL | LOGGED_WITHOUT_DATA | NOT_STORED),
         publish,
     )
     .channels(ChannelSpec::FIRST)
@@ -321,7 +337,7 @@ pub const COMMANDS: &[CommandSpec] = &[
     row::pubsub(
         "spublish",
         3,
-        flags!(PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE | LOGGED_WITHOUT_DATA),
+        flags!(PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE | LOGGED_WITHOUT_DATA | NOT_STORED),
         spublish,
     )
     .keys(&[KeySpec::index(1).flags(key!(NOT_KEY))])

@@ -78,6 +78,10 @@ pub struct Conn {
 pub struct MasterLink {
     /// The bytes of an unfinished transaction.
     pub held: Vec<u8>,
+    /// The commands in `held` that stay out of the AOF.
+    pub unstored: Vec<std::ops::Range<usize>>,
+    /// The number of commands in `held`.
+    pub held_commands: usize,
     /// The master has sent REPLCONF GETACK, the only command to which it gets a reply.
     pub reply_wanted: bool,
 }

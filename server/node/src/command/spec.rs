@@ -74,6 +74,8 @@ bitflags::bitflags! {
         const KEEPS_CACHING = 1 << 48;
         /// Counts the keys of all slots. Beside other threads, a transaction or script with it needs exclusive access.
         const COUNTS_KEYS = 1 << 49;
+        /// Can be in the replication stream, but stays out of the AOF.
+        const NOT_STORED = 1 << 63;
         /// Can be in the write log, but changes no data there.
         const LOGGED_WITHOUT_DATA = 1 << 55;
         /// An administrative command that changes nothing, so the audit log does not record it.

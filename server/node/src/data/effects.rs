@@ -107,6 +107,17 @@ impl Effects {
         self.push(db, args.iter().copied());
     }
 
+    /// Like [`Effects::also`], for a command that stays out of the AOF and works in any database.
+    pub fn also_for_replicas(&mut self, log: &WriteLog, db: usize, args: &[&[u8]]) {
+        if self.logged && self.audience != Audience::Aof {
+            // The AOF would get a SELECT.
+            let selected = self.databases.map(|(_, last)| last).or_else(|| log.selected_db());
+            let before = std::mem::replace(&mut self.audience, Audience::Replicas);
+            self.also(selected.unwrap_or(db), args);
+            self.audience = before;
+        }
+    }
+
     /// Logs a command that only completes what the one before it has done in the same database. If no other
     /// command comes after it, it is not a part of the transaction, and one command with its follow-up needs none.
     pub fn follow_up(&mut self, db: usize, args: &[&[u8]]) {
@@ -240,10 +251,7 @@ impl Effects {
         let commands = std::mem::take(&mut self.commands);
         let is_transaction = commands != 1 || first != last;
         let end = match () {
-            () if !self.parts.is_empty() => {
-                self.follow_up = 0..0;
-                log.append_parts((first, last), is_transaction, &self.stream, self.parts.drain(..))
-            }
+            () if !self.parts.is_empty() => self.append_parts(log, (first, last), commands),
             () if is_transaction => self.append_several(log, first, last, commands),
             () => log.append(first, first, &self.stream),
         };
@@ -253,6 +261,15 @@ impl Effects {
             self.stream = Vec::new();
         }
         end
+    }
+
+    #[cold]
+    fn append_parts(&mut self, log: &WriteLog, databases: (usize, usize), commands: usize) -> u64 {
+        self.follow_up = 0..0;
+        let unstored =
+            self.parts.iter().filter(|(_, part)| matches!(part, Part::For(Audience::Replicas))).count();
+        let audience = if unstored == commands { Audience::Replicas } else { Audience::All };
+        log.append_parts(databases, (commands != 1).then_some(audience), &self.stream, self.parts.drain(..))
     }
 
     fn append_several(&mut self, log: &WriteLog, first: usize, last: usize, commands: usize) -> u64 {

@@ -30,6 +30,7 @@ pub struct History {
     is_replica: AtomicBool,
     /// Another node knows the replication ID.
     is_shared: AtomicBool,
+    may_have_followers: AtomicBool,
     is_unknown: AtomicBool,
     /// See [`Dataset::is_incomplete`].
     is_given_up: AtomicBool,
@@ -88,6 +89,12 @@ impl History {
     /// Records that another node knows the replication ID: the master or a replica.
     pub fn share(&self) {
         self.is_shared.store(true, Relaxed);
+        self.may_have_followers.store(true, Relaxed);
+    }
+
+    /// Whether a replica could continue from the log, with the present ID or the previous one.
+    pub fn may_have_followers(&self) -> bool {
+        self.may_have_followers.load(Relaxed)
     }
 
     fn is_unused(&self, ids: &ReplicationIds, log: &WriteLog) -> bool {
@@ -184,6 +191,7 @@ impl Dataset {
         } else {
             ids.replid2.clone_from(replid);
             ids.second_offset = *offset as i64 + 1;
+            self.history.may_have_followers.store(true, Relaxed);
         }
         drop(ids);
         self.restart_log(proof, *offset, *stream_db);

@@ -156,6 +156,9 @@ impl LinkAttempt<'_> {
         let mut wire = MasterReader::wire(stream, self)?;
         let is_balas = self.handshake(&mut wire)?;
         let verdict = self.check_master(&mut wire, is_balas)?;
+        let is_at_end_of_aof = !was_linked && replication.recorder.ends_at(replication.data.log().end());
+        let master_offset = if is_at_end_of_aof { self.master_offset(&mut wire, &verdict)? } else { None };
+        replication.catches_up_at.store(master_offset.unwrap_or(0), Ordering::Relaxed);
         let position = match self.psync(&mut wire)? {
             Psync::Continue { replid } => {
                 self.continue_history(replid, &verdict)?;

@@ -130,6 +130,21 @@ impl LinkAttempt<'_> {
         Ok(Verdict::Acceptable(Lineage::default()))
     }
 
+    /// Returns the present offset of the master, if it tells it.
+    pub(super) fn master_offset(
+        &self,
+        wire: &mut MasterConn<'_>,
+        verdict: &Verdict,
+    ) -> io::Result<Option<u64>> {
+        if let Verdict::Acceptable(Lineage { terms, .. }) = verdict
+            && let Some(term) = terms.last()
+        {
+            return Ok(Some(term.end));
+        }
+        let info = self.inquire(wire, "INFO")?.unwrap_or_default();
+        Ok(info.lines().find_map(|line| line.strip_prefix("master_repl_offset:")?.parse().ok()))
+    }
+
     /// Returns what the INFO of a server shows of its lineage, and its replication ID. It does not show whether older
     /// files are a backup, so only a start without keys counts as a loss.
     fn lineage_in(&self, info: &str) -> Option<(Lineage, String)> {

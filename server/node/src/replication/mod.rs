@@ -85,6 +85,8 @@ pub struct Replication {
     pub link_down_since_ms: AtomicI64,
     /// This process has been connected to the current master, and still has the dataset of that time.
     pub ever_synced: AtomicBool,
+    /// The end of [`Replication::is_catching_up_after_start`].
+    catches_up_at: AtomicU64,
     watched: Option<Mutex<sentinel::Watch>>,
     recorder: recorder::Recorder,
     pub(crate) in_sync: in_sync::InSync,
@@ -146,6 +148,7 @@ impl Replication {
             unapplied_bytes: AtomicU64::new(0),
             link_down_since_ms: AtomicI64::new(0),
             ever_synced: AtomicBool::new(false),
+            catches_up_at: AtomicU64::new(0),
             recorder,
             in_sync: Default::default(),
             dialects: Default::default(),

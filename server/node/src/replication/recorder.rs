@@ -44,7 +44,7 @@ struct Notes {
     changes: u64,
     is_complete: bool,
     /// The last part of the stream in the files, if it has no writes.
-    quiet: Range<u64>,
+    quiet: Option<Range<u64>>,
     /// When the first write was noticed, and when a replica last objected, by [`clock::steady_ms`].
     first_write_ms: Option<i64>,
     objected_ms: Option<i64>,
@@ -87,12 +87,17 @@ impl Recorder {
     }
 
     pub fn quiet(&self) -> Range<u64> {
-        self.notes.lock().quiet.clone()
+        self.notes.lock().quiet.clone().unwrap_or_default()
+    }
+
+    /// Whether this process has loaded an AOF that ends at `offset`.
+    pub fn ends_at(&self, offset: u64) -> bool {
+        self.notes.lock().quiet.as_ref().is_some_and(|quiet| quiet.end == offset)
     }
 
     /// The stream is not that of the files any more.
     pub fn forget_files(&self) {
-        self.notes.lock().quiet = 0..0;
+        self.notes.lock().quiet = None;
     }
 }
 
@@ -149,8 +154,8 @@ impl Replication {
         let mut notes = self.recorder.notes.lock();
         (notes.changes, notes.is_complete) = (changes, restart.is_complete);
         notes.empty = empty_at.map(|point| (point, changes));
-        if let Files::Aof { quiet: Some(quiet), .. } = files {
-            notes.quiet = quiet.clone();
+        if let Files::Aof { quiet, .. } = files {
+            notes.quiet.clone_from(quiet);
         }
     }
 

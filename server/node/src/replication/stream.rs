@@ -1,14 +1,25 @@
 //! What a replica does with its master's stream, beside running the commands.
 
 use super::Replication;
+use crate::client::conn::MasterLink;
 use crate::client::large_arguments::LargeArguments;
 use crate::client::{Conn, SessionFlags};
 use crate::command::spec::Flags;
 use crate::os::{clock, log};
+use crate::threads::write_log::{Audience, Part, WriteLog};
 use protocol::{Argv, ReplyError};
 use std::sync::atomic::Ordering::Relaxed;
 
+/// The buffer of a transaction shrinks to this size after use.
+const KEPT_BYTES: usize = 64 * 1024;
+
 impl Replication {
+    /// Whether this replica has restarted from its AOF, and applies what the master had written before they connected.
+    /// The AOF does not tell which of the messages among these writes were delivered before the restart.
+    pub fn is_catching_up_after_start(&self) -> bool {
+        self.data.log().end() < self.catches_up_at.load(Relaxed)
+    }
+
     /// Records that data has arrived from the master, and how much of it is not applied yet.
     pub fn received(&self, unapplied_bytes: usize) {
         self.master_io_ms.store(clock::steady_ms(), Relaxed);
@@ -65,20 +76,24 @@ impl Replication {
         debug_assert!(self.is_replica(), "a master applies the stream of another one");
         let has = |flag| conn.session.last_command.is_some_and(|command| command.has(flag));
         let log = self.data.log();
-        if has(Flags::ADMIN) && !has(Flags::WRITE) && master.held.is_empty() && large.is_empty() {
-            // Such as CLUSTER SETSLOT of Valkey, which a stock server would run again when it loads the AOF.
-            log.append_transient(bytes);
-        } else if conn.session.multi.is_some() {
-            // A transaction is appended as a whole, because no replica may resume inside it.
-            large.append_command(bytes, &mut master.held);
-        } else {
+        // Also CLUSTER SETSLOT of Valkey, which a stock server would run again when it loads the AOF.
+        let is_stored = has(Flags::WRITE) || !has(Flags::ADMIN) && !has(Flags::NOT_STORED);
+        let is_whole = conn.session.multi.is_none();
+        if is_whole {
             self.data.history().set_stream_db(conn.session.db);
-            if master.held.is_empty() {
-                log.append_stream_parts(bytes, large.parts());
-            } else {
-                large.append_command(bytes, &mut master.held);
-                log.append_stream(&master.held);
-                master.held.clear();
+        }
+        if is_whole && is_stored && master.held.is_empty() {
+            log.append_stream_parts(bytes, large.parts());
+        } else {
+            // A transaction is appended as a whole, because no replica may resume inside it.
+            let start = master.held.len();
+            large.append_command(bytes, &mut master.held);
+            master.held_commands += 1;
+            if !is_stored {
+                master.unstored.push(start..master.held.len());
+            }
+            if is_whole {
+                append_held(log, master);
             }
         }
         if has(Flags::WRITE) && !has(Flags::DENYOOM) {
@@ -89,4 +104,20 @@ impl Replication {
             out.clear();
         }
     }
+}
+
+fn append_held(log: &WriteLog, master: &mut MasterLink) {
+    const MULTI_AND_EXEC: usize = 2;
+    let stored = std::mem::take(&mut master.held_commands) - master.unstored.len();
+    if master.unstored.is_empty() {
+        log.append_stream(&master.held);
+    } else if stored <= MULTI_AND_EXEC {
+        log.append_transient(&master.held);
+    } else {
+        let parts = master.unstored.iter().map(|range| (range.clone(), Part::For(Audience::Replicas)));
+        log.append_stream_parts(&master.held, parts);
+    }
+    master.unstored.clear();
+    master.held.clear();
+    master.held.shrink_to(KEPT_BYTES);
 }

@@ -97,7 +97,7 @@ enum Bytes {
 
 /// A part that is not for all readers.
 enum Exception {
-    /// These bytes are only for replicas, such as PING.
+    /// These bytes are only for replicas, such as PING and PUBLISH.
     Replicas(Range<u64>),
     /// These bytes are only for the AOF, before the given offset. They have no offsets of their own, because
     /// replicas do not receive them.
@@ -246,23 +246,20 @@ impl WriteLog {
         })
     }
 
-    /// Like [`WriteLog::append`], for commands with special ranges, which are sorted. `is_unit`: a transaction.
+    /// Like [`WriteLog::append`], for commands with special ranges, which are sorted. For a transaction, `unit` has the
+    /// readers of its MULTI and EXEC.
     pub fn append_parts(
         &self,
         (first_db, last_db): (usize, usize),
-        is_unit: bool,
+        unit: Option<Audience>,
         commands: &[u8],
         parts: impl IntoIterator<Item = (Range<usize>, Part)>,
     ) -> u64 {
         self.change(|tail| {
-            if is_unit {
-                tail.push(MULTI);
-            }
+            unit.inspect(|audience| tail.push_for(*audience, MULTI));
             tail.select(first_db, last_db);
             tail.push_parts(commands, parts);
-            if is_unit {
-                tail.push(EXEC);
-            }
+            unit.inspect(|audience| tail.push_for(*audience, EXEC));
             if !tail.aof_only.is_empty() {
                 // Readers notice new data only if the offset has changed.
                 tail.push_transient(PING);
@@ -456,7 +453,8 @@ impl Tail {
         let first_chunk = self.chunks.partition_point(|chunk| chunk.end() <= from);
         for chunk in self.chunks.range(first_chunk..) {
             let chunk_to = to.min(chunk.end());
-            for exception in &chunk.exceptions {
+            let passed = chunk.exceptions.partition_point(|exception| exception.end() < at);
+            for exception in &chunk.exceptions[passed..] {
                 match exception {
                     Exception::Replicas(range) => {
                         let (start, end) = (range.start.clamp(at, chunk_to), range.end.clamp(at, chunk_to));
@@ -496,11 +494,8 @@ impl Tail {
         let mut at = 0;
         for (range, part) in parts {
             self.push(&bytes[at..range.start]);
-            let within = &bytes[range.clone()];
             match part {
-                Part::For(Audience::All) => self.push(within),
-                Part::For(Audience::Replicas) => self.push_transient(within),
-                Part::For(Audience::Aof) => self.aof_only.push(within.into()),
+                Part::For(audience) => self.push_for(audience, &bytes[range.clone()]),
                 Part::Shared(shared) => self.push_chunk(Bytes::Shared(shared)),
             }
             at = range.end;
@@ -508,11 +503,33 @@ impl Tail {
         self.push(&bytes[at..]);
     }
 
+    fn push_for(&mut self, audience: Audience, bytes: &[u8]) {
+        match audience {
+            Audience::All => self.push(bytes),
+            Audience::Replicas => self.push_transient(bytes),
+            Audience::Aof => self.aof_only.push(bytes.into()),
+        }
+    }
+
     fn push_transient(&mut self, bytes: &[u8]) {
         let start = self.end;
         self.push(bytes);
         for chunk in self.chunks.iter_mut().rev().take_while(|chunk| chunk.end() > start) {
-            chunk.exceptions.push(Exception::Replicas(start.max(chunk.start)..chunk.end()));
+            let range = start.max(chunk.start)..chunk.end();
+            match chunk.exceptions.last_mut() {
+                Some(Exception::Replicas(last)) if last.end == range.start => last.end = range.end,
+                _ => self.chunk_room_bytes += chunk.add(Exception::Replicas(range)),
+            }
+        }
+        self.note_memory();
+    }
+
+    /// Inserts the commands that are only for the AOF before `offset`, which is in the last chunk.
+    #[cold]
+    fn place_aof_only(&mut self, offset: u64) {
+        let chunk = self.chunks.back_mut().expect("the chunk of the offset");
+        for bytes in self.aof_only.drain(..) {
+            self.chunk_room_bytes += chunk.add(Exception::Aof(offset, bytes));
         }
     }
 
@@ -525,20 +542,17 @@ impl Tail {
     }
 
     fn push_piece(&mut self, bytes: &[u8], chunk_bytes: usize) {
-        let aside = &mut self.aof_only;
         match self.chunks.back_mut() {
-            Some(Chunk { bytes: Bytes::Own(own), exceptions, .. })
-                if own.len() + bytes.len() <= chunk_bytes =>
-            {
-                if !aside.is_empty() {
-                    exceptions.extend(aside.drain(..).map(|bytes| Exception::Aof(self.end, bytes)));
-                }
+            Some(Chunk { bytes: Bytes::Own(own), .. }) if own.len() + bytes.len() <= chunk_bytes => {
                 let room_before = own.capacity();
                 own.extend_from_slice(bytes);
                 self.end += bytes.len() as u64;
                 if own.capacity() != room_before {
                     self.chunk_room_bytes += counted(own.capacity()) - counted(room_before);
                     self.note_memory();
+                }
+                if !self.aof_only.is_empty() {
+                    self.place_aof_only(self.end - bytes.len() as u64);
                 }
             }
             // The vector grows as needed, because a small log must not use the memory of a whole chunk.
@@ -550,10 +564,10 @@ impl Tail {
         self.trim();
         let start = self.end;
         debug_assert_eq!(self.chunks.back().map_or(self.first, Chunk::end), start, "the log has a gap");
-        let exceptions = self.aof_only.drain(..).map(|bytes| Exception::Aof(start, bytes)).collect();
         self.chunk_room_bytes += bytes.room();
         self.end += bytes.as_slice().len() as u64;
-        self.chunks.push_back(Chunk { start, bytes, exceptions });
+        self.chunks.push_back(Chunk { start, bytes, exceptions: Vec::new() });
+        self.place_aof_only(start);
         self.note_memory();
     }
 
@@ -576,7 +590,7 @@ impl Tail {
                 break;
             }
             self.first = chunk.end();
-            self.chunk_room_bytes -= chunk.bytes.room();
+            self.chunk_room_bytes -= chunk.bytes.room() + chunk.exceptions_room();
             self.chunks.pop_front();
         }
         self.release_shared(needed);
@@ -602,7 +616,7 @@ impl Tail {
         let backlog_start = self.end - self.backlog_bytes;
         let kept = &bytes[(backlog_start - chunk.start) as usize..];
         let pieces: Vec<Vec<u8>> = kept.chunks(self.chunk_bytes as usize).map(<[u8]>::to_vec).collect();
-        self.chunk_room_bytes -= chunk.bytes.room();
+        self.chunk_room_bytes -= chunk.bytes.room() + chunk.exceptions_room();
         self.chunks.pop_front();
         let mut start = end;
         for piece in pieces.into_iter().rev() {
@@ -632,7 +646,30 @@ impl Bytes {
     }
 }
 
+impl Exception {
+    fn end(&self) -> u64 {
+        match self {
+            Exception::Replicas(range) => range.end,
+            Exception::Aof(place, _) => *place,
+        }
+    }
+}
+
 impl Chunk {
+    /// Returns the additional memory.
+    fn add(&mut self, exception: Exception) -> usize {
+        let room_before = self.exceptions_room();
+        self.exceptions.push(exception);
+        self.exceptions_room() - room_before
+    }
+
+    fn exceptions_room(&self) -> usize {
+        match self.exceptions.capacity() {
+            0 => 0,
+            capacity => counted(capacity * size_of::<Exception>()),
+        }
+    }
+
     fn end(&self) -> u64 {
         self.start + self.bytes.as_slice().len() as u64
     }

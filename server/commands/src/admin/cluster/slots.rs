@@ -6,7 +6,6 @@ use crate::common::prelude::*;
 use cluster_bus::{CommandError, ReplicaKinds, SlotChange, SlotSet};
 use node::client::wait::Wait;
 use node::config::Identity;
-use node::threads::write_log::Audience;
 use protocol::{Argv, Slot};
 
 /// How long SETSLOT of Valkey waits for the replicas without TIMEOUT.
@@ -145,10 +144,7 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn send_to_replicas(cx: &mut Cx<'_>, argv: Argv<'_>) {
-    let effects = &mut *cx.keys.effects;
-    let before = std::mem::replace(&mut effects.audience, Audience::Replicas);
-    effects.also(cx.session.db, &argv.iter().collect::<Vec<_>>());
-    effects.audience = before;
+    cx.keys.effects.also_for_replicas(cx.server.data.log(), cx.session.db, &argv.iter().collect::<Vec<_>>());
 }
 
 /// Makes the reply wait until so many replicas have applied the command.

@@ -43,6 +43,11 @@ impl Sealer {
         })
     }
 
+    /// Returns how far `offset` is ahead of the last seal.
+    pub fn unsealed_bytes(&self, offset: u64) -> u64 {
+        self.last.map_or(0, |last| offset.saturating_sub(last.offset))
+    }
+
     /// Writes whole commands that end at `offset` of the log, with a seal if one is needed.
     ///
     /// Requires: the commands were read from the log before this call. A newer ID is valid for old offsets, but an

@@ -216,10 +216,12 @@ impl Aof {
         }
         let mut result =
             core.write_some(self, CHUNK_BYTES, now).inspect_err(|error| self.failed(WRITE_FAILED, error));
-        // Entries that are only for replicas do not need a sync, but clients may wait for them.
-        let needs_sync = || core.unsynced_since.is_some() || self.synced_offset() < Some(core.written_offset);
-        if result.is_ok() && syncs_itself && !self.avoids_syncs(&settings) && needs_sync() {
+        if result.is_ok() && syncs_itself && !self.avoids_syncs(&settings) && !core.is_synced() {
             result = core.sync(self).inspect_err(|error| self.failed(SYNC_FAILED, error));
+        }
+        // Entries that are only for replicas need no sync, but clients may wait for them.
+        if result.is_ok() && core.is_synced() && self.synced_offset() < Some(core.written_offset) {
+            core.synced(self, core.written_offset);
         }
         if core.is_sync_due(self, &settings, now) {
             self.sync_bell.ring();
@@ -300,6 +302,10 @@ impl Core {
             && aof.data.log().end() - self.cursor.get() <= SMALL_BYTES as u64
     }
 
+    fn is_synced(&self) -> bool {
+        self.unsynced_since.is_none() && self.writer.synced_bytes() == self.writer.size_bytes()
+    }
+
     pub(super) fn is_caught_up(&self, aof: &Aof) -> bool {
         self.written_offset >= aof.data.log().end()
     }
@@ -315,7 +321,7 @@ impl Core {
             aof.data.set_aof_offset(Some(self.cursor.get()));
         }
         let history = aof.data.history();
-        if !self.pending.is_empty() || self.sealer.is_due(&self.writer, history) {
+        if !self.pending.is_empty() || self.needs_seal(aof) {
             self.unsynced_since.get_or_insert(now);
             if self.syncing_since.is_some() {
                 self.delayed_since.get_or_insert(now);
@@ -337,6 +343,15 @@ impl Core {
         }
         self.written_offset = self.cursor.get();
         Ok(())
+    }
+
+    /// Whether the file needs a seal although there are no new commands. Pings and messages get one for each half of the
+    /// backlog, so that a partial resync is possible after a crash.
+    fn needs_seal(&self, aof: &Aof) -> bool {
+        let history = aof.data.history();
+        let most_bytes = (aof.data.config().settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);
+        self.sealer.is_due(&self.writer, history)
+            || history.is_shared() && self.sealer.unsealed_bytes(self.cursor.get()) > most_bytes
     }
 
     /// Writes a timestamp annotation if `aof-timestamp-enabled` is on: once a second, between commands.
