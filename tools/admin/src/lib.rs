@@ -35,6 +35,7 @@ macro_rules! print_error {
 mod error;
 mod interrupt;
 mod clock;
+mod approval;
 mod args;
 mod problems;
 mod prompt;

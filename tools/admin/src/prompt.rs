@@ -1,9 +1,14 @@
 //! Asks the user questions.
 
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 const ANSWER_BYTES_MAX: u64 = 4096;
+
+/// Whether a user sees a question, and can answer it.
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stdout().is_terminal()
+}
 
 /// Returns the answer, or `None` at the end of the input.
 pub fn ask(question: &str) -> Option<String> {

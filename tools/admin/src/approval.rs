@@ -1,0 +1,231 @@
+//! The one place that decides whether a command may change a deployment.
+//!
+//! ```text
+//!  Plan      what the command does, and what it deletes or overwrites  ─┐
+//!  Permit    what its source covers and its options allow               ├─▶ approve ─▶ Approval
+//!  Consent   --dry-run and --yes                                       ─┘
+//! ```
+//!
+//! A function that destroys data takes an [`Approval`], which only [`Plan::approve`] creates.
+
+use crate::error::Error;
+use crate::prompt;
+use clap::Args;
+use client::topology::SlotRange;
+use client::{Address, printable};
+use protocol::SLOT_COUNT;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// A set of keys.
+#[derive(Clone, Debug)]
+pub struct Keys {
+    /// `None` means all databases.
+    pub db: Option<u64>,
+    pub slots: BTreeSet<u16>,
+    /// A glob-style pattern. `None` means all names.
+    pub pattern: Option<Vec<u8>>,
+}
+
+impl Keys {
+    pub fn all() -> Keys {
+        Keys::of_slots(0..SLOT_COUNT as u16)
+    }
+
+    pub fn of_slots(slots: impl IntoIterator<Item = u16>) -> Keys {
+        Keys { db: None, slots: slots.into_iter().collect(), pattern: None }
+    }
+
+    fn includes(&self, other: &Keys) -> bool {
+        (self.db.is_none() || self.db == other.db)
+            && (self.pattern.is_none() || self.pattern == other.pattern)
+            && self.slots.is_superset(&other.slots)
+    }
+}
+
+/// What a command can destroy.
+#[derive(Clone, Debug)]
+pub enum Data {
+    Keys(Keys),
+    /// The writes of a master that its successor has not received.
+    LastWrites(Keys),
+    /// The dataset of a replica, whose keys a master has, too.
+    Copy,
+    /// A function library, by its name.
+    Library(Vec<u8>),
+    Index {
+        db: u64,
+        name: Vec<u8>,
+    },
+}
+
+impl Data {
+    fn includes(&self, other: &Data) -> bool {
+        match (self, other) {
+            (Data::Keys(all), Data::Keys(part) | Data::LastWrites(part))
+            | (Data::LastWrites(all), Data::LastWrites(part)) => all.includes(part),
+            (Data::Copy, Data::Copy) => true,
+            (Data::Library(name), Data::Library(other)) => name == other,
+            (Data::Index { db, name }, Data::Index { db: other_db, name: other }) => {
+                db == other_db && name == other
+            }
+            _ => false,
+        }
+    }
+}
+
+/// The permission to delete includes that to overwrite.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Effect {
+    Overwrite,
+    Delete,
+}
+
+/// Data that one node loses.
+#[derive(Clone, Debug)]
+pub struct Loss {
+    pub node: Address,
+    pub effect: Effect,
+    pub data: Data,
+    /// The greatest number of keys that this concerns, if it is known.
+    pub keys: Option<u64>,
+}
+
+/// Writes a line such as `Deletes on 10.0.0.1:6379: keys of database 0 in slots 0-99 200 (up to 7)`.
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = if self.effect == Effect::Delete { "Deletes" } else { "Overwrites" };
+        write!(f, "{verb} on {}: ", self.node)?;
+        match &self.data {
+            Data::Keys(keys) => write!(f, "{keys}"),
+            Data::LastWrites(keys) => write!(f, "unreplicated writes to {keys}"),
+            Data::Copy => write!(f, "its copy of a master's keys"),
+            Data::Library(name) => write!(f, "the function library '{}'", printable(name)),
+            Data::Index { db, name } => write!(f, "the index '{}' of database {db}", printable(name)),
+        }?;
+        self.keys.map_or(Ok(()), |keys| write!(f, " (up to {keys})"))
+    }
+}
+
+impl fmt::Display for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.db {
+            Some(db) => write!(f, "keys of database {db}")?,
+            None => write!(f, "keys of all databases")?,
+        }
+        if self.slots.len() < SLOT_COUNT {
+            write!(f, " in slots")?;
+            SlotRange::join(self.slots.iter().copied()).iter().try_for_each(|range| write!(f, " {range}"))?;
+        }
+        self.pattern.as_ref().map_or(Ok(()), |pattern| write!(f, " that match '{}'", printable(pattern)))
+    }
+}
+
+/// The losses that the source of a command covers and its options allow. The default allows none.
+#[derive(Default)]
+pub struct Permit {
+    pub allowed: Vec<(Effect, Data)>,
+    /// What the user can do about a refusal, such as `Give --replace to delete them`.
+    pub advice: &'static str,
+}
+
+impl Permit {
+    fn check(&self, losses: &[Loss]) -> Result<(), Error> {
+        let allows = |loss: &Loss| {
+            self.allowed.iter().any(|(effect, data)| *effect >= loss.effect && data.includes(&loss.data))
+        };
+        let excess: Vec<String> = losses.iter().filter(|loss| !allows(loss)).map(Loss::to_string).collect();
+        if excess.is_empty() {
+            return Ok(());
+        }
+        let text =
+            format!("this would destroy more than is allowed:\n  {}\n{}", excess.join("\n  "), self.advice);
+        Err(Error::Usage(text.trim_end().to_owned()))
+    }
+}
+
+// The options of a command that can destroy data. A doc comment would replace the help text of that command.
+#[derive(Args, Clone, Copy, Default)]
+pub struct Consent {
+    /// Show the plan with all that it deletes or overwrites, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Default)]
+pub struct Plan {
+    /// One sentence for each step.
+    pub steps: Vec<String>,
+    pub losses: Vec<Loss>,
+}
+
+impl Plan {
+    /// Refuses a plan that goes beyond `permit`, and prints any other. Asks a user at a terminal before data is lost.
+    /// Returns `None` for a dry run.
+    pub fn approve(self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
+        permit.check(&self.losses)?;
+        self.steps.iter().for_each(|step| print_line!("{step}"));
+        self.losses.iter().for_each(|loss| print_line!("{loss}"));
+        if consent.dry_run {
+            if self.losses.is_empty() {
+                print_line!("Nothing is deleted or overwritten.");
+            }
+            print_line!("This was a dry run: nothing has changed.");
+            return Ok(None);
+        }
+        let loses_data = self.losses.iter().any(|loss| !matches!(loss.data, Data::Copy));
+        if loses_data && !consent.yes && prompt::is_interactive() && !prompt::confirm("Continue?") {
+            return Err(Error::Usage("nothing has changed. Answer 'yes', or give --yes".into()));
+        }
+        Ok(Some(Approval { losses: self.losses }))
+    }
+}
+
+/// The proof that a plan may be carried out.
+pub struct Approval {
+    losses: Vec<Loss>,
+}
+
+impl Approval {
+    /// Fails unless the plan has declared these losses. A step calls this with what it is about to destroy, because the
+    /// deployment can have changed since the plan. Nodes are not compared: after a failover, another one has the data.
+    pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
+        let allowed = self.losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect();
+        Permit { allowed, advice: "The plan has not said so. Run the command again" }.check(losses)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn loss(effect: Effect, keys: Keys) -> Loss {
+        Loss { node: Address::new("a", 1), effect, data: Data::Keys(keys), keys: Some(7) }
+    }
+
+    fn some_keys() -> Keys {
+        Keys { db: Some(1), pattern: Some(b"a*".to_vec()), ..Keys::of_slots([1, 2, 9]) }
+    }
+
+    #[test]
+    fn a_loss_must_stay_within_the_permit() {
+        let permit = Permit { allowed: vec![(Effect::Overwrite, Data::Keys(some_keys()))], advice: "" };
+        let allows = |effect, keys| permit.check(&[loss(effect, keys)]).is_ok();
+        assert!(allows(Effect::Overwrite, Keys { slots: [2].into(), ..some_keys() }));
+        assert!(!allows(Effect::Delete, some_keys()));
+        assert!(!allows(Effect::Overwrite, Keys { slots: [2, 3].into(), ..some_keys() }));
+        assert!(!allows(Effect::Overwrite, Keys { db: None, ..some_keys() }));
+        assert!(!allows(Effect::Overwrite, Keys { pattern: None, ..some_keys() }));
+    }
+
+    #[test]
+    fn a_loss_names_its_keys() {
+        assert_eq!(
+            loss(Effect::Delete, some_keys()).to_string(),
+            "Deletes on a:1: keys of database 1 in slots 1-2 9 that match 'a*' (up to 7)"
+        );
+    }
+}
