@@ -6,7 +6,7 @@
 //!  Consent   --dry-run and --yes                                       ─┘
 //! ```
 //!
-//! A function that destroys data takes an [`Approval`], which only [`Plan::approve`] creates.
+//! A function that destroys data takes an [`Approval`]. Only a [`Plan`] gives one that allows a loss.
 
 use crate::error::Error;
 use crate::prompt;
@@ -51,6 +51,8 @@ pub enum Data {
     LastWrites(Keys),
     /// The dataset of a replica, whose keys a master has, too.
     Copy,
+    /// Keys that the owner of their slot has, too. Clients see only those of the owner.
+    Duplicates,
     /// A function library, by its name.
     Library(Vec<u8>),
     Index {
@@ -60,11 +62,15 @@ pub enum Data {
 }
 
 impl Data {
+    /// Whether clients lose nothing with it. Such a loss needs neither a permit nor a confirmation.
+    fn is_redundant(&self) -> bool {
+        matches!(self, Data::Copy | Data::Duplicates)
+    }
+
     fn includes(&self, other: &Data) -> bool {
         match (self, other) {
             (Data::Keys(all), Data::Keys(part) | Data::LastWrites(part))
             | (Data::LastWrites(all), Data::LastWrites(part)) => all.includes(part),
-            (Data::Copy, Data::Copy) => true,
             (Data::Library(name), Data::Library(other)) => name == other,
             (Data::Index { db, name }, Data::Index { db: other_db, name: other }) => {
                 db == other_db && name == other
@@ -91,6 +97,12 @@ pub struct Loss {
     pub keys: Option<u64>,
 }
 
+impl Loss {
+    pub fn deletion(node: &Address, data: Data, keys: Option<u64>) -> Loss {
+        Loss { node: node.clone(), effect: Effect::Delete, data, keys }
+    }
+}
+
 /// Writes a line such as `Deletes on 10.0.0.1:6379: keys of database 0 in slots 0-99 200 (up to 7)`.
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -100,6 +112,7 @@ impl fmt::Display for Loss {
             Data::Keys(keys) => write!(f, "{keys}"),
             Data::LastWrites(keys) => write!(f, "unreplicated writes to {keys}"),
             Data::Copy => write!(f, "its copy of a master's keys"),
+            Data::Duplicates => write!(f, "duplicates of keys that the owner of their slot has"),
             Data::Library(name) => write!(f, "the function library '{}'", printable(name)),
             Data::Index { db, name } => write!(f, "the index '{}' of database {db}", printable(name)),
         }?;
@@ -130,9 +143,22 @@ pub struct Permit {
 }
 
 impl Permit {
+    pub fn to_delete(data: impl IntoIterator<Item = Data>) -> Permit {
+        Permit { allowed: data.into_iter().map(|data| (Effect::Delete, data)).collect(), advice: "" }
+    }
+
+    /// Allows exactly these losses.
+    pub fn of(losses: &[Loss]) -> Permit {
+        Permit { allowed: losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect(), advice: "" }
+    }
+
     fn check(&self, losses: &[Loss]) -> Result<(), Error> {
         let allows = |loss: &Loss| {
-            self.allowed.iter().any(|(effect, data)| *effect >= loss.effect && data.includes(&loss.data))
+            loss.data.is_redundant()
+                || self
+                    .allowed
+                    .iter()
+                    .any(|(effect, data)| *effect >= loss.effect && data.includes(&loss.data))
         };
         let excess: Vec<String> = losses.iter().filter(|loss| !allows(loss)).map(Loss::to_string).collect();
         if excess.is_empty() {
@@ -144,7 +170,7 @@ impl Permit {
     }
 }
 
-// The options of a command that can destroy data. A doc comment would replace the help text of that command.
+// The options of a command that changes a deployment. A doc comment would replace the help text of that command.
 #[derive(Args, Clone, Copy, Default)]
 pub struct Consent {
     /// Show the plan with all that it deletes or overwrites, and change nothing
@@ -163,9 +189,38 @@ pub struct Plan {
 }
 
 impl Plan {
+    pub fn of_steps(steps: impl IntoIterator<Item = String>) -> Plan {
+        Plan { steps: steps.into_iter().collect(), losses: Vec::new() }
+    }
+
     /// Refuses a plan that goes beyond `permit`, and prints any other. Asks a user at a terminal before data is lost.
     /// Returns `None` for a dry run.
     pub fn approve(self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
+        let asks = self.losses.iter().any(|loss| !loss.data.is_redundant()) && prompt::is_interactive();
+        self.approve_asking(asks.then_some("Continue?"), permit, consent)
+    }
+
+    /// Like [`Plan::approve`], for a command that reports its own progress. Only a dry run prints the steps.
+    pub fn approve_briefly(mut self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
+        if !consent.dry_run {
+            self.steps.clear();
+        }
+        self.approve(permit, consent)
+    }
+
+    /// Only refuses. This is for the commands that have the output and the questions of `redis-cli`.
+    pub fn approve_silently(self, permit: &Permit) -> Result<Approval, Error> {
+        permit.check(&self.losses)?;
+        Ok(Approval { losses: self.losses })
+    }
+
+    /// Like [`Plan::approve`], but a question needs an answer or `--yes` even without a terminal.
+    pub fn approve_asking(
+        self,
+        question: Option<&str>,
+        permit: &Permit,
+        consent: Consent,
+    ) -> Result<Option<Approval>, Error> {
         permit.check(&self.losses)?;
         self.steps.iter().for_each(|step| print_line!("{step}"));
         self.losses.iter().for_each(|loss| print_line!("{loss}"));
@@ -176,8 +231,7 @@ impl Plan {
             print_line!("This was a dry run: nothing has changed.");
             return Ok(None);
         }
-        let loses_data = self.losses.iter().any(|loss| !matches!(loss.data, Data::Copy));
-        if loses_data && !consent.yes && prompt::is_interactive() && !prompt::confirm("Continue?") {
+        if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
             return Err(Error::Usage("nothing has changed. Answer 'yes', or give --yes".into()));
         }
         Ok(Some(Approval { losses: self.losses }))
@@ -190,11 +244,16 @@ pub struct Approval {
 }
 
 impl Approval {
+    /// Approves steps that destroy nothing, for a command that has no dry run or prints its own.
+    pub fn without_losses() -> Approval {
+        Approval { losses: Vec::new() }
+    }
+
     /// Fails unless the plan has declared these losses. A step calls this with what it is about to destroy, because the
     /// deployment can have changed since the plan. Nodes are not compared: after a failover, another one has the data.
     pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
-        let allowed = self.losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect();
-        Permit { allowed, advice: "The plan has not said so. Run the command again" }.check(losses)
+        Permit { advice: "The plan has not said so. Run the command again", ..Permit::of(&self.losses) }
+            .check(losses)
     }
 }
 

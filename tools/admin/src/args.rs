@@ -8,6 +8,7 @@ pub mod roles;
 mod sentinel;
 pub mod top;
 
+use crate::approval::Consent;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand, ValueHint};
 use clap_complete::Shell;
@@ -75,7 +76,7 @@ pub enum ClusterCommand {
     /// Shows each node: role, slots, memory, keys, hit rate, replication lag
     Status(Inspect),
     /// Tests the state, the slots, basic commands, the latency and the hit rate
-    Test(Seed),
+    Test(Test),
     /// Kills a master of the cluster in DIR, measures the outage, and brings the node back
     FailoverTest(FailoverTest),
 }
@@ -129,8 +130,10 @@ pub struct Up {
     #[arg(long)]
     pub detach: bool,
     /// Print one line of JSON when the cluster is ready, and all other messages to stderr
-    #[arg(long)]
+    #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub cluster: NewCluster,
 }
@@ -158,10 +161,20 @@ pub struct Inspect {
 }
 
 #[derive(Args)]
+pub struct Test {
+    #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
+    pub seed: Seed,
+}
+
+#[derive(Args)]
 pub struct Folder {
     /// Where the directories of the nodes are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
+    #[command(flatten)]
+    pub consent: Consent,
 }
 
 #[derive(Args)]
@@ -171,6 +184,8 @@ pub struct Create {
     /// Replicas of each master
     #[arg(long, default_value_t = 0)]
     pub replicas: u16,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub login: Login,
 }
@@ -289,7 +304,7 @@ mod tests {
         assert!(matches!(parse("cluster check h:1 -a x"), Ok(Command::Cluster(ClusterCommand::Check(_)))));
         let down = parse("cluster down");
         assert!(
-            matches!(down, Ok(Command::Cluster(ClusterCommand::Down(Folder { dir }))) if dir.ends_with("balas-cluster"))
+            matches!(down, Ok(Command::Cluster(ClusterCommand::Down(Folder { dir, .. }))) if dir.ends_with("balas-cluster"))
         );
         assert!(matches!(parse("sentinel status"), Ok(Command::Sentinel(SentinelCommand::Status(_)))));
     }

@@ -18,7 +18,7 @@ struct Received {
 }
 
 impl Interrupt {
-    /// Installs the signal handlers. From then on, the signals do not end the process.
+    /// Installs the signal handlers. From then on, the signals end the process only at a question.
     pub fn catch_signals() -> Result<Interrupt, Error> {
         let interrupt = Interrupt::default();
         let hangup = (!ignores_hangup()).then_some(SIGHUP);
@@ -27,6 +27,10 @@ impl Interrupt {
         let received = Arc::clone(&interrupt.0);
         std::thread::spawn(move || {
             for signal in signals.forever() {
+                if crate::prompt::is_asking() {
+                    // This fails only for an unknown signal.
+                    let _ = signal_hook::low_level::emulate_default_handler(signal);
+                }
                 received.last.store(signal, Ordering::SeqCst);
                 received.count.fetch_add(1, Ordering::SeqCst);
             }

@@ -61,7 +61,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
         Recover(args) => &mut args.seed,
         Restart(args) => &mut args.seed,
         Check(args) | Status(args) => &mut args.seed,
-        Test(seed) => seed,
+        Test(args) => &mut args.seed,
         Up(_) | Run(_) | CleanUp { .. } | TiedNode { .. } | Down(_) | Create(_) | FailoverTest(_) => {
             return Ok(());
         }

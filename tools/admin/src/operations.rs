@@ -12,6 +12,7 @@ pub mod handover;
 pub mod job;
 pub mod keys;
 pub mod load;
+pub mod losses;
 pub mod membership;
 pub mod mover;
 pub mod repairer;

@@ -1,22 +1,34 @@
 //! Asks the user questions.
 
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
+use nix::unistd::{getpgrp, tcgetpgrp};
 use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const ANSWER_BYTES_MAX: u64 = 4096;
 
-/// Whether a user sees a question, and can answer it.
+static IS_ASKING: AtomicBool = AtomicBool::new(false);
+
+/// Whether the process waits for an answer.
+pub fn is_asking() -> bool {
+    IS_ASKING.load(Ordering::SeqCst)
+}
+
+/// Whether a user sees a question, and can answer it. A background job would be stopped if it read from its terminal.
 pub fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stdout().is_terminal()
+    let is_in_background = tcgetpgrp(io::stdin()).is_ok_and(|group| group != getpgrp());
+    !is_in_background && io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
 /// Returns the answer, or `None` at the end of the input.
 pub fn ask(question: &str) -> Option<String> {
+    IS_ASKING.store(true, Ordering::SeqCst);
     // If the output is closed, the answer is still read.
     let _ = write!(io::stdout(), "{question}").and_then(|()| io::stdout().flush());
     let mut line = Vec::new();
-    let len = io::stdin().lock().take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line).ok()?;
-    (len > 0).then(|| String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())
+    let len = io::stdin().lock().take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line);
+    IS_ASKING.store(false, Ordering::SeqCst);
+    (len.ok()? > 0).then(|| String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())
 }
 
 pub fn confirm(question: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The arguments of the commands that change a running cluster.
 
 use super::Seed;
+use crate::approval::Consent;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
 
@@ -81,9 +82,8 @@ pub struct Fix {
 
 #[derive(Args)]
 pub struct Change {
-    /// Show the plan, and change nothing
-    #[arg(long)]
-    pub dry_run: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     /// Move slots key by key, even between nodes that can migrate them atomically
     #[arg(long)]
     pub key_by_key: bool,

@@ -1,6 +1,7 @@
 //! The arguments of the commands that promote replicas.
 
 use super::Seed;
+use crate::approval::Consent;
 use clap::Args;
 
 #[derive(Args)]
@@ -8,12 +9,8 @@ pub struct Recover {
     /// Promote this replica instead of the one with the newest data: its address, or the beginning of its ID
     #[arg(long, value_name = "NODE")]
     pub promote: Vec<String>,
-    /// Show the plan, and change nothing
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    pub yes: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub seed: Seed,
 }
@@ -35,9 +32,8 @@ pub struct Restart {
     /// Restart a node even if its shard refuses commands meanwhile, because it has too few replicas
     #[arg(long)]
     pub allow_outage: bool,
-    /// Show the plan, and change nothing
-    #[arg(long)]
-    pub dry_run: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub seed: Seed,
 }

@@ -1,6 +1,7 @@
 //! The arguments of `balas sentinel …`.
 
 use super::{Login, Password, Place};
+use crate::approval::Consent;
 use crate::error::Error;
 use clap::{Args, Subcommand};
 use client::{Address, Auth};
@@ -50,6 +51,8 @@ pub struct SentinelUp {
     #[arg(long)]
     pub tls: bool,
     #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
     pub password: Password,
     /// Start this server instead of this very binary; it gets the path of a redis.conf
     #[arg(long, value_name = "PATH", hide = true)]
@@ -64,6 +67,8 @@ pub struct SentinelFolder {
     /// Where the directories of the servers and Sentinels are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
+    #[command(flatten)]
+    pub consent: Consent,
 }
 
 #[derive(Args)]
@@ -90,9 +95,8 @@ pub struct SentinelFailoverTest {
     /// Let the old master accept writes that will be lost, as after SENTINEL FAILOVER alone, and count them
     #[arg(long)]
     pub no_pause: bool,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    pub yes: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub seed: SentinelSeed,
 }

@@ -2,6 +2,7 @@
 //! what an earlier command has left open, show their plan, and carry it out with a progress bar.
 
 use super::progress::Bar;
+use crate::approval::{Approval, Consent, Data, Loss, Permit, Plan};
 use crate::args::Seed;
 use crate::args::resize::Change;
 use crate::clock::Stopwatch;
@@ -10,11 +11,11 @@ use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::event::Event;
 use crate::operations::job::{self, Goal};
-use crate::operations::keys::KeyOptions;
+use crate::operations::keys::{self, KeyOptions};
 use crate::operations::mover::Mover;
-use crate::operations::{repairer, steady};
+use crate::operations::{losses, repairer, steady};
 use crate::plan::repair::Repair;
-use crate::plan::transfers::{self, Transfer};
+use crate::plan::transfers::Transfer;
 use client::Address;
 use client::topology::{Node, SlotRange};
 use protocol::SLOT_COUNT;
@@ -29,9 +30,14 @@ const QUIET_MS: u64 = 500;
 /// The time after which the user is told of another reason.
 const REPEAT_MS: u64 = 5000;
 
+/// The slots that need each repair.
+type Repairs = BTreeMap<Repair, Vec<u16>>;
+
 pub struct Changer<'a> {
     pub cluster: Cluster,
-    pub is_dry_run: bool,
+    /// The steps and losses that wait for their approval.
+    pub plan: Plan,
+    pub consent: Consent,
     /// The ID of a node that is being removed. Migrations to it are undone instead of finished.
     pub leaving: Option<String>,
     pub interrupt: &'a Interrupt,
@@ -41,23 +47,41 @@ pub struct Changer<'a> {
 impl<'a> Changer<'a> {
     pub fn connect(args: &Change, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
         let options = KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() };
-        Ok(Changer { options, ..Changer::at(&args.seed, args.dry_run, interrupt)? })
+        Ok(Changer { options, ..Changer::at(&args.seed, args.consent, interrupt)? })
     }
 
-    pub fn at(seed: &Seed, is_dry_run: bool, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+    pub fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
         let cluster = Cluster::load(&seed.node, &seed.login.auth()?)?;
-        Ok(Changer { cluster, is_dry_run, leaving: None, interrupt, options: KeyOptions::default() })
+        Ok(Changer {
+            cluster,
+            plan: Plan::default(),
+            consent,
+            leaving: None,
+            interrupt,
+            options: KeyOptions::default(),
+        })
     }
 
     /// Waits for failovers to end, and repairs the slots that have an owner. Fails if a slot has none.
     pub fn prepare(&mut self) -> Result<(), Error> {
         self.wait(steady::obstacle)?;
-        match self.cluster.uncovered().len() {
-            0 => self.repair().map(drop),
-            count => {
-                Err(Error::Unhealthy(format!("{count} slots have no owner: run 'balas cluster fix' first")))
-            }
+        if let count @ 1.. = self.cluster.uncovered().len() {
+            return Err(Error::Unhealthy(format!(
+                "{count} slots have no owner: run 'balas cluster fix' first"
+            )));
         }
+        let repairs = self.plan_repairs()?;
+        if self.consent.dry_run {
+            self.pretend(&repairs);
+        } else if let Some(approval) = self.approve(&Permit::default())? {
+            self.repair(&repairs, &approval)?;
+        }
+        Ok(())
+    }
+
+    /// Prints the plan. Returns `None` for a dry run.
+    pub fn approve(&mut self, permit: &Permit) -> Result<Option<Approval>, Error> {
+        std::mem::take(&mut self.plan).approve(permit, self.consent)
     }
 
     /// Waits until `obstacle` returns nothing. Prints the reason if that takes more than a moment.
@@ -81,50 +105,62 @@ impl<'a> Changer<'a> {
         })
     }
 
-    /// Repairs all slots. Returns whether one needed it.
-    pub fn repair(&mut self) -> Result<bool, Error> {
+    /// Adds the repairs of all slots to the plan, and returns them.
+    pub fn plan_repairs(&mut self) -> Result<Repairs, Error> {
         let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
-        let leaving = self.leaving.clone();
-        let plans = plan_repairs(&mut self.cluster, &slots, leaving.as_deref())?;
-        plans.iter().for_each(|(plan, slots)| self.print_repair(plan, slots));
-        if self.is_dry_run {
-            self.pretend(&plans);
-        } else if !plans.is_empty() {
-            let slots: Vec<u16> = plans.values().flatten().copied().collect();
-            self.with_progress(slots.len(), |cluster, mover| {
-                job::persist(cluster, mover, |cluster, mover, _| {
-                    let plans = plan_repairs(cluster, &slots, leaving.as_deref())?;
-                    repairer::run_all(cluster, &plans, mover)
-                })
-            })?;
-            self.wait(steady::disagreement)?;
+        let repairs = find_repairs(&mut self.cluster, &slots, self.leaving.as_deref())?;
+        for (repair, slots) in &repairs {
+            self.add_steps(repair, slots);
+            for &node in repair.gather_from.iter().chain(&repair.finish_to) {
+                let member = &mut self.cluster.members[node];
+                if let keys @ 1.. = keys::count(member, slots)?.into_iter().fold(0, u64::saturating_add) {
+                    self.plan.losses.push(Loss::deletion(&member.node.address, Data::Duplicates, Some(keys)));
+                }
+            }
         }
-        Ok(!plans.is_empty())
+        self.plan.losses.extend(losses::of_repair(&mut self.cluster, &slots));
+        Ok(repairs)
     }
 
-    fn print_repair(&self, plan: &Repair, slots: &[u16]) {
+    /// Repairs the slots of `repairs` as the present state of the cluster requires it.
+    pub fn repair(&mut self, repairs: &Repairs, approval: &Approval) -> Result<(), Error> {
+        if repairs.is_empty() {
+            return Ok(());
+        }
+        let slots: Vec<u16> = repairs.values().flatten().copied().collect();
+        let leaving = self.leaving.clone();
+        self.with_progress(slots.len(), approval, |cluster, mover| {
+            job::persist(cluster, mover, |cluster, mover, _| {
+                let repairs = find_repairs(cluster, &slots, leaving.as_deref())?;
+                repairer::run_all(cluster, &repairs, mover)
+            })
+        })?;
+        self.wait(steady::disagreement)
+    }
+
+    fn add_steps(&mut self, plan: &Repair, slots: &[u16]) {
         let (address, slots) = (|member: usize| &self.cluster.node(member).address, slots_text(slots));
         let owner = address(plan.owner);
         if plan.is_new_owner {
-            print_line!("Give {slots} to {owner}.");
+            self.plan.steps.push(format!("Give {slots} to {owner}."));
         }
         if let Some(target) = plan.finish_to {
-            print_line!("Finish moving {slots} from {owner} to {}.", address(target));
+            self.plan.steps.push(format!("Finish moving {slots} from {owner} to {}.", address(target)));
         }
         for &node in &plan.gather_from {
-            print_line!(
+            self.plan.steps.push(format!(
                 "Move the keys of {slots} from {} to their owner {}.",
                 address(node),
                 address(plan.last_owner())
-            );
+            ));
         }
         if !plan.is_new_owner && plan.finish_to.is_none() && plan.gather_from.is_empty() {
-            print_line!("Close {slots}, which stay on {owner}.");
+            self.plan.steps.push(format!("Close {slots}, which stay on {owner}."));
         }
     }
 
     /// Changes the owners in this process only, so that the rest of a dry run shows the real plan.
-    fn pretend(&mut self, plans: &BTreeMap<Repair, Vec<u16>>) {
+    fn pretend(&mut self, plans: &Repairs) {
         let mut owners = self.cluster.claims();
         for (plan, slots) in plans {
             slots.iter().for_each(|&slot| owners[usize::from(slot)] = Some(plan.last_owner()));
@@ -135,25 +171,29 @@ impl<'a> Changer<'a> {
         }
     }
 
-    /// Moves slots until each of the masters has its share.
-    pub fn reach_shares(&mut self, masters: &[usize], shares: &[usize]) -> Result<(), Error> {
-        self.carry_out(masters, &transfers::reach(&self.cluster.slots_of(masters), shares))
-    }
-
-    /// Prints the transfers that were planned for `masters`, moves their slots, and waits until all nodes agree.
-    pub fn carry_out(&mut self, masters: &[usize], plan: &[Transfer]) -> Result<(), Error> {
+    /// Adds transfers between `masters` to the plan.
+    pub fn plan_transfers(&mut self, masters: &[usize], plan: &[Transfer]) {
         for transfer in plan {
             let address = |master: usize| &self.cluster.node(masters[master]).address;
             let (source, target) = (address(transfer.source), address(transfer.target));
-            print_line!("Move {} from {source} to {target}.", slots_text(&transfer.slots));
+            self.plan.steps.push(format!("Move {} from {source} to {target}.", slots_text(&transfer.slots)));
         }
-        if self.is_dry_run || plan.is_empty() {
+    }
+
+    /// Moves the slots of transfers between `masters`, and waits until all nodes agree.
+    pub fn transfer(
+        &mut self,
+        masters: &[usize],
+        plan: &[Transfer],
+        approval: &Approval,
+    ) -> Result<(), Error> {
+        if plan.is_empty() {
             return Ok(());
         }
         let goals: Vec<Goal> =
             plan.iter().map(|transfer| Goal::of(&self.cluster, masters, transfer)).collect();
         let count = goals.iter().map(|goal| goal.slots.len()).sum();
-        self.with_progress(count, |cluster, mover| job::reach(cluster, &goals, mover))?;
+        self.with_progress(count, approval, |cluster, mover| job::reach(cluster, &goals, mover))?;
         self.wait(steady::disagreement)
     }
 
@@ -161,13 +201,14 @@ impl<'a> Changer<'a> {
     fn with_progress(
         &mut self,
         slots: usize,
+        approval: &Approval,
         work: impl FnOnce(&mut Cluster, &mut Mover<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut bar = Bar::new(slots as u64);
         let observer = &mut |event: Event<'_>| bar.observe(event);
         let result = work(
             &mut self.cluster,
-            &mut Mover { options: self.options, interrupt: self.interrupt, observer },
+            &mut Mover { approval, options: self.options, interrupt: self.interrupt, observer },
         );
         let keys = bar.finish();
         match result {
@@ -178,15 +219,6 @@ impl<'a> Changer<'a> {
             Err(_) => print_line!("Run the same command again to continue."),
         }
         result
-    }
-
-    /// Prints the last line.
-    pub fn conclude(&self, result: impl std::fmt::Display) {
-        if self.is_dry_run {
-            print_line!("This was a dry run: nothing has changed.")
-        } else {
-            print_line!("{result}")
-        }
     }
 
     /// Returns the node with an address, a host name, or the beginning of an ID.
@@ -217,13 +249,9 @@ impl<'a> Changer<'a> {
     }
 }
 
-fn plan_repairs(
-    cluster: &mut Cluster,
-    slots: &[u16],
-    leaving: Option<&str>,
-) -> Result<BTreeMap<Repair, Vec<u16>>, Error> {
+fn find_repairs(cluster: &mut Cluster, slots: &[u16], leaving: Option<&str>) -> Result<Repairs, Error> {
     let leaving = leaving.and_then(|id| cluster.find(id));
-    let mut plans: BTreeMap<Repair, Vec<u16>> = BTreeMap::new();
+    let mut plans = Repairs::new();
     for (mut plan, slots) in repairer::plan(cluster, slots)? {
         if plan.finish_to == leaving {
             plan.gather_from.extend(plan.finish_to.take());

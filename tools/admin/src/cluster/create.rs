@@ -3,12 +3,13 @@
 //! After an error, CLUSTER RESET makes the nodes empty again.
 
 use super::{check, status};
+use crate::approval::{Approval, Permit, Plan};
 use crate::args::Create;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
-use crate::operations::creator;
-use crate::plan::plan;
+use crate::operations::{creator, losses};
+use crate::plan;
 use crate::survey::Survey;
 use client::{Address, Auth};
 
@@ -16,31 +17,61 @@ use client::{Address, Auth};
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 
 pub fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
-    let auth = args.login.auth()?;
-    let survey = create(&args.nodes, usize::from(args.replicas), &auth, interrupt)?;
+    let mut draft = Draft::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
+    let plan = draft.plan()?;
+    // The nodes have no keys, and `--replicas` asks for copies of the masters.
+    let permit = Permit::of(&plan.losses);
+    let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
+    let survey = draft.create(&approval, interrupt)?;
     print_line!("{}", status::nodes_table(&survey));
     check::print_warnings(&survey);
     print_line!("All slots are covered and all nodes agree.");
     Ok(())
 }
 
-/// Creates the cluster and waits until it is healthy. After an error, resets all nodes.
-pub fn create(
-    nodes: &[Address],
-    replicas: usize,
-    auth: &Auth,
-    interrupt: &Interrupt,
-) -> Result<Survey, Error> {
-    let plan = plan(nodes, replicas)?;
-    let mut members = Vec::with_capacity(nodes.len());
-    for address in nodes {
-        let mut member = creator::connect(address, auth)?;
-        creator::require_empty(&mut member)?;
-        creator::enlist(&mut members, member)?;
+/// Empty nodes, and the slots and roles that they will get.
+pub struct Draft {
+    cluster: Cluster,
+    layout: plan::Plan,
+}
+
+impl Draft {
+    pub fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<Draft, Error> {
+        let layout = plan::plan(nodes, replicas)?;
+        let mut members = Vec::with_capacity(nodes.len());
+        for address in nodes {
+            let mut member = creator::connect(address, auth)?;
+            creator::require_empty(&mut member)?;
+            creator::enlist(&mut members, member)?;
+        }
+        Ok(Draft { cluster: Cluster::of_strangers(members, auth), layout })
     }
-    let cluster = &mut Cluster::of_strangers(members, auth);
-    creator::assign(cluster, &plan)
-        .and_then(|()| creator::join(cluster, &plan, interrupt, &mut |_, _| ()))
-        .and_then(|()| check::wait_healthy(nodes, auth, HEALTHY_TIMEOUT_MS, interrupt))
-        .inspect_err(|_| creator::undo(cluster))
+
+    fn plan(&mut self) -> Result<Plan, Error> {
+        let mut plan = Plan::default();
+        for shard in &self.layout.masters {
+            plan.steps.push(format!(
+                "Give slots {} to {}.",
+                shard.slots,
+                self.cluster.node(shard.node).address
+            ));
+            for &replica in &shard.replicas {
+                let [replica, master] = self.cluster.pair(replica, shard.node);
+                plan.steps
+                    .push(format!("Make {} a replica of {}.", replica.node.address, master.node.address));
+                plan.losses.extend(losses::of_libraries(replica, master, true)?);
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Creates the cluster and waits until it is healthy. After an error, resets all nodes.
+    pub fn create(mut self, approval: &Approval, interrupt: &Interrupt) -> Result<Survey, Error> {
+        let cluster = &mut self.cluster;
+        let nodes: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
+        creator::assign(cluster, &self.layout)
+            .and_then(|()| creator::join(cluster, &self.layout, approval, interrupt, &mut |_, _| ()))
+            .and_then(|()| check::wait_healthy(&nodes, &cluster.auth, HEALTHY_TIMEOUT_MS, interrupt))
+            .inspect_err(|_| creator::undo(cluster, approval))
+    }
 }

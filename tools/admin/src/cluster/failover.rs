@@ -7,6 +7,7 @@
 //! 4. Restart the node, also after an error. Check that it is a replica now, and check the cluster and the keys again.
 
 use super::{check, counter};
+use crate::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use crate::args::FailoverTest;
 use crate::clock::{Stopwatch, wait_for};
 use crate::error::Error;
@@ -62,9 +63,10 @@ pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
     check::print_warnings(&survey);
 
     let test = Test::plan(&folder, &survey, &auth, interrupt)?;
+    let Some(approval) = test.approve(args.folder.consent)? else { return Ok(()) };
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
-    let outage = test.kill_and_verify();
+    let outage = test.kill_and_verify(&approval);
     // Restart the node even if the test has failed.
     let restarted = launcher
         .start(test.victim)
@@ -122,6 +124,18 @@ impl<'a> Test<'a> {
         })
     }
 
+    fn approve(&self, consent: Consent) -> Result<Option<Approval>, Error> {
+        let mut plan = Plan::of_steps([
+            format!("Write temporary keys named {}:*.", self.prefix),
+            format!("Kill the master {}, and start it again as a replica.", self.node.address),
+        ]);
+        let writes = Data::LastWrites(Keys::of_slots(self.node.each_slot()));
+        if !self.promises_no_loss {
+            plan.losses.push(Loss::deletion(&self.node.address, writes.clone(), None));
+        }
+        plan.approve_briefly(&Permit::to_delete([writes]), consent)
+    }
+
     fn key(&self, i: usize) -> String {
         format!("{}:{i}", self.prefix)
     }
@@ -154,7 +168,7 @@ impl<'a> Test<'a> {
         replicas::wait_caught_up(master, &self.replicas, self.auth, STEP_TIMEOUT_MS, self.interrupt)
     }
 
-    fn kill_and_verify(&self) -> Result<Outage, Error> {
+    fn kill_and_verify(&self, _: &Approval) -> Result<Outage, Error> {
         let master = Client::open(&self.node.address, self.auth)?;
         let (outage, acknowledged) =
             counter::increment_during(master, &self.counter_key(), self.interrupt, || self.kill_and_wait())?;

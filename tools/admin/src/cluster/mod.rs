@@ -35,7 +35,7 @@ pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),
         ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Down(args) => {
-            node::up::down(&args.dir, Deployment::Cluster, &Interrupt::catch_signals()?)
+            node::up::down(&args.dir, Deployment::Cluster, args.consent, &Interrupt::catch_signals()?)
         }
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),
@@ -43,7 +43,7 @@ pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ClusterCommand::Restart(args) => restart::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Check(args) => check::run(&args),
         ClusterCommand::Status(args) => status::run(&args),
-        ClusterCommand::Test(args) => smoke::run(&args.node, &args.login.auth()?),
+        ClusterCommand::Test(args) => smoke::run(&args.seed.node, &args.seed.login.auth()?, args.consent),
         ClusterCommand::FailoverTest(args) => failover::run(&args, &Interrupt::catch_signals()?),
     };
     result.map(|()| ExitCode::SUCCESS)

@@ -1,6 +1,7 @@
 //! `rebalance`: gives the masters equal shares of the slots, or of a load.
 
 use super::change::Changer;
+use crate::approval::Permit;
 use crate::args::resize::{Measure, Rebalance};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
@@ -56,15 +57,17 @@ pub fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
         .zip(weights)
         .filter(|(master, weight)| *weight == 0.0 && !cluster.node(**master).slots.is_empty());
     let emptied: Vec<String> = emptied.map(|(&master, _)| cluster.node(master).id.clone()).collect();
-    changer.carry_out(&masters, &plan.transfers)?;
+    changer.plan_transfers(&masters, &plan.transfers);
+    let Some(approval) = changer.approve(&Permit::default())? else { return Ok(()) };
+    changer.transfer(&masters, &plan.transfers, &approval)?;
     for node in changer.cluster.nodes().filter(|node| emptied.contains(&node.id) && !node.is_master()) {
         print_line!("{} has given away its last slot, and has become a replica.", node.address);
     }
     let name = loads.map_or("slots", |loads| loads.name);
     if plan.is_even {
-        changer.conclude(format_args!("Each master has its share of the {name}."));
+        print_line!("Each master has its share of the {name}.");
     } else {
-        changer.conclude(format_args!("The shares of the {name} are uneven, because some slots are large."));
+        print_line!("The shares of the {name} are uneven, because some slots are large.");
     }
     Ok(())
 }

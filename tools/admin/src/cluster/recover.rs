@@ -7,14 +7,14 @@
 //! It keeps no state, so running it again continues it.
 
 use super::change::Changer;
+use crate::approval::{Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Recover;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::steady;
-use crate::operations::takeover::{self, Loss, LostShard, Promotion};
+use crate::operations::takeover::{self, LostShard, Outage, Promotion};
 use crate::plan::recovery::{self, Candidate, Link};
-use crate::prompt;
 use crate::survey::InSyncStatus;
 use crate::table::{self, Align, Table};
 use client::topology::Node;
@@ -26,45 +26,47 @@ and those of one part are lost when they meet again.";
 pub fn run(args: &Recover) -> Result<(), Error> {
     // Ctrl-C ends the process, also at the question. Nothing has to be undone.
     let interrupt = &Interrupt::default();
-    let changer = &mut Changer::at(&args.seed, args.dry_run, interrupt)?;
+    let changer = &mut Changer::at(&args.seed, args.consent, interrupt)?;
     let named = args.promote.iter().map(|name| changer.require(name).cloned());
     let named: Vec<Node> = named.collect::<Result<_, _>>()?;
     changer.wait(takeover::doubt)?;
-    let mut loss = Loss::of(&mut changer.cluster)?;
-    if loss.shards.is_empty() {
-        print_line!("All {} masters with slots answer, so there is nothing to recover.", loss.masters);
-        return Ok(());
+    let mut outage = Outage::of(&mut changer.cluster)?;
+    if outage.shards.is_empty() {
+        print_line!("All {} masters with slots answer, so there is nothing to recover.", outage.masters);
+        return changer.approve(&Permit::default()).map(drop);
     }
-    check_named(&changer.cluster, &loss, &named)?;
-    print_plan(&loss, &named);
-    let confirmed = promotions(&loss, &named);
-    if args.dry_run {
-        changer.conclude("");
+    check_named(&changer.cluster, &outage, &named)?;
+    print_plan(&outage, &named);
+    let confirmed = promotions(&outage, &named);
+    let noun = if confirmed.len() == 1 { "replica" } else { "replicas" };
+    // Only the user knows that the masters do not run, so a script must confirm this, too.
+    let question = (!confirmed.is_empty()).then(|| format!("Promote {} {noun}?", confirmed.len()));
+    let plan = Plan { losses: losses(&outage, &named), ..Plan::default() };
+    let Some(approval) = plan.approve_asking(question.as_deref(), &permit(&outage, &named), args.consent)?
+    else {
         return Ok(());
-    }
+    };
     if !confirmed.is_empty() {
-        let noun = if confirmed.len() == 1 { "replica" } else { "replicas" };
-        if !args.yes && !prompt::confirm(&format!("Promote {} {noun}?", confirmed.len())) {
-            return Err(Error::Usage("nothing has changed. Answer 'yes', or give --yes".into()));
-        }
         changer.wait(takeover::doubt)?;
-        loss = Loss::of(&mut changer.cluster)?;
-        let current = promotions(&loss, &named);
+        outage = Outage::of(&mut changer.cluster)?;
+        let current = promotions(&outage, &named);
         if !current.iter().all(|promotion| confirmed.contains(promotion)) {
             return Err(Error::Unhealthy(
                 "the plan does not fit the cluster any more: run the command again".into(),
             ));
         }
-        takeover::promote(&mut changer.cluster, &current, loss.can_elect(), interrupt)?;
+        approval.require(&losses(&outage, &named))?;
+        takeover::promote(&mut changer.cluster, &current, outage.can_elect(), &approval, interrupt)?;
         changer.wait_at_most(steady::PATIENCE_MS, |cluster| unsettled(cluster, &current))?;
     }
-    conclude(changer, &loss)
+    conclude(changer, &outage)
 }
 
 /// Fails if `--promote` names a node that cannot replace a lost master. An earlier run may have promoted it.
-fn check_named(cluster: &Cluster, loss: &Loss, named: &[Node]) -> Result<(), Error> {
+fn check_named(cluster: &Cluster, outage: &Outage, named: &[Node]) -> Result<(), Error> {
     for node in named.iter().filter(|node| cluster.find_master(&node.id).is_none()) {
-        let shard = loss.shards.iter().find(|shard| shard.candidates.iter().any(|other| other.id == node.id));
+        let shard =
+            outage.shards.iter().find(|shard| shard.candidates.iter().any(|other| other.id == node.id));
         let shard =
             shard.ok_or_else(|| Error::refused(&node.address, "is no running replica of a lost master"))?;
         if choice(shard, named).is_some_and(|chosen| chosen.id != node.id) {
@@ -79,11 +81,31 @@ fn choice<'a>(shard: &'a LostShard, named: &[Node]) -> Option<&'a Candidate> {
     wanted.or_else(|| recovery::best(&shard.candidates, shard.master_offset))
 }
 
-fn promotions(loss: &Loss, named: &[Node]) -> Vec<Promotion> {
+fn promotions(outage: &Outage, named: &[Node]) -> Vec<Promotion> {
     let promotion = |shard: &LostShard| {
         Some(Promotion { replica: choice(shard, named)?.id.clone(), master: shard.master.id.clone() })
     };
-    loss.shards.iter().filter_map(promotion).collect()
+    outage.shards.iter().filter_map(promotion).collect()
+}
+
+fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
+    let loss = |shard: &LostShard| {
+        let keys = Keys::of_slots(shard.master.each_slot());
+        let is_blank = choice(shard, named)?.is_blank(shard.master_offset);
+        let data = if is_blank { Data::Keys(keys) } else { Data::LastWrites(keys) };
+        Some(Loss::deletion(&shard.master.address, data, None))
+    };
+    outage.shards.iter().filter_map(loss).collect()
+}
+
+/// Each promotion can lose the last writes. Only `--promote` gives up the keys of a shard.
+fn permit(outage: &Outage, named: &[Node]) -> Permit {
+    Permit::to_delete(outage.shards.iter().map(|shard| {
+        let keys = Keys::of_slots(shard.master.each_slot());
+        let is_named =
+            shard.candidates.iter().any(|candidate| named.iter().any(|node| node.id == candidate.id));
+        if is_named { Data::Keys(keys) } else { Data::LastWrites(keys) }
+    }))
 }
 
 /// A node has no address if another one answers there.
@@ -91,14 +113,14 @@ fn name(node: &Node) -> String {
     if node.is("noaddr") { format!("node {}", node.id) } else { node.address.to_string() }
 }
 
-fn print_plan(loss: &Loss, named: &[Node]) {
-    let effect = if loss.can_elect() {
+fn print_plan(outage: &Outage, named: &[Node]) {
+    let effect = if outage.can_elect() {
         "The others can elect a replica, but have not done so."
     } else {
         "The others are no majority, so they cannot elect a replica."
     };
-    print_line!("Masters that do not answer: {} of {}. {effect}", loss.shards.len(), loss.masters);
-    for shard in &loss.shards {
+    print_line!("Masters that do not answer: {} of {}. {effect}", outage.shards.len(), outage.masters);
+    for shard in &outage.shards {
         print_line!("\nSlots {} of {}", shard.master.slots_text(), name(&shard.master));
         if !shard.candidates.is_empty() {
             print_line!("{}", candidates_table(shard).to_string().trim_end());
@@ -184,7 +206,7 @@ fn unsettled(cluster: &mut Cluster, promotions: &[Promotion]) -> Option<String> 
 }
 
 /// Describes a node that does not serve its slots.
-fn outage(cluster: &mut Cluster) -> Option<String> {
+fn not_serving(cluster: &mut Cluster) -> Option<String> {
     steady::disagreement(cluster).or_else(|| {
         let has_all_slots = cluster.uncovered().is_empty();
         cluster.members.iter_mut().find_map(|member| {
@@ -195,10 +217,10 @@ fn outage(cluster: &mut Cluster) -> Option<String> {
 }
 
 /// Waits until the cluster serves, and says what remains to do. Fails if a shard still has no master.
-fn conclude(changer: &mut Changer<'_>, before: &Loss) -> Result<(), Error> {
-    let left = Loss::of(&mut changer.cluster)?.shards;
+fn conclude(changer: &mut Changer<'_>, before: &Outage) -> Result<(), Error> {
+    let left = Outage::of(&mut changer.cluster)?.shards;
     if left.is_empty() {
-        changer.wait(outage)?;
+        changer.wait(not_serving)?;
     }
     let cluster = &mut changer.cluster;
     let claims = cluster.claims();

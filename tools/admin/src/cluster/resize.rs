@@ -2,14 +2,16 @@
 //! that are done. So running it again continues it.
 
 use super::change::Changer;
+use crate::approval::{Approval, Data, Keys, Permit};
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
-use crate::operations::{creator, membership, steady};
-use crate::plan::{MASTERS_MIN, recovery, transfers};
-use crate::survey::InSyncStatus;
+use crate::operations::{creator, losses, membership, steady};
+use crate::plan::transfers::{self, Transfer};
+use crate::plan::{MASTERS_MIN, recovery};
 use client::Address;
+use client::topology::Node;
 
 const NODE_ID_LEN: usize = 40;
 
@@ -25,40 +27,55 @@ pub fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
 fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut Changer::connect(&args.change, interrupt)?;
     changer.prepare()?;
-    let mut member = creator::connect(&args.node, &changer.cluster.auth)?;
-    let is_known = changer.cluster.find(&member.node.id).is_some();
-    if !is_known && !changer.is_dry_run && membership::renew_id(&mut member)? {
-        print_line!("{} has been in a cluster before. Its new ID is {}.", args.node, member.node.id);
-    }
-    let id = member.node.id.clone();
+    let member = creator::connect(&args.node, &changer.cluster.auth)?;
     let master = choose_master(changer, args, &member)?;
-    join(changer, member, master.is_none())?;
-    let cluster = &mut changer.cluster;
-    let new = cluster.find(&id).expect("the node has joined");
-    if let Some(master) = master {
-        let address = cluster.node(master).address.clone();
-        print_line!("Make {} a replica of {address}.", args.node);
-        if !changer.is_dry_run {
-            membership::replicate(cluster, new, master)?;
-            changer.wait(steady::disagreement)?;
-        }
-        changer.conclude(format_args!("{} is a replica of {address}.", args.node));
-        return Ok(());
+    let joining = Joining::plan(changer, member, master)?;
+    match master {
+        Some(master) => add_replica(changer, args, &joining, master),
+        None => add_master(changer, args, &joining),
     }
+}
+
+fn add_replica(
+    changer: &mut Changer<'_>,
+    args: &AddNode,
+    joining: &Joining,
+    master: usize,
+) -> Result<(), Error> {
+    let Node { id, address, .. } = changer.cluster.node(master).clone();
+    changer.plan.steps.push(format!("Make {} a replica of {address}.", args.node));
+    if changer.cluster.node(joining.member).master != Some(id) {
+        changer.plan.losses.extend(losses::of_dataset(&mut changer.cluster, joining.member)?);
+    }
+    let Some(approval) = changer.approve(&joining.permit)? else { return Ok(()) };
+    joining.run(changer, &approval)?;
+    membership::replicate(&mut changer.cluster, joining.member, master, &approval)?;
+    changer.wait(steady::disagreement)?;
+    print_line!("{} is a replica of {address}.", args.node);
+    Ok(())
+}
+
+fn add_master(changer: &mut Changer<'_>, args: &AddNode, joining: &Joining) -> Result<(), Error> {
+    let cluster = &changer.cluster;
     // If the node has failed over since an earlier run, its successor gets the remaining slots.
     let master = cluster
-        .successor(&id)
+        .successor(&cluster.node(joining.member).id)
         .ok_or_else(|| Error::refused(&args.node, "is a replica of an unknown master"))?;
+    let (masters, mut moves) = (cluster.masters(), Vec::new());
     if !args.no_slots {
-        let masters = cluster.masters();
         let position = masters.iter().position(|&other| other == master).expect("a successor is a master");
-        let shares = transfers::shares_with(&cluster.slots_of(&masters), position);
-        changer.reach_shares(&masters, &shares)?;
+        let slots = cluster.slots_of(&masters);
+        moves = transfers::reach(&slots, &transfers::shares_with(&slots, position));
     }
+    changer.plan_transfers(&masters, &moves);
+    let Some(approval) = changer.approve(&joining.permit)? else { return Ok(()) };
+    joining.run(changer, &approval)?;
+    let id = changer.cluster.node(joining.member).id.clone();
+    changer.transfer(&masters, &moves, &approval)?;
     let node = changer.cluster.nodes().find(|node| node.id == id).filter(|node| node.is_master());
     let role =
         node.map_or("a replica".to_owned(), |node| format!("a master with {} slots", node.slot_count()));
-    changer.conclude(format_args!("{} is {role}.", args.node));
+    print_line!("{} is {role}.", args.node);
     Ok(())
 }
 
@@ -80,37 +97,64 @@ fn choose_master(changer: &Changer<'_>, args: &AddNode, new: &Member) -> Result<
     master.map(Some).ok_or_else(|| Error::refused(&args.node, "has no master to replicate"))
 }
 
-/// Makes a node a member, unless it is one.
-fn join(changer: &mut Changer<'_>, mut member: Member, as_master: bool) -> Result<(), Error> {
-    let cluster = &mut changer.cluster;
-    let mut others = member.view.members().filter(|node| !node.is("myself")).peekable();
-    let has_begun =
-        others.peek().is_some() && others.all(|node| cluster.nodes().any(|known| known.id == node.id));
-    drop(others);
-    let known = cluster.find(&member.node.id);
-    if known.is_none() {
-        // After an interruption, the node can be in the middle of its handshakes.
-        member.view.nodes.retain(|node| !node.is("handshake"));
-        if !has_begun {
-            creator::require_empty(&mut member)?;
+/// The step that makes a node a member, unless it is one.
+struct Joining {
+    member: usize,
+    is_new: bool,
+    as_master: bool,
+    /// The function libraries of the cluster replace those of the node.
+    permit: Permit,
+}
+
+impl Joining {
+    /// Adds the node to the members of this process only. `master` is given if it becomes a replica.
+    fn plan(changer: &mut Changer<'_>, mut node: Member, master: Option<usize>) -> Result<Joining, Error> {
+        let (cluster, as_master) = (&mut changer.cluster, master.is_none());
+        if let Some(member) = cluster.find(&node.node.id) {
+            return Ok(Joining { member, is_new: false, as_master, permit: membership::KEEP_ALL_KEYS });
         }
-        print_line!("Add {} to the cluster.", member.node.address);
-        if as_master
-            && !changer.is_dry_run
-            && !membership::list_functions(&mut cluster.members[0])?.is_empty()
-        {
-            membership::restore_functions(
-                &mut member,
-                &membership::dump_functions(&mut cluster.members[0])?,
-            )?;
+        if cluster.nodes().any(|known| known.id == node.node.id) {
+            return Err(Error::refused(
+                &node.node.address,
+                "belongs to the cluster, but has not answered at its address there",
+            ));
         }
-        cluster.members.push(member);
+        // After an interruption, or a removal while it was down, the node knows this cluster.
+        let is_ours = |line: &Node| {
+            line.is("handshake") || line.is("noaddr") || cluster.nodes().any(|known| known.id == line.id)
+        };
+        let is_former_replica = !node.node.is_master() && cluster.is_known_to(&node);
+        let view = node.view.clone();
+        node.view.nodes.retain(|line| !is_ours(line));
+        // With slots, either the node or their present owner would delete its keys.
+        if !is_former_replica || node.view.nodes.len() > 1 {
+            creator::require_empty(&mut node)?;
+        }
+        node.view = view;
+        let libraries =
+            losses::of_libraries(&mut node, &mut cluster.members[master.unwrap_or(0)], !as_master)?;
+        let permit = Permit::of(&libraries);
+        changer.plan.steps.push(format!("Add {} to the cluster.", node.node.address));
+        changer.plan.losses.extend(libraries);
+        cluster.members.push(node);
+        Ok(Joining { member: cluster.members.len() - 1, is_new: true, as_master, permit })
     }
-    let new = known.unwrap_or(cluster.members.len() - 1);
-    if changer.is_dry_run {
-        Ok(())
-    } else {
-        membership::introduce(cluster, &[new], changer.interrupt, &mut |_, _| ())
+
+    fn run(&self, changer: &mut Changer<'_>, approval: &Approval) -> Result<(), Error> {
+        if self.is_new {
+            let [first, new] = changer.cluster.pair(0, self.member);
+            if membership::renew_id(new, approval)? {
+                print_line!(
+                    "{} has been in a cluster before. Its new ID is {}.",
+                    new.node.address,
+                    new.node.id
+                );
+            }
+            if self.as_master && !membership::list_functions(first)?.is_empty() {
+                membership::restore_functions(new, &membership::dump_functions(first)?, approval)?;
+            }
+        }
+        membership::introduce(&mut changer.cluster, &[self.member], changer.interrupt, &mut |_, _| ())
     }
 }
 
@@ -123,41 +167,55 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
     }
     changer.leaving = Some(node.id.clone());
     changer.prepare()?;
-    give_slots_away(changer, &node.id)?;
-    let cluster = &mut changer.cluster;
-    print_line!("Make all nodes forget {}.", node.address);
-    if changer.is_dry_run {
-        for replica in cluster.replicas_of(&node.id) {
-            print_line!("Give its replica {} another master.", cluster.node(replica).address);
-        }
-    } else {
-        membership::wait_loaded(cluster, interrupt)?;
-        if cluster.nodes().any(|other| other.id == node.id && other.slot_count() > 0) {
-            return Err(Error::refused(
-                &node.address,
-                "has become the owner of slots: run the same command again",
-            ));
-        }
-        membership::forget(cluster, &node.id, interrupt, &mut |replica, master| {
-            print_line!("Make {replica} a replica of {master}.");
-        })?;
-        if let Some(removed) = cluster.find(&node.id) {
-            if !node.slots.is_empty() {
-                membership::wait_for_clients_to_leave(&mut cluster.members[removed], interrupt)?;
-            }
-            membership::reset(&mut cluster.members[removed], interrupt)?;
-        }
+    let masters = changer.cluster.masters();
+    let moves = transfers_from(changer, &masters, &node.id)?;
+    changer.plan_transfers(&masters, &moves);
+    let Changer { cluster, plan, .. } = changer;
+    plan.steps.push(format!("Make all nodes forget {}.", node.address));
+    for replica in cluster.replicas_of(&node.id) {
+        plan.steps.push(format!("Give its replica {} another master.", cluster.node(replica).address));
     }
-    changer.conclude(format_args!("{} has left the cluster.", node.address));
+    // The keys of a master move away first.
+    if cluster.find_master(&node.id).is_none() {
+        plan.losses.extend(losses::of_removal(cluster, &node.id)?);
+    }
+    let Some(approval) = &changer.approve(&membership::KEEP_ALL_KEYS)? else { return Ok(()) };
+    changer.transfer(&masters, &moves, approval)?;
+    leave(&mut changer.cluster, &node, approval, interrupt)?;
+    print_line!("{} has left the cluster.", node.address);
     Ok(())
 }
 
-fn give_slots_away(changer: &mut Changer<'_>, id: &str) -> Result<(), Error> {
-    let masters = changer.cluster.masters();
+/// Makes the cluster and a node forget each other. `node` is its line from before it has given its slots away.
+fn leave(
+    cluster: &mut Cluster,
+    node: &Node,
+    approval: &Approval,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    membership::wait_loaded(cluster, interrupt)?;
+    if cluster.nodes().any(|other| other.id == node.id && other.slot_count() > 0) {
+        return Err(Error::refused(
+            &node.address,
+            "has become the owner of slots: run the same command again",
+        ));
+    }
+    membership::forget(cluster, &node.id, approval, interrupt, &mut |replica, master| {
+        print_line!("Make {replica} a replica of {master}.");
+    })?;
+    let Some(removed) = cluster.find(&node.id) else { return Ok(()) };
+    if !node.slots.is_empty() {
+        membership::wait_for_clients_to_leave(&mut cluster.members[removed], interrupt)?;
+    }
+    membership::reset(cluster, removed, approval, interrupt)
+}
+
+/// Returns the transfers that take all slots from a node.
+fn transfers_from(changer: &Changer<'_>, masters: &[usize], id: &str) -> Result<Vec<Transfer>, Error> {
     let Some(old) = masters.iter().position(|&master| changer.cluster.node(master).id == id) else {
-        return Ok(());
+        return Ok(Vec::new());
     };
-    let slots = changer.cluster.slots_of(&masters);
+    let slots = changer.cluster.slots_of(masters);
     let shares = transfers::shares_without(&slots, old);
     let shares =
         shares.ok_or_else(|| Error::Usage("the last master of a cluster cannot be removed".into()))?;
@@ -166,16 +224,21 @@ fn give_slots_away(changer: &mut Changer<'_>, id: &str) -> Result<(), Error> {
             "Warning: with fewer than {MASTERS_MIN} masters, no replica can replace a master that fails."
         );
     }
-    changer.reach_shares(&masters, &shares)
+    Ok(transfers::reach(&slots, &shares))
 }
 
 /// Handles a node that the cluster does not know. If an earlier run has not reset it, it still knows the cluster.
-fn finish_removal(changer: &Changer<'_>, name: &str) -> Result<(), Error> {
+fn finish_removal(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
     if let Ok(address) = name.parse::<Address>() {
-        let mut member = Member::connect(&address, &changer.cluster.auth)?;
-        let knows_cluster = changer.cluster.nodes().any(|node| member.view.by_id(&node.id).is_some());
-        if knows_cluster && member.node.slots.is_empty() && !changer.is_dry_run {
-            membership::reset(&mut member, changer.interrupt)?;
+        let Changer { cluster, plan, .. } = changer;
+        let member = Member::connect(&address, &cluster.auth)?;
+        if cluster.is_known_to(&member) && member.node.slots.is_empty() {
+            let removed = cluster.members.len();
+            cluster.members.push(member);
+            plan.steps.push(format!("Make {address} forget the cluster."));
+            plan.losses.extend(losses::of_dataset(cluster, removed)?);
+            let Some(approval) = changer.approve(&membership::KEEP_ALL_KEYS)? else { return Ok(()) };
+            membership::reset(&mut changer.cluster, removed, &approval, changer.interrupt)?;
         }
     } else if name.len() != NODE_ID_LEN {
         return changer.require(name).map(drop);
@@ -187,13 +250,14 @@ fn finish_removal(changer: &Changer<'_>, name: &str) -> Result<(), Error> {
 fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut Changer::connect(&args.change, interrupt)?;
     if args.abandon_unreachable {
-        require_no_copy(&mut changer.cluster)?;
+        losses::require_no_copy(&mut changer.cluster)?;
+        changer.wait(steady::obstacle_to_abandoning)?;
     } else {
         let cluster = &changer.cluster;
         let no_election = recovery::advice(&cluster.members[0].view, |node| cluster.find(&node.id).is_some());
         no_election.inspect(|advice| print_line!("{advice}."));
         changer.wait(steady::obstacle).inspect_err(|_| {
-            if require_no_copy(&mut changer.cluster).is_err() {
+            if losses::require_no_copy(&mut changer.cluster).is_err() {
                 print_line!("If the master is gone for good, 'balas cluster recover' promotes its replica.");
             } else if steady::missing_master(&mut changer.cluster).is_some() {
                 print_line!("If the master is gone for good, --abandon-unreachable gives up its keys.");
@@ -201,31 +265,17 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
         })?;
     }
     changer.cluster.absent.iter().for_each(|absent| print_line!("Leaving out {}", absent.error));
-    if changer.repair()? {
-        changer.conclude("Every slot has one owner, which has all its keys.");
-    } else {
+    let repairs = changer.plan_repairs()?;
+    if repairs.is_empty() {
         print_line!("No slot needs a repair.");
     }
-    Ok(())
-}
-
-/// Fails if a replica has the keys of slots that would be abandoned. It would follow their new owner, and delete them.
-fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
-    let uncovered = cluster.uncovered();
-    let is_uncovered = |slot: u16| uncovered.binary_search(&slot).is_ok();
-    for absent in cluster.absent.iter().filter(|absent| absent.node.each_slot().any(is_uncovered)) {
-        let replicas = cluster.replicas_of(&absent.node.id).into_iter();
-        let replicas = replicas.map(|replica| (replica, cluster.members[replica].in_sync().status));
-        if let Some((replica, status)) = replicas.min_by_key(|(_, status)| *status != InSyncStatus::Member) {
-            let mut reason = format!(
-                "has the keys of {}: promote it first, with 'balas cluster recover' or CLUSTER FAILOVER TAKEOVER",
-                absent.node.address
-            );
-            if status == InSyncStatus::Outside {
-                reason += ". It is outside the in-sync set, so this can lose acknowledged writes";
-            }
-            return Err(Error::refused(&cluster.node(replica).address, reason));
-        }
+    let permit = Permit::to_delete(args.abandon_unreachable.then(|| Data::Keys(Keys::all())));
+    let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
+    if args.abandon_unreachable {
+        // A master can have returned while the user was asked.
+        changer.wait(steady::obstacle_to_abandoning)?;
     }
+    changer.repair(&repairs, &approval)?;
+    print_line!("Every slot has one owner, which has all its keys.");
     Ok(())
 }

@@ -8,12 +8,13 @@
 //! Each step begins and ends with a cluster that has no [obstacle](handover::obstacle), and looks at the roles anew.
 
 use super::change::Changer;
+use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Restart;
 use crate::clock::wait_for;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
-use crate::operations::{handover, membership, replicas, steady};
+use crate::operations::{handover, losses, membership, replicas, steady};
 use crate::survey::InSyncStatus;
 use client::topology::Node;
 use client::{Address, Info};
@@ -32,7 +33,7 @@ struct Rollout<'a> {
 }
 
 pub fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
-    let mut changer = Changer::at(&args.seed, args.dry_run, interrupt)?;
+    let mut changer = Changer::at(&args.seed, args.consent, interrupt)?;
     let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
     let only: Vec<String> = only.collect::<Result<_, Error>>()?;
     let timeout_ms = args.timeout * 1000;
@@ -42,26 +43,42 @@ pub fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
     nodes.sort_by_key(|node| (node.is_master(), node.address.clone()));
     let left = nodes.iter().map(|node| node.id.clone()).collect();
     let mut rollout = Rollout { changer, args, timeout_ms, left };
-    for node in &nodes {
-        rollout.check_redundancy(rollout.member(&node.id)?)?;
-        variables(rollout.changer.cluster.as_known(rollout.member(&node.id)?))?;
-    }
+    let mut plan = Plan::default();
     for (step, node) in (1..).zip(&nodes) {
+        let member = rollout.member(&node.id)?;
+        rollout.check_redundancy(member)?;
+        variables(rollout.changer.cluster.as_known(member))?;
         let role = if node.is_master() { "master" } else { "replica" };
-        print_line!("[{step}/{}] Restart the {role} {}.", nodes.len(), node.address);
-        if !args.dry_run {
-            rollout.step(&node.id).inspect_err(|_| rollout.print_rest())?;
-        }
+        plan.steps.push(format!("[{step}/{}] Restart the {role} {}.", nodes.len(), node.address));
+        plan.losses.extend(rollout.loss(member));
     }
-    rollout.changer.conclude("The restart is complete, and all nodes agree.");
+    let (steps, permit) =
+        (plan.steps.clone(), Permit::to_delete(args.allow_outage.then(|| Data::Keys(Keys::all()))));
+    let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
+    for (step, node) in steps.iter().zip(&nodes) {
+        print_line!("{step}");
+        rollout.step(&node.id, &approval).inspect_err(|_| rollout.print_rest())?;
+    }
+    print_line!("The restart is complete, and all nodes agree.");
     Ok(())
 }
 
 impl Rollout<'_> {
-    fn step(&mut self, id: &str) -> Result<(), Error> {
+    /// Returns the keys of a master that has neither a replica nor files.
+    fn loss(&mut self, member: usize) -> Option<Loss> {
+        let has_successor = self.successor(member).is_some();
+        let member = &mut self.changer.cluster.members[member];
+        if has_successor || member.node.slots.is_empty() {
+            return None;
+        }
+        losses::of_stop(&mut member.client, Keys::of_slots(member.node.each_slot()))
+    }
+
+    fn step(&mut self, id: &str, approval: &Approval) -> Result<(), Error> {
         self.changer.interrupt.check()?;
         let member = self.member(id)?;
         self.check_redundancy(member)?;
+        approval.require(self.loss(member).as_slice())?;
         let successor = self.successor(member);
         if let Some(successor) = successor {
             print_line!("  {} takes over.", self.changer.cluster.node(successor).address);

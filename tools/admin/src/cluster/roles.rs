@@ -1,6 +1,7 @@
 //! `rebalance --roles`: spreads the masters over the machines, with one handover after the other.
 
 use super::change::Changer;
+use crate::approval::{Permit, Plan};
 use crate::error::Error;
 use crate::operations::{handover, steady};
 use crate::plan::machines;
@@ -19,18 +20,17 @@ pub fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
         table.row([host.to_owned(), before.to_string(), after[host].to_string()]);
     }
     print_line!("{table}");
-    for (old, new) in old.iter().zip(&new).filter(|(old, new)| old.id != new.id) {
-        print_line!("Make {} the master in place of {}.", new.address, old.address);
-        if !changer.is_dry_run {
-            replace(changer, old, new)?;
-        }
+    let handovers = || old.iter().zip(&new).filter(|(old, new)| old.id != new.id);
+    let step =
+        |old: &Node, new: &Node| format!("Make {} the master in place of {}.", new.address, old.address);
+    let plan = Plan::of_steps(handovers().map(|(old, new)| step(old, new)));
+    let Some(_) = plan.approve_briefly(&Permit::default(), changer.consent)? else { return Ok(()) };
+    for (old, new) in handovers() {
+        print_line!("{}", step(old, new));
+        replace(changer, old, new)?;
     }
-    changer.conclude("The masters are spread as evenly as failovers can do it.");
-    if !changer.is_dry_run {
-        machines::warnings(&known_view(changer))
-            .iter()
-            .for_each(|warning| print_line!("  WARNING: {warning}"));
-    }
+    print_line!("The masters are spread as evenly as failovers can do it.");
+    machines::warnings(&known_view(changer)).iter().for_each(|warning| print_line!("  WARNING: {warning}"));
     Ok(())
 }
 

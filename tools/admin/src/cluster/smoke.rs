@@ -1,6 +1,7 @@
 //! `test`: short tests of a running cluster.
 
 use super::check;
+use crate::approval::{Consent, Permit, Plan};
 use crate::clock::Stopwatch;
 use crate::error::Error;
 use crate::survey::Survey;
@@ -36,12 +37,14 @@ impl Score {
     }
 }
 
-pub fn run(seed: &Address, auth: &Auth) -> Result<(), Error> {
+pub fn run(seed: &Address, auth: &Auth, consent: Consent) -> Result<(), Error> {
     let survey = check::survey(seed, auth)?;
     let mut router = Router::new(seed, auth);
     router.set_owners(survey.view());
     // Each run has its own keys. They expire, in case the run is killed before it deletes them.
     let prefix = format!("balas:test:{}", std::process::id());
+    let plan = Plan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
+    let Some(_) = plan.approve_briefly(&Permit::default(), consent)? else { return Ok(()) };
     let mut score = Score::default();
 
     print_line!("Connectivity");

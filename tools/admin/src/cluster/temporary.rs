@@ -3,11 +3,13 @@
 //! The kernel kills the nodes when this process ends. The [cleaner](super::cleaner) does the rest.
 
 use super::cleaner::{Cleaner, PREFIX};
-use super::{create, up};
+use super::create::Draft;
+use super::up;
+use crate::approval::Approval;
 use crate::args::NewCluster;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
-use crate::node::folder::Role;
+use crate::node::folder::{DeploymentFolder, Role};
 use crate::node::ports::ReservedPorts;
 use crate::node::process::Launcher;
 use crate::node::up::LocalDeployment;
@@ -43,11 +45,13 @@ impl<'a> TemporaryCluster<'a> {
             tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir();
         let path = path.map_err(|error| Error::file("create a folder in", std::env::temp_dir(), error))?;
         let cleaner = Cleaner::start(path.path())?;
-        let folder = up::create_folder(options, &path.keep(), &ports.ports)?;
+        let folder =
+            DeploymentFolder::create(&path.keep(), &up::nodes_on(options, &ports.ports)?, options.tls)?;
         let password = folder.password();
         let mut local = LocalDeployment::new(folder, password, interrupt)?;
         local.start_stopped(&launcher, Role::ClusterNode)?;
-        create::create(&local.folder.addresses(), options.replicas(), &local.auth, interrupt)?;
+        Draft::new(&local.folder.addresses(), options.replicas(), &local.auth)?
+            .create(&Approval::without_losses(), interrupt)?;
         Ok(TemporaryCluster { local, _cleaner: cleaner, _ports: ports })
     }
 }

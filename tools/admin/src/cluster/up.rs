@@ -7,19 +7,20 @@
 //! 5. Print the state until Ctrl-C, and then stop all nodes.
 
 use super::check;
+use super::create::Draft;
 use super::report::Report;
-use super::{create, dashboard, status};
+use super::{dashboard, status};
+use crate::approval::Approval;
 use crate::args::{NewCluster, Up};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::node::conf;
 use crate::node::folder::{Deployment, DeploymentFolder, NewNode, NodeFolder, Role};
 use crate::node::process::{self, BUS_PORT_OFFSET, Launcher};
-use crate::node::up::{self, LocalDeployment};
+use crate::node::up::{self, LocalDeployment, Nodes};
 use crate::plan;
 use crate::survey::Survey;
 use client::{Address, Auth, Client};
-use std::path::Path;
 
 const DEFAULT_PORT: u16 = 7000;
 
@@ -28,16 +29,17 @@ const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
 pub fn run(options: &Up, interrupt: &Interrupt) -> Result<(), Error> {
     let launcher = Launcher::new(Role::ClusterNode, options.cluster.program.server.as_deref())?;
-    let folder = match DeploymentFolder::find(&options.dir, Deployment::Cluster)? {
-        Some(folder) => check_options(options, folder)?,
-        None => new_folder(options)?,
+    let nodes = match DeploymentFolder::find(&options.dir, Deployment::Cluster)? {
+        Some(folder) => Nodes::Existing(check_options(options, folder)?),
+        None => Nodes::New { dir: &options.dir, nodes: new_nodes(options)?, has_tls: options.cluster.tls },
     };
+    let Some((folder, approval)) = nodes.approve(options.consent)? else { return Ok(()) };
     let password = options.cluster.password.or(folder.password());
     let mut local = LocalDeployment::new(folder, password, interrupt)?;
     local.is_json = options.json;
     let survey = local.bring_up(|local| {
         local.start_stopped(&launcher, Role::ClusterNode)?;
-        create_or_wait(options, &local.folder, &local.auth, interrupt)
+        create_or_wait(options, &local.folder, &local.auth, &approval, interrupt)
     })?;
     let LocalDeployment { folder, auth, .. } = &local;
     let dashboard = dashboard::open_all(&folder.nodes, auth);
@@ -80,8 +82,8 @@ fn other_replication(options: &NewCluster, node: &NodeFolder) -> Option<String> 
     differs.then(|| format!("a cluster with min-sync-replicas {minimum}"))
 }
 
-/// Checks the options and the ports, and creates the folders of a new cluster.
-fn new_folder(options: &Up) -> Result<DeploymentFolder, Error> {
+/// Checks the options and the ports, and returns the nodes of a new cluster.
+fn new_nodes(options: &Up) -> Result<Vec<NewNode>, Error> {
     let nodes = options.cluster.nodes();
     let first = options.port.unwrap_or(DEFAULT_PORT);
     let highest = u16::MAX - BUS_PORT_OFFSET;
@@ -89,11 +91,11 @@ fn new_folder(options: &Up) -> Result<DeploymentFolder, Error> {
     let last = last.ok_or_else(|| {
         Error::Usage(format!("{nodes} nodes from port {first} on: ports go from 1 to {highest}, each bus is {BUS_PORT_OFFSET} above"))
     })?;
-    create_folder(&options.cluster, &options.dir, &(first..=last).collect::<Vec<_>>())
+    nodes_on(&options.cluster, &(first..=last).collect::<Vec<_>>())
 }
 
-/// Creates the folders of a new cluster in `dir`, if its options are valid and its ports are free.
-pub fn create_folder(options: &NewCluster, dir: &Path, ports: &[u16]) -> Result<DeploymentFolder, Error> {
+/// Returns the nodes of a new cluster, if its options are valid and its ports are free.
+pub fn nodes_on(options: &NewCluster, ports: &[u16]) -> Result<Vec<NewNode>, Error> {
     let addresses: Vec<Address> = ports.iter().map(|&port| Address::local(port)).collect();
     // Return errors of the plan before anything is created.
     plan::plan(&addresses, options.replicas())?;
@@ -109,8 +111,7 @@ pub fn create_folder(options: &NewCluster, dir: &Path, ports: &[u16]) -> Result<
         ..conf::Options::read(options.config.as_deref(), options.password.given(), options.tls)?
     };
     let node = |&port| NewNode { role: Role::ClusterNode, port, conf: conf::cluster_node(&settings, port) };
-    let nodes: Vec<NewNode> = ports.iter().map(node).collect();
-    DeploymentFolder::create(dir, &nodes, options.tls)
+    Ok(ports.iter().map(node).collect())
 }
 
 /// Creates the cluster if its nodes do not know each other, and waits until it is healthy.
@@ -118,11 +119,12 @@ fn create_or_wait(
     options: &Up,
     folder: &DeploymentFolder,
     auth: &Auth,
+    approval: &Approval,
     interrupt: &Interrupt,
 ) -> Result<Survey, Error> {
     let addresses = folder.addresses();
     if folder.is_new() || are_separate(&addresses, auth)? {
-        create::create(&addresses, options.cluster.replicas(), auth, interrupt)
+        Draft::new(&addresses, options.cluster.replicas(), auth)?.create(approval, interrupt)
     } else {
         match check::missing_nodes(&addresses, auth)? {
             missing if missing.is_empty() => {

@@ -3,6 +3,7 @@
 use super::check;
 use super::console::{At, Console, describe};
 use super::session::{Failure, Outcome, Session, at, parse_address};
+use crate::approval::Approval;
 use crate::clock::wait_for;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
@@ -27,7 +28,8 @@ pub fn run(session: &Session) -> Outcome {
     if !session.options.yes && !prompt::confirm("Can I set the above configuration?") {
         return Ok(());
     }
-    form(console, cluster, &plan).inspect_err(|_| creator::undo(cluster))?;
+    let approval = &Approval::without_losses();
+    form(console, cluster, &plan, approval).inspect_err(|_| creator::undo(cluster, approval))?;
     wait_ready(cluster)?;
     check::count_problems(session, &mut session.load(&cluster.node(0).address)?, true).map(drop)
 }
@@ -107,14 +109,14 @@ fn print_planned_nodes(cluster: &Cluster, plan: &Plan) {
     }
 }
 
-fn form(console: Console, cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
+fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approval) -> Result<(), Error> {
     let interrupt = Interrupt::catch_signals()?;
     creator::assign(cluster, plan)?;
     console.step("Nodes configuration updated");
     console.step("Assign a different config epoch to each node");
     console.step("Sending CLUSTER MEET messages to join the cluster");
     print_line!("Waiting for the cluster to join");
-    let joined = creator::join(cluster, plan, &interrupt, &mut |cluster, seconds| {
+    let joined = creator::join(cluster, plan, approval, &interrupt, &mut |cluster, seconds| {
         print_waiting(console, cluster, seconds)
     });
     print_line!("");

@@ -3,12 +3,13 @@
 use super::check;
 use super::console::{Console, print_move, ranges_text};
 use super::session::{Failure, Outcome, Session, at};
+use crate::approval::{Data, Keys, Permit, Plan};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::event::Event;
 use crate::operations::mover::Mover;
-use crate::operations::{repairer, steady};
+use crate::operations::{losses, repairer, steady};
 use crate::plan::repair::{Holder, Repair, repair};
 use crate::prompt;
 use client::topology::SlotRange;
@@ -45,10 +46,10 @@ pub fn run(session: &Session) -> Outcome {
     if agrees || has_repaired { Ok(()) } else { Err(Failure::Printed) }
 }
 
-fn require_all_masters(session: &Session, cluster: &Cluster, subject: &str) -> Outcome {
+fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) -> Outcome {
     let count = cluster.absent.iter().filter(|absent| absent.node.master.is_none()).count();
     if count == 0 || session.options.fix_with_unreachable_masters {
-        return Ok(());
+        return steady::running_absent(cluster).map_or(Ok(()), |text| Err(Error::Unhealthy(text).into()));
     }
     session.console.warn(format_args!(
         "*** Fixing {subject} with {count} unreachable masters is dangerous: redis-cli will assume that slots about \
@@ -61,6 +62,12 @@ fn require_all_masters(session: &Session, cluster: &Cluster, subject: &str) -> O
 
 /// Carries out a plan, and returns the number of keys that have moved.
 fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<usize, Error> {
+    let permit = Permit {
+        advice: "--cluster-fix-with-unreachable-masters gives these keys up",
+        ..Permit::to_delete(session.options.fix_with_unreachable_masters.then(|| Data::Keys(Keys::all())))
+    };
+    let approval =
+        &Plan { losses: losses::of_repair(cluster, slots), ..Plan::default() }.approve_silently(&permit)?;
     let mut keys = 0;
     let mut observer = |event: Event<'_>| match event {
         Event::KeysMoved(count) => keys += count,
@@ -71,7 +78,7 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
         cluster,
         plan,
         slots,
-        &mut Mover { options: session.options.keys, interrupt, observer: &mut observer },
+        &mut Mover { approval, options: session.options.keys, interrupt, observer: &mut observer },
     )?;
     for member in &mut cluster.members {
         match member.refresh() {
@@ -188,6 +195,7 @@ fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome
         if !prompt::confirm(&format!("Fix these slots by {remedy}?")) {
             continue;
         }
+        require_still_uncovered(cluster, &slots)?;
         for (plan, slots) in repairer::plan(cluster, &slots)? {
             let moved = carry_out(session, cluster, &plan, &slots)?;
             for slot in slots {
@@ -198,6 +206,17 @@ fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome
         }
     }
     outcome
+}
+
+/// Fails if a node with keys of the slots has returned while the user was asked.
+fn require_still_uncovered(cluster: &Cluster, slots: &[u16]) -> Result<(), Error> {
+    let current = &mut Cluster::load(&cluster.node(0).address, &cluster.auth)?;
+    let claims = current.claims();
+    if let Some(owner) = slots.iter().find_map(|&slot| claims[usize::from(slot)]) {
+        return Err(Error::refused(&current.node(owner).address, "owns some of these slots by now"));
+    }
+    losses::require_no_copy(current)?;
+    steady::running_absent(current).map_or(Ok(()), |text| Err(Error::Unhealthy(text)))
 }
 
 /// Returns whether a slot had several owners.

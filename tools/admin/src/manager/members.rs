@@ -3,10 +3,11 @@
 use super::console::{At, Console};
 use super::session::{Failure, Outcome, Session, at};
 use super::{check, create};
+use crate::approval::{Approval, Plan};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
-use crate::operations::membership;
+use crate::operations::{losses, membership};
 use client::printable;
 
 pub fn add(session: &Session) -> Outcome {
@@ -21,11 +22,12 @@ pub fn add(session: &Session) -> Outcome {
         console.fail(format_args!("[ERR] Sorry, can't connect to node {}", At(&address)))
     })?;
     let mut member = session.empty_node(client)?;
-    if membership::renew_id(&mut member)? {
+    let approval = &Approval::without_losses();
+    if membership::renew_id(&mut member, approval)? {
         console.step(format_args!("The node has been in a cluster before. Its new ID is {}", member.node.id));
     }
     if master.is_none() {
-        copy_functions(console, &mut cluster.members[0], &mut member)?;
+        copy_functions(console, &mut cluster.members[0], &mut member, approval)?;
     }
     console.step(format_args!("Send CLUSTER MEET to node {} to make it join the cluster.", At(&address)));
     let new = cluster.members.len();
@@ -36,7 +38,7 @@ pub fn add(session: &Session) -> Outcome {
         membership::introduce(cluster, &[new], &Interrupt::default(), &mut on_second)?;
         print_line!("");
         console.step(format_args!("Configure node as replica of {}.", at(cluster, master)));
-        membership::replicate(cluster, new, master)?;
+        membership::replicate(cluster, new, master, approval)?;
     } else {
         membership::introduce(cluster, &[new], &Interrupt::default(), &mut |_, _| ())?;
     }
@@ -61,7 +63,7 @@ fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure>
     Ok(master)
 }
 
-fn copy_functions(console: Console, from: &mut Member, to: &mut Member) -> Outcome {
+fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval: &Approval) -> Outcome {
     let reason = |error: Error| error.reply().map_or_else(|| error.to_string(), printable);
     console.step("Getting functions from cluster");
     let dump = match membership::dump_functions(from) {
@@ -90,7 +92,7 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member) -> Outco
     if membership::list_functions(from)?.is_empty() {
         return Ok(());
     }
-    membership::restore_functions(to, &dump).map_err(|error| {
+    membership::restore_functions(to, &dump, approval).map_err(|error| {
         console.fail(format_args!(
             ">>> Failed loading functions to the new node (error = '{}')\r",
             reason(error)
@@ -124,11 +126,13 @@ pub fn delete(session: &Session) -> Outcome {
             console.fail(format_args!("[ERR] Node {address} is not empty! Run --cluster fix and try again."))
         );
     }
+    let plan = Plan { losses: losses::of_removal(cluster, &id)?, ..Plan::default() };
+    let approval = &plan.approve_silently(&membership::KEEP_ALL_KEYS)?;
     console.step("Sending CLUSTER FORGET messages to the cluster...");
-    membership::forget(cluster, &id, interrupt, &mut |replica, master| {
+    membership::forget(cluster, &id, approval, interrupt, &mut |replica, master| {
         console.step(format_args!("{} as replica of {}", At(replica), At(master)));
     })?;
     let Some(removed) = cluster.find(&id) else { return Ok(()) };
     console.step("Sending CLUSTER RESET SOFT to the deleted node.");
-    Ok(membership::reset(&mut cluster.members[removed], interrupt)?)
+    Ok(membership::reset(cluster, removed, approval, interrupt)?)
 }

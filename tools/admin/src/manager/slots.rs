@@ -3,6 +3,7 @@
 use super::check;
 use super::console::{Console, print_move};
 use super::session::{Failure, Outcome, Session, at, print_member};
+use crate::approval::Approval;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
@@ -72,7 +73,15 @@ fn with_mover(
         other => session.console.notice(&other),
     };
     let interrupt = &Interrupt::catch_signals()?;
-    work(cluster, &mut Mover { options: session.options.keys, interrupt, observer })?;
+    work(
+        cluster,
+        &mut Mover {
+            approval: &Approval::without_losses(),
+            options: session.options.keys,
+            interrupt,
+            observer,
+        },
+    )?;
     // The slots have moved, whether or not a node is slow to hear of it.
     drop(steady::wait_until(cluster, GOSSIP_TIMEOUT_MS, interrupt, steady::disagreement));
     Ok(())

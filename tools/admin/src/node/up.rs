@@ -4,12 +4,14 @@
 //! can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
 use super::certificates::Certificates;
-use super::folder::{Deployment, DeploymentFolder, Role, Words};
+use super::folder::{Deployment, DeploymentFolder, NewNode, Role, Words};
 use super::process::{self, Launcher, Started};
+use crate::approval::{Approval, Consent, Data, Keys, Permit, Plan};
 use crate::args::Password;
 use crate::clock::pause;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
+use crate::operations::losses;
 use crate::table;
 use client::{Auth, Client, Info};
 use std::io::{IsTerminal, Write};
@@ -173,10 +175,59 @@ pub fn resume(
     )))
 }
 
-/// Stops all nodes of a folder. They save their data first.
-pub fn down(dir: &Path, deployment: Deployment, interrupt: &Interrupt) -> Result<(), Error> {
+/// The nodes that `up` starts.
+pub enum Nodes<'a> {
+    Existing(DeploymentFolder),
+    New { dir: &'a Path, nodes: Vec<NewNode>, has_tls: bool },
+}
+
+impl Nodes<'_> {
+    /// Creates the folders of new nodes. Returns `None` for a dry run.
+    pub fn approve(self, consent: Consent) -> Result<Option<(DeploymentFolder, Approval)>, Error> {
+        let plan = match &self {
+            Nodes::Existing(folder) => {
+                let stopped = folder.nodes.iter().filter(|node| process::pid_of(node).is_none());
+                Plan::of_steps(stopped.map(|node| format!("Start {}.", node.address())))
+            }
+            Nodes::New { dir, nodes, .. } => Plan::of_steps(nodes.iter().map(|node| {
+                format!("Create a node in {}, and start it.", dir.join(node.port.to_string()).display())
+            })),
+        };
+        let Some(approval) = plan.approve_briefly(&Permit::default(), consent)? else { return Ok(None) };
+        let folder = match self {
+            Nodes::Existing(folder) => folder,
+            Nodes::New { dir, nodes, has_tls } => DeploymentFolder::create(dir, &nodes, has_tls)?,
+        };
+        Ok(Some((folder, approval)))
+    }
+}
+
+/// A node that cannot be asked is stopped like the others.
+fn plan_stop(folder: &DeploymentFolder) -> Plan {
+    let (auth, mut plan) = (Auth::new(folder.password(), folder.tls().ok().flatten()), Plan::default());
+    for node in folder.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
+        plan.steps.push(format!("Stop {}.", node.address()));
+        if node.role != Role::Sentinel
+            && node.setting("appendonly").as_deref() != Some("yes")
+            && let Ok(mut client) = Client::connect(&node.address(), &auth)
+        {
+            plan.losses.extend(losses::of_stop(&mut client, Keys::all()));
+        }
+    }
+    plan
+}
+
+/// Stops all nodes of a folder. They save their data first, if their settings say so.
+pub fn down(
+    dir: &Path,
+    deployment: Deployment,
+    consent: Consent,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
     let (folder, Words { nodes, no_node, .. }) =
         (DeploymentFolder::open(dir, deployment)?, deployment.words());
+    let permit = Permit::to_delete([Data::Keys(Keys::all())]);
+    let Some(_) = plan_stop(&folder).approve_briefly(&permit, consent)? else { return Ok(()) };
     match process::stop_all(&folder.nodes, interrupt)? {
         0 => print_line!("{no_node} {} was running.", folder.path.display()),
         stopped => print_line!("Stopped {stopped} {nodes} of {}.", folder.path.display()),

@@ -5,6 +5,7 @@ use crate::migration::Entry;
 use crate::survey::{InSync, Scope, Survey};
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The number of commands that are sent before their replies are read.
@@ -159,7 +160,7 @@ fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
 
 /// A node of the cluster that cannot be used.
 pub struct Absent {
-    /// The node's line in the CLUSTER NODES of the first member.
+    /// The node's line in the CLUSTER NODES of a member, with the greatest config epoch.
     pub node: Node,
     pub error: Error,
 }
@@ -180,7 +181,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Takes over the connections of a survey to all nodes that `seed` knows.
+    /// Takes over the connections of a survey to all nodes that `seed` knows. Its view can be old, so the nodes and
+    /// addresses that only the others know are added.
     pub fn load(seed: &Address, auth: &Auth) -> Result<Cluster, Error> {
         let mut survey = Survey::of_cluster(seed, auth, Scope::Slots)?;
         let mut member_at = |address: &Address| match survey.take_connection(address)? {
@@ -188,21 +190,57 @@ impl Cluster {
             None => Member::connect(address, auth),
         };
         let mut cluster = Cluster::of_strangers(vec![member_at(seed)?], auth);
-        let view = cluster.members[0].view.clone();
+        let (mut tried, mut observer) = (BTreeSet::new(), 0);
+        while let Some(member) = cluster.members.get(observer) {
+            let mut others = member.view.nodes.clone();
+            let is_trusted = observer == 0 || cluster.is_known_to(member);
+            others.retain(|node| is_trusted && !node.is("handshake") && cluster.find(&node.id).is_none());
+            others.retain(|node| tried.insert((node.id.clone(), node.address.clone())));
+            others.sort_by_key(|node| node.position);
+            for node in others {
+                match reach(&node, &mut member_at) {
+                    // The observer has missed the removal of this node.
+                    Ok(member) if observer > 0 && !cluster.is_known_to(&member) => {}
+                    Ok(member) => {
+                        cluster.absent.retain(|absent| absent.node.id != node.id);
+                        cluster.members.push(member);
+                    }
+                    Err(_) if cluster.nodes().any(|known| known.id == node.id) => {}
+                    Err(error) => cluster.absent.push(Absent { node, error }),
+                }
+            }
+            observer += 1;
+        }
+        cluster.update_absent();
         let shard = |master: &Node| {
-            view.replicas_of(&master.id).chain([master]).map(|node| node.id.clone()).collect()
+            let replicas = cluster.nodes().filter(|node| node.master.as_ref() == Some(&master.id));
+            replicas.chain([master]).map(|node| node.id.clone()).collect()
         };
-        cluster.first_shards = view.nodes.iter().filter(|node| node.is_master()).map(shard).collect();
-        let mut others = view.nodes;
-        others.retain(|node| !node.is("myself") && !node.is("handshake"));
-        others.sort_by_key(|node| node.position);
-        for node in others {
-            match reach(&node, &mut member_at) {
-                Ok(member) => cluster.members.push(member),
-                Err(error) => cluster.absent.push(Absent { node, error }),
+        cluster.first_shards = cluster.nodes().filter(|node| node.is_master()).map(shard).collect();
+        Ok(cluster)
+    }
+
+    /// Whether a node knows another node of this cluster. One that was reset does not, and may belong to another cluster.
+    pub fn is_known_to(&self, member: &Member) -> bool {
+        self.nodes().any(|node| node.id != member.node.id && member.view.by_id(&node.id).is_some())
+    }
+
+    /// Gives each absent node its newest line, with the address that was tried.
+    fn update_absent(&mut self) {
+        for Absent { node, .. } in &mut self.absent {
+            for member in &self.members {
+                if let Some(line) =
+                    member.view.by_id(&node.id).filter(|line| line.config_epoch > node.config_epoch)
+                {
+                    *node = Node { address: node.address.clone(), ..line.clone() };
+                }
             }
         }
-        Ok(cluster)
+    }
+
+    /// Returns what each member says about a node.
+    pub fn lines_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Node> {
+        self.members.iter().filter_map(move |member| member.view.by_id(id))
     }
 
     /// Returns nodes that are about to become a cluster.
@@ -280,7 +318,7 @@ impl Cluster {
     /// Returns the slots that are open on any member, in ascending order.
     pub fn open_slots(&self) -> Vec<u16> {
         let open = self.members.iter().flat_map(|member| &member.node.open_slots).map(|open| open.slot);
-        open.collect::<std::collections::BTreeSet<u16>>().into_iter().collect()
+        open.collect::<BTreeSet<u16>>().into_iter().collect()
     }
 
     pub fn agrees_about_slots(&self) -> bool {
@@ -291,8 +329,7 @@ impl Cluster {
     /// Returns a member as the other nodes know it. An address such as `localhost` is valid only for this process.
     pub fn as_known(&self, member: usize) -> &Node {
         let node = self.node(member);
-        let mut lines = self.members.iter().filter_map(|other| other.view.by_id(&node.id));
-        lines.find(|line| !line.is("myself") && !line.is("noaddr")).unwrap_or(node)
+        self.lines_of(&node.id).find(|line| !line.is("myself") && !line.is("noaddr")).unwrap_or(node)
     }
 
     pub fn refresh(&mut self) -> Result<(), Error> {

@@ -6,6 +6,7 @@
 
 use super::cluster::{Cluster, Member};
 use super::membership;
+use crate::approval::Approval;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::plan::Plan;
@@ -65,6 +66,7 @@ pub fn assign(cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
 pub fn join(
     cluster: &mut Cluster,
     plan: &Plan,
+    approval: &Approval,
     interrupt: &Interrupt,
     on_second: &mut dyn FnMut(&Cluster, u64),
 ) -> Result<(), Error> {
@@ -72,14 +74,14 @@ pub fn join(
     membership::introduce(cluster, &all, interrupt, on_second)?;
     for master in &plan.masters {
         for &replica in &master.replicas {
-            membership::replicate(cluster, replica, master.node)?;
+            membership::replicate(cluster, replica, master.node, approval)?;
         }
     }
     Ok(())
 }
 
 /// Makes the nodes empty again, after an error.
-pub fn undo(cluster: &mut Cluster) {
+pub fn undo(cluster: &mut Cluster, _: &Approval) {
     for member in &mut cluster.members {
         if let Err(error) = member.request(&["CLUSTER", "RESET", "HARD"]) {
             print_error!("balas: could not reset {error}");

@@ -42,7 +42,7 @@ pub fn copy_missing(
 }
 
 /// Returns the code of each library by its name.
-fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+pub fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
     let reply = match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
         // The node has no functions at all.
         Err(error) if error.cause.code() == "ERR" => return Ok(BTreeMap::new()),

@@ -76,7 +76,12 @@ pub fn reach(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Re
         advance(
             cluster,
             goals,
-            &mut Mover { options: mover.options, interrupt: mover.interrupt, observer: &mut observer },
+            &mut Mover {
+                approval: mover.approval,
+                options: mover.options,
+                interrupt: mover.interrupt,
+                observer: &mut observer,
+            },
         )
     })
 }
@@ -97,7 +102,7 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut Mover<'_>) -> Result
     repairer::run_all(
         cluster,
         &plans,
-        &mut Mover { options, interrupt: mover.interrupt, observer: &mut observer },
+        &mut Mover { approval: mover.approval, options, interrupt: mover.interrupt, observer: &mut observer },
     )?;
     steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)
 }

@@ -1,8 +1,9 @@
 //! Adds nodes to a cluster and removes them.
 
 use super::cluster::{Cluster, Member};
-use super::steady;
-use crate::clock::{Stopwatch, pause};
+use super::{losses, steady};
+use crate::approval::{Approval, Permit};
+use crate::clock::{Stopwatch, pause, wait_for};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::node::process::BUS_PORT_OFFSET;
@@ -20,6 +21,14 @@ const LOADING_TIMEOUT_MS: u64 = 600_000;
 /// A node that has redirected no client for this time has no busy clients left.
 const QUIET_MS: u64 = 500;
 const LEAVE_TIMEOUT_MS: u64 = 10_000;
+/// The time for a node to write an empty dataset, after it has finished a snapshot that was running.
+const SAVE_TIMEOUT_MS: u64 = 60_000;
+
+/// No key may be lost when a node leaves its shard.
+pub const KEEP_ALL_KEYS: Permit = Permit {
+    allowed: Vec::new(),
+    advice: "No master that answers has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
+};
 
 /// Returns what a node has that a new node must not have.
 pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
@@ -34,10 +43,10 @@ pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
 
 /// Gives an empty node a new ID if it has belonged to a cluster, and returns whether it did. For a minute after CLUSTER
 /// FORGET, gossip makes all nodes forget the old ID again, even if the node has joined and got keys meanwhile.
-pub fn renew_id(member: &mut Member) -> Result<bool, Error> {
+pub fn renew_id(member: &mut Member, _: &Approval) -> Result<bool, Error> {
     let has_past =
         member.client.cluster_info()?.number("cluster_current_epoch").is_some_and(|epoch| epoch > 0);
-    if !has_past || content(member)?.is_some() {
+    if !has_past || !member.node.is_master() || member.node.slot_count() > 0 {
         return Ok(false);
     }
     member.request(&["CLUSTER", "RESET", "HARD"])?;
@@ -105,7 +114,7 @@ pub fn list_functions(member: &mut Member) -> Result<Vec<Value>, Error> {
 }
 
 /// Loads functions, and replaces libraries of the same names.
-pub fn restore_functions(member: &mut Member, dump: &[u8]) -> Result<(), Error> {
+pub fn restore_functions(member: &mut Member, dump: &[u8], _: &Approval) -> Result<(), Error> {
     member.request(&[&b"FUNCTION"[..], b"RESTORE", dump, b"REPLACE"]).map(drop)
 }
 
@@ -118,8 +127,14 @@ pub fn least_replicated(cluster: &Cluster, except: &str) -> Option<usize> {
     })
 }
 
-pub fn replicate(cluster: &mut Cluster, replica: usize, master: usize) -> Result<(), Error> {
+pub fn replicate(
+    cluster: &mut Cluster,
+    replica: usize,
+    master: usize,
+    approval: &Approval,
+) -> Result<(), Error> {
     let id = cluster.node(master).id.clone();
+    approval.require(losses::of_dataset(cluster, replica)?.as_slice())?;
     cluster.members[replica].request(&["CLUSTER", "REPLICATE", &id])?;
     cluster.members[replica].node.master = Some(id);
     Ok(())
@@ -142,15 +157,17 @@ pub fn wait_loaded(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<(), E
 pub fn forget(
     cluster: &mut Cluster,
     id: &str,
+    approval: &Approval,
     interrupt: &Interrupt,
     on_replica: &mut dyn FnMut(&Address, &Address),
 ) -> Result<(), Error> {
     require_not_awaited(cluster, id)?;
+    approval.require(&losses::of_removal(cluster, id)?)?;
     for replica in cluster.replicas_of(id) {
         let master =
             least_replicated(cluster, id).ok_or_else(|| Error::Usage("there is no other master".into()))?;
         on_replica(&cluster.node(replica).address, &cluster.node(master).address);
-        replicate(cluster, replica, master)?;
+        replicate(cluster, replica, master, approval)?;
     }
     // The first member is last: as long as it knows the node, the same command can be run again.
     for member in cluster.members.iter_mut().rev().filter(|member| member.node.id != id) {
@@ -201,17 +218,46 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
     Ok(())
 }
 
-/// Makes a removed node forget the cluster.
-pub fn reset(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
-    request_when_loaded(member, &["CLUSTER", "RESET", "SOFT"], interrupt)
+/// Makes a removed member forget the cluster and its keys.
+pub fn reset(
+    cluster: &mut Cluster,
+    member: usize,
+    approval: &Approval,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    approval.require(losses::of_dataset(cluster, member)?.as_slice())?;
+    let member = &mut cluster.members[member];
+    request_when_loaded(member, &["CLUSTER", "RESET", "SOFT"], interrupt)?;
+    if let Err(error) = rewrite_files(member, interrupt) {
+        print_error!("Warning: delete the data files of the removed node before it starts again ({error})");
+    }
+    Ok(())
+}
+
+/// CLUSTER RESET can leave the keys in the files. After a restart, the node would load them and claim their slots.
+fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
+    let wait_until_idle = |member: &mut Member| {
+        wait_for("its files to be written", SAVE_TIMEOUT_MS, interrupt, || {
+            let info = member.client.info()?;
+            let jobs = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
+            Ok(jobs.iter().all(|job| info.text(job) != "1").then_some(info))
+        })
+    };
+    if wait_until_idle(member)?.text("aof_enabled") != "1" {
+        // A full sync can leave an RDB file even without save points.
+        return member.request(&["SAVE"]).map(drop);
+    }
+    member.request(&["BGREWRITEAOF"])?;
+    if wait_until_idle(member)?.text("aof_last_bgrewrite_status") == "err" {
+        return Err(Error::refused(&member.node.address, "cannot rewrite its AOF"));
+    }
+    Ok(())
 }
 
 fn request_when_loaded(member: &mut Member, command: &[&str], interrupt: &Interrupt) -> Result<(), Error> {
     let condition = format!("{} to load its dataset", member.node.address);
-    crate::clock::wait_for(&condition, LOADING_TIMEOUT_MS, interrupt, || {
-        match member.client.request(command) {
-            Err(error) if error.cause.code() == "LOADING" => Ok(None),
-            reply => Ok(reply.map(|_| Some(()))?),
-        }
+    wait_for(&condition, LOADING_TIMEOUT_MS, interrupt, || match member.client.request(command) {
+        Err(error) if error.cause.code() == "LOADING" => Ok(None),
+        reply => Ok(reply.map(|_| Some(()))?),
     })
 }

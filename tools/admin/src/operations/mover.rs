@@ -5,6 +5,7 @@ use super::cluster::Cluster;
 use super::event::{Event, Observer};
 use super::keys::KeyOptions;
 use super::{atomic, functions};
+use crate::approval::Approval;
 use crate::clock::wait_for;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
@@ -28,6 +29,7 @@ impl Move {
 }
 
 pub struct Mover<'a> {
+    pub approval: &'a Approval,
     pub options: KeyOptions,
     pub interrupt: &'a Interrupt,
     pub observer: Observer<'a>,

@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::keys::{self, KeyMover};
+use super::losses;
 use super::mover::Mover;
 use crate::error::Error;
 use crate::plan::repair::{Holder, Repair, State, repair};
@@ -88,6 +89,10 @@ pub fn run_all(
 }
 
 pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Mover<'_>) -> Result<(), Error> {
+    if plan.is_new_owner {
+        require_no_other_owner(cluster, plan, slots)?;
+    }
+    mover.approval.require(&losses::of_repair(cluster, slots))?;
     let id = cluster.node(plan.owner).id.clone();
     for &node in &plan.disown {
         // A master deletes the keys of a slot that it loses through gossip, but not of one that it imports. DELSLOTS
@@ -109,6 +114,23 @@ pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Move
         gather(cluster, node, plan.last_owner(), slots, mover)?;
     }
     plan.close_on.iter().try_for_each(|&node| cluster.members[node].set_slots(slots, &["STABLE"]))
+}
+
+/// Asks the members again. They have answered at different moments, so slots that were changing their owner can seem to
+/// have none.
+fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<(), Error> {
+    for (at, member) in cluster.members.iter_mut().enumerate() {
+        match member.refresh() {
+            // A replica can be loading the dataset of its master.
+            Err(error) if error.is_reply() && !member.node.is_master() => continue,
+            other => other?,
+        }
+        let is_planned = at == plan.owner || plan.disown.contains(&at);
+        if let Some(slot) = slots.iter().find(|&&slot| !is_planned && member.node.owns(slot)) {
+            return Err(Error::refused(&member.node.address, format!("has become the owner of slot {slot}")));
+        }
+    }
+    losses::require_no_copy(cluster)
 }
 
 /// Closes the migrations that have not moved a key, so that a target which refuses keys gets no more clients.

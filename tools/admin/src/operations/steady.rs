@@ -1,14 +1,13 @@
 //! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
 
 use super::cluster::{Cluster, Member};
-use super::keys;
+use super::losses;
 use crate::clock::wait_until_solved;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::migration::Entry;
 use crate::survey::InSyncStatus;
-use client::topology::Direction;
-use std::collections::BTreeMap;
+use client::topology::Node;
 
 /// Enough for a failover with the default `cluster-node-timeout`, and a second election.
 pub const PATIENCE_MS: u64 = 60_000;
@@ -36,6 +35,14 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
         .or_else(|| atomic_migration(cluster))
 }
 
+/// Like [`obstacle`], if the user gives up the masters that are gone.
+pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
+    running_absent(cluster)
+        .or_else(|| reached_absent(cluster))
+        .or_else(|| role_in_dispute(cluster))
+        .or_else(|| slot_in_dispute(cluster))
+}
+
 /// Like [`obstacle`], but all members must also agree about all slots.
 pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
     let slots =
@@ -45,31 +52,27 @@ pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
 
 /// Describes an absent node that may have keys which no member has.
 pub fn missing_master(cluster: &mut Cluster) -> Option<String> {
-    let claims = cluster.claims();
-    let is_unclaimed = |slot: u16| claims[usize::from(slot)].is_none();
-    if let Some(owner) = cluster.absent.iter().find(|absent| absent.node.each_slot().any(is_unclaimed)) {
-        return Some(format!("{}, and no replica has taken its slots", owner.error));
-    }
-    let mut slots_by_target: BTreeMap<usize, Vec<u16>> = BTreeMap::new();
-    for open in cluster.members.iter().flat_map(|member| &member.node.open_slots) {
-        if open.direction == Direction::Migrating
-            && let Some(target) = cluster.absent.iter().position(|absent| absent.node.id == open.peer)
-            && cluster.successor(&open.peer).is_none()
-        {
-            slots_by_target.entry(target).or_default().push(open.slot);
-        }
-    }
-    let (target, _) = slots_by_target.into_iter().find(|(_, slots)| !has_other_receiver(cluster, slots))?;
-    Some(format!("{}, and it is the target of a migration", cluster.absent[target].error))
+    let stake = losses::stakes(cluster).into_iter().next()?;
+    Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
 }
 
-/// Whether a master imports one of the slots, or has its keys without owning it. It has then replaced their target.
-fn has_other_receiver(cluster: &mut Cluster, slots: &[u16]) -> bool {
-    cluster.members.iter_mut().filter(|member| member.node.is_master()).any(|master| {
-        let foreign: Vec<u16> = slots.iter().copied().filter(|&slot| !master.node.owns(slot)).collect();
-        let mut open = master.node.open_slots.iter();
-        open.any(|open| open.direction == Direction::Importing && foreign.contains(&open.slot))
-            || keys::count(master, &foreign).is_ok_and(|counts| counts.iter().any(|&keys| keys > 0))
+/// Describes a missing master, or a replica of one, that is loading, is busy, or does not accept the login.
+pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
+    losses::stakes(cluster).iter().find_map(|stake| {
+        let id = &cluster.absent[stake.absent].node.id;
+        let in_shard = |node: &Node| node.id == *id || node.master.as_ref() == Some(id);
+        let running =
+            cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())?;
+        Some(format!("a node runs, but cannot be asked: {}", running.error))
+    })
+}
+
+/// Describes a missing master that a member still reaches.
+fn reached_absent(cluster: &mut Cluster) -> Option<String> {
+    losses::stakes(cluster).iter().find_map(|stake| {
+        let Node { id, address, .. } = &cluster.absent[stake.absent].node;
+        let is_reached = cluster.lines_of(id).any(|line| line.is_connected && !line.is_suspected());
+        is_reached.then(|| format!("{address} does not answer, but other nodes still reach it"))
     })
 }
 

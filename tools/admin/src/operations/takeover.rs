@@ -1,6 +1,7 @@
 //! Finds the shards whose master is lost, and promotes their replicas without it.
 
 use super::cluster::{Cluster, Member};
+use crate::approval::Approval;
 use crate::clock::{POLL_MS, wait_until_solved};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
@@ -25,14 +26,14 @@ pub struct LostShard {
     pub absent_replicas: Vec<Node>,
 }
 
-pub struct Loss {
+pub struct Outage {
     /// The number of masters with slots, including the lost ones.
     pub masters: usize,
     pub shards: Vec<LostShard>,
 }
 
-impl Loss {
-    pub fn of(cluster: &mut Cluster) -> Result<Loss, Error> {
+impl Outage {
+    pub fn of(cluster: &mut Cluster) -> Result<Outage, Error> {
         let (masters, lost) = (owners(cluster).len(), lost_masters(cluster));
         let offsets = if lost.is_empty() { HashMap::new() } else { announced_offsets(cluster) };
         let mut shards = Vec::new();
@@ -51,7 +52,7 @@ impl Loss {
                 master,
             });
         }
-        Ok(Loss { masters, shards })
+        Ok(Outage { masters, shards })
     }
 
     pub fn can_elect(&self) -> bool {
@@ -140,6 +141,7 @@ pub fn promote(
     cluster: &mut Cluster,
     promotions: &[Promotion],
     can_elect: bool,
+    _: &Approval,
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
     if can_elect {

@@ -74,8 +74,7 @@ fn relief<'a>(
 /// Returns a machine whose loss leaves no majority of the masters, with the number of its masters.
 fn decisive<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> Option<(&'a str, usize)> {
     let (host, count) = masters_per_machine(shards, masters).into_iter().max_by_key(|(_, count)| *count)?;
-    (masters.len() >= MASTERS_MIN && !is_majority(masters.len() - count, masters.len()))
-        .then_some((host, count))
+    (!is_majority(masters.len() - count, masters.len())).then_some((host, count))
 }
 
 /// Returns a sentence for each way in which the loss of one machine would stop the cluster, or lose keys. A cluster on
@@ -89,7 +88,12 @@ pub fn warnings(view: &View) -> Vec<String> {
         return Vec::from_iter((!is_loopback && view.members().count() > 1).then_some(text));
     }
     let mut warnings = Vec::new();
-    if let Some((host, count)) = decisive(&shards, &masters) {
+    if (1..MASTERS_MIN).contains(&masters.len()) {
+        warnings.push(format!(
+            "fewer than {MASTERS_MIN} masters have slots, so no replica is elected if one of them fails. Add masters on \
+             other machines, with 'balas cluster add-node'"
+        ));
+    } else if let Some((host, count)) = decisive(&shards, &masters) {
         let remedy = match decisive(&shards, &spread(&shards)) {
             None => "'balas cluster rebalance --roles' spreads them",
             Some(_) => "Failovers cannot correct this: it needs nodes on more machines",
@@ -98,6 +102,26 @@ pub fn warnings(view: &View) -> Vec<String> {
             "{count} of {} masters are on {host}, so no replica is elected if that machine fails. {remedy}",
             masters.len()
         ));
+    }
+    warnings.extend(without_successor(view, &shards));
+    warnings
+}
+
+/// Describes the masters that no replica on another machine would replace. Another rule names single masters without a
+/// replica.
+fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !shards.is_empty() && view.members().all(Node::is_master) {
+        warnings.push("no master has a replica, so the keys of a machine are lost with it".to_owned());
+    }
+    for Shard { master, replicas } in shards {
+        let mut remote = replicas.iter().filter(|replica| machine(replica) != machine(master)).peekable();
+        if remote.peek().is_some() && remote.all(|replica| replica.is("nofailover")) {
+            warnings.push(format!(
+                "no replica replaces {} if its machine fails: those on other machines have cluster-replica-no-failover",
+                master.address
+            ));
+        }
     }
     let is_confined = |shard: &&Shard<'_>| {
         !shard.replicas.is_empty()
@@ -168,6 +192,13 @@ mod tests {
         assert!(
             only("ab ac bc").starts_with("2 of 3 masters are on a,") && only("ab ac bc").contains("--roles")
         );
+        assert!(
+            ["ab", "ab cd", "ab ba"].map(only).iter().all(|text| text.starts_with("fewer than 3 masters"))
+        );
+        assert!(only("a b c").starts_with("no master has a replica"));
+        let mut passive = view("ab bc ca");
+        passive.nodes.iter_mut().find(|node| node.id == "0-1").unwrap().flags.push("nofailover".into());
+        assert!(warnings(&passive).concat().starts_with("no replica replaces a:10 "));
         assert!(only("ab ab ba ba").ends_with("more machines"));
         assert!(only("aa bb ca").starts_with("all replicas of a:10, b:20 are"));
         assert!(only("aa aa aa").starts_with("all nodes are on a,"));

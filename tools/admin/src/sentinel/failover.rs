@@ -7,14 +7,15 @@
 use super::check::{self, SUBJECT};
 use super::handover::{self, Done, Handover};
 use super::writer::{Asks, Target, Writer};
+use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::SentinelFailoverTest;
 use crate::clock::pause;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
+use crate::problems;
 use crate::survey::SentinelGroup;
 use crate::survey::rules::sentinel::Findings;
 use crate::table::{Align, Table};
-use crate::{problems, prompt};
 use client::Address;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,9 +29,7 @@ pub fn run(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Err
     let group = handover::survey_of(&name, seed, &logins)?;
     problems::report(SUBJECT, &Findings::of(&group).problems)?;
     let old = group.first.views[0].master_address();
-    if !args.yes {
-        confirm(&name, &old, args.no_pause)?;
-    }
+    let Some(approval) = approve(args, &name, &old)? else { return Ok(()) };
     let handover = Handover { name: &name, old: &old, seed, logins: &logins, pauses_writes: !args.no_pause };
 
     let sentinels: Vec<Address> = group.answers().map(|(address, _)| address.clone()).collect();
@@ -39,7 +38,7 @@ pub fn run(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Err
     let (failover, writers) = std::thread::scope(|scope| {
         let writers = [Asks::AfterErrors, Asks::Always]
             .map(|asks| scope.spawn(move || Writer::new(target, asks).run(stop)));
-        let failover = pause(WARM_UP_MS, interrupt).and_then(|()| handover.run(interrupt));
+        let failover = pause(WARM_UP_MS, interrupt).and_then(|()| handover.run(&approval, interrupt));
         stop.store(true, Ordering::Relaxed);
         (failover, writers.map(|writer| writer.join().expect("a writer does not panic")))
     });
@@ -57,19 +56,22 @@ fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Result<String, 
     }
 }
 
-/// Asks the user for confirmation.
-fn confirm(name: &str, master: &Address, loses_writes: bool) -> Result<(), Error> {
-    print_line!(
+/// The group may be in production, so a script must confirm this, too.
+fn approve(args: &SentinelFailoverTest, name: &str, master: &Address) -> Result<Option<Approval>, Error> {
+    let step = format!(
         "This replaces the master of {name}, {master}, by a replica. Clients cannot write for a moment."
     );
-    if loses_writes {
-        print_line!("Writes of all clients can be lost, up to those of ten seconds.");
-    }
-    if !std::io::stdin().is_terminal() {
+    if !args.consent.yes && !args.consent.dry_run && !std::io::stdin().is_terminal() {
+        print_line!("{step}");
         return Err(Error::Usage("give --yes to confirm this".into()));
     }
-    let answer = prompt::ask("Continue? (type 'yes'): ");
-    if answer.is_some_and(|answer| answer.trim() == "yes") { Ok(()) } else { Err(Error::Interrupted) }
+    let mut plan = Plan::of_steps([step]);
+    let writes = args.no_pause.then(|| Data::LastWrites(Keys::all()));
+    if let Some(writes) = &writes {
+        plan.steps.push("Writes of all clients can be lost, up to those of ten seconds.".into());
+        plan.losses.push(Loss::deletion(master, writes.clone(), None));
+    }
+    plan.approve_asking(Some("Continue?"), &Permit::to_delete(writes), args.consent)
 }
 
 /// Prints the results. Lost writes are an error.

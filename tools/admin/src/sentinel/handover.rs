@@ -12,6 +12,7 @@
 
 use super::check;
 use super::writer::master_address;
+use crate::approval::Approval;
 use crate::args::Logins;
 use crate::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
 use crate::error::Error;
@@ -49,7 +50,7 @@ pub struct Done {
 }
 
 impl Handover<'_> {
-    pub fn run(&self, interrupt: &Interrupt) -> Result<Done, Error> {
+    pub fn run(&self, _: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
         let mut sentinel = Client::open(self.seed, &self.logins.sentinels)?;
         let mut old = Client::open(self.old, &self.logins.servers)?;
         let watch = Stopwatch::start();

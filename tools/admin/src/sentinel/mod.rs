@@ -16,7 +16,7 @@ pub fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {
         SentinelCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         SentinelCommand::Down(args) => {
-            node::up::down(&args.dir, Deployment::Sentinel, &Interrupt::catch_signals()?)
+            node::up::down(&args.dir, Deployment::Sentinel, args.consent, &Interrupt::catch_signals()?)
         }
         SentinelCommand::Status(args) => status::run(&args.sentinel, &args.login.load()?),
         SentinelCommand::Check(args) => check::run(&args.sentinel, &args.login.load()?),

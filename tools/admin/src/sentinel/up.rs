@@ -15,7 +15,7 @@ use crate::interrupt::Interrupt;
 use crate::node::conf;
 use crate::node::folder::{Deployment, DeploymentFolder, NewNode, Role};
 use crate::node::process::{self, Launcher};
-use crate::node::up::{self, LocalDeployment};
+use crate::node::up::{self, LocalDeployment, Nodes};
 use crate::survey::SentinelGroup;
 use crate::survey::rules::sentinel::{Findings, SENTINELS_MIN};
 use crate::survey::sentinel::View;
@@ -33,10 +33,11 @@ const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 pub fn run(options: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
     let servers = Launcher::new(Role::Server, options.server.as_deref())?;
     let sentinels = Launcher::new(Role::Sentinel, options.sentinel.as_deref())?;
-    let folder = match DeploymentFolder::find(&options.dir, Deployment::Sentinel)? {
-        Some(folder) => check_options(options, folder)?,
-        None => new_folder(options)?,
+    let nodes = match DeploymentFolder::find(&options.dir, Deployment::Sentinel)? {
+        Some(folder) => Nodes::Existing(check_options(options, folder)?),
+        None => Nodes::New { dir: &options.dir, nodes: new_nodes(options)?, has_tls: options.tls },
     };
+    let Some((folder, _)) = nodes.approve(options.consent)? else { return Ok(()) };
     let password = options.password.or(folder.password());
     let mut local = LocalDeployment::new(folder, password, interrupt)?;
     let group = local.bring_up(|local| {
@@ -73,8 +74,8 @@ fn check_options(options: &SentinelUp, folder: DeploymentFolder) -> Result<Deplo
     up::resume(folder, is_other.then_some(nodes), options.config.is_some(), &options.password, options.tls)
 }
 
-/// Checks the options and the ports, and creates the folders of new nodes.
-fn new_folder(options: &SentinelUp) -> Result<DeploymentFolder, Error> {
+/// Checks the options and the ports, and returns the nodes to create.
+fn new_nodes(options: &SentinelUp) -> Result<Vec<NewNode>, Error> {
     let replicas = options.replicas.unwrap_or(DEFAULT_REPLICAS);
     let sentinels = options.sentinels.unwrap_or(DEFAULT_SENTINELS);
     if replicas == 0 {
@@ -104,9 +105,7 @@ fn new_folder(options: &SentinelUp) -> Result<DeploymentFolder, Error> {
     let quorum = sentinels / 2 + 1;
     let sentinel =
         |port| NewNode { role: Role::Sentinel, port, conf: conf::sentinel(&settings, port, master, quorum) };
-    let nodes: Vec<NewNode> =
-        servers.into_iter().map(server).chain(sentinel_ports.into_iter().map(sentinel)).collect();
-    DeploymentFolder::create(&options.dir, &nodes, options.tls)
+    Ok(servers.into_iter().map(server).chain(sentinel_ports.into_iter().map(sentinel)).collect())
 }
 
 /// Returns `count` consecutive ports.
