@@ -29,6 +29,7 @@
 //! | `BALAS_NODE_MODULES` | the folder with the packages of `tests/clients/package.json`; without it the Node.js tests are skipped |
 //! | `BALAS_SCRIPT_SECONDS` | how long generated scripts are compared; by default, 300 are |
 //! | `BALAS_STRESS_SECONDS`, `BALAS_STRESS_SEED` | duration and seed of the stress test |
+//! | `BALAS_TOOLS_SECONDS`, `BALAS_TOOLS_SEED` | duration and first seed of the random operations of the tools |
 //! | `BALAS_WATCH_SECONDS` | how long the test of a mixed cluster watches for false failure reports |
 
 pub mod certificates;

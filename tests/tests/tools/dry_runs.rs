@@ -1,0 +1,168 @@
+//! Each subcommand that changes a deployment has `--dry-run`, which prints a plan and changes nothing.
+
+use super::manager::{balas, command};
+use balas_tests::cluster::{Cluster, start_migration};
+use balas_tests::folder::TempFolder;
+use balas_tests::output::{assert_output, text};
+use balas_tests::resp::Client;
+use balas_tests::server::{Kind, free_ports};
+use std::collections::BTreeSet;
+
+/// The subcommands that only read, or change only what they have started themselves.
+#[rustfmt::skip]
+const WITHOUT_PLAN: &[&str] = &[
+    "backup", "completions", "top", "cluster check", "cluster run", "cluster status", "sentinel check", "sentinel status",
+];
+
+/// The subcommands that have the options of a program of Redis.
+const LIKE_REDIS: &[&str] = &["benchmark", "check-aof", "check-rdb", "cli", "sentinel FILE", "server"];
+
+/// Returns the subcommands in the help, which is made from the definitions of the arguments.
+fn subcommands() -> BTreeSet<String> {
+    let (_, help) = balas("help");
+    let list =
+        help.split("\n\n").find(|paragraph| paragraph.contains("  cluster add-node ")).expect("a list");
+    list.lines().filter_map(|line| Some(line.strip_prefix("  ")?.split_once("  ")?.0.to_owned())).collect()
+}
+
+/// Returns the process of a node, its role and slots, and counters of its changes.
+fn state(port: u16) -> Vec<String> {
+    let mut client = Client::connect(port).unwrap();
+    let fields = [
+        "run_id",
+        "role",
+        "db0:keys",
+        "master0",
+        "number_of_libraries",
+        "cmdstat_set:",
+        "cmdstat_flushall",
+        "cmdstat_client|pause",
+        "cmdstat_cluster|meet",
+        "cmdstat_cluster|reset",
+        "cmdstat_cluster|forget",
+        "cmdstat_cluster|setslot",
+        "cmdstat_cluster|failover",
+        "cmdstat_cluster|migrateslots",
+        "cmdstat_cluster|replicate",
+    ];
+    let (info, view) = (client.ask(&["INFO", "everything"]), client.ask(&["CLUSTER", "NODES"]));
+    let info = info.lines().filter(|line| fields.iter().any(|field| line.starts_with(field)));
+    let slots = view.lines().filter(|line| line.contains("myself")).flat_map(|line| line.split(' ').skip(8));
+    info.chain(slots).map(str::to_owned).chain([client.ask(&["GET", "b"])]).collect()
+}
+
+/// Runs the examples in a folder, and stops what `up` has started there when it is dropped.
+struct Examples {
+    folder: TempFolder,
+    ports: Vec<u16>,
+    missing: BTreeSet<String>,
+}
+
+impl Examples {
+    fn run(&self, line: &str) -> (Option<i32>, String) {
+        text(command(Kind::Balas, line).current_dir(&self.folder).output().unwrap())
+    }
+
+    #[track_caller]
+    fn check(&mut self, line: &str, step: &str) {
+        let all = || {
+            (
+                self.ports.iter().map(|&port| state(port)).collect::<Vec<_>>(),
+                self.folder.read_dir().unwrap().count(),
+            )
+        };
+        let (before, output) = (all(), self.run(&format!("{line} --dry-run")));
+        assert_output(output.clone(), 0, step);
+        assert_output(output, 0, "This was a dry run");
+        assert_eq!(all(), before, "{line}");
+        self.missing.retain(|name| !format!("{line} ").starts_with(&format!("{name} ")));
+    }
+
+    fn of_local_deployments(&mut self) {
+        let port = free_ports(6);
+        let up = format!("cluster up --detach --port {port}");
+        self.check(&up, "Create a node in");
+        assert_output(self.run(&up), 0, "is ready");
+        self.ports = (port..port + 6).collect();
+        self.check("cluster test", "temporary keys");
+        self.check("cluster failover-test", "unreplicated writes to keys of all databases in slots 0-5460");
+        self.check("cluster restart --command false", "[6/6] Restart the master");
+        self.check("cluster rebalance --roles", "Nothing is deleted");
+        self.check("cluster down", &format!("Stop 127.0.0.1:{port}."));
+        assert_output(self.run("cluster down"), 0, "Stopped 6");
+        self.ports.clear();
+        self.check(&up, &format!("Start 127.0.0.1:{port}."));
+        assert_output(self.run("cluster down"), 0, "No node of");
+
+        let port = free_ports(6);
+        let up = format!("sentinel up --detach --port {port} --sentinel-port {}", port + 3);
+        self.check(&up, "Create a node in");
+        assert_output(self.run(&up), 0, "are ready");
+        self.ports = (port..port + 6).collect();
+        self.check("sentinel failover-test --dir balas-sentinel --no-pause --yes", "unreplicated writes");
+        self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
+        assert_output(self.run("sentinel down"), 0, "Stopped 6");
+    }
+
+    fn of_running_nodes(&mut self) {
+        let mut cluster = Cluster::start(
+            &[Kind::Balas; 5],
+            &["cluster-replica-no-failover yes", "cluster-require-full-coverage no"],
+        );
+        self.ports = cluster.ports();
+        let [master, other, seed, replica, new] = [0, 1, 2, 3, 4].map(|node| cluster.nodes[node].address());
+        self.check(&format!("cluster create {master} {other} {seed}"), "Give slots 0-5460 to");
+        let spare = cluster.nodes.pop().unwrap();
+        spare.call(&["FUNCTION", "LOAD", "#!lua name=own\nredis.register_function('f', function() end)"]);
+        cluster.form(3);
+        cluster.nodes[0].ok(&["SET", "b", "saved"]);
+        assert_output(self.run(&format!("backup {seed} saved")), 0, "");
+        cluster.nodes[0].ok(&["SET", "b", "kept"]);
+        cluster.nodes[1].ok(&["SET", "c", "kept"]);
+        cluster.nodes[3].wait_until_in_sync(&cluster.nodes[0]);
+        self.check(&format!("restore saved {seed} --replace"), &format!("Deletes on {other}: keys"));
+        self.check(
+            &format!("cluster restart {seed} --command false --allow-outage"),
+            &format!("Deletes on {other}: keys of all databases in slots 5462-10923 (up to 1)"),
+        );
+
+        start_migration(16000, &cluster.nodes[2], &cluster.nodes[1]);
+        self.check(&format!("cluster fix {seed}"), "Finish moving 1 slot");
+        self.check(&format!("cluster add-node {new} {seed}"), &format!("from {master} to {new}"));
+        self.check(&format!("cluster add-node {new} {seed} --replica"), "the function library 'own'");
+        self.check(&format!("cluster remove-node {master}"), &format!("Give its replica {replica} another"));
+        self.check(&format!("cluster remove-node {replica}"), "its copy of a master's keys (up to 1)");
+        self.check(&format!("cluster rebalance {seed} --weight {master}=0"), &format!("from {master} to"));
+
+        cluster.nodes[0].kill();
+        self.ports.remove(0);
+        self.check(
+            &format!("cluster recover {seed} --yes"),
+            &format!("Deletes on {master}: unreplicated writes"),
+        );
+        cluster.nodes[3].kill();
+        self.ports.remove(2);
+        self.check(
+            &format!("cluster fix {seed} --abandon-unreachable"),
+            &format!("Deletes on {master}: keys of all databases in slots 0-5461\n"),
+        );
+    }
+}
+
+impl Drop for Examples {
+    fn drop(&mut self) {
+        self.run("cluster down");
+        self.run("sentinel down");
+    }
+}
+
+#[test]
+fn each_subcommand_that_changes_a_deployment_has_a_dry_run() {
+    let mut examples = Examples { folder: TempFolder::new(), ports: Vec::new(), missing: subcommands() };
+    for name in WITHOUT_PLAN.iter().chain(LIKE_REDIS) {
+        assert!(examples.missing.remove(*name), "'{name}' is not in {:?}", examples.missing);
+    }
+    examples.of_local_deployments();
+    examples.of_running_nodes();
+    assert!(examples.missing.is_empty(), "these subcommands have no example: {:?}", examples.missing);
+}

@@ -1,0 +1,172 @@
+//! The tools give up keys only if the user has said so, whatever the view of the first node is.
+
+use super::manager::{balas, command};
+use super::pty::Pty;
+use balas_tests::cluster::Cluster;
+use balas_tests::output::assert_output;
+use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+/// Returns three masters and the replicas of the first ones. The key `b` is on node 0.
+fn start(kind: Kind, replicas: usize, directives: &[&str]) -> Cluster {
+    let cluster = Cluster::start(
+        &vec![kind; 3 + replicas],
+        &[&["cluster-replica-no-failover yes"], directives].concat(),
+    );
+    cluster.form(3);
+    cluster.nodes[0].ok(&["SET", "b", "kept"]);
+    cluster.nodes.get(3).inspect(|replica| replica.wait_until_in_sync(&cluster.nodes[0]));
+    cluster
+}
+
+fn assert_key_is_kept(cluster: &Cluster) {
+    cluster.wait_ok();
+    assert_eq!(cluster.nodes[0].ask(&["GET", "b"]), "kept");
+}
+
+#[test]
+fn a_master_keeps_its_slots_although_views_lack_them() {
+    let mut cluster = start(Kind::Balas, 0, &["appendonly yes"]);
+    let (seed, id) = (cluster.nodes[1].address(), cluster.nodes[0].id());
+    // At first one view lacks the slots, and then all do.
+    for (stale, reason) in [(1..2, "no replica has taken its slots"), (1..3, "it may own the slots")] {
+        cluster.nodes[0].terminate();
+        cluster.nodes[stale].iter().for_each(|node| node.ok(&["CLUSTER", "DELSLOTSRANGE", "0", "5461"]));
+        assert_output(balas(&format!("cli --cluster del-node {seed} {id}")), 1, "in slots 0-5461");
+        let mut fix =
+            command(Kind::Balas, &format!("cluster fix {seed}")).stdout(Stdio::piped()).spawn().unwrap();
+        let waits =
+            BufReader::new(fix.stdout.take().unwrap()).lines().any(|line| line.unwrap().contains(reason));
+        cluster.nodes[0].restart();
+        assert!(fix.wait().unwrap().success() && waits);
+        assert_key_is_kept(&cluster);
+    }
+}
+
+#[test]
+fn a_master_counts_although_the_first_node_does_not_know_it() {
+    let mut cluster = start(Kind::Balas, 0, &[]);
+    let (seed, id) = (cluster.nodes[1].address(), cluster.nodes[0].id());
+    cluster.nodes.iter_mut().for_each(Server::kill);
+    // Gossip does not tell of a node that has no address.
+    for (node, forgets) in [(1, true), (2, false)] {
+        let path = cluster.nodes[node].folder.join("nodes.conf");
+        let conf = std::fs::read_to_string(&path).unwrap();
+        let edit = |line: &str| match line.starts_with(&id) {
+            true if forgets => String::new(),
+            true => line.replace(" master", " noaddr,master"),
+            false => line.to_owned(),
+        };
+        std::fs::write(path, conf.split_inclusive('\n').map(edit).collect::<String>()).unwrap();
+        cluster.nodes[node].restart();
+    }
+    assert_output(balas(&format!("cli --cluster fix {seed}")), 1, "with 1 unreachable masters is dangerous");
+}
+
+#[test]
+fn the_last_copy_of_a_shard_is_neither_removed_nor_overwritten() {
+    let mut cluster = start(Kind::Balas, 1, &[]);
+    let (seed, id) = (cluster.nodes[1].address(), cluster.nodes[3].id());
+    cluster.nodes[0].kill();
+    assert_output(
+        balas(&format!("cli --cluster del-node {seed} {id}")),
+        1,
+        "No master that answers has these keys",
+    );
+    let mut fix =
+        Terminal::start(&format!("cli --cluster fix {seed} --cluster-fix-with-unreachable-masters"));
+    fix.answer("yes\n");
+    fix.wait_for("promote it first");
+    assert_eq!(cluster.nodes[3].ask(&["DBSIZE"]), "1");
+}
+
+#[test]
+fn a_removed_replica_stays_empty_after_a_crash() {
+    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+        for (files, remove) in [
+            ("appendonly yes", "cli --cluster del-node SEED ID"),
+            ("save 3600 1", "cluster remove-node ID SEED"),
+        ] {
+            let mut cluster = start(kind, 1, &[files]);
+            let (seed, replica) = (cluster.nodes[0].address(), &mut cluster.nodes[3]);
+            wait_until("the replica has saved", SOON, || replica.ask(&["SAVE"]) == "OK");
+            assert_output(balas(&remove.replace("SEED", &seed).replace("ID", &replica.id())), 0, "");
+            replica.kill();
+            replica.restart();
+            assert_eq!(
+                [replica.ask(&["DBSIZE"]), replica.info("cluster_slots_assigned")],
+                ["0"; 2],
+                "{kind:?}, {files}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_abandoned_master_is_not_added_with_its_old_slots() {
+    let mut cluster = start(Kind::Balas, 0, &["appendonly yes"]);
+    let (old, seed) = (cluster.nodes[0].address(), cluster.nodes[1].address());
+    cluster.nodes[0].terminate();
+    assert_output(
+        balas(&format!("cluster fix {seed} --abandon-unreachable")),
+        0,
+        &format!("Deletes on {old}"),
+    );
+    assert_output(balas(&format!("cluster remove-node {old} {seed}")), 0, "has left");
+    // The node must not hear of the new owners.
+    cluster.nodes[0].restart_with(&["cluster-secret another-secret-than-that-of-the-cluster"]);
+    assert_output(balas(&format!("cluster add-node {old} {seed}")), 1, "is not empty");
+    assert_eq!(cluster.nodes[0].ask(&["DBSIZE"]), "1");
+}
+
+struct Terminal {
+    pty: Pty,
+    screen: String,
+}
+
+impl Terminal {
+    fn start(line: &str) -> Terminal {
+        let pty = Pty::start((200, 50), |command| {
+            command.args(line.split(' '));
+        });
+        Terminal { pty, screen: String::new() }
+    }
+
+    fn wait_for(&mut self, text: &str) {
+        while !self.screen.contains(text) {
+            let Ok(bytes) = self.pty.output.recv_timeout(SOON) else {
+                panic!("no {text:?} in\n{}", self.screen)
+            };
+            self.screen += &String::from_utf8_lossy(&bytes);
+        }
+    }
+
+    fn answer(&mut self, keys: &str) {
+        self.wait_for("to accept): ");
+        self.pty.press(keys);
+    }
+}
+
+#[test]
+fn a_terminal_is_asked_and_a_master_that_returns_meanwhile_keeps_its_slots() {
+    let mut cluster = start(Kind::Balas, 0, &["appendonly yes"]);
+    let seed = cluster.nodes[1].address();
+    let abandon = format!("cluster fix {seed} --abandon-unreachable");
+    cluster.nodes[0].terminate();
+    for keys in ["no\n", "\x03"] {
+        let mut fix = Terminal::start(&abandon);
+        fix.answer(keys);
+        assert!(!fix.pty.wait().success());
+    }
+    let lines = [abandon, format!("cli --cluster fix {seed} --cluster-fix-with-unreachable-masters")];
+    let mut fixes = lines.map(|line| Terminal::start(&line));
+    fixes.iter_mut().for_each(|fix| fix.answer(""));
+    cluster.nodes[0].restart();
+    for mut fix in fixes {
+        fix.answer("yes\n");
+        fix.pty.wait();
+    }
+    assert_key_is_kept(&cluster);
+}
