@@ -356,8 +356,8 @@ impl Conf {
             ("known-replica", [master, host, port]) => {
                 let master = self.master(master)?;
                 let address = address_of(host, port, resolve)?;
-                // Stock Sentinels can write a replica twice, and then refuse their own file.
-                if !master.replicas.contains(&address) {
+                // Stock Sentinels can write a replica twice, and then refuse their own file. They also remember tools, with port 0.
+                if address.port != 0 && !master.replicas.contains(&address) {
                     master.replicas.push(address);
                 }
             }

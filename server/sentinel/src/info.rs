@@ -107,7 +107,7 @@ fn is_numbered(field: &str, name: &str) -> bool {
     field.strip_prefix(name).is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// Reads `ip=127.0.0.1,port=6380,…`, or `127.0.0.1,6380,…` of old versions.
+/// Reads `ip=127.0.0.1,port=6380,…`, or `127.0.0.1,6380,…` of old versions. Port 0 is a tool that gets a snapshot.
 fn replica_address(value: &str) -> Option<Address> {
     let (host, port) = match (Fields(value).text("ip"), Fields(value).text("port")) {
         (Some(host), Some(port)) => (host, port),
@@ -116,7 +116,7 @@ fn replica_address(value: &str) -> Option<Address> {
             (parts.next()?, parts.next()?)
         }
     };
-    Some(Address::new(host, port.parse().ok()?))
+    Some(Address::new(host, port.parse().ok().filter(|port| *port != 0)?))
 }
 
 #[cfg(test)]
@@ -128,7 +128,8 @@ mod tests {
         let run_id = "a".repeat(40);
         let text = format!(
             "# Server\r\nrun_id:{run_id}\r\n# Replication\r\nrole:master\r\nconnected_slaves:2\r\n\
-             slave0:ip=10.0.0.2,port=6380,state=online,offset=14,lag=0\r\nslave1:::1,6381,online\r\n"
+             slave0:ip=10.0.0.2,port=6380,state=online,offset=14,lag=0\r\nslave1:::1,6381,online\r\n\
+             slave2:ip=10.0.0.3,port=0,state=wait_bgsave,offset=0,lag=0\r\n"
         );
         let info = Info::parse(&text);
         assert_eq!(info.run_id, Some(run_id));

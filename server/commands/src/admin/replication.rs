@@ -254,7 +254,10 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     if cx.server.replication.failover.is_under_way() {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while failing over"));
     }
-    if cx.server.replication.is_link_down() {
+    // A full sync is about to replace the dataset.
+    let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
+        && cx.session.replica.as_deref().is_some_and(|said| said.snapshot_only && said.accepts_stale);
+    if cx.server.replication.is_link_down() && !may_be_stale {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
     let is_filtered = |said: &ReplicaHandshake| said.functions_only && !said.eof;
@@ -384,6 +387,7 @@ fn rdb_filter(names: &[u8]) -> Result<bool, ReplyError> {
 fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
     match name {
         b"eof" => handshake.eof = true,
+        b"stale-snapshot" => handshake.accepts_stale = true,
         b"psync2" => handshake.psync2 = true,
         // Redis has this since 8.0, and does not tell its version. The channel is only an offer.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),

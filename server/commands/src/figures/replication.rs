@@ -13,7 +13,8 @@ figures! {
     pub struct Replication(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let (replication, log, history) = (&server.replication, server.data.log(), server.data.history().ids());
-        let (address, connected) = (replication.master(), replication.replicas());
+        let address = replication.master();
+        let connected = Vec::from_iter(replication.replicas().into_iter().filter(|replica| !replica.snapshot_only));
         let needs_replicas = settings.min_replicas_to_write > 0 && settings.min_replicas_max_lag_seconds > 0;
         let (commits, in_sync) = (server.data.commits(), InSyncReport::read(replication, server.cluster.as_deref()));
         let is_shown = |watched: &Watched<'_>| source.reader == Reader::Sentinel || watched.is_watched();

@@ -168,6 +168,8 @@ pub struct ReplicaHandshake {
     pub functions_only: bool,
     /// A tool that needs only the snapshot, not the writes after it.
     pub snapshot_only: bool,
+    /// The tool also takes the snapshot of a replica that has no link to its master.
+    pub accepts_stale: bool,
     /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,

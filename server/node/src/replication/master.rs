@@ -50,6 +50,8 @@ pub struct Replica {
     pub acked_ms: i64,
     /// False for a replica that has sent SYNC instead of PSYNC. It sends no acknowledgements, so it has no timeout.
     pub acknowledges: bool,
+    /// A tool that needs only the snapshot. INFO omits it, because Sentinels never forget a replica.
+    pub snapshot_only: bool,
     /// The dialect whose commands it has. `None` if it is not a stock server.
     pub(super) dialect: Option<Dialect>,
 }
@@ -141,6 +143,7 @@ impl Replication {
             on_disk_offset: None,
             acked_ms: clock::steady_ms(),
             acknowledges,
+            snapshot_only: handshake.snapshot_only,
             dialect: self.dialects.of_stream(&handshake, &address),
         };
         let (feed, dialect) = (Arc::new(Feed::new(conn.session.id, socket, cursor)), replica.dialect);
