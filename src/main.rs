@@ -3,6 +3,7 @@
 
 mod help;
 
+use client::secrets;
 use node::command::table::Mode;
 use node::config::bytes::{bytes_of, text_of};
 use node::{complain, say};
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     commands::register();
+    secrets::note(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
     let mut args: Vec<String> = std::env::args_os().map(|arg| text_of(arg.as_encoded_bytes())).collect();
     let called = if args.is_empty() { String::new() } else { args.remove(0) };
     let called = Path::new(&called).file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -147,7 +149,7 @@ fn serve(args: &[String], mode: Mode) -> ExitCode {
         Ok(server_args::Asked::CheckSystem) => return process::system_check::run(),
         Ok(server_args::Asked::Serve(start)) => process::serve(*start),
         Err(error) => {
-            complain!("{error}");
+            complain!("{}", secrets::hide(error));
             return ExitCode::FAILURE;
         }
     };

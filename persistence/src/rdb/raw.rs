@@ -4,7 +4,7 @@
 use std::io::{self, Read, Write};
 
 use keyspace::types::Limits;
-use keyspace::{Type, with_type};
+use keyspace::{Entry, Type, with_type};
 
 use super::decode::{Decoder, Form, Value};
 use super::dialect::Dialect;
@@ -68,14 +68,18 @@ impl RawForm {
         }
     }
 
+    pub fn value_type(self) -> Option<Type> {
+        Type::ALL.iter().copied().find(|of| with_type!(of, T => T::decodes(self.form)))
+    }
+
     /// Whether Balas has this type.
     pub fn is_supported(self) -> bool {
-        Type::ALL.iter().any(|of| with_type!(of, T => T::decodes(self.form)))
+        self.value_type().is_some()
     }
 
     /// Returns the module that a server needs for this form, if Balas has it.
     pub fn module(self) -> Option<protocol::Module> {
-        Type::ALL.iter().find(|of| with_type!(of, T => T::decodes(self.form)))?.module()
+        self.value_type()?.module()
     }
 
     /// Whether it is a hash with fields that expire. Such a key ends with its last field.
@@ -105,6 +109,11 @@ impl RawForm {
             supplement::apply(&mut Input::with_buffer(supplement, supplement.len()), value, limits)?;
         }
         Ok(value)
+    }
+
+    /// Returns a key as a server stores it, or `None` for an empty collection.
+    pub fn entry(self, key: &[u8], value: &[u8], supplement: &[u8]) -> Result<Option<Entry>, RdbError> {
+        Ok(self.decode(value, supplement)?.map(|value| value.into_entry(key, None)))
     }
 
     /// Validates a value or a part of one. Returns `None` for an empty collection, which no server loads.

@@ -256,3 +256,58 @@ fn a_backup_writes_no_file_on_a_stock_server_and_needs_a_directory() {
     );
     assert!(server.log().contains("with target: replicas sockets") && server.info("rdb_saves") == "0");
 }
+
+#[test]
+fn a_url_is_no_directory() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    for line in
+        ["backup NODE s3://a/b", "backup NODE file:///b", "backup --verify gs://a", "restore s3://a/b NODE"]
+    {
+        let mut tool = command(Kind::Balas, &line.replace("NODE", &server.address()));
+        assert_output(text(tool.current_dir(folder.join("")).output().unwrap()), 1, "begins a URL");
+    }
+    assert_eq!(std::fs::read_dir(folder.join("")).unwrap().count(), 0);
+}
+
+#[test]
+fn a_replica_without_its_master_is_saved_only_on_request() {
+    let (mut master, folder) = (Server::start_for_replication(Kind::Balas, &[]), TempFolder::new());
+    fill_server(&mut master.client(), "data", 1);
+    let (expected, follows) = (dataset(&mut master.client()), format!("replicaof 127.0.0.1 {}", master.port));
+    // The snapshot outlasts an attempt to connect.
+    let replica = Server::start(Kind::Balas, &[&follows, "rdb-key-save-delay 100000"]);
+    replica.wait_until_in_sync(&master);
+    master.kill();
+    wait_for(&replica, "master_link_status", "down");
+    let backup = |node: &Server, options| {
+        balas(&format!("backup {} {} --wait 0{options}", node.address(), folder.file("b")))
+    };
+    assert_output(backup(&Server::start(Kind::Balas, &[&follows]), " --only-node"), 1, "NOMASTERLINK");
+    assert_output(backup(&replica, ""), 1, "With --only-node");
+    assert_output(backup(&replica, " --only-node"), 0, "can lack recent writes");
+    assert_same("the backup", &expected, &restored(&folder.file("b")));
+}
+
+#[test]
+fn sentinels_do_not_take_a_backup_for_a_replica() {
+    for kind in
+        [Kind::Balas, Kind::Stock, Kind::Redis8, Kind::Valkey9].into_iter().filter(|kind| kind.is_installed())
+    {
+        let stock = if kind == Kind::Balas { Kind::Stock } else { kind };
+        let (group, folder) = (Group::start(&[kind; 2], &[Kind::Balas, stock], &[]), TempFolder::new());
+        let master = &group.servers[0];
+        fill_server(&mut master.client(), "data", 1);
+        master.ok(&["CONFIG", "SET", "rdb-key-save-delay", "10000000"]);
+        let tool = Tool::start(&format!("backup {} {} --from-masters", master.address(), folder.file("b")));
+        wait_for(master, "rdb_bgsave_in_progress", "1");
+        for sentinel in &group.sentinels {
+            // A Sentinel asks a new master for INFO at once.
+            sentinel.ok(&["SENTINEL", "MONITOR", "again", "127.0.0.1", &master.port.to_string(), "9"]);
+            let replicas = || sentinel.call(&["SENTINEL", "REPLICAS", "again"]).items().len();
+            wait_until("the replica is found", SOON, || replicas() > 0);
+            assert_eq!(replicas(), 1, "{kind:?}");
+        }
+        drop(tool);
+        wait_for(master, "rdb_bgsave_in_progress", "0");
+    }
+}

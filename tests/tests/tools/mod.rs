@@ -11,6 +11,7 @@ mod problems;
 mod pty;
 mod resizing;
 mod restore;
+mod restore_scope;
 mod roles;
 mod sentinel;
 mod sync_replication;

@@ -10,12 +10,12 @@ use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 
 /// Returns the directory of a new backup.
-fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
+pub fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
     assert_output(balas(&format!("backup {} {}", server.address(), folder.file(name))), 0, "Saved");
     folder.file(name)
 }
 
-fn run_all(server: &Server, lines: &[&str]) {
+pub fn run_all(server: &Server, lines: &[&str]) {
     let mut client = server.client();
     lines.iter().for_each(|line| assert!(!client.call_line(line).is_error(), "{line}"));
 }

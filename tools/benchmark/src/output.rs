@@ -12,7 +12,7 @@ pub fn print(text: impl Display) -> Result<(), Error> {
 /// Writes a line to the standard error.
 pub fn complain(text: impl Display) {
     // There is no other place to report a failure.
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+    let _ = io::stderr().write_all(client::secrets::hide(format_args!("{text}\n")).as_bytes());
 }
 
 pub fn warn(text: impl Display) {

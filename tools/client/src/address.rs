@@ -1,5 +1,6 @@
 //! The address of a node.
 
+use crate::secrets;
 use crate::text::printable;
 use std::fmt;
 use std::io;
@@ -68,8 +69,8 @@ impl FromStr for Address {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The host can come from a server.
-        let (host, port) = (printable(&self.host), self.port);
+        // The host can come from a server, or be a URL in the wrong place.
+        let (host, port) = (printable(secrets::hide(&self.host)), self.port);
         if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }

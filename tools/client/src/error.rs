@@ -43,6 +43,16 @@ impl ClientError {
         matches!(self, ClientError::Reply(text) if text.starts_with("ERR max number of clients"))
     }
 
+    /// Whether a valid command was refused because it is unknown, renamed or forbidden.
+    pub fn is_unavailable(&self) -> bool {
+        ["ERR", "NOPERM"].contains(&self.code())
+    }
+
+    /// Whether FUNCTION LOAD has met a library or function with the same name. This reply has no code of its own.
+    pub fn is_name_taken(&self) -> bool {
+        matches!(self, ClientError::Reply(text) if text.ends_with(" already exists"))
+    }
+
     pub fn at(self, address: &Address) -> NodeError {
         NodeError { address: address.clone(), cause: self }
     }

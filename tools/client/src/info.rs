@@ -43,10 +43,21 @@ impl Info {
         fields.collect::<BTreeMap<u32, &str>>().into_iter()
     }
 
-    /// Returns the number of keys in all databases. Their lines have the form `dbN:keys=…,expires=…`.
-    pub fn keys(&self) -> u64 {
-        self.numbered("db").filter_map(|(_, value)| attribute(value, ',', "keys")?.parse::<u64>().ok()).sum()
+    /// Returns the databases with their numbers of keys. Their lines have the form `dbN:keys=…,expires=…`.
+    pub fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.numbered("db")
+            .filter_map(|(db, value)| Some((db.into(), attribute(value, ',', "keys")?.parse().ok()?)))
     }
+
+    /// Returns the number of keys in all databases.
+    pub fn keys(&self) -> u64 {
+        self.databases().map(|(_, keys)| keys).sum()
+    }
+}
+
+/// Returns a value of an array of names and values.
+pub fn field<'a>(pairs: &'a Value, name: &str) -> Option<&'a Value> {
+    pairs.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes())).map(|pair| &pair[1])
 }
 
 /// Returns a value of a text such as `calls=1,usec=2`.

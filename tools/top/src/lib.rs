@@ -50,7 +50,7 @@ pub fn run(args: &Top) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(Error::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
-            let _ = writeln!(io::stderr(), "balas: {error}");
+            let _ = writeln!(io::stderr(), "balas: {}", client::secrets::hide(error));
             ExitCode::FAILURE
         }
     }

@@ -2,8 +2,10 @@
 
 use super::connection::{Place, PlaceOptions};
 use super::sentinel::SentinelLogin;
+use crate::approval::Consent;
 use clap::Args;
 use client::Address;
+use client::topology::SlotRange;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -23,7 +25,7 @@ pub struct Backup {
     /// Read from the masters, not from their replicas
     #[arg(long)]
     pub from_masters: bool,
-    /// Save only this node, even if it belongs to a cluster
+    /// Save only this node, even if it belongs to a cluster or has lost its master
     #[arg(long)]
     pub only_node: bool,
     /// Save one shard after the other, without a pause of writes. They are then not of one moment
@@ -39,10 +41,10 @@ pub struct Backup {
 #[derive(Args)]
 #[command(override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>")]
 pub struct Restore {
-    /// The directory of a backup, or RDB files. Then a master, a Sentinel or any node of a cluster, also as a URI
+    /// The directory of a backup, or RDB files. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
     #[arg(required = true, value_name = "DIRECTORY|FILE")]
     pub sources: Vec<PathBuf>,
-    /// First delete the keys of the target; with --match, only those that match
+    /// First delete the keys of the target in the slots of the files; with --match, only those that match
     #[arg(long)]
     pub replace: bool,
     /// Keep the keys of the target, and overwrite those that the backup has, too
@@ -51,9 +53,11 @@ pub struct Restore {
     /// Restore only the keys that match this glob-style pattern, and no functions
     #[arg(long = "match", value_name = "PATTERN")]
     pub pattern: Option<OsString>,
-    /// Check the files and the target, and change nothing
-    #[arg(long)]
-    pub dry_run: bool,
+    /// Restore and replace only these slots, such as 0-5460,6000 [default: those of the files]
+    #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
+    pub slots: Vec<SlotRange>,
+    #[command(flatten)]
+    pub consent: Consent,
     /// Begin even if the keys seem too large for the free memory
     #[arg(long)]
     pub no_memory_check: bool,
@@ -61,6 +65,10 @@ pub struct Restore {
     pub place: PlaceOptions,
     #[command(flatten)]
     pub access: Access,
+}
+
+fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
+    SlotRange::parse(text).ok_or("expected a slot or FIRST-LAST, from 0 to 16383")
 }
 
 /// How both commands reach the nodes.

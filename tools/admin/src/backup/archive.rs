@@ -5,7 +5,7 @@ use super::progress::counted;
 use super::records::{self, End, ReadError, Record, SlotSet};
 use crate::error::Error;
 use crate::table;
-use client::printable;
+use client::{Uri, UriError, printable};
 use protocol::SLOT_COUNT;
 use std::fs::File;
 use std::io::{self, Read};
@@ -24,15 +24,35 @@ pub struct RdbFile {
     pub path: PathBuf,
     pub bytes: u64,
     pub listed: Option<Listed>,
+    /// A manifest tells reliably which slots the file stands for.
+    has_certain_slots: bool,
+    is_of_cluster: bool,
     file: File,
+}
+
+/// Refuses a URL, which the file system would take for a directory with a name such as `s3:`.
+pub fn check_is_local(path: &Path) -> Result<(), Error> {
+    let text = path.to_string_lossy();
+    let Some((scheme, _)) = text.split_once(":/").filter(|(scheme, _)| !scheme.contains('/')) else {
+        return Ok(());
+    };
+    Err(Error::Usage(match text.parse::<Uri>() {
+        Ok(_) | Err(UriError::Scheme) => format!(
+            "a backup must be on a local or mounted file system, and {}:// begins a URL. Copy the directory with the tool of \
+             that storage",
+            printable(scheme)
+        ),
+        Err(error) => error.to_string(),
+    }))
 }
 
 impl Archive {
     pub fn open(sources: &[PathBuf]) -> Result<Archive, Error> {
+        sources.iter().try_for_each(|path| check_is_local(path))?;
         match sources {
             [directory] if directory.is_dir() => Archive::of_backup(directory),
             paths => {
-                let files = paths.iter().map(|path| RdbFile::open(path.clone(), None));
+                let files = paths.iter().map(|path| RdbFile::named(path));
                 Ok(Archive { manifest: None, files: files.collect::<Result<_, _>>()? })
             }
         }
@@ -40,8 +60,10 @@ impl Archive {
 
     pub fn of_backup(directory: &Path) -> Result<Archive, Error> {
         let manifest = Manifest::read(directory)?;
-        let files =
-            manifest.files.iter().map(|file| RdbFile::open(directory.join(&file.name), Some(file.clone())));
+        let files = manifest
+            .files
+            .iter()
+            .map(|file| RdbFile::open(directory.join(&file.name), Some((&manifest, file))));
         Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest) })
     }
 
@@ -51,8 +73,17 @@ impl Archive {
 
     /// Returns the slots whose keys the files claim to have.
     pub fn slots(&self) -> SlotSet {
-        let of_backup = |manifest: &Manifest| SlotSet::of(manifest.files.iter().flat_map(Listed::ranges));
-        self.manifest.as_ref().map_or_else(SlotSet::all, of_backup)
+        self.files.iter().fold(SlotSet::default(), |all, file| all.or(&file.slots()))
+    }
+
+    /// Returns the slots for which a manifest vouches.
+    pub fn certain_slots(&self) -> SlotSet {
+        let certain = self.files.iter().filter(|file| file.has_certain_slots);
+        certain.fold(SlotSet::default(), |all, file| all.or(&file.slots()))
+    }
+
+    pub fn is_of_cluster(&self) -> bool {
+        self.files.iter().all(|file| file.is_of_cluster)
     }
 
     pub fn description(&self) -> String {
@@ -74,14 +105,32 @@ impl Archive {
 }
 
 impl RdbFile {
-    fn open(path: PathBuf, listed: Option<Listed>) -> Result<RdbFile, Error> {
+    /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
+    fn named(path: &Path) -> Result<RdbFile, Error> {
+        let real = path.canonicalize().map_err(|error| Error::file("read", path, error))?;
+        let manifest = real.parent().and_then(|directory| Manifest::read(directory).ok());
+        let is_it = |listed: &&Listed| {
+            real.ends_with(&listed.name) && real.metadata().is_ok_and(|file| file.len() == listed.bytes)
+        };
+        let listed = manifest.iter().flat_map(|manifest| &manifest.files).find(is_it);
+        RdbFile::open(path.to_owned(), manifest.as_ref().zip(listed))
+    }
+
+    fn open(path: PathBuf, backup: Option<(&Manifest, &Listed)>) -> Result<RdbFile, Error> {
         let failed = |error| Error::file("read", &path, error);
         // Opening a pipe would wait for its writer.
         if !std::fs::metadata(&path).map_err(failed)?.is_file() {
             return Err(failed(io::Error::other("it is not a regular file")));
         }
         let file = File::open(&path).map_err(failed)?;
-        let file = RdbFile { bytes: file.metadata().map_err(failed)?.len(), path, listed, file };
+        let file = RdbFile {
+            bytes: file.metadata().map_err(failed)?.len(),
+            path,
+            listed: backup.map(|(_, listed)| listed.clone()),
+            has_certain_slots: backup.is_some_and(|(manifest, _)| manifest.has_certain_slots()),
+            is_of_cluster: backup.is_some_and(|(manifest, _)| manifest.is_of_cluster()),
+            file,
+        };
         match &file.listed {
             Some(listed) if listed.bytes != file.bytes => {
                 Err(file
@@ -89,6 +138,10 @@ impl RdbFile {
             }
             _ => Ok(file),
         }
+    }
+
+    fn slots(&self) -> SlotSet {
+        self.listed.as_ref().map_or_else(SlotSet::all, |listed| SlotSet::of(listed.ranges()))
     }
 
     pub fn fault(&self, reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
@@ -116,8 +169,7 @@ impl RdbFile {
         input: &mut dyn Read,
         visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
-        let slots = self.listed.as_ref().map_or_else(SlotSet::all, |listed| SlotSet::of(listed.ranges()));
-        records::read(input, slots, visit).map_err(|error| self.error(error))
+        records::read(input, self.slots(), visit).map_err(|error| self.error(error))
     }
 }
 

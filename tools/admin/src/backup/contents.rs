@@ -3,11 +3,11 @@
 use super::archive::{Archive, RdbFile, Section};
 use super::manifest::hex;
 use super::progress;
-use super::records::{Key, ReadError, Record, Selection};
+use super::records::{Key, ReadError, Record, Selection, SlotSet};
 use crate::error::Error;
 use client::printable;
 use indicatif::ProgressBar;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Body, Checksum, Footprint, RawForm, library};
 use protocol::SLOT_COUNT;
 use sha2::{Digest, Sha256};
@@ -33,6 +33,10 @@ pub struct Contents {
     pub keys: u64,
     /// The other selected keys.
     pub expired_keys: u64,
+    /// The keys that only their database or slot keeps from being selected.
+    pub other_keys: u64,
+    /// The slots with any key, selected or not.
+    pub used_slots: SlotSet,
     pub slots: Vec<SlotUse>,
     pub last_db: u64,
     /// Each form of value, with its first key.
@@ -43,6 +47,8 @@ pub struct Contents {
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The search indexes of all files.
     pub indexes: Catalog,
+    /// A file can have indexes of Redis or Valkey, whose definitions cannot be read.
+    pub has_stock_indexes: bool,
     /// The checksum of each file.
     pub sha256s: Vec<String>,
     /// What the user should know about the files.
@@ -85,6 +91,7 @@ impl Contents {
                 Record::Library(code) => self.add_library(code),
                 Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
                 Record::ModuleData(name) => {
+                    self.has_stock_indexes |= index_catalog::is_of_stock(&name);
                     self.notes.insert(format!(
                         "The data of the module '{name}' that belongs to no key is left out."
                     ));
@@ -125,7 +132,9 @@ impl Contents {
         key: &Key<'_>,
         selection: &Selection,
     ) -> Result<(), ReadError> {
+        self.used_slots.insert(key.slot);
         if !selection.matches(key) {
+            self.other_keys += u64::from(selection.matches_name(key));
             return Ok(());
         }
         if selection.has_expired(key) {

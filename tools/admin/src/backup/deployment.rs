@@ -40,6 +40,12 @@ pub struct Layout {
     pub view: Option<View>,
 }
 
+impl Layout {
+    fn of_server(master: Address) -> Layout {
+        Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
+    }
+}
+
 impl Deployment {
     pub fn find(access: &Access) -> Result<Deployment, Error> {
         let (seed, logins) = (&access.node, access.login.load()?);
@@ -79,12 +85,39 @@ impl Deployment {
     }
 
     pub fn layout(&mut self) -> Result<Layout, Error> {
-        let master = match self.kind {
-            Kind::Server => self.seed.clone(),
-            Kind::Sentinel => self.monitored_master()?,
-            Kind::Cluster => return self.cluster_layout(),
-        };
-        Ok(Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None })
+        match self.kind {
+            Kind::Server => Ok(Layout::of_server(self.seed.clone())),
+            Kind::Sentinel => self.monitored_layout(),
+            Kind::Cluster => self.cluster_layout(),
+        }
+    }
+
+    /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed. Returns the slots that
+    /// the former seed stands for.
+    pub fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
+        if self.kind == Kind::Sentinel
+            && let Layout { mut shards, view: Some(_) } = self.monitored_layout()?
+            && let Some(shard) = shards.pop()
+        {
+            (self.seed, self.kind) = (shard.master, Kind::Cluster);
+            return Ok(shard.slots);
+        }
+        Ok(vec![ALL_SLOTS])
+    }
+
+    /// A Sentinel can monitor one shard of a cluster.
+    fn monitored_layout(&self) -> Result<Layout, Error> {
+        let master = self.monitored_master()?;
+        let mut client = Client::open(&master, self.auth())?;
+        let info = client.info()?;
+        if info.text("cluster_enabled") != "1" {
+            return Ok(Layout::of_server(master));
+        }
+        check_is_master(&master, &info)?;
+        let view = view_of(&mut client)?;
+        let myself = view.myself().filter(|node| !node.slots.is_empty());
+        let slots = myself.ok_or_else(|| Error::refused(&master, "has no slots"))?.slots.clone();
+        Ok(Layout { shards: vec![Shard { master, slots }], view: Some(view) })
     }
 
     fn monitored_master(&self) -> Result<Address, Error> {
@@ -104,15 +137,7 @@ impl Deployment {
     }
 
     fn cluster_layout(&mut self) -> Result<Layout, Error> {
-        let ask = |address: &Address| {
-            let mut view = view_of(&mut Client::open(address, self.auth())?)?;
-            // A node may not be reachable at the address that it announces.
-            view.nodes
-                .iter_mut()
-                .filter(|node| node.is("myself"))
-                .for_each(|node| node.address = address.clone());
-            Ok::<View, Error>(view)
-        };
+        let ask = |address: &Address| view_of(&mut Client::open(address, self.auth())?);
         let view = ask(&self.seed)
             .or_else(|error| self.members.iter().find_map(|node| ask(node).ok()).ok_or(error))?;
         self.members = view.members().map(|node| node.address.clone()).collect();
@@ -137,7 +162,14 @@ pub fn impatient(auth: &Auth) -> Auth {
 
 pub fn view_of(client: &mut Client) -> Result<View, Error> {
     let text = client.request(&["CLUSTER", "NODES"])?.text();
-    View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))
+    let mut view =
+        View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))?;
+    // A node may not be reachable at the address that it announces.
+    view.nodes
+        .iter_mut()
+        .filter(|node| node.is("myself"))
+        .for_each(|node| node.address = client.address().clone());
+    Ok(view)
 }
 
 /// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
@@ -155,7 +187,7 @@ pub fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
     if info.text("role") == "master" { Ok(()) } else { Err(Error::refused(address, "is a replica")) }
 }
 
-/// Returns the replicas in the INFO of a master. Leaves out tools, which have the port 0.
+/// Returns the replicas in the INFO of a master. Leaves out tools, which have no valid port.
 pub fn online_replicas(info: &Info) -> Vec<Address> {
     let replicas = info.numbered("slave").filter_map(|(_, line)| {
         let value = |name| attribute(line, ',', name);

@@ -22,6 +22,8 @@ pub struct Manifest {
     pub source: String,
     /// No write is included without those that were acknowledged before it began.
     pub one_moment: bool,
+    /// Whether the files are of a cluster. Earlier releases do not say.
+    pub cluster: Option<bool>,
     /// The number of slots in all files.
     pub slot_count: usize,
     pub files: Vec<Listed>,
@@ -60,6 +62,17 @@ impl Manifest {
             _ => Error::file("read", &path, error),
         })?;
         Manifest::parse(&text).map_err(|error| Error::file("use", path, error))
+    }
+
+    pub fn is_of_cluster(&self) -> bool {
+        self.cluster.unwrap_or(self.files.len() > 1 || self.slot_count < SLOT_COUNT)
+    }
+
+    /// Earlier releases claim all slots for one shard of a cluster that they have found through a Sentinel.
+    pub fn has_certain_slots(&self) -> bool {
+        self.cluster.is_some()
+            || self.is_of_cluster()
+            || self.files.iter().all(|file| file.node == self.source)
     }
 
     fn parse(text: &[u8]) -> io::Result<Manifest> {

@@ -22,19 +22,21 @@ use crate::error::Error;
 use archive::Archive;
 use contents::Contents;
 use progress::counted;
-use records::Selection;
+use records::{Selection, SlotSet};
 use std::path::Path;
 
 pub use restore::run as restore;
 
 pub fn run(args: &Backup) -> Result<(), Error> {
+    archive::check_is_local(&args.directory)?;
     if args.verify { verify(&args.directory) } else { save::run(args) }
 }
 
 fn verify(directory: &Path) -> Result<(), Error> {
     let archive = Archive::of_backup(directory)?;
     print_line!("{}", archive.description());
-    let contents = Contents::verify(&archive, &Selection { pattern: None, now_ms: patience::unix_ms() })?;
+    let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: patience::unix_ms() };
+    let contents = Contents::verify(&archive, &all)?;
     print_line!(
         "The backup is intact: {}, of which {} expired, and {}.",
         counted(contents.keys + contents.expired_keys, "key", "keys"),

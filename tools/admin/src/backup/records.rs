@@ -13,6 +13,12 @@ pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";
 #[derive(Clone)]
 pub struct SlotSet(Vec<bool>);
 
+impl Default for SlotSet {
+    fn default() -> SlotSet {
+        SlotSet::of([])
+    }
+}
+
 impl SlotSet {
     pub fn all() -> SlotSet {
         SlotSet(vec![true; SLOT_COUNT])
@@ -30,6 +36,34 @@ impl SlotSet {
 
     pub fn is_all(&self) -> bool {
         !self.0.contains(&false)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.0.contains(&true)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = u16> {
+        self.0.iter().zip(0..).filter_map(|(has, slot)| has.then_some(slot))
+    }
+
+    pub fn and(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |own, other| own && other)
+    }
+
+    pub fn or(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |own, other| own || other)
+    }
+
+    pub fn without(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |own, other| own && !other)
+    }
+
+    fn combine(&self, other: &SlotSet, has: fn(bool, bool) -> bool) -> SlotSet {
+        SlotSet(self.0.iter().zip(&other.0).map(|(own, other)| has(*own, *other)).collect())
+    }
+
+    pub fn insert(&mut self, slot: Slot) {
+        self.0[slot.index()] = true;
     }
 
     fn remove(&mut self, first: u64, last: u64) {
@@ -109,6 +143,9 @@ pub fn read(
 
 /// Which keys are restored.
 pub struct Selection {
+    /// `None` means all databases.
+    pub db: Option<u64>,
+    pub slots: SlotSet,
     pub pattern: Option<Vec<u8>>,
     /// Keys that have expired by this Unix time are left out.
     pub now_ms: i64,
@@ -116,6 +153,10 @@ pub struct Selection {
 
 impl Selection {
     pub fn matches(&self, key: &Key<'_>) -> bool {
+        self.db.is_none_or(|db| db == key.db) && self.slots.contains(key.slot) && self.matches_name(key)
+    }
+
+    pub fn matches_name(&self, key: &Key<'_>) -> bool {
         (key.db != 0 || key.raw.key != CHECKPOINT_KEY)
             && self
                 .pattern

@@ -82,7 +82,8 @@ impl Console {
     pub fn warn(&mut self, text: impl AsRef<[u8]>) {
         // The warning is worth printing even if standard output is closed.
         let _ = self.flush();
-        let mut line = [text.as_ref(), b"\n"].concat();
+        let hidden = std::str::from_utf8(text.as_ref()).map(client::secrets::hide);
+        let mut line = [hidden.as_ref().map_or(text.as_ref(), String::as_bytes), b"\n"].concat();
         if self.escapes_errors {
             let text = std::mem::take(&mut line);
             escape::harmless(&mut line, &text, Notation::Hex);

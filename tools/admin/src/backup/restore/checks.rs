@@ -2,34 +2,36 @@
 
 use super::target::{Master, Target};
 use super::{Job, Mode};
-use crate::backup::contents::{Contents, SlotUse};
+use crate::backup::contents::Contents;
 use crate::backup::progress::counted;
 use crate::backup::records::CHECKPOINT_KEY;
 use crate::error::Error;
-use crate::table;
 use client::{Info, printable};
-use persistence::Dialect;
 use persistence::rdb::{Recipient, library};
 use protocol::Slot;
 
-/// What a master needs for the commands that wait, and for its replicas and its AOF.
-const BUFFER_BYTES: u64 = 4 << 20;
-
 /// `is_unfinished`: the keys are from a restore with other files or options.
-pub fn no_keys(target: &Target, mode: Mode, is_unfinished: bool) -> Result<(), Error> {
-    if mode != Mode::Refuse || target.keys() == 0 {
+pub fn no_keys(target: &Target, db: Option<u64>, mode: Mode, is_unfinished: bool) -> Result<(), Error> {
+    if mode != Mode::Refuse || target.keys_in(db) == 0 {
         return Ok(());
     }
     let origin = if is_unfinished { ", and an unfinished restore with other files or options" } else { "" };
     Err(Error::Usage(format!(
         "the target has {}{origin}. Give --replace to delete them first, or --merge to keep those that the backup lacks",
-        counted(target.keys(), "key", "keys")
+        counted(target.keys_in(db), "key", "keys")
     )))
 }
 
 /// Checks that the target has the slots, databases and types of the keys, and accepts their sizes.
 pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
     let contents = &job.contents;
+    if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
+        return Err(Error::Usage(format!(
+            "the files have no {}, but {} elsewhere. Each key is restored to the database and slot that it had",
+            job.scope.keys_in(&job.selection.slots),
+            counted(contents.other_keys, "key", "keys")
+        )));
+    }
     target.retry(Target::check_no_open_slots)?;
     let mut used = Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0);
     used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
@@ -92,50 +94,4 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
         }
     }
     Ok(None)
-}
-
-pub fn memory(target: &Target, job: &Job) -> Result<(), Error> {
-    for master in &target.masters {
-        let slots = master.slots.iter().flat_map(|range| range.slots());
-        let needs = slots.map(|slot| needed_bytes(&job.contents.slots[usize::from(slot)], master));
-        let keys_bytes = needs.fold(0, u64::saturating_add);
-        let needed = keys_bytes.saturating_add(keys_bytes.min(BUFFER_BYTES));
-        let Some((name, free)) = free_bytes(&master.info, job.replaces_all()) else { continue };
-        if needed > free {
-            return Err(Error::Usage(format!(
-                "{} needs about {} while it gets its keys, and has {} free ({name}). Raise the limit until the restore has ended, add \
-                 shards, or give --no-memory-check",
-                master.address(),
-                table::bytes(needed),
-                table::bytes(free),
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn needed_bytes(slot: &SlotUse, master: &Master) -> u64 {
-    // What a key, its expiry and an element of a large collection need beyond the bytes of an entry of Balas.
-    let (per_key, per_expiry, per_element) = match master.recipient {
-        Recipient::Balas => (18, 12, 0),
-        Recipient::Stock(Dialect::Redis70 | Dialect::Redis72 | Dialect::Redis74) => (64, 40, 48),
-        Recipient::Stock(Dialect::Redis88) => (44, 32, 32),
-        Recipient::Stock(_) => (24, 24, 16),
-    };
-    let overhead =
-        slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element;
-    slot.memory.bytes.saturating_add(overhead)
-}
-
-/// Returns the lowest limit of a node, and what is left of it.
-fn free_bytes(info: &Info, is_emptied: bool) -> Option<(&'static str, u64)> {
-    let number = |name| info.number(name).unwrap_or(0);
-    let limits =
-        ["maxmemory", "container_memory_limit", "total_system_memory"].map(|name| (name, number(name)));
-    let (name, limit) = limits.into_iter().filter(|(_, limit)| *limit > 0).min_by_key(|(_, limit)| *limit)?;
-    let used = match is_emptied {
-        true => number("used_memory_startup"),
-        false => number("used_memory").saturating_sub(number("mem_not_counted_for_evict")),
-    };
-    Some((name, limit.saturating_sub(used)))
 }

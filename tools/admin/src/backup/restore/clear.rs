@@ -2,26 +2,29 @@
 
 use super::Job;
 use super::target::{Master, Target};
+use crate::approval::{Approval, Data, Effect, Loss};
 use crate::backup::deployment::in_parallel;
 use crate::backup::patience::sleep;
-use crate::backup::records::SlotSet;
 use crate::clock::{POLL_MS, Stopwatch};
 use crate::error::Error;
-use client::{Info, Value};
-use protocol::Slot;
-use protocol::reply::write_command;
+use client::Info;
 
 /// Other clients can keep a server freeing values.
 const FREEING_MS_MAX: u64 = 600_000;
 
-pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
-    let (slots, pattern) = (job.archive.slots(), job.selection.pattern.as_deref().unwrap_or(b"*"));
-    in_parallel(&mut target.masters, |master| {
-        if !(job.replaces_all() && flush(master)?) {
-            for (db, _) in master.client.info()?.numbered("db") {
-                master.select(db.into())?;
-                delete_matching(master, pattern, &slots)?;
-            }
+pub fn run(target: &mut Target, job: &Job, may_flush: bool, approval: &Approval) -> Result<(), Error> {
+    let mut parts = Vec::new();
+    for master in &mut target.masters {
+        let keys = job.scope.keys_in(&job.scope.slots.and(&master.slots));
+        if !keys.slots.is_empty() {
+            let (node, data) = (master.address().clone(), Data::Keys(keys.clone()));
+            approval.require(&[Loss { node, effect: Effect::Delete, data, keys: None }])?;
+            parts.push((master, keys));
+        }
+    }
+    in_parallel(parts, |(master, keys)| {
+        if !(job.replaces_all() && may_flush && flush(master)?) {
+            master.call_for_keys(&keys, &[b"UNLINK"], |_, _, _| {})?;
         }
         wait_until_freed(master)
     })
@@ -31,29 +34,8 @@ pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
 /// Returns false if FLUSHALL is renamed or forbidden.
 fn flush(master: &mut Master) -> Result<bool, Error> {
     match master.client.request(&["FLUSHALL", "ASYNC"]) {
-        Err(error) if ["ERR", "NOPERM"].contains(&error.cause.code()) => Ok(false),
+        Err(error) if error.cause.is_unavailable() => Ok(false),
         reply => Ok(reply.map(|_| true)?),
-    }
-}
-
-fn delete_matching(master: &mut Master, pattern: &[u8], slots: &SlotSet) -> Result<(), Error> {
-    let mut cursor = b"0".to_vec();
-    loop {
-        let reply = master.client.request(&[b"SCAN", &cursor[..], b"MATCH", pattern, b"COUNT", b"1000"])?;
-        let [next, keys] = reply.items() else {
-            return Err(Error::refused(master.address(), "answers SCAN with something else"));
-        };
-        let (mut commands, mut count) = (Vec::new(), 0);
-        for key in keys.items().iter().filter_map(Value::bytes).filter(|key| slots.contains(Slot::of(key))) {
-            write_command(&mut commands, [b"UNLINK", key].into_iter());
-            count += 1;
-        }
-        master.write(&commands)?;
-        (0..count).try_for_each(|_| master.reply().map(drop))?;
-        cursor = next.text().into_bytes();
-        if cursor == b"0" {
-            return Ok(());
-        }
     }
 }
 

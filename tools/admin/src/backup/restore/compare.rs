@@ -1,9 +1,8 @@
-//! Compares the keys of the target with those of the files, after a restore.
+//! Compares the keys of the target with those of the files.
 
 use super::target::{Batch, Target};
 use super::{Job, Mode};
 use crate::backup::progress::{self, counted};
-use crate::backup::records::Record;
 use crate::error::Error;
 use client::{Value, printable};
 
@@ -18,10 +17,10 @@ struct Absent {
 }
 
 /// Looks for each key, unless the numbers show that all are there.
-pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
+pub fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
     let (sent, present) = (job.contents.keys, target.keys());
-    let was_empty = job.mode == Mode::Refuse || job.replaces_all();
+    let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
     let absent = if was_empty && sent == present { Absent::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
         return Err(Error::Unhealthy(format!(
@@ -31,11 +30,8 @@ pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
         )));
     }
     let mut text = format!("Restored {}", counted(sent - absent.expired, "key", "keys"));
-    if job.selection.pattern.is_none() && !job.contents.libraries.is_empty() {
-        text += &format!(
-            " and {}",
-            counted(job.contents.libraries.len() as u64, "function library", "function libraries")
-        );
+    if libraries > 0 {
+        text += &format!(" and {}", counted(libraries, "function library", "function libraries"));
     }
     match job.contents.expired_keys + absent.expired {
         0 => {}
@@ -49,40 +45,53 @@ pub fn run(target: &mut Target, job: &Job) -> Result<(), Error> {
 }
 
 fn look_for_keys(target: &mut Target, job: &Job) -> Result<Absent, Error> {
-    let bar = progress::of_keys("comparing", job.contents.keys);
-    let (mut absent, mut batch, mut keys) = (Absent::default(), Batch::default(), Vec::new());
+    let mut absent = Absent::default();
+    ask_for_keys(target, job, "comparing", &[b"EXISTS"], |key, reply| match reply {
+        Value::Integer(0) if key.may_have_expired => absent.expired += 1,
+        Value::Integer(0) => {
+            absent.missing += 1;
+            absent.first_missing.get_or_insert(key.name);
+        }
+        _ => {}
+    })?;
+    Ok(absent)
+}
+
+pub struct AskedKey {
+    pub db: u64,
+    pub name: Vec<u8>,
+    may_have_expired: bool,
+}
+
+/// Runs `command` with each restored key as its last argument, and passes the replies to `take`.
+pub fn ask_for_keys(
+    target: &mut Target,
+    job: &Job,
+    activity: &'static str,
+    command: &[&[u8]],
+    mut take: impl FnMut(AskedKey, Value),
+) -> Result<(), Error> {
+    let bar = progress::of_keys(activity, job.contents.keys);
+    let (mut batch, mut keys) = (Batch::default(), Vec::new());
     // Each key comes with the time from which it may be gone.
-    let mut ask = |batch: &mut Batch, keys: &mut Vec<(Vec<u8>, i64)>| {
-        let replies = target.exchange(&std::mem::take(batch))?;
+    let mut ask = |batch: Batch, keys: &mut Vec<(Vec<u8>, i64)>| {
+        let replies = target.exchange(&batch)?;
         let now_ms = target.now_ms() + CLOCK_MARGIN_MS;
         bar.inc(replies.len() as u64);
-        for ((key, gone_ms), _) in
-            keys.drain(..).zip(replies).filter(|(_, reply)| *reply == Value::Integer(0))
-        {
-            if gone_ms <= now_ms {
-                absent.expired += 1;
-            } else {
-                absent.missing += 1;
-                absent.first_missing.get_or_insert(key);
-            }
+        for ((name, gone_ms), reply) in keys.drain(..).zip(replies) {
+            take(AskedKey { db: batch.db, name, may_have_expired: gone_ms <= now_ms }, reply);
         }
         Ok::<(), Error>(())
     };
-    for (number, file) in job.archive.files.iter().enumerate() {
-        file.read(&mut file.whole(), |record| {
-            let Record::Key(key) = record else { return Ok(()) };
-            if job.contents.has(number, &key, &job.selection) {
-                if batch.is_due(key.db) {
-                    ask(&mut batch, &mut keys)?;
-                }
-                batch.db = key.db;
-                batch.push(key.slot, &[b"EXISTS", &key.raw.key]);
-                let gone_ms = if key.raw.form.has_expiring_fields() { Some(0) } else { key.raw.expire_at_ms };
-                keys.push((key.raw.key, gone_ms.unwrap_or(i64::MAX)));
-            }
-            Ok(())
-        })?;
-    }
-    ask(&mut batch, &mut keys)?;
-    Ok(absent)
+    job.for_each_key(|key| {
+        if batch.is_due(key.db) {
+            ask(std::mem::take(&mut batch), &mut keys)?;
+        }
+        batch.db = key.db;
+        batch.push(key.slot, &[command, &[&key.raw.key]].concat());
+        let gone_ms = if key.raw.form.has_expiring_fields() { Some(0) } else { key.raw.expire_at_ms };
+        keys.push((key.raw.key, gone_ms.unwrap_or(i64::MAX)));
+        Ok(())
+    })?;
+    ask(batch, &mut keys)
 }

@@ -1,14 +1,21 @@
-//! `balas restore`: checks the files and the target, writes the keys as a client, and compares the result.
+//! `balas restore`: checks the files and the target, has its plan approved, writes the keys as a client, and compares the result.
 //!
 //! **Invariant:** sending a key twice does no harm. So after any interruption, the restore goes back to its last checkpoint.
 
+mod census;
+mod changes;
 mod checkpoint;
 mod checks;
 mod clear;
 mod compare;
+mod index_info;
+mod index_size;
 mod indexes;
 mod large;
+mod libraries;
 mod load;
+mod memory;
+mod scope;
 mod target;
 
 use super::archive::Archive;
@@ -16,12 +23,14 @@ use super::contents::{Contents, Position};
 use super::deployment::Deployment;
 use super::manifest::hex;
 use super::progress::counted;
-use super::records::Selection;
+use super::records::{Key, ReadError, Record, Selection, SlotSet};
+use crate::approval::{Approval, Effect};
 use crate::args::backup::Restore;
 use crate::clock::Stopwatch;
 use crate::error::Error;
+use changes::Changes;
 use checkpoint::Checkpoint;
-use client::printable;
+use scope::Scope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
 use target::Target;
@@ -38,11 +47,22 @@ enum Mode {
     Merge = 2,
 }
 
+impl Mode {
+    fn effect(self) -> Option<Effect> {
+        match self {
+            Mode::Refuse => None,
+            Mode::Replace => Some(Effect::Delete),
+            Mode::Merge => Some(Effect::Overwrite),
+        }
+    }
+}
+
 /// What is restored.
 struct Job {
     archive: Archive,
     selection: Selection,
     contents: Contents,
+    scope: Scope,
     mode: Mode,
 }
 
@@ -52,6 +72,11 @@ impl Job {
         let mut hash =
             Sha256::new().chain_update(self.contents.sha256s.concat()).chain_update([self.mode as u8]);
         self.selection.pattern.iter().for_each(|pattern| hash.update([b"match ", &pattern[..]].concat()));
+        self.selection.db.iter().for_each(|db| hash.update(format!("db {db}")));
+        SlotSet::all()
+            .without(&self.selection.slots)
+            .iter()
+            .for_each(|slot| hash.update(format!("not {slot}")));
         hex(&hash.finalize())
     }
 
@@ -64,14 +89,38 @@ impl Job {
 
     /// Whether no key of the target stays.
     fn replaces_all(&self) -> bool {
-        self.mode == Mode::Replace && self.selection.pattern.is_none() && self.archive.slots().is_all()
+        self.mode == Mode::Replace && self.scope.has_all_keys()
+    }
+
+    /// Whether the scope has all keys that an index can have.
+    fn has_all_documents(&self) -> bool {
+        self.scope.pattern.is_none() && self.scope.slots.is_all() && self.scope.has_db(0)
+    }
+
+    /// Reads the keys that are restored.
+    fn for_each_key(&self, mut visit: impl FnMut(Key<'_>) -> Result<(), ReadError>) -> Result<(), Error> {
+        for (number, file) in self.archive.files.iter().enumerate() {
+            file.read(&mut file.whole(), |record| match record {
+                Record::Key(key) if self.contents.has(number, &key, &self.selection) => visit(key),
+                _ => Ok(()),
+            })?;
+        }
+        Ok(())
     }
 }
 
-pub fn run(args: &Restore) -> Result<(), Error> {
-    let (watch, archive) = (Stopwatch::start(), Archive::open(&args.sources)?);
+/// Verifies the files, and finds the part of the target that they are for.
+fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
+    let archive = Archive::open(&args.sources)?;
     print_line!("{}", archive.description());
-    let mut target = Target::open(Deployment::find(&args.access)?, args.access.wait)?;
+    let db = args.access.login.servers.defaults.database.map(u64::try_from).transpose();
+    let db = db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))?;
+    let mut deployment = Deployment::find(&args.access)?;
+    let mut slots = SlotSet::of(deployment.enter_cluster()?);
+    if !args.slots.is_empty() {
+        slots = slots.and(&SlotSet::of(args.slots.iter().copied()));
+    }
+    let mut target = Target::open(deployment, args.access.wait)?;
     print_line!("The target is {}.", args.access.node);
     let mode = match (args.replace, args.merge) {
         (true, _) => Mode::Replace,
@@ -80,40 +129,51 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     };
     // Verifying can take long.
     if Checkpoint::read(&mut target)?.is_none() {
-        checks::no_keys(&target, mode, false)?;
+        checks::no_keys(&target, db, mode, false)?;
     }
     let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
-    let selection = Selection { pattern, now_ms: target.now_ms() };
+    let selection = Selection { db, slots, pattern, now_ms: target.now_ms() };
     let contents = Contents::verify(&archive, &selection)?;
     contents.notes.iter().for_each(|note| print_line!("{note}"));
-    let job = Job { archive, selection, contents, mode };
-
     target.reconnect()?;
+    let scope = Scope::new(&archive, &contents, &selection, !args.slots.is_empty(), &target);
+    Ok((target, Job { archive, selection, contents, scope, mode }))
+}
+
+pub fn run(args: &Restore) -> Result<(), Error> {
+    let watch = Stopwatch::start();
+    let (mut target, job) = prepare(args)?;
     let found = Checkpoint::read(&mut target)?;
     let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| job.continues(checkpoint)));
     if found.is_none() {
-        checks::no_keys(&target, mode, is_unfinished)?;
+        checks::no_keys(&target, job.selection.db, job.mode, is_unfinished)?;
     }
     checks::can_hold(&mut target, &job)?;
+    let changes = Changes::find(&mut target, &job)?;
     if found.is_none() && !args.no_memory_check {
-        checks::memory(&target, &job)?;
+        memory::check(&target, &job, &changes)?;
     }
-    if args.dry_run {
-        let (keys, present) =
-            (counted(job.contents.keys, "key", "keys"), counted(target.keys(), "key", "keys"));
-        print_line!("The target has {present}, and can take {keys} from the files. Nothing was changed.");
+    let Some(approval) = changes.plan(&target, &job).approve(&changes.permit(&job), args.consent)? else {
         return Ok(());
-    }
-    write(&mut target, &job, found).inspect_err(|_| {
+    };
+    // The user can have taken long to answer.
+    target.reconnect()?;
+    write(&mut target, &job, found, |target| begin(target, &job, &changes, &approval)).inspect_err(|_| {
         print_error!("The restore is unfinished. The same command continues it.");
     })?;
-    compare::run(&mut target, &job)?;
+    compare::run(&mut target, &job, changes.libraries.restored())?;
+    target.retry(|target| changes.indexes.check_created(target, &job))?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
 }
 
 /// Writes all keys. A master that has restarted or was replaced can have lost writes, so then it begins again.
-fn write(target: &mut Target, job: &Job, mut found: Option<Checkpoint>) -> Result<(), Error> {
+fn write(
+    target: &mut Target,
+    job: &Job,
+    mut found: Option<Checkpoint>,
+    begin: impl Fn(&mut Target) -> Result<Checkpoint, Error>,
+) -> Result<(), Error> {
     for _ in 0..PASSES_MAX {
         let mut checkpoint = match found.take() {
             Some(checkpoint) if target.has_masters(&checkpoint.masters) => {
@@ -127,7 +187,7 @@ fn write(target: &mut Target, job: &Job, mut found: Option<Checkpoint>) -> Resul
                 if earlier.is_some() {
                     print_line!("A master has restarted or was replaced, so the restore begins again.");
                 }
-                begin(target, job)?
+                begin(target)?
             }
         };
         load::run(target, job, &mut checkpoint)?;
@@ -142,7 +202,12 @@ fn write(target: &mut Target, job: &Job, mut found: Option<Checkpoint>) -> Resul
 }
 
 /// The libraries come before the deletion, because a server can refuse them.
-fn begin(target: &mut Target, job: &Job) -> Result<Checkpoint, Error> {
+fn begin(
+    target: &mut Target,
+    job: &Job,
+    changes: &Changes,
+    approval: &Approval,
+) -> Result<Checkpoint, Error> {
     let mut checkpoint = Checkpoint {
         job: job.id(),
         masters: target.run_ids(),
@@ -150,18 +215,11 @@ fn begin(target: &mut Target, job: &Job) -> Result<Checkpoint, Error> {
         keys: 0,
         unix_ms: 0,
     };
-    for (name, code) in job.contents.libraries.iter().filter(|_| job.selection.pattern.is_none()) {
-        let load = |target: &mut Target| target.call_all(&[b"FUNCTION", b"LOAD", b"REPLACE", code]);
-        target.retry(load).map_err(|error| {
-            Error::Unhealthy(format!("the function library '{}' cannot be loaded: {error}", printable(name)))
-        })?;
-    }
+    changes.libraries.load(target, job, approval)?;
     if job.mode == Mode::Replace {
-        target.retry(|target| clear::run(target, job))?;
+        target.retry(|target| clear::run(target, job, !changes.indexes.forbid_flush, approval))?;
     }
-    if job.selection.pattern.is_none() {
-        indexes::create(target, &job.contents.indexes)?;
-    }
+    target.retry(|target| changes.indexes.create(target, job, approval))?;
     checkpoint.write(target)?;
     Ok(checkpoint)
 }

@@ -1,10 +1,12 @@
 //! The masters into which keys are restored. Commands go to the owners of their slots in batches, and are repeated after a
 //! redirect, a failover or a lost connection.
 
+use crate::approval::Keys;
 use crate::backup::deployment::{
     Deployment, Kind, check_is_master, check_no_open_slot, in_parallel, online_replicas, set_timeout, view_of,
 };
 use crate::backup::patience::{Patience, is_passing, unix_ms};
+use crate::backup::records::SlotSet;
 use crate::error::Error;
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value};
@@ -58,7 +60,7 @@ pub struct Master {
     pub client: Client,
     /// As of the time of connecting.
     pub info: Info,
-    pub slots: Vec<SlotRange>,
+    pub slots: SlotSet,
     pub recipient: Recipient,
     /// How far its clock is ahead of that of the tool.
     ahead_ms: i64,
@@ -79,7 +81,7 @@ impl Master {
             recipient: recipient(address, &info)?,
             client,
             info,
-            slots: slots.to_vec(),
+            slots: SlotSet::of(slots.iter().copied()),
             ahead_ms,
             db: 0,
         })
@@ -103,6 +105,37 @@ impl Master {
         let socket = self.client.connection().socket();
         let sent = socket.write_all(bytes).and_then(|()| socket.flush());
         sent.map_err(|error| ClientError::Lost(error).at(self.address()).into())
+    }
+
+    /// Runs `command` with each of these keys as its last argument. `take` gets the database, the key and the reply.
+    pub fn call_for_keys(
+        &mut self,
+        keys: &Keys,
+        command: &[&[u8]],
+        mut take: impl FnMut(u64, &[u8], Value),
+    ) -> Result<(), Error> {
+        let (info, pattern) = (self.client.info()?, keys.pattern.as_deref().unwrap_or(b"*"));
+        let has_keys = |db: &u64| keys.db.is_none_or(|own| own == *db) && !keys.slots.is_empty();
+        for db in info.databases().map(|(db, _)| db).filter(has_keys) {
+            self.select(db)?;
+            let mut cursor = Some(b"0".to_vec());
+            while let Some(at) = cursor {
+                let reply = self.client.request(&[b"SCAN", &at[..], b"MATCH", pattern, b"COUNT", b"1000"])?;
+                let [next, found] = reply.items() else {
+                    return Err(Error::refused(self.address(), "answers SCAN with something else"));
+                };
+                let mut found: Vec<&[u8]> = found.items().iter().filter_map(Value::bytes).collect();
+                found.retain(|key| keys.slots.contains(&Slot::of(key).get()));
+                let mut commands = Vec::new();
+                found
+                    .iter()
+                    .for_each(|key| write_command(&mut commands, [command, &[key]].concat().into_iter()));
+                self.write(&commands)?;
+                found.iter().try_for_each(|key| self.reply().map(|reply| take(db, key, reply)))?;
+                cursor = Some(next.text().into_bytes()).filter(|next| next != b"0");
+            }
+        }
+        Ok(())
     }
 
     /// Gives the replicas some time to catch up. One that is too far behind would need a full sync.
@@ -222,7 +255,17 @@ impl Target {
 
     /// Returns the number of keys at the time of connecting.
     pub fn keys(&self) -> u64 {
-        self.masters.iter().map(|master| master.info.keys()).sum()
+        self.keys_in(None)
+    }
+
+    /// Like [`Target::keys`], for one database or for all.
+    pub fn keys_in(&self, wanted: Option<u64>) -> u64 {
+        let databases = self.masters.iter().flat_map(|master| master.info.databases());
+        databases.filter(|(db, _)| wanted.is_none_or(|wanted| wanted == *db)).map(|(_, keys)| keys).sum()
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.deployment.kind == Kind::Cluster
     }
 
     pub fn run_ids(&self) -> Vec<String> {
@@ -239,10 +282,6 @@ impl Target {
         masters.try_for_each(|master| {
             view_of(&mut master.client).and_then(|view| check_no_open_slot(master.address(), &view))
         })
-    }
-
-    pub fn call_all(&mut self, command: &[&[u8]]) -> Result<Vec<Value>, Error> {
-        in_parallel(&mut self.masters, |master| Ok(master.client.request(command)?))
     }
 
     pub fn wait_for_replicas(&mut self) -> Result<(), Error> {

@@ -44,6 +44,7 @@ struct Saver<'s> {
     deployment: Deployment,
     directory: Directory,
     choice: Choice,
+    is_cluster: bool,
 }
 
 pub fn run(args: &Backup) -> Result<(), Error> {
@@ -52,8 +53,9 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     if args.only_node && deployment.kind == Kind::Sentinel {
         return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
     }
-    let choice = Choice::new(deployment.auth().clone(), !args.from_masters && !args.only_node);
-    let mut saver = Saver { args, deployment, directory: Directory::claim(path)?, choice };
+    let choice = Choice::new(&deployment, args);
+    let is_cluster = deployment.kind == Kind::Cluster;
+    let mut saver = Saver { args, deployment, directory: Directory::claim(path)?, choice, is_cluster };
     let (mut patience, mut attempts, watch) = (Patience::new(args.access.wait), 0, Stopwatch::start());
     let (created_unix_ms, saved) = loop {
         let now_ms = patience::unix_ms();
@@ -70,6 +72,7 @@ pub fn run(args: &Backup) -> Result<(), Error> {
             Err(Failure::Late(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX || !is_passing(&error) || args.access.wait == 0 {
+                    advise_on_lost_master(&error, args);
                     return Err(error);
                 }
                 patience.wait_without_limit(&error);
@@ -81,12 +84,30 @@ pub fn run(args: &Backup) -> Result<(), Error> {
         created_unix_ms,
         source: seed.to_string(),
         one_moment: saved.paused_ms.is_some() || saved.files.len() == 1,
+        cluster: Some(saver.is_cluster),
         slot_count: saved.files.iter().map(slot_count).sum(),
         files: saved.files,
     };
     saver.directory.commit(&manifest)?;
     report(&manifest, path, saved.paused_ms, watch.elapsed_ms());
     Ok(())
+}
+
+fn advise_on_lost_master(error: &Error, args: &Backup) {
+    match error {
+        Error::Node(error) if error.cause.code() == "MASTERDOWN" => {
+            print_error!(
+                "A replica without its master needs 'replica-serve-stale-data yes', and --only-node."
+            );
+        }
+        Error::Node(error) if error.cause.code() == "NOMASTERLINK" && args.only_node => {
+            print_error!("Run SAVE on this node, and copy its dump.rdb, which 'balas restore' reads, too.");
+        }
+        Error::Node(error) if error.cause.code() == "NOMASTERLINK" => {
+            print_error!("With --only-node, a replica is saved also without its master.");
+        }
+        _ => {}
+    }
 }
 
 impl Saver<'_> {
@@ -128,6 +149,7 @@ impl Saver<'_> {
             return Ok((owners::of_one_node(&self.deployment)?, Owners::default()));
         }
         let layout = self.deployment.layout()?;
+        self.is_cluster = layout.view.is_some();
         let owners = Owners::check(&self.deployment, &layout)?;
         Ok((layout, owners))
     }

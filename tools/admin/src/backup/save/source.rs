@@ -1,7 +1,8 @@
 //! Chooses the node from which a shard is read: a replica that follows its master closely, or else the master.
 
 use super::pause;
-use crate::backup::deployment::{Shard, impatient, online_replicas, set_timeout};
+use crate::args::backup::Backup;
+use crate::backup::deployment::{Deployment, Kind, Shard, impatient, online_replicas, set_timeout};
 use crate::backup::patience::sleep;
 use crate::clock::Stopwatch;
 use crate::error::Error;
@@ -75,6 +76,8 @@ pub struct Source {
 pub struct Choice {
     auth: Auth,
     uses_replicas: bool,
+    accepts_stale: bool,
+    has_sentinel: bool,
     /// The nodes whose snapshots have failed.
     avoided: Mutex<BTreeSet<Address>>,
 }
@@ -90,8 +93,14 @@ pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
 }
 
 impl Choice {
-    pub fn new(auth: Auth, uses_replicas: bool) -> Choice {
-        Choice { auth, uses_replicas, avoided: Mutex::default() }
+    pub fn new(deployment: &Deployment, args: &Backup) -> Choice {
+        Choice {
+            auth: deployment.auth().clone(),
+            uses_replicas: !args.from_masters && !args.only_node,
+            accepts_stale: args.only_node,
+            has_sentinel: deployment.kind == Kind::Sentinel,
+            avoided: Mutex::default(),
+        }
     }
 
     /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
@@ -113,7 +122,7 @@ impl Choice {
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
         let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
-        source.introduce()?;
+        source.introduce(self)?;
         Ok(source)
     }
 
@@ -159,12 +168,27 @@ impl Source {
     ///
     /// It is streamed, although other servers first wait for `repl-diskless-sync-delay`. A file would replace their dump.rdb,
     /// and if it could not be written, they would refuse writes.
-    fn introduce(&mut self) -> Result<(), Error> {
+    fn introduce(&mut self, choice: &Choice) -> Result<(), Error> {
+        // A replica without keys may never have reached its master.
+        let is_stale =
+            choice.accepts_stale && self.info.text("master_link_status") == "down" && self.keys() > 0;
+        if is_stale {
+            print_line!("{} has no link to its master, so it can lack recent writes.", self.address());
+        }
+        // A stock master lists this connection as a replica. Sentinels remember it for ever, unless its port is invalid.
+        let is_listed = self.info.text("role") == "master" && self.info.text("balas_version").is_empty();
+        let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
         // Without its own version, Valkey can choose an older format, which does not hold all keys.
         let version = Some(self.info.text("valkey_version"));
         let version =
             version.filter(|version| !version.is_empty() && self.info.text("balas_version").is_empty());
-        let options = [Some(("rdb-only", "1")), Some(("capa", "eof")), version.map(|v| ("version", v))];
+        let options = [
+            Some(("rdb-only", "1")),
+            Some(("capa", "eof")),
+            version.map(|v| ("version", v)),
+            is_stale.then_some(("capa", "stale-snapshot")),
+            hides.then_some(("listening-port", "-1")),
+        ];
         for (name, value) in options.into_iter().flatten() {
             match self.client.request(&["REPLCONF", name, value]) {
                 // Old servers do not know every option.
@@ -173,6 +197,14 @@ impl Source {
             }
         }
         Ok(())
+    }
+
+    fn may_have_sentinel(&mut self) -> bool {
+        self.info.text("pubsub_channels") != "0"
+            && !self
+                .client
+                .request(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])
+                .is_ok_and(|found| found.items().is_empty())
     }
 
     /// Waits until the node has the writes of its master up to a position.

@@ -1,0 +1,206 @@
+//! `balas restore` changes only what its files stand for: slots, databases, functions and indexes.
+
+use super::backup::formed;
+use super::manager::balas;
+use super::restore::{run_all, save};
+use balas_tests::cluster::Cluster;
+use balas_tests::folder::TempFolder;
+use balas_tests::load::Router;
+use balas_tests::output::assert_output;
+use balas_tests::sentinel;
+use balas_tests::server::{Kind, Server};
+use std::fs;
+
+fn restore(source: &str, target: &Server, options: &str) -> (Option<i32>, String) {
+    balas(format!("restore {source} {} {options}", target.address()).trim_end())
+}
+
+/// Writes 300 keys, and a function that returns their prefix.
+fn write(cluster: &Cluster, prefix: &str) {
+    let mut router = Router::new(cluster.ports());
+    for key in (0..300).map(|n| format!("{prefix}:{n}")) {
+        assert!(!router.call(&key, &["HSET", &key, "n", "1"]).is_error());
+    }
+    let code =
+        format!("#!lua name=shop\nredis.register_function('version', function() return '{prefix}' end)");
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| assert_eq!(node.ask(&["FUNCTION", "LOAD", "REPLACE", &code]), "shop"));
+}
+
+fn ask_all(cluster: &Cluster, line: &str) -> Vec<String> {
+    cluster.nodes.iter().map(|node| node.ask_line(line)).collect()
+}
+
+fn found(server: &Server, index: &str) -> String {
+    server.ask_line(&format!("FT.SEARCH {index} * LIMIT 0 0"))
+}
+
+#[test]
+fn the_file_of_one_shard_changes_no_other_shard() {
+    for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
+        let (cluster, folder) = (formed(kind, 3), TempFolder::new());
+        let seed = &cluster.nodes[1];
+        write(&cluster, "old");
+        let (directory, saved) = (save(seed, &folder, "b"), ask_all(&cluster, "DBSIZE"));
+        let (listed, plain) = (format!("{directory}/shard-1.rdb"), folder.file("dump.rdb"));
+        fs::copy(&listed, &plain).unwrap();
+        for (source, options, code, text, deletes) in [
+            (&listed, "--replace --dry-run", 0, "keys of all databases in slots 0-546", false),
+            (&listed, "--merge", 0, "Keeps the target's version of the function library 'shop'", false),
+            (&listed, "--replace", 0, "is complete", true),
+            (&plain, "--merge", 0, "is complete", false),
+            (&plain, "--replace", 1, "Name the slots to replace with --slots", false),
+            (&plain, "--replace --match new:*", 1, "Name the slots", false),
+            (&plain, "--replace --slots 9000-9999", 1, "the files have no keys", false),
+            (&plain, "--replace --slots 0-99,100-5460", 0, "is complete", true),
+            (&directory, "--replace --slots 0-5460", 0, "Leaves out", true),
+        ] {
+            write(&cluster, "new");
+            let mut expected = ask_all(&cluster, "DBSIZE");
+            if deletes {
+                expected[0].clone_from(&saved[0]);
+            }
+            assert_output(restore(source, seed, options), code, text);
+            assert_eq!(ask_all(&cluster, "DBSIZE"), expected, "{source} {options}");
+            assert_eq!(ask_all(&cluster, "FCALL version 0"), ["new"; 3], "{source} {options}");
+        }
+        let all = format!("{plain} {directory}/shard-2.rdb {directory}/shard-3.rdb");
+        assert_output(restore(&all, seed, "--replace"), 0, "the function library 'shop'");
+        assert_eq!(ask_all(&cluster, "DBSIZE"), saved);
+        assert_eq!(ask_all(&cluster, "FCALL version 0"), ["old"; 3]);
+
+        let one_shard = formed(kind, 1);
+        assert_output(restore(&directory, &one_shard.nodes[0], ""), 0, "has 300 keys");
+        assert_output(restore(&plain, &one_shard.nodes[0], "--replace"), 1, "Name the slots");
+        assert_output(restore(&listed, &one_shard.nodes[0], "--replace"), 0, "is complete");
+        assert_eq!(ask_all(&one_shard, "DBSIZE"), ["300"]);
+
+        let server = Server::start(kind, &[]);
+        run_all(&server, &["SET replaced 1", "SELECT 2", "MSET kept 1 too 1"]);
+        assert_output(restore(&directory, &server, "--replace"), 0, "The target has 302 keys");
+    }
+}
+
+#[test]
+fn a_sentinel_stands_for_its_shard_of_a_cluster() {
+    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let monitor = format!("sentinel monitor first 127.0.0.1 {} 1", cluster.nodes[0].port);
+    let mut sentinel = Server::new(Kind::Balas, &[&monitor]);
+    sentinel::launch(&mut sentinel);
+    sentinel.wait_until_ready();
+    write(&cluster, "old");
+    let (shard, all) = (save(&sentinel, &folder, "shard"), save(&cluster.nodes[0], &folder, "all"));
+    let saved = ask_all(&cluster, "DBSIZE");
+    for (source, target) in [(&shard, &cluster.nodes[1]), (&shard, &sentinel), (&all, &sentinel)] {
+        write(&cluster, "new");
+        let expected = [saved[0].clone(), cluster.nodes[1].ask_line("DBSIZE")];
+        assert_output(restore(source, target, "--replace"), 0, "in slots 0-8191");
+        assert_eq!(ask_all(&cluster, "DBSIZE"), expected);
+    }
+
+    // The manifest of an earlier release claims all slots.
+    let path = format!("{shard}/manifest.json");
+    let manifest = fs::read_to_string(&path).unwrap().replace(r#""cluster": true,"#, "");
+    fs::write(&path, manifest.replace(" 8191\n", " 16383\n").replace("count\": 8192", "count\": 16384"))
+        .unwrap();
+    assert_output(restore(&shard, &cluster.nodes[0], "--replace"), 1, "Name the slots");
+}
+
+#[test]
+fn a_url_selects_one_database() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    run_all(&server, &["FT.CREATE items SCHEMA n NUMERIC", "HSET a n 1", "SELECT 1", "SET b 1"]);
+    let line = format!("restore {} redis://{}", save(&server, &folder, "b"), server.address());
+    let keys = || ["db0", "db1", "db2"].map(|db| server.info(db).chars().nth("keys=".len()).unwrap_or('0'));
+    for (rest, code, expected) in [
+        ("/1 --replace", 0, ['2', '1', '1']),
+        ("/0 --replace", 0, ['1', '2', '1']),
+        ("/2 --replace", 1, ['2', '2', '1']),
+        ("/-1 --replace", 1, ['2', '2', '1']),
+        ("/1", 1, ['2', '2', '1']),
+        (" --replace", 0, ['1', '1', '0']),
+    ] {
+        run_all(&server, &["HSET new n 1", "SELECT 1", "SET new 1", "SELECT 2", "SET new 1"]);
+        assert_output(balas(&format!("{line}{rest}")), code, "");
+        assert_eq!((keys(), found(&server, "items")), (expected, expected[0].to_string()), "{rest}");
+    }
+    run_all(&server, &["SELECT 1", "FLUSHDB"]);
+    assert_output(balas(&format!("{line}/1")), 0, "Restored 1 key");
+}
+
+#[test]
+fn only_replacing_all_documents_replaces_an_index() {
+    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let seed = &cluster.nodes[1];
+    write(&cluster, "old");
+    run_all(seed, &["FT.CREATE items PREFIX 1 old: SCHEMA n NUMERIC", "FT.ALIASADD live items"]);
+    let directory = save(seed, &folder, "b");
+    ask_all(&cluster, "FLUSHALL");
+    assert_output(restore(&directory, seed, ""), 0, "is complete");
+
+    ask_all(&cluster, "FLUSHALL");
+    run_all(seed, &["FT.DROPINDEX items", "FT.CREATE items PREFIX 1 new: SCHEMA n NUMERIC"]);
+    run_all(seed, &["FT.CREATE later PREFIX 1 new: SCHEMA n TAG", "FT.ALIASADD live later"]);
+    for (options, code, text, count) in [
+        ("", 1, "Give --replace to take the definitions", "0"),
+        ("--merge", 0, "Keeps the target's index 'items'", "0"),
+        ("--replace --slots 0-8191", 0, "Keeps the target's index 'items'", "0"),
+        ("--replace --dry-run", 0, "the index 'items' of database 0", "0"),
+        ("--replace", 0, "is complete", "300"),
+        ("--replace", 0, "is complete", "300"),
+    ] {
+        assert_output(restore(&directory, seed, options), code, text);
+        assert_eq!(
+            ["items", "live", "later"].map(|name| found(seed, name)),
+            [count, count, "0"],
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn overwritten_and_deleted_keys_make_room() {
+    for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
+        let directives = ["enable-debug-command yes", "repl-diskless-sync-delay 0", "maxmemory 35mb"];
+        let (server, folder) = (Server::start(kind, &directives), TempFolder::new());
+        run_all(&server, &["DEBUG POPULATE 2500 user 8000"]);
+        let directory = save(&server, &folder, "b");
+        for options in ["--merge", "--replace --match user:*"] {
+            run_all(&server, &["DEL user:1"]);
+            assert_output(restore(&directory, &server, options), 0, "2499 keys of database 0");
+        }
+        run_all(&server, &["FLUSHALL SYNC", "DEBUG POPULATE 2500 user 1", "DEBUG POPULATE 2500 other 8000"]);
+        assert_output(restore(&directory, &server, "--merge"), 1, "free (maxmemory)");
+    }
+}
+
+#[test]
+fn the_indexes_of_the_files_and_of_the_target_need_room() {
+    const CREATE: &str =
+        "FT.CREATE notes SCHEMA t TEXT v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+    let ([source, target], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    let mut client = source.client();
+    for note in 0..500 {
+        let words: Vec<String> = (0..200).map(|word| format!("w{note}x{word}")).collect();
+        client.call(&["HSET", &note.to_string(), "t", &words.join(" ")]);
+    }
+    let without_index = save(&source, &folder, "without");
+    run_all(&source, &[CREATE]);
+    assert_eq!(found(&source, "notes"), "500");
+    let with_index = save(&source, &folder, "with");
+    for server in [&source, &target] {
+        server.ok(&[
+            "CONFIG",
+            "SET",
+            "maxmemory",
+            &(server.info_number("used_memory") + 6_000_000).to_string(),
+        ]);
+    }
+    assert_output(restore(&with_index, &source, "--merge --dry-run"), 0, "Overwrites 500 keys");
+    assert_output(restore(&with_index, &target, "--replace"), 1, "and indexes them");
+    assert_output(restore(&without_index, &target, "--dry-run"), 0, "Nothing is deleted");
+    run_all(&target, &[CREATE]);
+    assert_output(restore(&without_index, &target, ""), 1, "and indexes them");
+}

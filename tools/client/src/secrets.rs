@@ -1,0 +1,68 @@
+//! Keeps the passwords in URLs out of error messages.
+//!
+//! An error can quote any argument, and a URL can be malformed or stand in the wrong place. So the program notes the
+//! secret parts of all its arguments once, and each tool passes what it writes to stderr through [`hide`].
+
+use crate::text::printable;
+use crate::uri::Uri;
+use std::sync::OnceLock;
+
+/// Parts of the arguments, each with what is shown in its place.
+static SECRETS: OnceLock<Vec<(String, &str)>> = OnceLock::new();
+
+pub fn note(args: impl IntoIterator<Item = String>) {
+    SECRETS.get_or_init(|| args.into_iter().flat_map(|arg| secrets_of(&arg)).collect());
+}
+
+pub fn hide(text: impl ToString) -> String {
+    hide_in(text.to_string(), SECRETS.get().map_or(&[], Vec::as_slice))
+}
+
+fn hide_in(text: String, secrets: &[(String, &str)]) -> String {
+    secrets
+        .iter()
+        .fold(text, |text, (secret, shown)| text.replace(secret, shown).replace(&printable(secret), shown))
+}
+
+/// Each part includes its delimiters, so that a short password hides no other word.
+fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
+    let Some(start) = [arg.find(':'), arg.find("//")].into_iter().flatten().min() else { return Vec::new() };
+    let (rest, mut secrets) = (&arg[start..], Vec::new());
+    let is_url = rest.starts_with("://");
+    // `HOST:PORT@BUS-PORT` has no login.
+    let has_only_ports = rest.bytes().all(|byte| byte.is_ascii_digit() || b":@".contains(&byte));
+    let query = rest.find('?').filter(|at| is_url && rest[*at..].contains('='));
+    match rest.rfind('@') {
+        Some(end) if query.is_some_and(|at| at < end) => return vec![(rest.to_owned(), "://***")],
+        Some(end) if !has_only_ports => {
+            secrets.push((rest[..=end].to_owned(), if is_url { "://***@" } else { ":***@" }))
+        }
+        // Without its `@`, the login cannot be told from the host.
+        None if is_url && format!("redis{rest}").parse::<Uri>().is_err() => {
+            return vec![(rest.to_owned(), "://***")];
+        }
+        _ => {}
+    }
+    secrets.extend(query.map(|at| (rest[at..].to_owned(), "?***")));
+    secrets
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_secret_parts_are_hidden() {
+        for (arg, shown) in [
+            ("redis://ada:a b@c/@host:x", "redis://***@host:x"),
+            ("--uri=redis://a@host?password=b", "--uri=redis://***@host?***"),
+            ("redis://host?password=a@b", "redis://***"),
+            ("redis://ada:secret", "redis://***"),
+            ("ada:secret@host:1", "ada:***@host:1"),
+            ("redis://host:1/2", "redis://host:1/2"),
+            ("host:7000@17000", "host:7000@17000"),
+        ] {
+            assert_eq!(hide_in(format!("bad '{arg}'"), &secrets_of(arg)), format!("bad '{shown}'"));
+        }
+    }
+}
