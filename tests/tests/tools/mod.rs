@@ -14,6 +14,7 @@ mod pty;
 mod random_operations;
 mod resizing;
 mod restore;
+mod restore_scope;
 mod roles;
 mod sentinel;
 mod sync_replication;
