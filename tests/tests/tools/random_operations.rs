@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  round:  new values ─▶ a node without slots stops ─▶ operation, perhaps with a restart ─▶ compare
-//!          ─▶ another node stops ─▶ the first returns ─▶ operation through its old view ─▶ all run ─▶ compare
+//!          ─▶ another node stops ─▶ operation through a node with an old view ─▶ all run ─▶ compare
 //! ```
 //!
 //! Each seed has its own cluster, and sets the choices but not the timing. `BALAS_TOOLS_SEED` is the first seed. Further
@@ -167,12 +167,16 @@ impl Run {
             if self.rng.u8(..3) > 0 { self.newest_owner() } else { self.member(Server::is_running).unwrap() };
         let port = self.nodes[away].port;
         let entry = sleeper
-            .filter(|&node| node != away)
-            .or_else(|| self.member(|node| node.port != port))
+            .filter(|&node| node != away && self.rng.bool())
+            .or_else(|| self.member(|node| node.port != port && node.is_master()))
             .unwrap_or(away);
         let operation = if self.rng.bool() { self.repair(entry, away) } else { self.any_operation(entry) };
+        let slots = slots_of(&self.nodes[away]);
         self.stop(away);
         self.start_node(entry);
+        if entry != away && self.rng.u8(..4) > 0 {
+            self.forget_owner(entry, &slots);
+        }
         let mut tool = Tool::start(&operation.line);
         self.start_all_after_a_while(&mut tool);
         self.compare(&operation, &tool.finish());
@@ -200,6 +204,17 @@ impl Run {
             let _ = node.try_call(&["SHUTDOWN", "NOW"]);
         }
         node.kill();
+    }
+
+    /// Leaves a node as if it had not heard who has these slots. Gossip often tells a restarted node before a tool asks it.
+    fn forget_owner(&self, node: usize, slots: &Slots) {
+        let node = &self.nodes[node];
+        // A replica can be about to take the slots over.
+        if node.is_master() && slots_of(node).is_disjoint(slots) {
+            println!("{} forgets the owner of {} slots", node.port, slots.len());
+            let words = ["CLUSTER", "DELSLOTS"].map(str::to_owned).into_iter();
+            node.call(&words.chain(slots.iter().map(u16::to_string)).collect::<Vec<_>>());
+        }
     }
 
     fn start_node(&mut self, node: usize) {

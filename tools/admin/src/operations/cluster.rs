@@ -198,9 +198,15 @@ impl Cluster {
             others.retain(|node| tried.insert((node.id.clone(), node.address.clone())));
             others.sort_by_key(|node| node.position);
             for node in others {
-                match reach(&node, &mut member_at) {
-                    // The observer has missed the removal of this node.
-                    Ok(member) if observer > 0 && !cluster.is_known_to(&member) => {}
+                let mut reached = reach(&node, &mut member_at);
+                if observer > 0 && reached.as_ref().is_ok_and(|member| !cluster.is_known_to(member)) {
+                    if node.slots.is_empty() {
+                        // The observer has missed the removal of this node.
+                        continue;
+                    }
+                    reached = Err(Error::refused(&node.address, "does not know this cluster"));
+                }
+                match reached {
                     Ok(member) => {
                         cluster.absent.retain(|absent| absent.node.id != node.id);
                         cluster.members.push(member);
