@@ -2,8 +2,9 @@
 //! operation allow that, and its plan has said so.
 //!
 //! ```text
-//!  round:  new values ─▶ a node without slots stops ─▶ operation, perhaps with a restart ─▶ compare
-//!          ─▶ another node stops ─▶ operation through a node with an old view ─▶ all run ─▶ compare
+//!  round:  backup ─▶ new values ─▶ resizing, which a stopped node misses
+//!          ─▶ any operation through that node, while another is away
+//!          ─▶ repair through a master with an old view, while an owner of slots is away ─▶ restore
 //! ```
 //!
 //! Each seed has its own cluster, and sets the choices but not the timing. `BALAS_TOOLS_SEED` is the first seed. Further
@@ -21,7 +22,7 @@ use std::fs::{self, File};
 use std::process::Child;
 use std::time::Duration;
 
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 2;
 const DATABASES: u8 = 2;
 const KEYS: usize = 300;
 /// A tool that needs longer is killed, which must lose nothing either.
@@ -122,6 +123,8 @@ struct Run {
     values: BTreeMap<Key, Value>,
     folder: TempFolder,
     backups: Vec<String>,
+    /// The changes that were allowed, but that no plan has named.
+    undeclared: Vec<String>,
 }
 
 impl Run {
@@ -141,7 +144,15 @@ impl Run {
         cluster.form(3);
         let members = cluster.nodes.iter().map(Server::id).enumerate().collect();
         let nodes = cluster.nodes.into_iter().chain(spare).collect();
-        Run { rng, nodes, members, values: BTreeMap::new(), folder: TempFolder::new(), backups: Vec::new() }
+        Run {
+            rng,
+            nodes,
+            members,
+            values: BTreeMap::new(),
+            folder: TempFolder::new(),
+            backups: Vec::new(),
+            undeclared: Vec::new(),
+        }
     }
 
     fn round(&mut self, round: usize) {
@@ -153,7 +164,25 @@ impl Run {
         let sleeper = self.member(|node| slots_of(node).is_empty()).filter(|_| self.rng.u8(..5) > 0);
         sleeper.inspect(|&node| self.stop(node));
         let entry = self.member(Server::is_running).unwrap();
-        let operation = if self.rng.u8(..3) > 0 { self.resizing(entry) } else { self.any_operation(entry) };
+        let operation = self.resizing(entry);
+        self.perhaps_with_restart(&operation);
+
+        let (entry, away) = (sleeper.unwrap_or(entry), self.member(Server::is_running).unwrap());
+        let operation = self.any_operation(entry, away);
+        self.without(away, entry, &operation);
+
+        let away = self.newest_owner();
+        let port = self.nodes[away].port;
+        let entry = self.member(|node| node.port != port && node.is_master()).unwrap_or(away);
+        let operation = self.repair(entry, away);
+        self.without(away, entry, &operation);
+
+        if let Some(operation) = self.restore(entry) {
+            self.perhaps_with_restart(&operation);
+        }
+    }
+
+    fn perhaps_with_restart(&mut self, operation: &Operation) {
         let mut tool = Tool::start(&operation.line);
         if self.rng.u8(..3) == 0 {
             tool.run_for(Duration::from_millis(self.rng.u64(..1500)));
@@ -161,25 +190,18 @@ impl Run {
             self.stop(node);
             self.start_all_after_a_while(&mut tool);
         }
-        self.compare(&operation, &tool.finish());
+        self.compare(operation, &tool.finish());
+    }
 
-        let away =
-            if self.rng.u8(..3) > 0 { self.newest_owner() } else { self.member(Server::is_running).unwrap() };
-        let port = self.nodes[away].port;
-        let entry = sleeper
-            .filter(|&node| node != away && self.rng.bool())
-            .or_else(|| self.member(|node| node.port != port && node.is_master()))
-            .unwrap_or(away);
-        let operation = if self.rng.bool() { self.repair(entry, away) } else { self.any_operation(entry) };
+    /// Begins an operation while the node `away` is stopped. `entry` is the node that the tool asks first.
+    fn without(&mut self, away: usize, entry: usize, operation: &Operation) {
         let slots = slots_of(&self.nodes[away]);
         self.stop(away);
         self.start_node(entry);
-        if entry != away && self.rng.u8(..4) > 0 {
-            self.forget_owner(entry, &slots);
-        }
+        self.forget_owner(entry, &slots);
         let mut tool = Tool::start(&operation.line);
         self.start_all_after_a_while(&mut tool);
-        self.compare(&operation, &tool.finish());
+        self.compare(operation, &tool.finish());
     }
 
     fn member(&mut self, fits: impl Fn(&Server) -> bool) -> Option<usize> {
@@ -210,7 +232,7 @@ impl Run {
     fn forget_owner(&self, node: usize, slots: &Slots) {
         let node = &self.nodes[node];
         // A replica can be about to take the slots over.
-        if node.is_master() && slots_of(node).is_disjoint(slots) {
+        if !slots.is_empty() && node.is_master() && slots_of(node).is_disjoint(slots) {
             println!("{} forgets the owner of {} slots", node.port, slots.len());
             let words = ["CLUSTER", "DELSLOTS"].map(str::to_owned).into_iter();
             node.call(&words.chain(slots.iter().map(u16::to_string)).collect::<Vec<_>>());
@@ -225,7 +247,7 @@ impl Run {
     }
 
     fn start_all_after_a_while(&mut self, tool: &mut Tool) {
-        tool.run_for(Duration::from_millis(self.rng.u64(200..4000)));
+        tool.run_for(Duration::from_millis(self.rng.u64(500..4000)));
         (0..self.nodes.len()).for_each(|node| self.start_node(node));
     }
 
@@ -259,7 +281,7 @@ impl Run {
         let (line, allowed) = match self.rng.u8(..7) {
             0..3 => (format!("cluster fix {seed}"), Slots::new()),
             3 => (format!("cli --cluster fix {seed}"), Slots::new()),
-            4 => (format!("cli --cluster del-node {seed} {}", self.members[&away]), Slots::new()),
+            4 => (format!("cli --cluster del-node {seed} {}", self.nodes[away].id()), Slots::new()),
             5 => (format!("cluster fix {seed} --abandon-unreachable"), lost),
             _ => (format!("cluster recover {seed}"), lost),
         };
@@ -295,9 +317,10 @@ impl Run {
         Some(Operation { line, allowed: ranges.flat_map(|[first, last]| first..=last).collect() })
     }
 
-    fn any_operation(&mut self, entry: usize) -> Operation {
+    fn any_operation(&mut self, entry: usize, away: usize) -> Operation {
         match self.rng.u8(..8) {
-            0..4 => self.restore(entry).unwrap_or_else(|| self.resizing(entry)),
+            0..3 => self.repair(entry, away),
+            3 => self.restore(entry).unwrap_or_else(|| self.resizing(entry)),
             4 => Operation { line: self.backup(entry), allowed: Slots::new() },
             _ => self.resizing(entry),
         }
@@ -365,7 +388,7 @@ impl Run {
         let lost: Vec<_> = changed().filter(|(key, _)| !operation.allowed.contains(&slot_of(key))).collect();
         assert!(lost.is_empty(), "'{}' has lost {} keys, such as {:?}", operation.line, lost.len(), lost[0]);
         let undeclared = changed().find(|(key, _)| !output.lines().any(|line| declares(line, key)));
-        assert_eq!(undeclared, None, "the plan of '{}' lacks this key", operation.line);
+        self.undeclared.extend(undeclared.map(|(key, _)| format!("{key:?} by '{}'", operation.line)));
         self.values = values;
         let view = self.nodes[self.newest_owner()].view().into_iter().filter(|line| !line.has("handshake"));
         self.members = view
@@ -382,6 +405,7 @@ fn no_key_changes_outside_the_declared_losses() {
     for seed in variable("BALAS_TOOLS_SEED", 1).. {
         let mut run = Run::start(seed);
         (0..ROUNDS).for_each(|round| run.round(round));
+        assert!(run.undeclared.is_empty(), "the plans lack changes: {:?}", run.undeclared);
         if begun.elapsed() >= duration {
             break;
         }
