@@ -33,12 +33,12 @@ macro_rules! print_error {
 }
 
 mod error;
+mod prompt;
 mod interrupt;
 mod clock;
 mod approval;
 mod args;
 mod problems;
-mod prompt;
 mod table;
 mod node;
 mod locate;

@@ -13,8 +13,9 @@ use crate::args::roles::Restart;
 use crate::clock::wait_for;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
+use crate::node::up::loss_at_stop;
 use crate::operations::cluster::Cluster;
-use crate::operations::{handover, losses, membership, replicas, steady};
+use crate::operations::{handover, membership, replicas, steady};
 use crate::survey::InSyncStatus;
 use client::topology::Node;
 use client::{Address, Info};
@@ -71,7 +72,7 @@ impl Rollout<'_> {
         if has_successor || member.node.slots.is_empty() {
             return None;
         }
-        losses::of_stop(&mut member.client, Keys::of_slots(member.node.each_slot()))
+        loss_at_stop(&mut member.client, Keys::of_slots(member.node.each_slot()))
     }
 
     fn step(&mut self, id: &str, approval: &Approval) -> Result<(), Error> {

@@ -6,12 +6,11 @@
 use super::certificates::Certificates;
 use super::folder::{Deployment, DeploymentFolder, NewNode, Role, Words};
 use super::process::{self, Launcher, Started};
-use crate::approval::{Approval, Consent, Data, Keys, Permit, Plan};
+use crate::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use crate::args::Password;
 use crate::clock::pause;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
-use crate::operations::losses;
 use crate::table;
 use client::{Auth, Client, Info};
 use std::io::{IsTerminal, Write};
@@ -202,6 +201,18 @@ impl Nodes<'_> {
     }
 }
 
+/// Returns the loss of its `keys` if a master stops that has neither an AOF nor save points.
+pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
+    let info = client.info().ok().filter(|info| info.text("role") == "master" && info.keys() > 0)?;
+    let mut setting =
+        |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
+    let on_sigterm = setting("shutdown-on-sigterm")?;
+    let saves =
+        !on_sigterm.contains("nosave") && (on_sigterm.contains("save") || !setting("save")?.is_empty());
+    (!saves && info.text("aof_enabled") != "1")
+        .then(|| Loss::deletion(client.address(), Data::Keys(keys), Some(info.keys())))
+}
+
 /// A node that cannot be asked is stopped like the others.
 fn plan_stop(folder: &DeploymentFolder) -> Plan {
     let (auth, mut plan) = (Auth::new(folder.password(), folder.tls().ok().flatten()), Plan::default());
@@ -211,7 +222,7 @@ fn plan_stop(folder: &DeploymentFolder) -> Plan {
             && node.setting("appendonly").as_deref() != Some("yes")
             && let Ok(mut client) = Client::connect(&node.address(), &auth)
         {
-            plan.losses.extend(losses::of_stop(&mut client, Keys::all()));
+            plan.losses.extend(loss_at_stop(&mut client, Keys::all()));
         }
     }
     plan

@@ -9,7 +9,6 @@ use crate::approval::{Data, Effect, Keys, Loss};
 use crate::error::Error;
 use crate::survey::InSyncStatus;
 use client::topology::{Direction, Node};
-use client::{Client, Info};
 use std::collections::BTreeSet;
 
 /// Slots of which a node that does not answer may have the only keys.
@@ -166,16 +165,4 @@ pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) ->
         Some(Loss { node: node.node.address.clone(), effect: effect?, data: Data::Library(name), keys: None })
     };
     Ok(own.into_iter().filter_map(loss).collect())
-}
-
-/// Returns the loss of its `keys` if a master stops that has neither an AOF nor save points.
-pub fn of_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
-    let info = client.info().ok().filter(|info| info.text("role") == "master" && info.keys() > 0)?;
-    let mut setting =
-        |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
-    let on_sigterm = setting("shutdown-on-sigterm")?;
-    let saves =
-        !on_sigterm.contains("nosave") && (on_sigterm.contains("save") || !setting("save")?.is_empty());
-    (!saves && info.text("aof_enabled") != "1")
-        .then(|| Loss::deletion(client.address(), Data::Keys(keys), Some(info.keys())))
 }
