@@ -308,6 +308,9 @@ fn sentinels_do_not_take_a_backup_for_a_replica() {
             assert_eq!(replicas(), 1, "{kind:?}");
         }
         drop(tool);
+        // This ends the child process of a stock server.
+        master.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
+        master.ok(&["FLUSHALL"]);
         wait_for(master, "rdb_bgsave_in_progress", "0");
     }
 }

@@ -143,12 +143,13 @@ fn only_replacing_all_documents_replaces_an_index() {
     ask_all(&cluster, "FLUSHALL");
     run_all(seed, &["FT.DROPINDEX items", "FT.CREATE items PREFIX 1 new: SCHEMA n NUMERIC"]);
     run_all(seed, &["FT.CREATE later PREFIX 1 new: SCHEMA n TAG", "FT.ALIASADD live later"]);
+    ask_all(&cluster, "ACL SETUSER plain on nopass ~* +@all -@admin");
     for (options, code, text, count) in [
         ("", 1, "Give --replace to take the definitions", "0"),
         ("--merge", 0, "Keeps the target's index 'items'", "0"),
         ("--replace --slots 0-8191", 0, "Keeps the target's index 'items'", "0"),
         ("--replace --dry-run", 0, "the index 'items' of database 0", "0"),
-        ("--replace", 0, "is complete", "300"),
+        ("--replace --user plain -a x", 0, "is complete", "300"),
         ("--replace", 0, "is complete", "300"),
     ] {
         assert_output(restore(&directory, seed, options), code, text);

@@ -50,7 +50,7 @@ impl Census {
     }
 
     fn of_scope(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
-        let (census, slots) = (Mutex::new(Census::new()), job.scope.slots.or(&job.scope.doubtful));
+        let (census, slots) = (Mutex::new(Census::new()), job.scope.with_doubtful());
         in_parallel(&mut target.masters, |master| {
             let (keys, question) = (job.scope.keys_in(&slots.and(&master.slots)), question(master));
             master.call_for_keys(&keys, question, |db, key, reply| {

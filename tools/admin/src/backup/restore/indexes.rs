@@ -31,18 +31,19 @@ impl Indexes {
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
         let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
         let names = match call(target, &[b"FT._LIST"])? {
-            Ok(names) => names,
+            Ok(names) => names.items().iter().filter_map(Value::bytes).map(Vec::from).collect(),
+            Err(Error::Node(error)) if error.cause.code() == "NOPERM" => saved_names_in_use(target, job)?,
             Err(refusal) => {
                 indexes.notes = wanted.map(|(name, _)| not_created("search index", name, &refusal)).collect();
                 return Ok(indexes);
             }
         };
         indexes.are_restored = are_wanted;
-        indexes.forbid_flush = job.contents.has_stock_indexes && !names.items().is_empty();
+        indexes.forbid_flush = job.contents.has_stock_indexes && !names.is_empty();
         let mut missing: BTreeMap<&[u8], Option<Definition>> = wanted
             .map(|(name, record)| (name, Definition::parse(&with_words(&[name], &record.words)).ok()))
             .collect();
-        for name in names.items().iter().filter_map(Value::bytes) {
+        for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::outline(name, info));
             let differs = target.masters[0].recipient == Recipient::Balas
@@ -147,6 +148,15 @@ impl Indexes {
         }
         Ok(())
     }
+}
+
+/// Stands in for FT._LIST, which a user without `@admin` may not run.
+fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Error> {
+    let mut names = Vec::new();
+    for (name, _) in job.contents.indexes.iter(Kind::Index) {
+        names.extend(call(target, &[b"FT.INFO", name])?.is_ok().then(|| name.to_vec()));
+    }
+    Ok(names)
 }
 
 fn data(name: &[u8]) -> Data {

@@ -22,8 +22,7 @@ pub struct Libraries {
 
 impl Libraries {
     pub fn compare(target: &mut Target, job: &Job) -> Result<Libraries, Error> {
-        let mut libraries =
-            Libraries { slots: job.scope.slots.or(&job.scope.doubtful), ..Libraries::default() };
+        let mut libraries = Libraries { slots: job.scope.with_doubtful(), ..Libraries::default() };
         if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
             return Ok(libraries);
         }

@@ -94,7 +94,7 @@ impl Job {
 
     /// Whether the scope has all keys that an index can have.
     fn has_all_documents(&self) -> bool {
-        self.scope.pattern.is_none() && self.scope.slots.is_all() && self.scope.has_db(0)
+        self.scope.pattern.is_none() && self.scope.with_doubtful().is_all() && self.scope.has_db(0)
     }
 
     /// Reads the keys that are restored.
@@ -136,7 +136,7 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
     let contents = Contents::verify(&archive, &selection)?;
     contents.notes.iter().for_each(|note| print_line!("{note}"));
     target.reconnect()?;
-    let scope = Scope::new(&archive, &contents, &selection, !args.slots.is_empty(), &target);
+    let scope = Scope::new(&archive, &contents, &selection, args, &target);
     Ok((target, Job { archive, selection, contents, scope, mode }))
 }
 

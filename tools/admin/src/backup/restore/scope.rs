@@ -2,6 +2,7 @@
 
 use super::target::Target;
 use crate::approval::Keys;
+use crate::args::backup::Restore;
 use crate::backup::archive::Archive;
 use crate::backup::contents::Contents;
 use crate::backup::records::{Selection, SlotSet};
@@ -23,16 +24,15 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// `has_named_slots`: the user has said which slots the files stand for.
     pub fn new(
         archive: &Archive,
         contents: &Contents,
         selection: &Selection,
-        has_named_slots: bool,
+        args: &Restore,
         target: &Target,
     ) -> Scope {
         let claimed = archive.slots().and(&selection.slots);
-        let doubtful = if has_named_slots || !target.is_cluster() {
+        let doubtful = if !args.slots.is_empty() || !target.is_cluster() {
             SlotSet::default()
         } else {
             let shards = target.masters.iter().map(|master| &master.slots);
@@ -42,10 +42,15 @@ impl Scope {
         let had_only_db_0 = archive.is_of_cluster() && contents.last_db == 0 && !target.is_cluster();
         let db = selection.db.or((had_only_db_0 && has_other_db(Some(0))).then_some(0));
         let (slots, pattern) = (claimed.without(&doubtful), selection.pattern.clone());
-        // A file without keys, as from `--functions-rdb`, is restored for its functions.
-        let has_all_slots = slots.is_all() || claimed.is_all() && contents.used_slots.is_empty();
+        // Only a merge goes on if doubtful slots have keys. A file without keys is restored for its functions.
+        let has_all_slots =
+            claimed.is_all() && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
         let is_whole = has_all_slots && pattern.is_none() && !has_other_db(db);
         Scope { db, slots, pattern, doubtful, is_whole }
+    }
+
+    pub fn with_doubtful(&self) -> SlotSet {
+        self.slots.or(&self.doubtful)
     }
 
     pub fn has_all_keys(&self) -> bool {

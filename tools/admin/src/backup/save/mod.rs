@@ -53,6 +53,9 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     if args.only_node && deployment.kind == Kind::Sentinel {
         return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
     }
+    if args.access.login.servers.defaults.database.is_some() {
+        print_line!("A backup has all databases. To restore only one, give its URL to 'balas restore'.");
+    }
     let choice = Choice::new(&deployment, args);
     let is_cluster = deployment.kind == Kind::Cluster;
     let mut saver = Saver { args, deployment, directory: Directory::claim(path)?, choice, is_cluster };
