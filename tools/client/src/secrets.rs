@@ -5,6 +5,7 @@
 
 use crate::text::printable;
 use crate::uri::Uri;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// Parts of the arguments, each with what is shown in its place.
@@ -19,9 +20,12 @@ pub fn hide(text: impl ToString) -> String {
 }
 
 fn hide_in(text: String, secrets: &[(String, &str)]) -> String {
-    secrets
-        .iter()
-        .fold(text, |text, (secret, shown)| text.replace(secret, shown).replace(&printable(secret), shown))
+    secrets.iter().fold(text, |text, (secret, shown)| {
+        // An argument is also quoted with escapes, or as a path without double slashes.
+        let forms =
+            [secret.clone(), printable(secret), PathBuf::from_iter(Path::new(secret)).display().to_string()];
+        forms.iter().fold(text, |text, form| text.replace(form, shown))
+    })
 }
 
 /// Each part includes its delimiters, so that a short password hides no other word.
