@@ -105,6 +105,15 @@ fn a_removed_replica_stays_empty_after_a_crash() {
 }
 
 #[test]
+fn a_removed_node_gets_a_new_id_if_another_node_misses_its_removal() {
+    let mut cluster = start(Kind::Balas, 2, &[]);
+    let (seed, id) = (cluster.nodes[0].address(), cluster.nodes[4].id());
+    cluster.nodes[3].kill();
+    assert_output(balas(&format!("cluster remove-node {id} {seed}")), 0, "has left");
+    assert_ne!(cluster.nodes[4].id(), id);
+}
+
+#[test]
 fn an_abandoned_master_is_not_added_with_its_old_slots() {
     let mut cluster = start(Kind::Balas, 0, &["appendonly yes"]);
     let (old, seed) = (cluster.nodes[0].address(), cluster.nodes[1].address());

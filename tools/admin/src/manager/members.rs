@@ -133,6 +133,9 @@ pub fn delete(session: &Session) -> Outcome {
         console.step(format_args!("{} as replica of {}", At(replica), At(master)));
     })?;
     let Some(removed) = cluster.find(&id) else { return Ok(()) };
-    console.step("Sending CLUSTER RESET SOFT to the deleted node.");
+    console.step(format_args!(
+        "Sending CLUSTER RESET {} to the deleted node.",
+        membership::reset_option(cluster)
+    ));
     Ok(membership::reset(cluster, removed, approval, interrupt)?)
 }

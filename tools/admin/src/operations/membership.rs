@@ -218,6 +218,12 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
     Ok(())
 }
 
+/// Returns the option of CLUSTER RESET for a removed node. An absent node misses the removal, and can tell the others of the
+/// old ID again. If the removed node then got slots under that ID, their owners would delete their keys.
+pub fn reset_option(cluster: &Cluster) -> &'static str {
+    if cluster.absent.is_empty() { "SOFT" } else { "HARD" }
+}
+
 /// Makes a removed member forget the cluster and its keys.
 pub fn reset(
     cluster: &mut Cluster,
@@ -226,8 +232,8 @@ pub fn reset(
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
     approval.require(losses::of_dataset(cluster, member)?.as_slice())?;
-    let member = &mut cluster.members[member];
-    request_when_loaded(member, &["CLUSTER", "RESET", "SOFT"], interrupt)?;
+    let (option, member) = (reset_option(cluster), &mut cluster.members[member]);
+    request_when_loaded(member, &["CLUSTER", "RESET", option], interrupt)?;
     if let Err(error) = rewrite_files(member, interrupt) {
         print_error!("Warning: delete the data files of the removed node before it starts again ({error})");
     }
