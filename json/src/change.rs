@@ -4,6 +4,24 @@ use crate::path::{Location, Target};
 use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value, View};
 use std::mem;
 
+/// How a value gets to its places.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Copies {
+    /// All places share its blocks.
+    Shared,
+    /// Each place has [its own](Value::unshare).
+    Separate,
+}
+
+impl Copies {
+    pub fn make(self, mut value: Value) -> Value {
+        if self == Copies::Separate {
+            value.unshare();
+        }
+        value
+    }
+}
+
 impl Location {
     /// Returns whether a value with this [depth](View::depth) may be put here.
     pub fn has_room_for(&self, depth: usize) -> bool {
@@ -70,21 +88,23 @@ impl Value {
 
     /// Replaces the matches, or adds the member. Returns whether a place has got the value. As in Redis, places at which
     /// the document would get too deep are left out.
-    pub fn set(&mut self, target: Target, value: &Value) -> bool {
+    pub fn set(&mut self, target: Target, value: &Value, copies: Copies) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, value),
             Target::Matches(mut locations) => {
                 Location::keep_outermost(&mut locations);
-                self.update_all(&locations, value, |old| *old = value.clone())
+                self.update_all(&locations, value, |old| *old = copies.make(value.clone()))
             }
         }
     }
 
     /// Like [`Value::set`], but applies a merge patch of RFC 7396 to the matches.
-    pub fn merge(&mut self, target: Target, patch: &Value) -> bool {
+    pub fn merge(&mut self, target: Target, patch: &Value, copies: Copies) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, patch),
-            Target::Matches(locations) => self.update_all(&locations, patch, |old| old.patch(patch.view())),
+            Target::Matches(locations) => {
+                self.update_all(&locations, patch, |old| old.patch(patch.view(), copies))
+            }
         }
     }
 
@@ -109,8 +129,8 @@ impl Value {
         location.has_room_for(value.view().depth()) && self.update_within(to_parent, add) == Some(true)
     }
 
-    fn patch(&mut self, patch: View<'_>) {
-        let View::Object(members) = patch else { return *self = patch.to_value() };
+    fn patch(&mut self, patch: View<'_>, copies: Copies) {
+        let View::Object(members) = patch else { return *self = copies.make(patch.to_value()) };
         if self.view().as_object().is_none() {
             *self = Value::EMPTY_OBJECT;
         }
@@ -122,21 +142,13 @@ impl Value {
                     self.add_members(&mem::take(&mut names).0, &mut mem::take(&mut values));
                     self.remove_member(name);
                 }
-            } else if self.update_member(name, |member| member.patch(patch)).is_none() {
+            } else if self.update_member(name, |member| member.patch(patch, copies)).is_none() {
                 let mut member = Value::NULL;
-                member.patch(patch);
+                member.patch(patch, copies);
                 names.push(name);
                 values.push(member);
             }
         }
         self.add_members(&names.0, &mut values);
-    }
-
-    /// Appends to a string, and returns its new length in bytes. Returns `None` if this is no string.
-    pub fn push_str(&mut self, suffix: &str) -> Option<usize> {
-        let View::String(text) = self.view() else { return None };
-        let text = [text, suffix.as_bytes()].concat();
-        *self = Value::from_utf8(&text);
-        Some(text.len())
     }
 }

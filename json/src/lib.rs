@@ -15,9 +15,10 @@ mod change;
 mod tests;
 
 pub use cbor::InvalidCbor;
+pub use change::Copies;
 pub use parse::ParseError;
-pub use path::{Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
-pub use print::Format;
+pub use path::{Budget, Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
+pub use print::{Format, Output, Selection};
 pub use value::{
     ArithmeticError, Array, BlockMover, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Operator,
     Value, View,

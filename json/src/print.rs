@@ -10,17 +10,46 @@ pub struct Format<'a> {
     pub space: &'a [u8],
 }
 
+/// A larger container is written child by child, so that the output can end between them.
+const MAX_PIECE_BYTES: usize = 256 << 10;
+
+/// A buffer with a limit.
+pub trait Output {
+    /// Returns the buffer for appending at least so many bytes, or `None` if it is full.
+    fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>>;
+}
+
+/// Parts of a document that are written as one text, without a copy.
+pub enum Selection<'a> {
+    One(View<'a>),
+    Array(Vec<View<'a>>),
+    Object(Vec<(&'a [u8], Selection<'a>)>),
+}
+
 impl Format<'_> {
-    /// Appends the text of a value.
-    pub fn write(&self, value: View<'_>, out: &mut Vec<u8>) {
-        if self.is_compact() { value.write(out) } else { self.write_at(0, value, out) }
+    /// Appends text, until the output is full.
+    pub fn write(&self, selection: &Selection<'_>, out: &mut impl Output) {
+        self.write_selection(0, selection, out);
     }
 
-    /// Returns an upper bound of the white space in the text of a value.
-    pub fn added_bytes(&self, value: View<'_>) -> usize {
-        if self.is_compact() { 0 } else { self.added_bytes_at(0, value) }
+    /// Returns an upper bound of the white space in the text.
+    pub fn added_bytes(&self, selection: &Selection<'_>) -> usize {
+        // The level of the matches in an object of arrays.
+        const LEVEL: usize = 2;
+        let own = 2 * self.added_bytes_at(LEVEL, View::Null);
+        match selection {
+            _ if self.is_compact() => 0,
+            Selection::One(value) => self.added_bytes_at(LEVEL, *value),
+            Selection::Array(all) => {
+                all.iter().map(|value| self.added_bytes_at(LEVEL, *value)).fold(own, usize::saturating_add)
+            }
+            Selection::Object(all) => {
+                all.iter().map(|(_, part)| self.added_bytes(part)).fold(own, usize::saturating_add)
+            }
+        }
     }
 
+    #[inline]
     fn is_compact(&self) -> bool {
         self.indent.is_empty() && self.newline.is_empty() && self.space.is_empty()
     }
@@ -35,42 +64,74 @@ impl Format<'_> {
         }
     }
 
-    fn write_at(&self, level: usize, value: View<'_>, out: &mut Vec<u8>) {
-        match value {
-            View::Array(array) if !array.is_empty() => {
-                self.write_lines(level, *b"[]", array.iter().map(|element| (None, element)), out);
+    fn write_selection(&self, level: usize, selection: &Selection<'_>, out: &mut impl Output) -> Option<()> {
+        match selection {
+            Selection::One(value) => self.write_at(level, *value, out),
+            Selection::Array(all) => {
+                self.write_lines(level, *b"[]", all.iter().map(|value| (None, *value)), Self::write_at, out)
             }
-            View::Object(object) if !object.is_empty() => {
-                self.write_lines(level, *b"{}", object.iter().map(|(name, value)| (Some(name), value)), out);
+            Selection::Object(all) => {
+                let members = all.iter().map(|(name, part)| (Some(*name), part));
+                self.write_lines(level, *b"{}", members, Self::write_selection, out)
             }
-            _ => value.write(out),
         }
     }
 
-    fn write_lines<'v>(
+    fn write_at(&self, level: usize, value: View<'_>, out: &mut impl Output) -> Option<()> {
+        let is_split = || !self.is_compact() || value.memory_bytes() > MAX_PIECE_BYTES;
+        match value {
+            View::Array(array) if is_split() => self.write_lines(
+                level,
+                *b"[]",
+                array.iter().map(|element| (None, element)),
+                Self::write_at,
+                out,
+            ),
+            View::Object(object) if is_split() => {
+                let members = object.iter().map(|(name, value)| (Some(name), value));
+                self.write_lines(level, *b"{}", members, Self::write_at, out)
+            }
+            View::String(text) => out.room_for(text.len()).map(|out| write_string(text, out)),
+            _ => out.room_for(1).map(|out| value.write(out)),
+        }
+    }
+
+    fn write_lines<'v, T, O: Output>(
         &self,
         level: usize,
         [open, close]: [u8; 2],
-        children: impl Iterator<Item = (Option<&'v [u8]>, View<'v>)>,
-        out: &mut Vec<u8>,
-    ) {
-        for (index, (name, value)) in children.enumerate() {
-            out.push(if index == 0 { open } else { b',' });
-            self.begin_line(level + 1, out);
+        children: impl Iterator<Item = (Option<&'v [u8]>, T)>,
+        write_child: impl Fn(&Self, usize, T, &mut O) -> Option<()>,
+        out: &mut O,
+    ) -> Option<()> {
+        let mut separator = open;
+        for (name, child) in children {
+            let line = out.room_for((level + 1) * self.indent.len())?;
+            line.push(std::mem::replace(&mut separator, b','));
+            self.begin_line(level + 1, line);
             if let Some(name) = name {
-                write_string(name, out);
-                out.push(b':');
-                out.extend_from_slice(self.space);
+                write_string(name, line);
+                line.push(b':');
+                line.extend_from_slice(self.space);
             }
-            self.write_at(level + 1, value, out);
+            write_child(self, level + 1, child, out)?;
         }
-        self.begin_line(level, out);
-        out.push(close);
+        let line = out.room_for(1)?;
+        if separator == open {
+            line.push(open);
+        } else {
+            self.begin_line(level, line);
+        }
+        line.push(close);
+        Some(())
     }
 
+    #[inline]
     fn begin_line(&self, level: usize, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.newline);
-        (0..level).for_each(|_| out.extend_from_slice(self.indent));
+        if !self.is_compact() {
+            out.extend_from_slice(self.newline);
+            (0..level).for_each(|_| out.extend_from_slice(self.indent));
+        }
     }
 }
 

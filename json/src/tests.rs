@@ -15,12 +15,12 @@ fn path(text: &str) -> Path {
 }
 
 fn set(root: &mut Value, at: &str, value: &Value) {
-    let target = path(at).target(root, SetMode::Always).unwrap().unwrap();
-    assert!(root.set(target, value));
+    let target = path(at).target(root, SetMode::Always, &mut Budget::default()).unwrap().unwrap();
+    assert!(root.set(target, value, Copies::Shared));
 }
 
 fn selected(at: &str, root: &Value) -> String {
-    let matches = path(at).try_select(root).unwrap();
+    let matches = path(at).try_select(root, &mut Budget::default()).unwrap();
     text(&Value::array(&mut matches.into_iter().map(View::to_value).collect::<Vec<_>>()))
 }
 
@@ -157,7 +157,7 @@ fn objects_keep_the_order_of_redis() {
             };
             let members: Vec<_> = chosen.map(member).collect();
             let patch = Value::from_members(members.iter().map(|(name, value)| (&**name, value.clone())));
-            object.merge(Target::Matches(vec![Location::default()]), &patch);
+            object.merge(Target::Matches(vec![Location::default()]), &patch, Copies::Shared);
             for (name, value) in members {
                 match (model.iter().position(|(other, _)| *other == name), value.is_null()) {
                     (Some(at), true) => drop(model.swap_remove(at)),
@@ -208,10 +208,13 @@ fn a_change_copies_only_a_part_of_a_large_document() {
 #[test]
 fn paths_with_exponentially_many_matches_are_refused() {
     let root = parse(&["[".repeat(100), "]".repeat(100)].concat());
-    assert_eq!(path(&format!("${}", "[0,0]".repeat(60))).try_select(&root), Err(TooComplex));
+    assert_eq!(
+        path(&format!("${}", "[0,0]".repeat(60))).try_select(&root, &mut Budget::default()),
+        Err(TooComplex::Bytes)
+    );
     assert!(matches!(Path::parse(format!("$[?{}", "(".repeat(100_000)).as_bytes()), Err(PathError::TooDeep)));
     let strings = parse(&format!(r#"["{}!"]"#, "a".repeat(200)));
-    assert_eq!(path("$[?(@=~'^(a+)+$')]").try_select(&strings), Ok(Vec::new()));
+    assert_eq!(path("$[?(@=~'^(a+)+$')]").try_select(&strings, &mut Budget::default()), Ok(Vec::new()));
 }
 
 #[test]
@@ -227,6 +230,9 @@ fn patterns_match_as_in_redis() {
     for (filter, matches) in [
         (r#"@ =~ "(?i)^émile""#, r#"["Émile"]"#),
         (r#"@ =~ "[a-z&&[^bo]]""#, r#"["Émile"]"#),
+        (r#"@ =~ "^(bo|x)*b$|^.本""#, r#"["bob","日本"]"#),
+        (r#"@ =~ "^$" || @ =~ "^ob" || @ =~ "mil$""#, "[]"),
+        (r#"@ =~ "(x*)*""#, r#"["Émile","bob","日本","7"]"#),
         ("@ =~ $.han", r#"["日本"]"#),
         ("@ =~ $.word", r#"["Émile","bob","日本"]"#),
         (r#"@ =~ "[" || @ =~ "7""#, r#"["7"]"#),
@@ -235,7 +241,10 @@ fn patterns_match_as_in_redis() {
     ] {
         assert_eq!(selected(&format!("$.words[?({filter})]"), &root), matches, "{filter}");
     }
-    assert_eq!(path(&format!("$.words[?(@=~'{}')]", "a".repeat(70_000))).try_select(&root), Err(TooComplex));
+    assert_eq!(
+        path(&format!("$.words[?(@=~'{}')]", "a".repeat(70_000))).try_select(&root, &mut Budget::default()),
+        Err(TooComplex::Steps)
+    );
 }
 
 #[test]
@@ -248,4 +257,29 @@ fn invalid_cbor_is_refused() {
     {
         assert_eq!(Value::from_cbor(bytes), Err(InvalidCbor));
     }
+}
+
+#[test]
+fn a_growing_string_is_rarely_copied_and_leaves_its_clones_alone() {
+    let (mut string, mut model, mut moves) = (Value::from(""), String::new(), 0);
+    for round in 0..20_000 {
+        let (address, suffix) = (string.as_str().unwrap().as_ptr(), format!("{round}"));
+        let clone = (round % 1000 == 0).then(|| (string.clone(), model.clone()));
+        model += &suffix;
+        assert_eq!(string.push_str(&suffix), Some(model.len()));
+        moves += usize::from(string.as_str().unwrap().as_ptr() != address);
+        assert!(clone.is_none_or(|(clone, before)| clone.as_str() == Some(&before)));
+    }
+    assert!(string.as_str() == Some(&model) && moves < 500, "{moves}");
+}
+
+#[test]
+fn a_separate_copy_shares_nothing() {
+    let long = "x".repeat(100);
+    let members: Vec<_> =
+        (0..300).map(|index| format!(r#""m{index}":{{"{long}":[[1,2],"{long}"]}}"#)).collect();
+    let original = parse(&format!("{{{}}}", members.join(",")));
+    let copy = Copies::Separate.make(original.clone());
+    assert!(copy == original);
+    assert_eq!(copy.unshared_bytes(), copy.memory_bytes());
 }

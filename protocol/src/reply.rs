@@ -1,9 +1,13 @@
-//! Writes replies in the protocol version of the client.
+//! Writes replies in the protocol version of the client, up to its limit.
 
 use crate::error::ReplyError;
 
-/// For a string of at least this length, memory is reserved before it is written.
-const LARGE_BYTES: usize = 64 * 1024;
+/// A buffer of this size grows only if there is memory for it.
+const LARGE_BYTES: usize = 16 << 20;
+/// The spare room of such a buffer for a caller of [`Reply::room_for`] that writes more than it has announced.
+const SPARE_BYTES: usize = 4 << 20;
+/// More than the header and the end of a string.
+const FRAME_BYTES: usize = 64;
 /// Longer strings are copied in pieces of this size. glibc copies larger pieces with `rep movsb`. On AMD processors, this
 /// is slow if the source begins at a page and the destination a few bytes after one, as it does after a header.
 const PIECE_BYTES: usize = 2048;
@@ -26,21 +30,101 @@ impl Resp {
     }
 }
 
+/// How far the buffer of a [`Reply`] may grow.
+#[derive(Clone, Copy)]
+pub struct ReplyLimit {
+    pub bytes_max: usize,
+    /// Tells whether the process can get so many more bytes.
+    pub has_memory_for: fn(u64) -> bool,
+}
+
+impl ReplyLimit {
+    pub const NONE: ReplyLimit = ReplyLimit { bytes_max: usize::MAX, has_memory_for: |_| true };
+}
+
+/// The part of a [`ReplyLimit`] that a reply has exceeded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Overflow {
+    Length,
+    Memory,
+}
+
 /// Appends replies to a buffer; each method appends one RESP value. RESP2 has fewer types, so its clients get maps
 /// as flat arrays, doubles as bulk strings and booleans as integers.
+///
+/// The limit is checked when the buffer has to grow, so it costs a short reply nothing.
 pub struct Reply<'b> {
     pub out: &'b mut Vec<u8>,
     pub resp: Resp,
+    pub limit: ReplyLimit,
+    /// If this is set, parts of the reply are missing, so it must not be sent.
+    pub overflow: Option<Overflow>,
 }
 
 impl<'b> Reply<'b> {
+    #[inline]
     pub fn new(out: &'b mut Vec<u8>, resp: Resp) -> Reply<'b> {
-        Reply { out, resp }
+        Reply::limited(out, resp, ReplyLimit::NONE)
+    }
+
+    #[inline]
+    pub fn limited(out: &'b mut Vec<u8>, resp: Resp, limit: ReplyLimit) -> Reply<'b> {
+        Reply { out, resp, limit, overflow: None }
+    }
+
+    /// Appends bytes that are in RESP already.
+    #[inline(always)]
+    pub fn raw(&mut self, bytes: &[u8]) {
+        if bytes.len() > self.spare_bytes() {
+            return self.grow_and_append(bytes);
+        }
+        self.out.extend_from_slice(bytes);
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn grow_and_append(&mut self, bytes: &[u8]) {
+        if let Some(out) = self.room_for(bytes.len()) {
+            out.extend_from_slice(bytes);
+        }
+    }
+
+    #[inline(always)]
+    fn spare_bytes(&self) -> usize {
+        self.out.capacity().wrapping_sub(self.out.len())
+    }
+
+    /// Returns the buffer for appending at least so many bytes, or `None` after an overflow.
+    #[inline]
+    pub fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>> {
+        let len = self.out.len().saturating_add(bytes);
+        let wanted = len.saturating_add(if len < LARGE_BYTES { FRAME_BYTES } else { SPARE_BYTES });
+        if self.overflow.is_none() && (len > self.limit.bytes_max || wanted > self.out.capacity()) {
+            self.overflow = self.grow(len, wanted).err();
+        }
+        self.overflow.is_none().then_some(self.out)
+    }
+
+    /// Gives the buffer at least the capacity `wanted`, for a content of `len` bytes.
+    #[cold]
+    fn grow(&mut self, len: usize, wanted: usize) -> Result<(), Overflow> {
+        if len > self.limit.bytes_max {
+            return Err(Overflow::Length);
+        }
+        let old = self.out.capacity();
+        // The longer a reply is, the more memory it must leave to others.
+        let fits = |&new: &usize| {
+            new < LARGE_BYTES || (self.limit.has_memory_for)((new - old).saturating_add(new / 4) as u64)
+        };
+        let most = self.limit.bytes_max.saturating_add(wanted - len);
+        let new = [2 * old, old + old / 8].map(|new| new.clamp(wanted, most)).into_iter().find(fits);
+        self.out.reserve_exact(new.ok_or(Overflow::Memory)? - self.out.len());
+        Ok(())
     }
 
     #[inline]
     pub fn ok(&mut self) {
-        self.out.extend_from_slice(b"+OK\r\n");
+        self.raw(b"+OK\r\n");
     }
 
     /// Writes a simple string.
@@ -53,8 +137,9 @@ impl<'b> Reply<'b> {
 
     /// Writes a simple string, and replaces line breaks in `text` with spaces.
     pub fn simple_bytes(&mut self, text: &[u8]) {
-        self.out.push(b'+');
-        self.out.extend(text.iter().map(|&b| if matches!(b, b'\r' | b'\n') { b' ' } else { b }));
+        let Some(out) = self.room_for(text.len()) else { return };
+        out.push(b'+');
+        out.extend(text.iter().map(|&b| if matches!(b, b'\r' | b'\n') { b' ' } else { b }));
         self.crlf();
     }
 
@@ -78,30 +163,16 @@ impl<'b> Reply<'b> {
             return self.long_bulk(bytes);
         }
         self.number_line(b'$', bytes.len() as i64);
-        self.out.extend_from_slice(bytes);
+        self.raw(bytes);
         self.crlf();
     }
 
     #[inline(never)]
     fn long_bulk(&mut self, bytes: &[u8]) {
-        if bytes.len() >= LARGE_BYTES {
-            self.reserve_for_large(bytes.len());
-        }
         self.number_line(b'$', bytes.len() as i64);
-        self.out.reserve(bytes.len() + 2);
-        bytes.chunks(PIECE_BYTES).for_each(|piece| self.out.extend_from_slice(piece));
+        let Some(out) = self.room_for(bytes.len()) else { return };
+        bytes.chunks(PIECE_BYTES).for_each(|piece| out.extend_from_slice(piece));
         self.crlf();
-    }
-
-    /// Reserves memory for a large string with its header and its CRLF. Otherwise the buffer would grow to the
-    /// length of the string, and then to twice this length for the CRLF.
-    #[cold]
-    fn reserve_for_large(&mut self, string_bytes: usize) {
-        // If the buffer already contains more than that, it grows by its normal factor. Many exact steps would
-        // copy it too often.
-        if string_bytes > self.out.len() {
-            self.out.reserve_exact(string_bytes + 64);
-        }
     }
 
     /// Writes an integer as a bulk string, for example the value of a counter for GET.
@@ -118,7 +189,7 @@ impl<'b> Reply<'b> {
 
     #[inline]
     pub fn null(&mut self) {
-        self.out.extend_from_slice(match self.resp {
+        self.raw(match self.resp {
             Resp::V2 => b"$-1\r\n",
             Resp::V3 => b"_\r\n",
         });
@@ -126,7 +197,7 @@ impl<'b> Reply<'b> {
 
     /// Writes a null instead of an array: `*-1` in RESP2.
     pub fn null_array(&mut self) {
-        self.out.extend_from_slice(match self.resp {
+        self.raw(match self.resp {
             Resp::V2 => b"*-1\r\n",
             Resp::V3 => b"_\r\n",
         });
@@ -179,7 +250,7 @@ impl<'b> Reply<'b> {
     pub fn boolean(&mut self, value: bool) {
         match self.resp {
             Resp::V2 => self.integer(i64::from(value)),
-            Resp::V3 => self.out.extend_from_slice(if value { b"#t\r\n" } else { b"#f\r\n" }),
+            Resp::V3 => self.raw(if value { b"#t\r\n" } else { b"#f\r\n" }),
         }
     }
 
@@ -204,9 +275,9 @@ impl<'b> Reply<'b> {
             Resp::V2 => self.bulk(text),
             Resp::V3 => {
                 self.number_line(b'=', text.len() as i64 + 4);
-                self.out.extend_from_slice(&format.as_bytes()[..3]);
-                self.out.push(b':');
-                self.out.extend_from_slice(text);
+                self.raw(&format.as_bytes()[..3]);
+                self.raw(b":");
+                self.raw(text);
                 self.crlf();
             }
         }
@@ -218,8 +289,8 @@ impl<'b> Reply<'b> {
     }
 
     fn line(&mut self, kind: u8, text: &[u8]) {
-        self.out.push(kind);
-        self.out.extend_from_slice(text);
+        self.raw(&[kind]);
+        self.raw(text);
         self.crlf();
     }
 
@@ -227,8 +298,10 @@ impl<'b> Reply<'b> {
     fn number_line(&mut self, kind: u8, n: i64) {
         // Fast path: nearly all headers and many replies have one or two digits.
         match n {
-            0..10 => self.out.extend_from_slice(&[kind, b'0' + n as u8, b'\r', b'\n']),
-            10..100 => {
+            0..10 if self.spare_bytes() >= 4 => {
+                self.out.extend_from_slice(&[kind, b'0' + n as u8, b'\r', b'\n'])
+            }
+            10..100 if self.spare_bytes() >= 5 => {
                 let (tens, ones) = (n as u8 / 10, n as u8 % 10);
                 self.out.extend_from_slice(&[kind, b'0' + tens, b'0' + ones, b'\r', b'\n']);
             }
@@ -237,14 +310,14 @@ impl<'b> Reply<'b> {
     }
 
     fn long_number_line(&mut self, kind: u8, n: i64) {
-        self.out.push(kind);
-        self.out.extend_from_slice(itoa::Buffer::new().format(n).as_bytes());
+        self.raw(&[kind]);
+        self.raw(itoa::Buffer::new().format(n).as_bytes());
         self.crlf();
     }
 
     #[inline]
     fn crlf(&mut self) {
-        self.out.extend_from_slice(b"\r\n");
+        self.raw(b"\r\n");
     }
 }
 

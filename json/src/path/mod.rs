@@ -3,13 +3,14 @@
 mod syntax;
 mod parse;
 mod location;
+mod budget;
 mod patterns;
 mod select;
 mod target;
 
+pub use budget::{Budget, TooComplex};
 pub use location::Location;
 pub use parse::PathError;
-pub use select::TooComplex;
 pub use target::{SetMode, Target, TargetError};
 
 use syntax::Step;
@@ -18,8 +19,6 @@ use syntax::Step;
 pub struct Path {
     steps: Vec<Step>,
     is_legacy: bool,
-    /// The length of the text, which bounds the work for each value.
-    text_len: usize,
 }
 
 impl Path {

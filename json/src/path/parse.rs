@@ -35,7 +35,7 @@ impl Path {
     pub fn parse(text: &[u8]) -> Result<Path, PathError> {
         let is_legacy = Path::is_legacy_text(text);
         if matches!(text, b"$" | b".") {
-            return Ok(Path { steps: Vec::new(), is_legacy, text_len: 1 });
+            return Ok(Path { steps: Vec::new(), is_legacy });
         }
         let text = match str::from_utf8(text)? {
             text if !is_legacy => Cow::Borrowed(text),
@@ -48,7 +48,7 @@ impl Path {
         if parser.peek().is_some() {
             return Err(expected(parser.at, &["EOI", DESCENDANTS]));
         }
-        Ok(Path { steps, is_legacy, text_len: text.len() })
+        Ok(Path { steps, is_legacy })
     }
 }
 

@@ -1,53 +1,148 @@
-//! `Patterns`: the regular expressions of one search. Each is compiled when it is first needed.
+//! `Patterns`: the regular expressions of one command. Each is compiled when it is first needed.
+//!
+//! The time of a match is the length of the text times the number of active states, which is between 1 and 100,000. No matcher
+//! of `regex-automata` tells this number or can be stopped, so its automaton is run here.
 
-use super::select::{TooComplex, spend};
+use super::budget::{Allowance, TooComplex};
 use foldhash::HashMap;
-use regex::{Error, Regex, RegexBuilder};
+use regex_automata::nfa::thompson::{NFA, State};
+use regex_automata::util::primitives::StateID;
 
-/// The limits for an automaton, which are tried in turn to learn its size. The last one is that of Redis.
-const LIMITS_BYTES: [usize; 3] = [16 << 10, 256 << 10, 10 << 20];
-/// The limits do not cover parsing, in which a few bytes can stand for a class with thousands of ranges.
+/// The limit of Redis. A pattern with a larger automaton is invalid.
+const MAX_AUTOMATON_BYTES: usize = 10 << 20;
+/// That limit does not cover parsing, in which a few bytes can stand for a class with thousands of ranges.
 const MAX_PATTERN_BYTES: usize = 64 << 10;
 const MAX_KEPT_BYTES: usize = 32 << 20;
-/// Compiling this many bytes of an automaton counts as one visit.
-const BYTES_PER_VISIT: usize = 16;
+
+const STEPS_PER_PATTERN: usize = 512;
+const STEPS_PER_PATTERN_BYTE: usize = 32;
+const STEPS_PER_FOLDED_CLASS: usize = 200_000;
+const COMPILED_BYTES_PER_STEP: usize = 4;
+const STATES_PER_STEP: usize = 2;
+/// Mostly nested counts keep more states active. These cost more, so that such a pattern is refused early.
+const USUAL_STATES: usize = 512;
+const STEPS_PER_UNUSUAL_STATE: usize = 4;
 
 #[derive(Default)]
 pub struct Patterns {
     /// `None` stands for an invalid pattern.
-    compiled: HashMap<Box<str>, Option<Regex>>,
-    /// An upper bound of the size of the patterns and their automata.
+    compiled: HashMap<Box<str>, Option<NFA>>,
+    /// The size of the patterns and their automata.
     kept_bytes: usize,
+    matcher: Matcher,
 }
 
 impl Patterns {
-    /// An invalid pattern matches nothing. Matching takes time in proportion to the text and to the size of the automaton.
-    pub fn is_match(&mut self, pattern: &str, text: &str, work: &mut usize) -> Result<bool, TooComplex> {
-        spend(work, pattern.len() + text.len())?;
-        let matches = |regex: &Option<Regex>| regex.as_ref().is_some_and(|regex| regex.is_match(text));
-        if let Some(regex) = self.compiled.get(pattern) {
-            return Ok(matches(regex));
-        }
-        if pattern.len() > MAX_PATTERN_BYTES {
-            return Err(TooComplex);
-        }
-        let (regex, bytes) = compile(pattern);
-        spend(work, bytes / BYTES_PER_VISIT)?;
-        if self.kept_bytes > MAX_KEPT_BYTES {
-            *self = Patterns::default();
-        }
-        self.kept_bytes += pattern.len() + bytes;
-        Ok(matches(self.compiled.entry(pattern.into()).or_insert(regex)))
+    /// An invalid pattern matches nothing.
+    pub(super) fn is_match(
+        &mut self,
+        pattern: &str,
+        text: &str,
+        steps: &mut Allowance,
+    ) -> Result<bool, TooComplex> {
+        let automaton = match self.compiled.get(pattern) {
+            Some(automaton) => automaton,
+            None => {
+                let automaton = compile(pattern, steps)?;
+                if self.kept_bytes > MAX_KEPT_BYTES {
+                    *self = Patterns::default();
+                }
+                self.kept_bytes += pattern.len() + automaton.as_ref().map_or(0, NFA::memory_usage);
+                self.compiled.entry(pattern.into()).or_insert(automaton)
+            }
+        };
+        automaton.as_ref().map_or(Ok(false), |automaton| self.matcher.is_match(automaton, text, steps))
     }
 }
 
-/// Also returns the last limit that was tried.
-fn compile(pattern: &str) -> (Option<Regex>, usize) {
-    for limit in LIMITS_BYTES {
-        match RegexBuilder::new(pattern).size_limit(limit).build() {
-            Err(Error::CompiledTooBig(_)) => {}
-            result => return (result.ok(), limit),
-        }
+fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<NFA>, TooComplex> {
+    if pattern.len() > MAX_PATTERN_BYTES {
+        return Err(TooComplex::Steps);
     }
-    (None, LIMITS_BYTES[LIMITS_BYTES.len() - 1])
+    steps.spend(STEPS_PER_PATTERN + pattern.len() * STEPS_PER_PATTERN_BYTE)?;
+    steps.spend(folded_classes(pattern) * STEPS_PER_FOLDED_CLASS)?;
+    let built =
+        NFA::compiler().configure(NFA::config().nfa_size_limit(Some(MAX_AUTOMATON_BYTES))).build(pattern);
+    let bytes = built.as_ref().map_or_else(|error| error.size_limit().unwrap_or(0), NFA::memory_usage);
+    steps.spend(bytes / COMPILED_BYTES_PER_STEP)?;
+    Ok(built.ok())
+}
+
+/// Returns an upper bound of the classes for which the parser looks up the other case of up to a million characters.
+fn folded_classes(pattern: &str) -> usize {
+    let has_flag =
+        |rest: &str| rest.chars().take_while(|&flag| flag.is_ascii_alphabetic()).any(|flag| flag == 'i');
+    let may_be_wide = !pattern.is_ascii() || pattern.contains(['\\', '^']);
+    if may_be_wide && pattern.split('?').skip(1).any(has_flag) {
+        ["[", "\\p", "\\P", "&&", "--", "~~"].iter().map(|mark| pattern.matches(mark).count()).sum()
+    } else {
+        0
+    }
+}
+
+/// Follows all ways through an automaton at once.
+#[derive(Default)]
+struct Matcher {
+    /// Counts the positions in all texts.
+    round: u64,
+    /// The last round in which each state was active.
+    active_in: Vec<u64>,
+    /// The states to visit at this position, and those for the next one.
+    pending: Vec<StateID>,
+    following: Vec<StateID>,
+}
+
+impl Matcher {
+    fn is_match(&mut self, automaton: &NFA, text: &str, steps: &mut Allowance) -> Result<bool, TooComplex> {
+        self.active_in.resize(self.active_in.len().max(automaton.states().len()), 0);
+        self.pending.clear();
+        self.following.clear();
+        for at in 0..=text.len() {
+            if at == 0 || !automaton.is_always_start_anchored() {
+                self.pending.extend(text.is_char_boundary(at).then(|| automaton.start_anchored()));
+            } else if self.pending.is_empty() {
+                break;
+            }
+            let (is_match, visits) = self.advance(automaton, text.as_bytes(), at);
+            steps.spend(
+                visits.div_ceil(STATES_PER_STEP)
+                    + visits.saturating_sub(USUAL_STATES) * STEPS_PER_UNUSUAL_STATE,
+            )?;
+            if is_match {
+                return Ok(true);
+            }
+            std::mem::swap(&mut self.pending, &mut self.following);
+        }
+        Ok(false)
+    }
+
+    /// Visits the states at one position. Returns whether a match ends there, and the number of visits.
+    fn advance(&mut self, automaton: &NFA, text: &[u8], at: usize) -> (bool, usize) {
+        let (states, mut visits) = (automaton.states(), 0);
+        self.round += 1;
+        while let Some(id) = self.pending.pop() {
+            visits += 1;
+            if std::mem::replace(&mut self.active_in[id.as_usize()], self.round) == self.round {
+                continue;
+            }
+            match &states[id.as_usize()] {
+                State::ByteRange { trans } => {
+                    if text.get(at).is_some_and(|byte| (trans.start..=trans.end).contains(byte)) {
+                        self.following.push(trans.next);
+                    }
+                }
+                State::Sparse(ranges) => self.following.extend(ranges.matches(text, at)),
+                State::Dense(table) => self.following.extend(table.matches(text, at)),
+                State::Look { look, next } => {
+                    self.pending.extend(automaton.look_matcher().matches(*look, text, at).then_some(*next));
+                }
+                State::Union { alternates } => self.pending.extend_from_slice(alternates),
+                State::BinaryUnion { alt1, alt2 } => self.pending.extend_from_slice(&[*alt1, *alt2]),
+                State::Capture { next, .. } => self.pending.push(*next),
+                State::Fail => {}
+                State::Match { .. } => return (true, visits),
+            }
+        }
+        (false, visits)
+    }
 }

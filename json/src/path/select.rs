@@ -1,26 +1,19 @@
 //! Finds the matches of a path, depth first.
-//!
-//! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length. So a search
-//! has a budget, which is the size of the document times the length of the path, plus a constant.
 
+use super::budget::{Allowance, Budget, TooComplex};
 use super::patterns::Patterns;
 use super::syntax::{Comparison, Filter, Step, Term};
 use super::{Location, Path};
-use crate::value::{MAX_DEPTH, Value, View};
+use crate::value::{Value, View};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-const BASE_WORK: usize = 1 << 23;
-const BASE_MATCHES: usize = 1 << 20;
-const BASE_MATCHED_BYTES: usize = 256 << 20;
-/// Comparing this many bytes counts as one visit.
-const BYTES_PER_VISIT: usize = 16;
+/// Comparing this many bytes counts as one step.
+const BYTES_PER_STEP: usize = 16;
+/// A location counts as one more match for this many levels.
+const LEVELS_PER_MATCH: usize = 8;
 const MAX_RECURSION: usize = 800;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("ERR the path has too many matches, or takes too many steps")]
-pub struct TooComplex;
 
 #[derive(Clone, Copy)]
 enum Edge<'a> {
@@ -28,81 +21,89 @@ enum Edge<'a> {
     Name(&'a [u8]),
 }
 
+impl Edge<'_> {
+    /// Returns its size in a [`Location`].
+    fn bytes(&self) -> usize {
+        match self {
+            Edge::Index(_) => size_of::<Value>(),
+            Edge::Name(name) => View::String(name).memory_bytes(),
+        }
+    }
+}
+
 impl Path {
     /// Returns all matches, or none if the path is [`TooComplex`].
     pub fn select<'a>(&self, root: &'a Value) -> Vec<View<'a>> {
-        self.try_select(root).unwrap_or_default()
+        self.try_select(root, Budget::default().with(root)).unwrap_or_default()
     }
 
-    pub fn try_select<'a>(&self, root: &'a Value) -> Result<Vec<View<'a>>, TooComplex> {
+    pub fn try_select<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Vec<View<'a>>, TooComplex> {
         let mut matches = Vec::new();
-        self.search(&self.steps, root, false, |value, _| matches.push(value))?;
+        Path::search(&self.steps, root, budget, false, |value, _| matches.push(value))?;
         Ok(matches)
     }
 
     /// Returns the first match.
-    pub fn first<'a>(&self, root: &'a Value) -> Result<Option<View<'a>>, TooComplex> {
+    pub fn first<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Option<View<'a>>, TooComplex> {
         let mut first = None;
-        self.search(&self.steps, root, false, |value, _| first = first.or(Some(value)))?;
+        Path::search(&self.steps, root, budget, false, |value, _| first = first.or(Some(value)))?;
         Ok(first)
     }
 
     /// Returns the locations of all matches.
-    pub fn locate(&self, root: &Value) -> Result<Vec<Location>, TooComplex> {
-        self.locate_steps(&self.steps, root)
+    pub fn locate(&self, root: &Value, budget: &mut Budget) -> Result<Vec<Location>, TooComplex> {
+        Path::locate_steps(&self.steps, root, budget)
     }
 
-    pub(super) fn locate_steps(&self, steps: &[Step], root: &Value) -> Result<Vec<Location>, TooComplex> {
+    pub(super) fn locate_steps(
+        steps: &[Step],
+        root: &Value,
+        budget: &mut Budget,
+    ) -> Result<Vec<Location>, TooComplex> {
         let owned = |edge: &Edge| match *edge {
             Edge::Index(index) => crate::value::Number::from(index as u64).into(),
             Edge::Name(name) => Value::from_utf8(name),
         };
         let mut matches = Vec::new();
-        self.search(steps, root, true, |_, trail| matches.push(Location(trail.iter().map(owned).collect())))?;
+        Path::search(steps, root, budget, true, |_, trail| {
+            matches.push(Location(trail.iter().map(owned).collect()))
+        })?;
         Ok(matches)
     }
 
     fn search<'a>(
-        &self,
         steps: &[Step],
         root: &'a Value,
+        budget: &mut Budget,
         has_trail: bool,
         mut found: impl FnMut(View<'a>, &[Edge<'a>]),
     ) -> Result<(), TooComplex> {
-        let bytes = root.view().memory_bytes();
-        let work = bytes.saturating_mul(self.text_len).saturating_add(BASE_WORK);
-        let mut matches = BASE_MATCHES + bytes;
-        let mut matched_bytes = BASE_MATCHED_BYTES + bytes * MAX_DEPTH;
         let mut search = Search {
             root: root.view(),
-            work,
+            work: budget.steps,
             recursion: 0,
             trail: Vec::new(),
             has_trail,
             root_terms: BTreeMap::new(),
-            values_left: matches,
-            patterns: None,
+            values_left: budget.matches,
+            patterns: budget.patterns.take(),
         };
-        search.follow(steps, root.view(), &mut |value, trail| {
-            spend(&mut matches, 1)?;
-            spend(&mut matched_bytes, value.memory_bytes() + size_of_val(trail))?;
+        let result = search.follow(steps, root.view(), &mut |value, trail| {
+            budget.matches.spend(1 + trail.len() / LEVELS_PER_MATCH)?;
+            budget.spend_bytes(value.memory_bytes() + trail.iter().map(Edge::bytes).sum::<usize>())?;
             found(value, trail);
             Ok(())
-        })
+        });
+        (budget.steps, budget.patterns) = (search.work, search.patterns);
+        result
     }
-}
-
-pub(super) fn spend(budget: &mut usize, amount: usize) -> Result<(), TooComplex> {
-    *budget = budget.checked_sub(amount).ok_or(TooComplex)?;
-    Ok(())
 }
 
 type Found<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[Edge<'a>]) -> Result<(), TooComplex>;
 
 struct Search<'a> {
     root: View<'a>,
-    /// The number of values that may still be visited.
-    work: usize,
+    work: Allowance,
     recursion: usize,
     /// The way to the current value, if `has_trail`.
     trail: Vec<Edge<'a>>,
@@ -110,13 +111,13 @@ struct Search<'a> {
     /// The values of the terms with `$` that have been evaluated, by their positions.
     root_terms: BTreeMap<usize, Rc<[View<'a>]>>,
     /// The most values of a term. Those in `root_terms` are deducted.
-    values_left: usize,
-    patterns: Option<Patterns>,
+    values_left: Allowance,
+    patterns: Option<Box<Patterns>>,
 }
 
 impl<'a> Search<'a> {
     fn follow(&mut self, steps: &[Step], value: View<'a>, found: Found<'_, 'a>) -> Result<(), TooComplex> {
-        spend(&mut self.work, 1)?;
+        self.work.spend(1)?;
         let Some((step, rest)) = steps.split_first() else { return found(value, &self.trail) };
         match (step, value) {
             (Step::Name(name), _) => self.member(name, rest, value, found),
@@ -124,7 +125,7 @@ impl<'a> Search<'a> {
                 names.iter().try_for_each(|name| self.member(name, rest, value, found))
             }
             (Step::Indices(indices), View::Array(array)) => {
-                spend(&mut self.work, indices.len())?;
+                self.work.spend(indices.len())?;
                 indices.iter().try_for_each(|&index| {
                     let index = from_start(index, array.len());
                     array
@@ -136,7 +137,7 @@ impl<'a> Search<'a> {
                 let start = start.map_or(0, |start| from_start(start, array.len())).min(array.len());
                 let end = end.map_or(array.len(), |end| from_start(end, array.len()));
                 let elements = array.range(start..end);
-                spend(&mut self.work, elements.len())?;
+                self.work.spend(elements.len())?;
                 let mut chosen = (start..).zip(elements).step_by(*step);
                 chosen.try_for_each(|(index, child)| self.enter(Edge::Index(index), rest, child, found))
             }
@@ -159,7 +160,7 @@ impl<'a> Search<'a> {
         parent: View<'a>,
         found: Found<'_, 'a>,
     ) -> Result<(), TooComplex> {
-        spend(&mut self.work, 1)?;
+        self.work.spend(1 + name.memory_bytes() / BYTES_PER_STEP)?;
         let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(()) };
         object.entry(name).map_or(Ok(()), |(name, child)| self.enter(Edge::Name(name), rest, child, found))
     }
@@ -181,7 +182,7 @@ impl<'a> Search<'a> {
 
     fn nested<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, TooComplex>) -> Result<T, TooComplex> {
         if self.recursion == MAX_RECURSION {
-            return Err(TooComplex);
+            return Err(TooComplex::Steps);
         }
         self.recursion += 1;
         let result = run(self);
@@ -190,7 +191,7 @@ impl<'a> Search<'a> {
     }
 
     fn test(&mut self, filter: &Filter, current: View<'a>) -> Result<bool, TooComplex> {
-        spend(&mut self.work, 1)?;
+        self.work.spend(1)?;
         match filter {
             Filter::Any(operands) | Filter::All(operands) => {
                 let decisive = matches!(filter, Filter::Any(_));
@@ -205,15 +206,18 @@ impl<'a> Search<'a> {
             Filter::Not(inner) => Ok(!self.test(inner, current)?),
             Filter::Matches(left, right) => self.any(left, current, &mut |search, text| {
                 search.any(right, current, &mut |search, pattern| {
+                    let strings =
+                        [text, pattern].into_iter().filter(|value| matches!(value, View::String(_)));
+                    search.work.spend(1 + strings.map(View::memory_bytes).sum::<usize>() / BYTES_PER_STEP)?;
                     let (Some(text), Some(pattern)) = (text.as_str(), pattern.as_str()) else {
-                        return spend(&mut search.work, 1).map(|()| false);
+                        return Ok(false);
                     };
                     search.patterns.get_or_insert_default().is_match(pattern, text, &mut search.work)
                 })
             }),
             Filter::Compare(left, comparison, right) => self.any(left, current, &mut |search, left| {
                 search.any(right, current, &mut |search, right| {
-                    spend(&mut search.work, left.memory_bytes().min(right.memory_bytes()) / BYTES_PER_VISIT)?;
+                    search.work.spend(left.memory_bytes().min(right.memory_bytes()) / BYTES_PER_STEP)?;
                     Ok(compare(left, *comparison, right))
                 })
             }),
@@ -227,6 +231,8 @@ impl<'a> Search<'a> {
         current: View<'a>,
         accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
     ) -> Result<bool, TooComplex> {
+        // Also a term without values costs a step, because it is tried for each value of the other term.
+        self.work.spend(matches!(term, Term::Root(..)).into())?;
         let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
             values
                 .iter()
@@ -257,7 +263,7 @@ impl<'a> Search<'a> {
         self.nested(|search| {
             search.follow(steps, start, &mut |value, _| {
                 earlier.extend(last.replace(value));
-                spend(&mut values_left, 1)
+                values_left.spend(1)
             })
         })?;
         Ok((earlier, last))
@@ -270,7 +276,7 @@ impl<'a> Search<'a> {
         }
         let (earlier, last) = self.values(steps, self.root)?;
         let values: Rc<[_]> = earlier.into_iter().chain(last).collect();
-        spend(&mut self.values_left, values.len())?;
+        self.values_left.spend(values.len())?;
         self.root_terms.insert(position, Rc::clone(&values));
         Ok(values)
     }

@@ -1,7 +1,7 @@
 //! Finds the places to which JSON.SET writes: the matches of a path, or else a new member.
 
 use super::syntax::Step;
-use super::{Location, Path, TooComplex};
+use super::{Budget, Location, Path, TooComplex};
 use crate::value::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,8 +34,13 @@ pub enum TargetError {
 
 impl Path {
     /// Returns `None` if there is nothing to write.
-    pub fn target(&self, root: &Value, mode: SetMode) -> Result<Option<Target>, TargetError> {
-        let matches = self.locate(root)?;
+    pub fn target(
+        &self,
+        root: &Value,
+        mode: SetMode,
+        budget: &mut Budget,
+    ) -> Result<Option<Target>, TargetError> {
+        let matches = self.locate(root, budget)?;
         let is_present = !matches.is_empty();
         match mode {
             SetMode::Always | SetMode::IfPresent if is_present => return Ok(Some(Target::Matches(matches))),
@@ -54,7 +59,7 @@ impl Path {
         let Some((Step::Name(name), to_parent)) = self.steps.split_last() else {
             return Err(TargetError::OutOfRange);
         };
-        Ok(self.locate_steps(to_parent, root)?.pop().map(|mut location| {
+        Ok(Path::locate_steps(to_parent, root, budget)?.pop().map(|mut location| {
             location.0.push(name.clone());
             Target::NewMember(location)
         }))

@@ -1,9 +1,12 @@
-//! Walks over the blocks of a value: to count those that no clone shares, and to move them out of sparse pages.
+//! Walks over the blocks of a value: to count those that no clone shares, to copy the others, and to move them out of sparse pages.
 
 use super::block::{self, Block};
 use super::wide::Wide;
 use super::{Node, Value, array};
 use triomphe::Arc;
+
+/// Strings and lists of names up to this size stay shared in a copy, as they mostly are in a loaded document.
+const MAX_SHARED_BYTES: usize = 64;
 
 /// Decides which blocks [`Value::defragment`] moves, and when it stops.
 pub trait BlockMover {
@@ -20,7 +23,11 @@ impl Value {
             block::bytes(block) + block.slice.iter().map(Value::unshared_bytes).sum::<usize>()
         }
         match &self.0 {
-            Node::Text(block) | Node::Packed(.., block) if block::is_unique(block) => block::bytes(block),
+            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block)
+                if block::is_unique(block) =>
+            {
+                block::bytes(block)
+            }
             Node::Items(.., block) if block::is_unique(block) => of_parent(block),
             Node::Record(.., block) if block::is_unique(block) => {
                 let shape = &block.header.header;
@@ -35,6 +42,34 @@ impl Value {
                 wide.memory_bytes() - shared(&wide.names) - shared(&wide.values) - wide.table.shared_bytes()
             }
             _ => 0,
+        }
+    }
+
+    /// Copies the shared blocks. The value then takes the memory that it needs after it was saved and loaded.
+    pub fn unshare(&mut self) {
+        let unshare_all = |children: &mut [Value]| children.iter_mut().for_each(Value::unshare);
+        let copy = |block: &Block<(), u8>| Block::from_header_and_slice((), &block.slice);
+        match &mut self.0 {
+            Node::Text(block) if block.slice.len() <= MAX_SHARED_BYTES => {}
+            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block)
+                if !block::is_unique(block) =>
+            {
+                *block = copy(block);
+            }
+            Node::Items(.., block) => block::modify(block, unshare_all),
+            Node::Record(.., block) => {
+                block::modify(block, unshare_all);
+                if block.header.header.slice.len() > MAX_SHARED_BYTES {
+                    block::set_header(block, copy(&block.header.header));
+                }
+            }
+            Node::Branch(_, parts) => Arc::make_mut(parts).iter_mut().for_each(|part| part.array.unshare()),
+            Node::Wide(_, wide) => {
+                let Wide { names, values, table } = Arc::make_mut(wide);
+                [names, values].into_iter().for_each(Value::unshare);
+                table.segments.iter_mut().for_each(|segment| _ = Arc::make_mut(segment));
+            }
+            _ => {}
         }
     }
 
@@ -66,7 +101,7 @@ impl Value {
 
     fn move_own_blocks(&mut self, mover: &mut impl BlockMover) {
         match &mut self.0 {
-            Node::Text(block) | Node::Packed(.., block) => move_block(block, mover),
+            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block) => move_block(block, mover),
             Node::Items(.., block) => move_block(block, mover),
             Node::Record(.., block) if block::is_unique(block) => {
                 move_block(block, mover);

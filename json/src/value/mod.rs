@@ -27,6 +27,8 @@ use triomphe::Arc;
 /// The most levels of arrays and objects that commands create.
 pub const MAX_DEPTH: usize = 127;
 const MAX_SHORT_BYTES: usize = 14;
+/// Appending to a shorter string copies it.
+const MIN_GROWING_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]
 pub struct Value(Node);
@@ -46,6 +48,8 @@ enum Node {
     /// A string with its length. All strings are UTF-8.
     Short(u8, [u8; MAX_SHORT_BYTES]),
     Text(Block<(), u8>),
+    /// A long string that was appended to, with its length. The rest of the block is spare room.
+    Growing(Size, Block<(), u8>),
     EmptyArray,
     /// An array, or a leaf of a long one, with its length. The rest of the block is spare room.
     Items(u8, Size, Block<(), Value>),
@@ -86,6 +90,7 @@ impl Value {
             Node::Float(value) => View::Number(Number::Float(*value)),
             Node::Short(len, bytes) => View::String(&bytes[..usize::from(*len)]),
             Node::Text(block) => View::String(&block.slice),
+            Node::Growing(len, block) => View::String(&block.slice[..len.get()]),
             Node::EmptyArray | Node::Items(..) | Node::Packed(..) | Node::Branch(..) => {
                 View::Array(Array(self))
             }
@@ -113,11 +118,36 @@ impl Value {
         self.view().elements()
     }
 
+    /// Appends to a string, and returns its new length in bytes. Returns `None` if this is no string.
+    pub fn push_str(&mut self, suffix: &str) -> Option<usize> {
+        let View::String(text) = self.view() else { return None };
+        let (old_len, len) = (text.len(), text.len() + suffix.len());
+        match &mut self.0 {
+            Node::Growing(size, block) if len <= block.slice.len() && block::is_unique(block) => {
+                block::modify(block, |bytes| bytes[old_len..len].copy_from_slice(suffix.as_bytes()));
+                *size = Size::new(len);
+            }
+            _ => *self = self.joined(suffix)?,
+        }
+        Some(len)
+    }
+
+    /// Returns a copy of a string with a suffix. A long one gets an eighth of spare room.
+    fn joined(&self, suffix: &str) -> Option<Value> {
+        let View::String(text) = self.view() else { return None };
+        let len = text.len() + suffix.len();
+        if len < MIN_GROWING_BYTES {
+            return Some(Value::from_utf8(&[text, suffix.as_bytes()].concat()));
+        }
+        let bytes = [text, suffix.as_bytes(), &vec![0; len / 8]].concat();
+        Some(Value(Node::Growing(Size::new(len), Block::from_header_and_slice((), &bytes))))
+    }
+
     /// Returns the size of all blocks, including shared ones, in constant time.
     #[inline]
     pub fn memory_bytes(&self) -> usize {
         match &self.0 {
-            Node::Text(block) | Node::Packed(.., block) => block::bytes(block),
+            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block) => block::bytes(block),
             Node::Items(_, size, _)
             | Node::Branch(size, _)
             | Node::Record(_, size, _)

@@ -121,6 +121,7 @@ impl Value {
     }
 
     /// Creates an object. Of two equal names, the later one has the value.
+    #[cfg(test)]
     pub fn from_members<'a>(members: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
         let (names, mut values): (_, Vec<_>) =
             members.into_iter().map(|(name, value)| (name.as_bytes(), value)).unzip();

@@ -151,10 +151,14 @@ impl Draw {
     }
 }
 
-/// Splits `count` elements into rounds, because a client may ask for more elements than fit into memory.
-pub fn random_rounds(count: usize) -> impl Iterator<Item = usize> {
+/// Lets `write` reply with `count` random elements, some at a time, because a client may ask for more than a reply can have.
+pub fn random_rounds(reply: &mut Reply<'_>, count: usize, mut write: impl FnMut(&mut Reply<'_>, usize)) {
     const ROUND: usize = 1024;
-    std::iter::repeat_n(ROUND, count / ROUND).chain(std::iter::once(count % ROUND))
+    let mut left = count;
+    while left > 0 && reply.room_for(left.saturating_mul(b"$0\r\n\r\n".len())).is_some() {
+        write(reply, left.min(ROUND));
+        left = left.saturating_sub(ROUND);
+    }
 }
 
 /// Reads the cursor of a SCAN command. Accepts what C's `strtoul` accepts, except leading white space.
@@ -300,7 +304,7 @@ pub fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, found: &[u
     reply.array(2);
     reply.bulk(cursor.to_string().as_bytes());
     reply.array(items);
-    reply.out.extend_from_slice(found);
+    reply.raw(found);
 }
 
 /// Replies to HSCAN, SSCAN or ZSCAN of a key that does not exist.

@@ -175,11 +175,14 @@ fn unescape(path: &str) -> String {
 pub fn system_memory_bytes() -> u64 {
     // The kernel needs longer for this file than INFO for everything else.
     static BYTES: OnceLock<u64> = OnceLock::new();
-    *BYTES.get_or_init(|| {
-        let text = read_to_string("/proc/meminfo").unwrap_or_default();
-        let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-        total.and_then(|rest| rest.trim().trim_end_matches(" kB").parse::<u64>().ok()).unwrap_or(0) * 1024
-    })
+    *BYTES.get_or_init(|| proc_bytes("/proc/meminfo", "MemTotal:").unwrap_or(0))
+}
+
+/// Reads a line such as `MemTotal: 1024 kB`.
+pub fn proc_bytes(file: &str, label: &str) -> Option<u64> {
+    let text = read_to_string(file).ok()?;
+    let rest = text.lines().find_map(|line| line.strip_prefix(label))?;
+    Some(rest.trim().trim_end_matches(" kB").parse::<u64>().ok()? * 1024)
 }
 
 /// Returns the container's limit, or else the size of the machine's memory.

@@ -1,7 +1,7 @@
 //! A JSON document as text or CBOR, a line break, and a path: the matches must be usable.
 
 use crate::values;
-use json::{Location, Path, SetMode, Value};
+use json::{Budget, Copies, Location, Path, SetMode, Value};
 use keyspace::types::json::JsonValue;
 
 /// Returns the parts that are valid.
@@ -18,14 +18,18 @@ pub fn check(input: &[u8]) {
     let document = JsonValue::from(root);
     values::json(&document);
     let (Some(path), root, text) = (path, document.root(), document.to_text()) else { return };
-    let Some(mut locations) = path.locate(root).ok().filter(|all| all.len() <= MATCHES_MAX) else { return };
+    let Some(mut locations) =
+        path.locate(root, &mut Budget::default()).ok().filter(|all| all.len() <= MATCHES_MAX)
+    else {
+        return;
+    };
     assert!(locations.iter().map(|location| root.at(location)).eq(path.select(root).into_iter().map(Some)));
 
     let mut changed = [(); 3].map(|()| root.clone());
     let new = Value::parse(br#"{"a":null,"b":[1]}"#).expect("it is valid");
-    if let Ok(Some(target)) = path.target(root, SetMode::Always) {
-        changed[0].set(target.clone(), &new);
-        changed[1].merge(target, &new);
+    if let Ok(Some(target)) = path.target(root, SetMode::Always, &mut Budget::default()) {
+        changed[0].set(target.clone(), &new, Copies::Separate);
+        changed[1].merge(target, &new, Copies::Separate);
     }
     Location::keep_outermost(&mut locations);
     locations.dedup();

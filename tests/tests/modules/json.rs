@@ -127,14 +127,14 @@ fn copies_that_would_not_fit_are_refused() {
 #[test]
 fn appending_to_shared_strings_needs_room_for_their_copies() {
     let server = Server::start(Kind::Balas, &[]);
-    server.ok(&["JSON.SET", "k", "$", &format!("[{}]", ["0"; 2000].join(","))]);
-    server.ok(&["JSON.SET", "k", "$[*]", &format!(r#""{}""#, "x".repeat(100_000))]);
+    let string = format!(r#""{}""#, "x".repeat(30_000));
+    server.ok(&["JSON.SET", "k", "$", &format!("[{}]", [&*string; 2000].join(","))]);
     assert_replies(
         &server,
         r#"
         CONFIG SET maxmemory 50mb => +OK
         JSON.STRAPPEND k $[*] "y" => -OOM command not allowed when used memory > 'maxmemory'.
-        JSON.STRAPPEND k $[:2] "y" => *[:100001, :100001]"#,
+        JSON.STRAPPEND k $[:2] "y" => *[:30001, :30001]"#,
     );
 }
 

@@ -42,6 +42,8 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Tells the id of this node.")
         .complexity("O(1)"),
     row::cluster("syncslots", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE), super::slot_sync::syncslots)
+        .all_keys(key!(UPDATE))
+        .databases(DatabaseSpec::All)
         .since("8.4.0")
         .internal()
         .summary("Carries the messages of an atomic slot migration between nodes.")

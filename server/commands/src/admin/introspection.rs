@@ -34,7 +34,7 @@ fn reply_all(reply: &mut Reply<'_>) {
         table().iter().for_each(|command| reply_info(&mut all, command));
         bytes.into()
     });
-    reply.out.extend_from_slice(bytes);
+    reply.raw(bytes);
 }
 
 fn command_count(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {

@@ -4,8 +4,7 @@
 use super::prelude::*;
 use crate::exec::obeyed::NO_ROOM;
 use keyspace::evict::Policy;
-use node::container;
-use node::os::memory;
+use node::os::limits;
 use node::server::Server;
 
 /// Smaller values are admitted like any other write.
@@ -26,33 +25,37 @@ impl<'a> Room<'a> {
 
     /// Fails if there is no room for so many more bytes.
     pub fn check(self, bytes: u64) -> HandlerResult {
-        if bytes < CHECKED_BYTES_MIN {
-            return Ok(());
+        if !self.must_obey {
+            return self.check_for_client(bytes);
         }
-        let settings = self.server.settings();
-        let exceeds_maxmemory = match settings.maxmemory_policy {
-            Policy::NoEviction => self.server.data.lacks_room_for(bytes),
-            // The next commands evict other keys.
-            _ => (1..bytes).contains(&settings.maxmemory_bytes),
-        };
-        if exceeds_maxmemory && !self.must_obey {
-            return Err(ReplyError::OOM);
-        }
-        Room::check_machine(bytes)
-    }
-
-    /// Fails if there is no room for a value of a command at so many places. The first one is admitted like any write.
-    pub fn check_copies(self, places: usize, bytes: usize) -> HandlerResult {
-        self.check((places.saturating_sub(1) as u64).saturating_mul(bytes as u64))
-    }
-
-    /// Like [`Room::check`], for memory that does not count for `maxmemory`.
-    pub fn check_machine(bytes: u64) -> HandlerResult {
-        if bytes >= CHECKED_BYTES_MIN
-            && (1..memory::used_bytes().saturating_add(bytes)).contains(&container::usable_memory_bytes())
-        {
+        if bytes >= CHECKED_BYTES_MIN && limits::exceeds_memory(bytes) {
             return Err(ReplyError::fixed(NO_ROOM));
         }
         Ok(())
+    }
+
+    /// Returns whether a value that could be shared gets copies of so many bytes. It needs them after a restart, so they must count
+    /// for `maxmemory` at once. Without room, a client gets an error, and a command of the master or the AOF shares the value.
+    pub fn for_copies(self, bytes: u64) -> Result<bool, ReplyError> {
+        match self.check_for_client(bytes) {
+            Err(_) if self.must_obey => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    fn check_for_client(self, bytes: u64) -> HandlerResult {
+        if bytes < CHECKED_BYTES_MIN {
+            return Ok(());
+        }
+        let (settings, data) = (self.server.settings(), &self.server.data);
+        let exceeds_maxmemory = match settings.maxmemory_policy {
+            Policy::NoEviction => data.lacks_room_for(bytes),
+            // The next commands evict other keys. Those of one transaction or script do not, so their sum has a limit too.
+            _ => (1..bytes.max(bytes.midpoint(data.counted_bytes()))).contains(&settings.maxmemory_bytes),
+        };
+        if exceeds_maxmemory {
+            return Err(ReplyError::OOM);
+        }
+        if limits::has_memory_for(bytes) { Ok(()) } else { Err(ReplyError::fixed(NO_ROOM)) }
     }
 }

@@ -14,7 +14,7 @@
 
 use crate::exec::Cx;
 use crate::exec::handlers::{CommandSpec, Handler, HandlerResult};
-use node::command::spec::{Flags, Group};
+use node::command::spec::{DatabaseSpec, Flags, Group};
 use protocol::{Args, Module, ReplyError};
 
 macro_rules! groups {
@@ -43,7 +43,6 @@ groups! {
     list: Group::List, acl!(LIST);
     pubsub: Group::Pubsub, acl!();
     scripting: Group::Scripting, acl!(SCRIPTING);
-    search: Group::Module(Module::Search), acl!(SEARCH);
     sentinel: Group::Sentinel, acl!();
     server: Group::Server, acl!();
     set: Group::Set, acl!(SET);
@@ -51,6 +50,13 @@ groups! {
     stream: Group::Stream, acl!(STREAM);
     string: Group::String, acl!(STRING);
     transactions: Group::Transactions, acl!(TRANSACTION);
+}
+
+/// All indexes belong to database 0.
+pub const fn search(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
+    CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
+        .acl(acl!(SEARCH))
+        .databases(DatabaseSpec::First)
 }
 
 /// Begins the row of a command that has only subcommands, such as CONFIG. It is in their group, but not in

@@ -12,6 +12,7 @@ use node::data::keys::Rules;
 use node::os::clock;
 use node::server::Server;
 use node::stall::Service;
+use protocol::reply::ReplyLimit;
 use std::sync::Arc;
 
 bitflags::bitflags! {
@@ -62,6 +63,8 @@ pub struct Batch {
     pub(super) run_calls: u32,
     /// A snapshot is running, so locking a slot for a write can take long.
     pub(super) has_snapshot: bool,
+    /// The limit of most clients.
+    pub(super) reply_limit: ReplyLimit,
     access: AccessClock,
     /// Whether lookups remove expired keys: those of commands that only read, and those of the others.
     removes_expired: [bool; 2],
@@ -96,6 +99,7 @@ impl Batch {
             run_calls: super::timer::run_calls(&settings, &server.stats),
             has_snapshot: server.data.keyspace().is_snapshot_running(),
             access: AccessClock::new(&settings, now_ms),
+            reply_limit: super::reply_limit::ordinary(&settings),
             routing,
             role_is_replica: is_replica,
             loading,

@@ -1,7 +1,7 @@
 //! Calls the handler of a command, for a client, a transaction or a script, and records the call.
 
 use super::handlers::handler_of;
-use super::{Cx, monitor, usage};
+use super::{Cx, monitor, reply_limit, usage};
 use node::client::SessionFlags;
 use node::client::wait::Wait;
 use node::command::spec::Flags;
@@ -55,9 +55,12 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
         cx.stats.error_replies.add(1);
         stats.failed.add(1);
     }
+    if cx.reply.overflow.is_some() {
+        reply_limit::end_overflow(cx, start);
+    }
     let has_counted = cx.keys.effects.dirty != dirty_before;
     cx.keys.effects.finish_command(cx.session.db, argv, has_counted || is_always_propagated);
-    cx.keys.end_command(command, has_counted);
+    cx.keys.end_command(command, argv, has_counted);
     if cx.session.is(SessionFlags::TRACKING) {
         remember_keys(cx, command, argv);
     }

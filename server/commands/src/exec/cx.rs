@@ -4,8 +4,7 @@ use crate::exec::timer::Timer;
 use crate::exec::{Batch, Conditions};
 use node::client::Conn;
 use node::client::conn::ExclusiveAccess;
-use node::client::conn::SMALL_REPLIES_BYTES;
-use node::client::view::{ClientType, View};
+use node::client::view::View;
 use node::client::wait::Wait;
 use node::client::{Session, SessionFlags};
 use node::command::table::Command;
@@ -126,17 +125,6 @@ impl<'a> Cx<'a> {
     /// AOF.
     pub fn may_wait(&self) -> bool {
         !self.in_transaction && !self.session.must_obey()
-    }
-
-    /// Returns the maximum length of a reply. If a reply is longer, the client is disconnected anyway
-    /// (`client-output-buffer-limit`).
-    pub fn reply_bytes_max(&self) -> usize {
-        let limit_bytes = ClientType::of(self.session).output_limit(self.settings).hard_bytes;
-        match limit_bytes {
-            0 => usize::MAX,
-            _ if self.in_script || self.session.must_obey() => usize::MAX,
-            bytes => (bytes as usize).max(SMALL_REPLIES_BYTES),
-        }
     }
 
     /// Returns the full name of the command for error texts.

@@ -8,7 +8,7 @@ use super::cx::BusyServer;
 use super::ending::{end_asking, end_command};
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
-use super::{Batch, Cx};
+use super::{Batch, Cx, reply_limit};
 use keyspace::hash::hash;
 use node::client::conn::ExclusiveAccess;
 use node::client::large_arguments::LargeArguments;
@@ -221,8 +221,15 @@ impl Executor {
         let Found { command, target, is_out_of_memory, .. } = found;
         self.timer.before(command, &self.stats);
         let writes = may_write(command);
+        let (is_own, limit) = if session.flags.intersects(reply_limit::SPECIAL) {
+            (
+                !session.must_obey() || session.is(SessionFlags::IMPORT),
+                reply_limit::of(session, &batch.settings),
+            )
+        } else {
+            (true, batch.reply_limit)
+        };
         // The log of a replica contains only its master's stream.
-        let is_own = !session.must_obey() || session.is(SessionFlags::IMPORT);
         let logged = batch.logged && is_own && !batch.role_is_replica;
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
@@ -264,7 +271,7 @@ impl Executor {
                 batch,
                 stats: &self.stats,
                 now_ms: batch.now_ms,
-                reply: Reply::new(out, session.resp),
+                reply: Reply::limited(out, session.resp, limit),
                 session,
                 keys: Keys::new(
                     &self.server.data,

@@ -23,6 +23,7 @@ pub mod obeyed;
 mod queue;
 mod refusal;
 pub mod replay;
+pub mod reply_limit;
 pub mod rights;
 mod serve;
 pub mod timer;

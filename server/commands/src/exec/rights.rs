@@ -94,18 +94,31 @@ fn check_and_log(
         return Ok(());
     };
     let object = match denied {
-        DenialReason::Command | DenialReason::Database(None) => command.full_name.as_bytes(),
+        DenialReason::Command | DenialReason::Database(None) | DenialReason::AllKeys => {
+            command.full_name.as_bytes()
+        }
         DenialReason::Key(at) | DenialReason::Channel(at) | DenialReason::Database(Some(at)) => argv.get(at),
     };
+    Err((denied, deny(server, session, (command, argv), context, (denied, object))))
+}
+
+/// Records a denial in the ACL log and the audit log, and returns its text. `object` is what the user may not use.
+pub fn deny(
+    server: &Server,
+    session: &Session,
+    (command, argv): (&Command, Argv<'_>),
+    context: Context,
+    (denied, object): (DenialReason, &[u8]),
+) -> Vec<u8> {
     let (now_ms, settings) = (clock::now_ms(), server.config.settings());
     let denial = Denial {
         reason: denied.into(),
         context,
         object: object.into(),
-        user: user.name.clone(),
+        user: session.user_name().into(),
         client: View::own(session).line(now_ms),
     };
     server.audit.denied(session, command, argv, &denial);
     server.acl.log.add(settings.acllog_max_len, now_ms, denial);
-    Err((denied, refusal(session.user_name(), command, denied)))
+    refusal(session.user_name(), command, denied)
 }

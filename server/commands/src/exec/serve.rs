@@ -53,7 +53,7 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 batch,
                 stats,
                 now_ms: batch.now_ms,
-                reply: Reply::new(out, session.resp),
+                reply: Reply::limited(out, session.resp, super::reply_limit::of(session, &batch.settings)),
                 session,
                 keys,
                 command: waiter.command,

@@ -9,6 +9,7 @@ pub mod scan;
 pub mod sort;
 
 use crate::common::prelude::*;
+use crate::common::type_commands::TypeCommands;
 
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     remove_all(cx, args, cx.settings.lazyfree_user_del)
@@ -156,6 +157,7 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.db = from;
     }
     cx.keys.insert_entry(to, copied);
+    keyspace::with_type!(new_type, T => T::separate_copy(cx, to, to_key));
     cx.keys.effects.dirty += 1;
     cx.keys.event_in(to, Classes::NEW, "new", to_key);
     cx.keys.event_in(to, Classes::GENERIC, "copy_to", to_key);

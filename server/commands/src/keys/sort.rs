@@ -3,7 +3,9 @@
 //! With BY or GET, it reads keys whose names depend on the elements. This requires exclusive access.
 
 use crate::common::prelude::*;
+use crate::common::room::Room;
 use crate::common::store_result;
+use foldhash::HashMap;
 use keyspace::listpack::Element;
 use keyspace::types::hash::HashValue;
 use keyspace::types::list::ListValue;
@@ -206,6 +208,8 @@ impl<'a> Pattern<'a> {
 struct Texts {
     bytes: Vec<u8>,
     ends: Vec<usize>,
+    /// The texts that were stored as empty ones, each with the number of an equal one.
+    repeats: HashMap<usize, usize>,
 }
 
 impl Texts {
@@ -227,7 +231,10 @@ impl Texts {
 
     fn get(&self, i: usize) -> &[u8] {
         let start = if i == 0 { 0 } else { self.ends[i - 1] };
-        &self.bytes[start..self.ends[i]]
+        match &self.bytes[start..self.ends[i]] {
+            [] => self.repeats.get(&i).map_or(&[], |&first| self.get(first)),
+            text => text,
+        }
     }
 }
 
@@ -336,10 +343,19 @@ fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<
         return sorted_texts(keyed, texts, options.descending, wanted);
     };
     let (mut weights, mut keyed) = (Texts::default(), Vec::with_capacity(texts.len()));
+    // A list can have an element many times. If its weight is long, it is kept once.
+    const LONG_BYTES: usize = 256;
+    let mut firsts = HashMap::default();
     for i in all {
         pattern.prefetch(cx, texts, i);
         pattern.look_up(cx, options, texts.get(i), |value, _| {
-            weights.push(value.unwrap_or_default());
+            let mut weight = value.unwrap_or_default();
+            let first = if weight.len() > LONG_BYTES { *firsts.entry(texts.get(i)).or_insert(i) } else { i };
+            if first != i {
+                weights.repeats.insert(i, first);
+                weight = &[];
+            }
+            weights.push(weight);
             keyed.push((value.map(prefix), i));
         });
     }
@@ -393,7 +409,7 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     };
     let sorted = order.iter().map(|&i| texts.get(i));
     match options.store {
-        Some(to) => store(cx, to, sorted, &options),
+        Some(to) => store(cx, to, sorted, &options)?,
         None => reply(cx, sorted, &options),
     }
     Ok(())
@@ -406,6 +422,9 @@ fn reply<'t>(cx: &mut Cx<'_>, sorted: impl ExactSizeIterator<Item = &'t [u8]>, o
             cx.reply.bulk(element);
         }
         for pattern in &options.get {
+            if cx.reply.overflow.is_some() {
+                return;
+            }
             pattern.look_up(cx, options, element, |value, cx| cx.reply.bulk_or_null(value));
         }
     }
@@ -416,20 +435,28 @@ fn store<'t>(
     to: &[u8],
     sorted: impl ExactSizeIterator<Item = &'t [u8]>,
     options: &Options<'_>,
-) {
-    let mut found = Texts::default();
+) -> HandlerResult {
+    // With GET, the result can be far larger than the dataset. A smaller one is admitted like any write.
+    const ADMITTED_BYTES: usize = 64 << 20;
+    let (mut found, mut admitted_bytes) = (Texts::default(), ADMITTED_BYTES);
     for element in sorted {
         if options.get.is_empty() {
             found.push(element);
         }
         for pattern in &options.get {
             pattern.look_up(cx, options, element, |value, _| found.push(value.unwrap_or_default()));
+            let bytes = found.bytes.len() + size_of_val(&found.ends[..]);
+            if bytes > admitted_bytes && !cx.session.must_obey() {
+                admitted_bytes = bytes + bytes / 4;
+                Room::of(cx).check(admitted_bytes as u64)?;
+            }
         }
     }
     let list = ListValue::from_elements((0..found.len()).map(|i| found.get(i)), &cx.settings.limits);
     store_result(cx, to, list, "sortstore");
     // Each element counts as a change, as in Redis.
     cx.keys.effects.dirty += (found.len() as u64).saturating_sub(1);
+    Ok(())
 }
 
 fn sort(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

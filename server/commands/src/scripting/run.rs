@@ -1,6 +1,7 @@
 //! Runs scripts and functions: the checks before a run, and those for the commands that it calls.
 
 use crate::exec::checks::Checked;
+use crate::exec::reply_limit;
 use crate::exec::rights;
 use crate::exec::route;
 use crate::exec::writes::{self, Refusal, Writer};
@@ -517,7 +518,10 @@ impl Host for Run<'_, '_> {
         self.reply_at = cx.reply.out.len();
         cx.reply.resp = self.resp;
         let outer = std::mem::replace(&mut cx.command, command);
+        let limit = std::mem::replace(&mut cx.reply.limit, reply_limit::in_script(self.reply_at));
+        let overflow = cx.reply.overflow.take();
         call(cx, command, argv);
+        (cx.reply.limit, cx.reply.overflow) = (limit, overflow);
         cx.keys.focus(None);
         cx.command = outer;
         cx.reply.resp = self.reply_resp;
@@ -602,6 +606,10 @@ impl Host for Run<'_, '_> {
 
     fn writer(&mut self) -> Reply<'_> {
         Reply::new(self.cx.reply.out, self.reply_resp)
+    }
+
+    fn has_room_for(&mut self, bytes: usize) -> bool {
+        self.cx.reply.room_for(bytes).is_some()
     }
 
     fn set_resp(&mut self, resp: Resp) {

@@ -1,8 +1,7 @@
 //! The commands that nodes send each other for search. [`node::search::messages`] has the forms of FT._SHARD.
 
-use super::common::{
-    NOT_IN_TRANSACTION, delete_documents, find, merge, readable_patterns, refusal, reply_later,
-};
+use super::common::{NOT_IN_TRANSACTION, delete_documents, find, merge, refusal, reply_later};
+use super::rights::Use;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
 use node::data::indexes::Access;
@@ -23,12 +22,6 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     if !cx.may_wait() {
         return Err(NOT_IN_TRANSACTION);
-    }
-    // The sender names the keys that its client may read.
-    if readable_patterns(cx, args).is_some() {
-        return Err(ReplyError::fixed(
-            "NOPERM For a search of the cluster, masteruser must be allowed to read all keys",
-        ));
     }
     if cx.batch.role_is_replica {
         return Err(SearchError::Unsettled.into());
@@ -72,26 +65,29 @@ fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args.bytes()?)?;
-    delete_documents(cx, args, &index)?;
+    let index = find(cx, args, Use::Change)?;
+    delete_documents(cx, &index);
     cx.reply.ok();
     Ok(())
 }
 
 pub const COMMANDS: &[CommandSpec] = &[
     row::search("ft._shard", -2, flags!(READONLY | SKIP_MONITOR), shard)
+        .all_keys(key!(ACCESS))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("8.2.0")
         .summary("An internal command, with which a node asks for the part of a shard in a search.")
         .complexity("O(N) where N is the number of matches")
         .syntax("argument..."),
     row::search("ft._merge", 2, flags!(WRITE | EXCLUSIVE), merge_catalog)
+        .all_keys(key!(UPDATE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("8.2.0")
         .summary("An internal command, which brings the definitions of indexes to other nodes.")
         .complexity("O(N) where N is the number of indexes")
         .syntax("catalog"),
     row::search("ft._purge", 2, flags!(WRITE | EXCLUSIVE), purge)
+        .all_keys(key!(DELETE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("8.2.0")
         .summary("An internal command, which deletes the keys of an index on one shard.")

@@ -1,7 +1,7 @@
 //! What the FT commands have in common.
 
+use super::rights::{self, Use};
 use crate::common::prelude::*;
-use crate::exec::rights::database_scope;
 use node::client::wait::Wait;
 use node::data::indexes::LiveIndex;
 use node::search::{Reach, SearchError, Searches};
@@ -22,16 +22,11 @@ pub fn unknown_index(name: &[u8]) -> ReplyError {
     ReplyError::new([b"Unknown index name: ", name, b": no such index"].concat())
 }
 
-/// Finds an index by its name or an alias. Other databases than 0 have none.
-pub fn find(cx: &Cx<'_>, name: &[u8]) -> Result<Arc<LiveIndex>, ReplyError> {
-    let set = cx.server.data.indexes().current();
-    set.resolve(name).filter(|_| cx.session.db == 0).cloned().ok_or_else(|| unknown_index(name))
-}
-
-/// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
-pub fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
-    let user = cx.session.user.as_ref().filter(|_| cx.session.is(SessionFlags::RESTRICTED))?;
-    user.rules().readable_patterns(cx.command, args.argv(), database_scope(&cx.server.config, cx.session))
+/// Reads the name or an alias of an index, and returns the index if the client may use it. Other databases than 0 have none.
+pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
+    let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
+    let index = set.resolve(name).filter(|_| cx.session.db == 0).ok_or_else(|| unknown_index(name))?;
+    rights::check(cx, args, &index.definition, purpose).map(|()| index.clone())
 }
 
 /// Has another thread make the reply, while the client waits.
@@ -54,16 +49,8 @@ pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
     }
 }
 
-/// Deletes the keys of an index that this node serves. The client must be allowed to delete any key that it can have.
-pub fn delete_documents(cx: &mut Cx<'_>, args: &Args<'_>, index: &LiveIndex) -> HandlerResult {
-    if let Some(user) = cx.session.user.as_ref().filter(|_| cx.session.is(SessionFlags::RESTRICTED)) {
-        let (rules, scope) = (user.rules(), database_scope(&cx.server.config, cx.session));
-        let is_allowed = |prefix: &[u8]| rules.may_delete_all(cx.command, args.argv(), scope, prefix);
-        let prefixes = index.definition.prefixes();
-        if !prefixes.iter().all(|prefix| is_allowed(prefix)) || prefixes.is_empty() && !is_allowed(b"") {
-            return Err(ReplyError::fixed("NOPERM No permissions to access a key"));
-        }
-    }
+/// Deletes the keys of an index that this node serves.
+pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     cx.keys.unlock();
     let mut keys = cx.server.searches.indexed_keys(index);
     if let Some(routing) = &cx.batch.routing {
@@ -81,5 +68,4 @@ pub fn delete_documents(cx: &mut Cx<'_>, args: &Args<'_>, index: &LiveIndex) -> 
             cx.session.last_write_offset = cx.keys.append_to_log().unwrap_or(cx.session.last_write_offset);
         }
     }
-    Ok(())
 }

@@ -1,6 +1,7 @@
 //! The commands that create, change and drop indexes and aliases.
 
 use super::common::{NOT_IN_TRANSACTION, delete_documents, find, merge, refusal, reply_later, unknown_index};
+use super::rights::{self, Use};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use node::search::{Deadline, Reach};
@@ -36,7 +37,8 @@ fn confirm(cx: &mut Cx<'_>) -> HandlerResult {
     })
 }
 
-fn define(cx: &mut Cx<'_>, definition: &Definition) -> HandlerResult {
+fn define(cx: &mut Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
+    rights::check(cx, args, definition, Use::Change)?;
     commit(cx, (Kind::Index, definition.name(), definition.arguments().split_off(1)))
 }
 
@@ -48,16 +50,17 @@ fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.server.data.indexes().current().resolve(words[0]).is_some() {
         return Err(ReplyError::fixed("Index already exists"));
     }
-    define(cx, &Definition::parse(&words).map_err(refusal)?)
+    define(cx, args, &Definition::parse(&words).map_err(refusal)?)
 }
 
 fn alter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args.bytes()?)?;
-    define(cx, &index.definition.altered(&args.rest().collect::<Vec<_>>()).map_err(refusal)?)
+    let index = find(cx, args, Use::Change)?;
+    let altered = index.definition.altered(&args.rest().collect::<Vec<_>>()).map_err(refusal)?;
+    define(cx, args, &altered)
 }
 
 fn dropindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args.bytes()?)?;
+    let index = find(cx, args, Use::Change)?;
     let deletes = args.flag("DD");
     // Some versions of redis-py send an empty argument instead of none, and Redis logs the other word.
     while args.flag("") || args.flag("_FORCEKEEPDOCS") {}
@@ -67,7 +70,7 @@ fn dropindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         check_deletion_everywhere(cx)?;
     }
     if deletes {
-        delete_documents(cx, args, &index)?;
+        delete_documents(cx, &index);
     }
     let (set, name) = (cx.server.data.indexes().current(), index.definition.name().to_vec());
     let aliases = set.catalog.iter(Kind::Alias).filter(|(_, record)| record.words[0] == name);
@@ -93,6 +96,15 @@ fn check_deletion_everywhere(cx: &Cx<'_>) -> HandlerResult {
     Ok(())
 }
 
+/// Lets an alias lead to an index, or to none. This changes both the index that loses it and the one that gets it.
+fn set_alias(cx: &mut Cx<'_>, args: &Args<'_>, alias: &[u8], name: Option<&[u8]>) -> HandlerResult {
+    let set = cx.server.data.indexes().current();
+    for index in name.into_iter().chain([alias]).filter_map(|name| set.resolve(name)) {
+        rights::check(cx, args, &index.definition, Use::Change)?;
+    }
+    commit(cx, (Kind::Alias, alias, name.into_iter().map(Vec::from).collect()))
+}
+
 fn aliasadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.server.data.indexes().current().resolve(args.argv().get(1)).is_some() {
         return Err(ReplyError::fixed("Alias already exists"));
@@ -106,7 +118,7 @@ fn aliasupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if set.get(alias).is_some() {
         return Err(ReplyError::fixed("Alias conflicts with an existing index name"));
     }
-    commit(cx, (Kind::Alias, alias, vec![name.to_vec()]))
+    set_alias(cx, args, alias, Some(name))
 }
 
 fn aliasdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -114,7 +126,7 @@ fn aliasdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.server.data.indexes().current().catalog.get(Kind::Alias, alias).is_none() {
         return Err(ReplyError::fixed("Alias does not exist"));
     }
-    commit(cx, (Kind::Alias, alias, Vec::new()))
+    set_alias(cx, args, alias, None)
 }
 
 fn list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -146,6 +158,7 @@ fn as_logged(cx: &mut Cx<'_>, args: &mut Args<'_>, handler: Handler) -> HandlerR
 
 const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
     row::search(name, arity, flags!(WRITE | EXCLUSIVE), handler)
+        .all_keys(key!(UPDATE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("2.0.0")
         .summary("An internal command, with which Redis replicates a change of an index.")

@@ -1,5 +1,6 @@
 //! The FT commands.
 
+mod rights;
 mod common;
 pub mod definitions;
 pub mod queries;

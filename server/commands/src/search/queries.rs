@@ -1,6 +1,7 @@
 //! FT.SEARCH and FT.INFO. Other threads run them, except in a transaction or script.
 
-use super::common::{NOT_IN_TRANSACTION, find, readable_patterns, refusal, reply_later};
+use super::common::{NOT_IN_TRANSACTION, find, refusal, reply_later};
+use super::rights::{Use, readable_patterns};
 use crate::common::prelude::*;
 use node::data::indexes::Access;
 use node::search::local::{Part, Query};
@@ -33,13 +34,14 @@ fn run(
         (false, false) if cx.exclusive.is_none() => Err(cx.request_exclusive()),
         (false, false) => {
             cx.keys.unlock();
-            Ok(job(&cx.server.searches, Place::Here(Access::Exclusive), cx.reply.out)?)
+            let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
+            Ok(job(&cx.server.searches, Place::Here(Access::Exclusive), out)?)
         }
     }
 }
 
 fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args.bytes()?)?;
+    let index = find(cx, args, Use::Search)?;
     let (patterns, words) = (readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
     let request = Request::parse(&index.definition, &words).map_err(refusal)?;
     let mut timeout_ms = cx.settings.search_timeout_ms;
@@ -61,7 +63,7 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let index = find(cx, args.bytes()?)?;
+    let index = find(cx, args, Use::Inspect)?;
     let (is_resp3, deadline) =
         (cx.reply.resp == Resp::V3, Deadline::of_client(cx.session, cx.settings.search_timeout_ms));
     run(cx, move |searches, place, out| {

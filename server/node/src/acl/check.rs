@@ -34,7 +34,7 @@ pub fn refusal(user: &[u8], command: &Command, denied: DenialReason) -> Vec<u8> 
             [b"User ", user, b" has no permissions to run the '", command.full_name.as_bytes(), b"' command"]
                 .concat()
         }
-        DenialReason::Key(_) => b"No permissions to access a key".to_vec(),
+        DenialReason::AllKeys | DenialReason::Key(_) => b"No permissions to access a key".to_vec(),
         DenialReason::Channel(_) => b"No permissions to access a channel".to_vec(),
     }
 }
@@ -47,6 +47,7 @@ pub fn explain(user: &[u8], command: &Command, argv: Argv<'_>, denied: DenialRea
                 .concat();
         }
         DenialReason::Command => return refusal(user, command, denied),
+        DenialReason::AllKeys => return [b"User ", user, b" has no permissions to access all keys"].concat(),
         DenialReason::Key(at) => (at, b"key".as_slice()),
         DenialReason::Channel(at) => (at, b"channel".as_slice()),
     };
@@ -62,7 +63,7 @@ pub fn no_longer_permitted(denied: DenialReason) -> ReplyError {
     let reason = match denied {
         DenialReason::Database(_) => "no permission",
         DenialReason::Command => "no permission to execute the command or subcommand",
-        DenialReason::Key(_) => "no permission to touch the specified keys",
+        DenialReason::AllKeys | DenialReason::Key(_) => "no permission to touch the specified keys",
         DenialReason::Channel(_) => "no permission to access one of the channels used as arguments",
     };
     ReplyError::new(format!(

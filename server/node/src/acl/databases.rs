@@ -72,6 +72,7 @@ impl Databases {
         }
         let is_allowed = match spec.databases {
             DatabaseSpec::All => (0..scope.count).all(|db| allowed.contains(&db)),
+            DatabaseSpec::First => allowed.contains(&0),
             _ => !uses_selected(spec) || allowed.contains(&scope.selected),
         };
         if is_allowed { Ok(()) } else { Err(DenialReason::Database(None)) }

@@ -39,7 +39,7 @@ impl From<DenialReason> for Reason {
         match denied {
             DenialReason::Database(_) => Reason::Database,
             DenialReason::Command => Reason::Command,
-            DenialReason::Key(_) => Reason::Key,
+            DenialReason::AllKeys | DenialReason::Key(_) => Reason::Key,
             DenialReason::Channel(_) => Reason::Channel,
         }
     }

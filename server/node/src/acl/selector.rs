@@ -22,10 +22,7 @@ impl KeyRights {
     /// Returns the access that a command needs, by the flags of a key spec. A command that only checks
     /// whether a key exists needs no access, but the key must match a pattern.
     fn needed(flags: KeyFlags) -> KeyRights {
-        KeyRights {
-            read: flags.contains(KeyFlags::ACCESS),
-            write: flags.intersects(KeyFlags::INSERT | KeyFlags::DELETE | KeyFlags::UPDATE),
-        }
+        KeyRights { read: flags.contains(KeyFlags::ACCESS), write: flags.intersects(KeyFlags::WRITING) }
     }
 
     fn cover(self, needed: KeyRights) -> bool {
@@ -54,6 +51,8 @@ pub enum DenialReason {
     /// `None` if no argument names the database.
     Database(Option<usize>),
     Command,
+    /// The command can use any key.
+    AllKeys,
     Key(usize),
     Channel(usize),
 }
@@ -291,6 +290,9 @@ impl Selector {
             return Err(DenialReason::Command);
         }
         if !self.all_keys {
+            if command.spec.all_keys.is_some_and(|flags| !self.allows_prefix(b"", flags)) {
+                return Err(DenialReason::AllKeys);
+            }
             let is_denied = |&&(at, flags): &&(usize, KeyFlags)| !self.allows_key(argv.get(at), flags);
             if let Some((at, _)) = keys.get(command, argv).iter().find(is_denied) {
                 return Err(DenialReason::Key(*at));
@@ -332,15 +334,15 @@ impl Selector {
         self.keys.iter().filter(|known| known.rights.read).map(|known| &*known.pattern)
     }
 
-    /// Whether the keys that begin with `prefix` can be written. Only a pattern such as `user:*` shows this.
-    pub(super) fn writes_all_with(&self, prefix: &[u8]) -> bool {
-        let is_plain = |head: &[u8]| !head.iter().any(|byte| b"*?[\\".contains(byte));
-        let covers = |head: &[u8]| is_plain(head) && prefix.starts_with(head);
+    /// Whether all keys that begin with `prefix` are allowed. Only a pattern that ends with a star shows this.
+    pub(super) fn allows_prefix(&self, prefix: &[u8], flags: KeyFlags) -> bool {
+        // After these bytes, a star could stand for itself.
+        let ends_with_star =
+            |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.iter().any(|byte| b"[\\".contains(byte));
+        let covers =
+            |known: &KeyPattern| ends_with_star(&known.pattern) && glob::matches(&known.pattern, prefix);
         self.all_keys
-            || self
-                .keys
-                .iter()
-                .any(|known| known.rights.write && known.pattern.strip_suffix(b"*").is_some_and(covers))
+            || self.keys.iter().any(|known| known.rights.cover(KeyRights::needed(flags)) && covers(known))
     }
 
     /// Whether a channel is allowed. A pattern is allowed only if the rules contain the same pattern.

@@ -261,15 +261,16 @@ impl Rules {
         )
     }
 
-    /// Whether a command without key arguments may delete all keys that begin with `prefix`.
-    pub fn may_delete_all(
+    /// Whether a command without key arguments may use all keys that begin with `prefix` in this way.
+    pub fn allows_prefix(
         &self,
         command: &Command,
         argv: Argv<'_>,
         scope: DatabaseScope,
         prefix: &[u8],
+        flags: KeyFlags,
     ) -> bool {
-        self.allowing(command, argv, scope).any(|selector| selector.writes_all_with(prefix))
+        self.allowing(command, argv, scope).any(|selector| selector.allows_prefix(prefix, flags))
     }
 
     fn allowing(

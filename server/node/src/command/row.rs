@@ -3,7 +3,9 @@
 
 use super::docs::{Deprecated, Docs, Tip};
 use super::secrets::Secrets;
-use super::spec::{Acl, ChannelSpec, DatabaseSpec, Finder, Flags, Group, KeySpec, Spec, VariableFlags};
+use super::spec::{
+    Acl, ChannelSpec, DatabaseSpec, Finder, Flags, Group, KeyFlags, KeySpec, Spec, VariableFlags,
+};
 
 /// A row in a command table. It is complete with [`Row::since`], [`Row::summary`] and [`Row::complexity`].
 pub struct Row<H: Copy + 'static> {
@@ -23,6 +25,7 @@ impl<H: Copy + 'static> Row<H> {
             finder: None,
             finds_all: false,
             variable_flags: None,
+            all_keys: None,
             channels: None,
             databases: DatabaseSpec::Selected,
             acl: Acl::empty(),
@@ -53,6 +56,12 @@ impl<H: Copy + 'static> Row<H> {
     pub const fn finder_of_all(mut self, finder: Finder) -> Row<H> {
         self.spec.finds_all = true;
         self.finder(finder)
+    }
+
+    /// Declares that the command can use any key in this way, as those do that nodes send to each other.
+    pub const fn all_keys(mut self, flags: KeyFlags) -> Row<H> {
+        self.spec.all_keys = Some(flags);
+        self
     }
 
     pub const fn channels(mut self, channels: ChannelSpec) -> Row<H> {
@@ -134,6 +143,13 @@ impl<H: Copy + 'static> Row<H> {
             assert!(!docs.summary.is_empty(), "{}", spec.name); // The row needs `summary`.
             let has_complexity = !matches!(docs.complexity, Some(text) if text.is_empty());
             assert!(has_complexity, "{}", spec.name); // The row needs `complexity`.
+            let mut keys = spec.keys;
+            while let [KeySpec { flags, .. }, others @ ..] = keys {
+                let needs_right = flags.intersects(KeyFlags::WRITING.union(KeyFlags::ACCESS));
+                // The key spec needs an operation, such as `UPDATE`.
+                assert!(needs_right || !flags.intersects(KeyFlags::CHANGING), "{}", spec.name);
+                keys = others;
+            }
             Row::assert_complete(subcommands);
             rows = rest;
         }

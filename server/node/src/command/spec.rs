@@ -126,6 +126,13 @@ bitflags::bitflags! {
     }
 }
 
+impl KeyFlags {
+    /// The modes in which a key can change.
+    pub const CHANGING: KeyFlags = KeyFlags::RW.union(KeyFlags::OW).union(KeyFlags::RM);
+    /// The operations that need the right to write.
+    pub const WRITING: KeyFlags = KeyFlags::INSERT.union(KeyFlags::DELETE).union(KeyFlags::UPDATE);
+}
+
 /// The group in COMMAND DOCS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Group {
@@ -332,6 +339,8 @@ pub enum DatabaseSpec {
     Arguments(&'static [usize]),
     /// The argument after each occurrence of this word. The search begins at this position.
     Keyword(&'static str, usize),
+    /// Database 0, whichever is selected.
+    First,
     All,
 }
 
@@ -352,6 +361,8 @@ pub struct Spec {
     /// The finder returns all keys. The key specs are only for COMMAND.
     pub(super) finds_all: bool,
     pub variable_flags: Option<VariableFlags>,
+    /// How the command uses keys that it does not name. Its user needs these rights for all keys.
+    pub all_keys: Option<KeyFlags>,
     pub channels: Option<ChannelSpec>,
     pub databases: DatabaseSpec,
     pub acl: Acl,
@@ -389,7 +400,7 @@ impl Spec {
     /// Whether an argument is the number of a database.
     pub fn names_database(&self, argv: Argv<'_>, at: usize) -> bool {
         match self.databases {
-            DatabaseSpec::Selected | DatabaseSpec::All => false,
+            DatabaseSpec::Selected | DatabaseSpec::First | DatabaseSpec::All => false,
             DatabaseSpec::Selects => at == 1,
             DatabaseSpec::Arguments(positions) => positions.contains(&at),
             DatabaseSpec::Keyword(word, from) => {

@@ -1,7 +1,8 @@
 //! The limits of the process, and the resources that it has used.
 
-use crate::os::log;
-use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
+use crate::container::{proc_bytes, usable_memory_bytes};
+use crate::os::{log, memory};
+use nix::sys::resource::{RLIM_INFINITY, Resource, UsageWho, getrlimit, getrusage, setrlimit};
 use nix::sys::time::TimeVal;
 use std::os::fd::RawFd;
 use std::path::PathBuf;
@@ -15,6 +16,34 @@ const RESERVED_FILES: u64 = 32;
 const SPARE_FILES: u64 = 4096;
 /// The last file descriptors, which clients never get, so that files can be saved.
 const LAST_FILES: u64 = 10;
+
+/// The kernel's estimate of the available memory can be too low, so it counts only from this size on.
+const ESTIMATED_BYTES_MIN: u64 = 256 << 20;
+/// More memory than any machine has.
+const MEMORY_BYTES_MAX: u64 = 1 << 46;
+
+/// Whether so many more bytes would exceed the whole memory of the container or the machine.
+pub fn exceeds_memory(bytes: u64) -> bool {
+    bytes > MEMORY_BYTES_MAX || (1..memory::used_bytes() + bytes).contains(&usable_memory_bytes())
+}
+
+/// Whether the process can get so many more bytes, beside other processes and within `ulimit`. This reads several files.
+pub fn has_memory_for(bytes: u64) -> bool {
+    let is_within = |(resource, label)| match getrlimit(resource) {
+        Ok((RLIM_INFINITY, _)) | Err(_) => true,
+        // The allocator maps more than it is asked for.
+        Ok((limit, _)) => proc_bytes("/proc/self/status", label).unwrap_or(0) + bytes + bytes / 2 <= limit,
+    };
+    let available = || {
+        ["MemAvailable:", "SwapFree:"]
+            .into_iter()
+            .map(|label| proc_bytes("/proc/meminfo", label))
+            .sum::<Option<u64>>()
+    };
+    !exceeds_memory(bytes)
+        && [(Resource::RLIMIT_AS, "VmSize:"), (Resource::RLIMIT_DATA, "VmData:")].into_iter().all(is_within)
+        && (bytes < ESTIMATED_BYTES_MIN || available().is_none_or(|available| bytes <= available))
+}
 
 /// Whether a new connection has got one of the last file descriptors. The kernel gives out the lowest one that is free.
 pub fn is_among_last_files(descriptor: RawFd) -> bool {

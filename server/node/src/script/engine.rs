@@ -79,6 +79,8 @@ pub trait Host {
     fn serve_others(&mut self);
     /// Returns where to write the script's own reply.
     fn writer(&mut self) -> Reply<'_>;
+    /// Whether the client's limit allows so many more bytes in the script's reply.
+    fn has_room_for(&mut self, bytes: usize) -> bool;
     /// redis.setresp: sets the protocol version of replies to the script.
     fn set_resp(&mut self, resp: Resp);
     fn resp(&self) -> Resp;

@@ -1,7 +1,7 @@
 //! The limits of one connection: its buffers, and the time for which it may be idle.
 
 use super::Closed;
-use commands::exec::Batch;
+use commands::exec::{Batch, reply_limit};
 use node::client::conn::SMALL_REPLIES_BYTES;
 use node::client::view::{ClientType, View};
 use node::client::{Conn, SessionFlags};
@@ -36,11 +36,7 @@ pub fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bool {
 /// Logs and counts the end of a client that does not read its replies fast enough.
 #[cold]
 pub fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
-    stats.output_limit_disconnections.add(1);
-    log::warning(&format!(
-        "Client {} scheduled to be closed ASAP for overcoming of output buffer limits.",
-        log::client_line(&View::of(conn).line(batch.now_ms))
-    ));
+    reply_limit::note_disconnection(stats, &View::of(conn), batch.now_ms);
     Closed
 }
 

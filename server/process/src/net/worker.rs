@@ -407,7 +407,7 @@ impl Worker {
         let replies = &mut self.outbox.replies;
         let start = replies.bytes.len();
         let outcome = self.executor.execute(batch, &mut conn.session, &command.invocation, access, replies);
-        let sizes = Sizes { request: command.len, reply: replies.bytes.len() - start };
+        let sizes = Sizes { request: command.len, reply: replies.bytes.len().saturating_sub(start) };
         if conn.session.request.is_some() || conn.session.flags.intersects(SPECIAL) {
             if batch.settings.counts_slots() || !conn.session.is(SessionFlags::MASTER) {
                 self.executor.record_any(batch, &conn.session, command.invocation.argv, sizes, &outcome);

@@ -105,7 +105,7 @@ fn clusterscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.array(2);
     cx.reply.bulk(&next.map_or(b"0".to_vec(), |next| next.text(origin)));
     cx.reply.array(items);
-    cx.reply.out.extend_from_slice(&found);
+    cx.reply.raw(&found);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! BF.SCANDUMP and BF.LOADCHUNK, which copy a Bloom filter in pieces.
 
-use super::{NOT_FOUND, WRITES};
+use super::{NOT_FOUND, READS};
 use crate::common::prelude::*;
 use crate::common::room::Room;
 use keyspace::object::TypedValue;
@@ -50,13 +50,13 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 pub const COMMANDS: &[CommandSpec] = &[
     row::bloom("bf.scandump", 3, flags!(READONLY | FAST), scandump)
-        .keys(WRITES)
+        .keys(READS)
         .since("1.0.0")
         .summary("Returns the next chunk of a Bloom filter.")
         .complexity("O(n), where n is the capacity")
         .syntax("key:key iterator:integer"),
     row::bloom("bf.loadchunk", 4, flags!(WRITE | DENYOOM), loadchunk)
-        .keys(WRITES)
+        .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.0.0")
         .summary("Stores a chunk that BF.SCANDUMP has returned.")
         .complexity("O(n), where n is the capacity")

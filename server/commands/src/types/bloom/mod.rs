@@ -11,8 +11,8 @@ use protocol::Resp;
 
 const NOT_FOUND: ReplyError = ReplyError::fixed("ERR not found");
 
-const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO))];
-const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW))];
+const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
+const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | INSERT))];
 
 /// What BF.INFO adds to the size of the bitmaps, as in stock.
 const FILTER_BYTES: u64 = 32;

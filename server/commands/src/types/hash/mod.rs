@@ -211,7 +211,7 @@ fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let draw = Draw::parse(args, "WITHVALUES")?;
-    let (mut rng, bytes_max) = (cx.keys.rng.fork(), cx.reply_bytes_max());
+    let mut rng = cx.keys.rng.fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let hash = keys.hash(key)?;
     let Some(draw) = draw else {
@@ -235,12 +235,9 @@ fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let Ok(distinct) = usize::try_from(draw.count) else {
         let repeats = draw.count.unsigned_abs() as usize;
         draw.head(reply, repeats);
-        for round in random_rounds(repeats) {
+        random_rounds(reply, repeats, |reply, round| {
             hash.fields().random_with_repeats(round, &mut rng).into_iter().for_each(|pair| show(reply, pair));
-            if reply.out.len() > bytes_max {
-                break;
-            }
-        }
+        });
         return Ok(());
     };
     let drawn = hash.fields().random_distinct(distinct, &mut rng);

@@ -2,9 +2,9 @@
 
 use super::matches::{Change, reply_length};
 use super::values::{self, Form, NEEDS_RESP3};
-use super::{NO_ARRAY, ROOT, WRITES, error, integer};
+use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer};
 use crate::common::prelude::*;
-use json::{Array, Format, Path, Value, View};
+use json::{Array, Copies, Format, Path, Value, View};
 use protocol::Resp;
 use protocol::number::parse_i64;
 
@@ -48,7 +48,7 @@ fn insert(
     let depth = 1 + new.iter().map(|value| value.view().depth()).max().unwrap_or(0);
     let added_bytes = new.iter().map(|value| value.view().memory_bytes()).sum();
     let change = Change { added_bytes, moves_elements: index.is_some(), ..of_arrays(key, path) };
-    let results = change.run(cx, |array, location| {
+    let results = change.run(cx, |array, location, copies| {
         let len = length(array);
         let at = index.map_or(len as i64, |index| if index < 0 { index + len as i64 } else { index });
         let at = usize::try_from(at)
@@ -58,7 +58,12 @@ fn insert(
         if !location.has_room_for(depth) {
             return Err(ReplyError::fixed("ERR recursion limit exceeded"));
         }
-        array.splice(at..at, &new);
+        match copies {
+            Copies::Shared => array.splice(at..at, &new),
+            Copies::Separate => {
+                array.splice(at..at, &Vec::from_iter(new.iter().map(|value| copies.make(value.clone()))))
+            }
+        }
         Ok(len + new.len())
     })?;
     change.announce(cx, &results, event);
@@ -80,7 +85,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // As in stock, an index that is no integer means the last element.
     let index = args.next_opt().and_then(parse_i64).unwrap_or(-1);
     let change = of_arrays(key, path);
-    let results = change.run(cx, |array, _| {
+    let results = change.run(cx, |array, _, _| {
         let at = nearest(index, length(array));
         let element = array.view().as_array().and_then(|array| array.get(at)).map(View::to_value);
         Ok(element.inspect(|_| array.splice(at..at + 1, &[])))
@@ -99,7 +104,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn arrtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let change = of_arrays(args.key()?, args.bytes()?);
     let (start, stop) = (integer(args.bytes()?)?, integer(args.bytes()?)?);
-    let results = change.run(cx, |array, _| {
+    let results = change.run(cx, |array, _, _| {
         let len = length(array);
         let (first, last) = (nearest(start, len), nearest(stop, len));
         if len == 0 || start >= len as i64 || first > last {
@@ -133,7 +138,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         )
         .syntax("key:key path index:integer value..."),
     row::json("json.arrpop", -2, flags!(WRITE), arrpop)
-        .keys(WRITES)
+        .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Removes and returns an element of the JSON arrays at a path.")
         .complexity(

@@ -1,10 +1,10 @@
 //! JSON.GET and JSON.MGET.
 
 use super::values::{self, Form, NEEDS_RESP3};
-use super::{NO_PATH, READS, ROOT, document, error, parse_path};
+use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path};
 use crate::common::prelude::*;
-use crate::common::room::Room;
-use json::{Format, Path, Value, View};
+use foldhash::HashSet;
+use json::{Budget, Format, Path, Selection, Value};
 use node::command::spec::KeyFlags;
 use protocol::{Argv, Reply, Resp};
 
@@ -43,95 +43,86 @@ impl<'a> Options<'a> {
 
 fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, options) = (args.key()?, Options::parse(args, cx.reply.resp)?);
+    let mut budget = budget::of(cx);
     let Some(document) = document(&mut cx.keys, key)? else {
         cx.reply.null();
         return Ok(());
     };
     let (root, reply, format) = (document.root(), &mut cx.reply, &options.format);
     let paths = if options.paths.is_empty() { &[ROOT] } else { &options.paths[..] };
-    match paths {
-        _ if options.form != Form::Text => expanded(reply, root, paths, &options),
-        [path] => matches_as_text(reply, root, &parse_path(path)?, format),
-        _ => as_text(reply, by_path(root, paths)?.view(), format),
-    }
-}
-
-fn as_text(reply: &mut Reply<'_>, value: View<'_>, format: &Format<'_>) -> HandlerResult {
-    Room::check_machine(format.added_bytes(value).saturating_add(value.memory_bytes()) as u64)?;
-    values::in_form(reply, value, Form::Text, format);
+    let budget = budget.with(root);
+    let selection = match paths {
+        _ if options.form != Form::Text => return expanded(reply, root, paths, &options, budget),
+        [path] => select(root, &parse_path(path)?, Path::is_legacy_text(path), budget)?.ok_or(NO_PATH)?,
+        _ => by_path(root, paths, budget)?,
+    };
+    budget.spend_bytes(format.added_bytes(&selection)).map_err(error)?;
+    values::text(reply, &selection, format);
     Ok(())
 }
 
-fn matches_as_text(reply: &mut Reply<'_>, root: &Value, path: &Path, format: &Format<'_>) -> HandlerResult {
-    if path.is_legacy() {
-        return as_text(reply, path.first(root).map_err(error)?.ok_or(NO_PATH)?, format);
+/// Returns all matches, or for the older dialect the first one.
+fn select<'a>(
+    root: &'a Value,
+    path: &Path,
+    is_legacy: bool,
+    budget: &mut Budget,
+) -> Result<Option<Selection<'a>>, ReplyError> {
+    if is_legacy {
+        return Ok(path.first(root, budget).map_err(error)?.map(Selection::One));
     }
-    let matches = path.try_select(root).map_err(error)?;
-    if *format != Format::default() {
-        return as_text(reply, array_of(matches).view(), format);
-    }
-    Room::check_machine(matches.iter().map(|value| value.memory_bytes() as u64).sum())?;
-    values::written(reply, |out| {
-        out.push(b'[');
-        for (index, value) in matches.into_iter().enumerate() {
-            out.extend((index > 0).then_some(b','));
-            value.write(out);
-        }
-        out.push(b']');
-    });
-    Ok(())
-}
-
-fn array_of(matches: Vec<View<'_>>) -> Value {
-    Value::array(&mut matches.into_iter().map(View::to_value).collect::<Vec<_>>())
+    Ok(Some(Selection::Array(path.try_select(root, budget).map_err(error)?)))
 }
 
 /// Returns an object with a member for each path. Like stock, leaves invalid paths out.
-fn by_path(root: &Value, paths: &[&[u8]]) -> Result<Value, ReplyError> {
+fn by_path<'a>(
+    root: &'a Value,
+    paths: &[&'a [u8]],
+    budget: &mut Budget,
+) -> Result<Selection<'a>, ReplyError> {
     let is_legacy = paths.iter().all(|text| Path::is_legacy_text(text));
-    let mut members = Vec::new();
-    for text in paths {
-        let (Ok(name), Ok(path)) = (str::from_utf8(text), Path::parse(text)) else { continue };
-        let value = if is_legacy {
-            path.first(root).map_err(error)?.ok_or(NO_PATH)?.to_value()
-        } else {
-            array_of(path.try_select(root).map_err(error)?)
-        };
-        members.push((name, value));
+    let (mut members, mut seen) = (Vec::new(), HashSet::default());
+    for &text in paths.iter().filter(|&text| seen.insert(text)) {
+        let Ok(path) = Path::parse(text) else { continue };
+        members.push((text, select(root, &path, is_legacy, budget)?.ok_or(NO_PATH)?));
     }
-    Ok(Value::from_members(members))
+    Ok(Selection::Object(members))
 }
 
 /// Replies with an array of matches for each path. Like stock, finds none for an invalid path.
-fn expanded(reply: &mut Reply<'_>, root: &Value, paths: &[&[u8]], options: &Options<'_>) -> HandlerResult {
-    let select =
-        |text: &&[u8]| Path::parse(text).map_or(Ok(Vec::new()), |path| path.try_select(root).map_err(error));
-    let all = paths.iter().map(select).collect::<Result<Vec<_>, _>>()?;
-    let bytes = all
-        .iter()
-        .flatten()
-        .map(|value| options.format.added_bytes(*value).saturating_add(value.memory_bytes()));
-    Room::check_machine(bytes.fold(0, usize::saturating_add) as u64)?;
-    reply.array(all.len());
-    for matches in all {
+fn expanded(
+    reply: &mut Reply<'_>,
+    root: &Value,
+    paths: &[&[u8]],
+    options: &Options<'_>,
+    budget: &mut Budget,
+) -> HandlerResult {
+    reply.array(paths.len());
+    for text in paths {
+        let matches =
+            Path::parse(text).map_or(Ok(Vec::new()), |path| path.try_select(root, budget)).map_err(error)?;
         reply.array(matches.len());
-        matches.into_iter().for_each(|value| values::in_form(reply, value, options.form, &options.format));
+        for value in matches {
+            budget.spend_bytes(options.format.added_bytes(&Selection::One(value))).map_err(error)?;
+            values::in_form(reply, value, options.form, &options.format);
+        }
     }
     Ok(())
 }
 
-/// A key gets a null instead of any error.
+/// A key gets a null instead of an error. Only the end of the budget fails the command.
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
-    let path = Path::parse(args.argv().get(last)).ok();
+    let (path, mut budget) = (Path::parse(args.argv().get(last)).ok(), budget::OfKeys::new(cx));
     cx.reply.array(last - 1);
     for key in args.argv().head(last).tail(1).iter() {
-        let found = document(&mut cx.keys, key).ok().flatten().zip(path.as_ref());
-        let replied = found.and_then(|(document, path)| {
-            matches_as_text(&mut cx.reply, document.root(), path, &Format::default()).ok()
-        });
-        if replied.is_none() {
+        let Some((document, path)) = document(&mut cx.keys, key).ok().flatten().zip(path.as_ref()) else {
             cx.reply.null();
+            continue;
+        };
+        match select(document.root(), path, path.is_legacy(), budget.with(key, document.root()))? {
+            Some(selection) => values::text(&mut cx.reply, &selection, &Format::default()),
+            None => cx.reply.null(),
         }
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! The commands that tell something about each match of a path.
 
 use super::{
-    EXPECTED_STRING, NO_ARRAY, NO_KEY, NO_PATH, READS, ROOT, document, error, integer, operand, parse_path,
-    values,
+    EXPECTED_STRING, NO_ARRAY, NO_KEY, NO_PATH, READS, ROOT, budget, document, error, integer, operand,
+    parse_path, values,
 };
 use crate::common::prelude::*;
 use json::{Array, Number, Object, Path, View};
@@ -28,7 +28,7 @@ fn inspect(
     errors: Errors,
     tell: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
 ) -> HandlerResult {
-    let (path, reply) = (path.unwrap_or(ROOT), &mut cx.reply);
+    let (path, mut budget, reply) = (path.unwrap_or(ROOT), budget::of(cx), &mut cx.reply);
     let fail = |reply: &mut Reply<'_>, error: Option<ReplyError>| {
         error.map_or(Ok(()), Err)?;
         reply.null();
@@ -44,12 +44,12 @@ fn inspect(
         Err(invalid) => return Err(invalid),
     };
     if is_legacy {
-        let Some(first) = path.first(document.root()).map_err(error)? else {
+        let Some(first) = path.first(document.root(), budget.with(document.root())).map_err(error)? else {
             return fail(reply, errors.no_match);
         };
         return tell(reply, first).map_or_else(|| fail(reply, errors.other_type), Ok);
     }
-    let matches = path.try_select(document.root()).map_err(error)?;
+    let matches = path.try_select(document.root(), budget.with(document.root())).map_err(error)?;
     reply.array(matches.len());
     for value in matches {
         tell(reply, value).unwrap_or_else(|| reply.null());
@@ -225,7 +225,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .syntax("key:key path value [start:integer] [stop:integer]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
         // Stock has no key here, so clients send the command to any node.
-        .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO))])
+        .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Tells the memory of the JSON values at a path.")
         .complexity("O(N), where N is the number of values that the path visits")

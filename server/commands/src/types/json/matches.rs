@@ -1,9 +1,9 @@
 //! Changes all matches of a path, or none of them.
 
-use super::{NO_KEY, NO_PATH, document_mut, error, parse_path};
+use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
 use crate::common::room::Room;
-use json::{Location, Value, View};
+use json::{Copies, Location, Value, View};
 use protocol::Reply;
 
 /// What a command does with each match.
@@ -14,8 +14,8 @@ pub struct Change<'a> {
     pub applies_to: fn(View<'_>) -> bool,
     /// The memory that each match grows by.
     pub added_bytes: usize,
-    /// The change builds a longer copy of each match. The old one may be shared, so its memory may stay in use.
-    pub copies_match: bool,
+    /// The change appends to strings. It may have to copy each, and fails for the first one or for none.
+    pub appends_text: bool,
     /// The change moves elements, so the matches are changed in [`Location::change_order`].
     pub moves_elements: bool,
 }
@@ -30,7 +30,7 @@ pub struct Results<R> {
 
 impl<'a> Change<'a> {
     pub fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> Change<'a> {
-        Change { key, path, applies_to, added_bytes: 0, copies_match: false, moves_elements: false }
+        Change { key, path, applies_to, added_bytes: 0, appends_text: false, moves_elements: false }
     }
 
     /// Calls `change` for each match that it applies to. If a call fails, the document stays as it was.
@@ -39,39 +39,40 @@ impl<'a> Change<'a> {
     pub fn run<R>(
         &self,
         cx: &mut Cx<'_>,
-        mut change: impl FnMut(&mut Value, &Location) -> Result<R, ReplyError>,
+        mut change: impl FnMut(&mut Value, &Location, Copies) -> Result<R, ReplyError>,
     ) -> Result<Results<R>, ReplyError> {
-        let room = Room::of(cx);
+        let (room, mut budget) = (Room::of(cx), budget::of(cx));
         let mut document = document_mut(&mut cx.keys, self.key)?.ok_or(NO_KEY)?;
         let (root, path) = (document.root_mut(), parse_path(self.path)?);
-        let locations = path.locate(root).map_err(error)?;
+        let locations = path.locate(root, budget.with(root)).map_err(error)?;
         let mut order: Vec<_> = (0..locations.len())
             .filter(|&index| root.at(&locations[index]).is_some_and(self.applies_to))
             .collect();
         if self.moves_elements {
             order.sort_by(|&left, &right| locations[left].change_order(&locations[right]));
         }
-        // The first match is admitted like any write.
-        let needed = order.iter().skip(1).map(|&index| self.needed_bytes(root, &locations[index]));
-        room.check(needed.fold(0, usize::saturating_add) as u64)?;
+        let further = order.get(1..).unwrap_or_default();
+        let added_bytes = further.len().saturating_mul(self.added_bytes);
+        if self.appends_text {
+            let copied =
+                further.iter().filter_map(|&index| root.at(&locations[index])).map(View::memory_bytes);
+            room.for_copies(copied.fold(added_bytes, usize::saturating_add) as u64)?;
+        }
+        let copies = budget::pay_for_copies(&mut budget, room, added_bytes, 0)?;
 
         let mut all: Vec<_> = locations.iter().map(|_| None).collect();
         // A clone shares all blocks, and keeps those that change.
-        let before = (order.len() > 1).then(|| root.clone());
+        let before = (order.len() > 1 && !self.appends_text).then(|| root.clone());
         let outcome = order.iter().try_for_each(|&index| {
             let location = &locations[index];
-            all[index] = Some(root.update(location, |value| change(value, location)).ok_or(NO_PATH)??);
+            all[index] =
+                Some(root.update(location, |value| change(value, location, copies)).ok_or(NO_PATH)??);
             Ok(())
         });
         if let (Err(_), Some(before)) = (&outcome, before) {
             *root = before;
         }
         outcome.map(|()| Results { all, last: order.last().copied(), is_legacy: path.is_legacy() })
-    }
-
-    fn needed_bytes(&self, root: &Value, location: &Location) -> usize {
-        let copied = self.copies_match.then(|| root.at(location)).flatten();
-        self.added_bytes + copied.map_or(0, View::memory_bytes)
     }
 
     /// Counts the change and publishes the event, if the command has applied to a match.

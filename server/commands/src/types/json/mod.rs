@@ -4,6 +4,7 @@
 //! match, and each command has its own error if there is none.
 
 mod arrays;
+mod budget;
 mod get;
 mod inspect;
 mod matches;
@@ -21,8 +22,11 @@ use node::data::keys::Keys;
 use protocol::number::parse_i64;
 use std::fmt::Display;
 
-const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO))];
-const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW))];
+/// Also for a length or a type, because the filter of a path can ask about any value.
+const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
+const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | UPDATE))];
+/// The reply shows the old or the new value.
+const READS_AND_WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))];
 
 const WRONG_TYPE: ReplyError = ReplyError::fixed("Existing key has wrong Redis type");
 const NO_KEY: ReplyError =

@@ -1,6 +1,6 @@
 //! JSON.DEL and JSON.CLEAR.
 
-use super::{NO_KEY, ROOT, WRITES, document_mut, error, parse_path};
+use super::{NO_KEY, ROOT, WRITES, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
 use json::{Location, Number, Value, View};
 use node::data::lazyfree;
@@ -17,14 +17,14 @@ fn cleared(value: View<'_>) -> Option<Value> {
 
 /// As in stock, a document whose root loses its last child is deleted.
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path) = (args.key()?, args.next_opt().unwrap_or(ROOT));
+    let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
     let (mut removed, mut is_gone) = (0, false);
     if let Some(mut document) = document_mut(&mut cx.keys, key)? {
         let (root, path) = (document.root_mut(), parse_path(path)?);
         if path.is_root() {
             (removed, is_gone) = (1, true);
         } else {
-            let mut locations = path.locate(root).map_err(error)?;
+            let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);
             removed = locations.iter().filter(|location| root.remove(location)).count();
             is_gone = removed > 0 && cleared(root.view()).is_none();
@@ -40,14 +40,14 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// A match within another one is not counted. Stock fails there, after it has cleared a part of the matches.
 fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, path) = (args.key()?, args.next_opt().unwrap_or(ROOT));
+    let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
     if !args.is_empty() {
         return Err(ReplyError::arity("json.clear"));
     }
     let count = {
         let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
         let root = document.root_mut();
-        let mut locations = parse_path(path)?.locate(root).map_err(error)?;
+        let mut locations = parse_path(path)?.locate(root, budget.with(root)).map_err(error)?;
         locations.retain(|location| root.at(location).and_then(cleared).is_some());
         let clear = |value: &mut Value| cleared(value.view()).map(|empty| *value = empty);
         locations.iter().filter_map(|location| root.update(location, clear)).count()

@@ -1,9 +1,9 @@
 //! The commands that change numbers, strings and booleans.
 
 use super::matches::{Change, reply_length};
-use super::{EXPECTED_STRING, ROOT, WRITES, error, operand, values};
+use super::{EXPECTED_STRING, READS_AND_WRITES, ROOT, WRITES, error, operand, values};
 use crate::common::prelude::*;
-use json::{ArithmeticError, Location, Operator, Value, View};
+use json::{ArithmeticError, Format, Location, Operator, Selection, Value, View};
 use keyspace::types::json::JsonValue;
 use protocol::Resp;
 
@@ -12,7 +12,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     let (key, path, operand) = (args.key()?, args.bytes()?, operand(args.bytes()?));
     let change = Change::new(key, path, |value| matches!(value, View::Number(_)));
     let mut failed_at = None;
-    let results = change.run(cx, |value, location| {
+    let results = change.run(cx, |value, location, _| {
         let operand = operand.as_ref().map_err(Clone::clone)?;
         let (View::Number(old), View::Number(operand)) = (value.view(), operand.view()) else {
             return Err(ReplyError::fixed("bad input number"));
@@ -42,7 +42,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
         let all = results.all.iter().map(|result| result.map_or(Value::NULL, Value::from));
         Value::array(&mut all.collect::<Vec<_>>())
     };
-    values::written(&mut cx.reply, |out| shown.write(out));
+    values::text(&mut cx.reply, &Selection::One(shown.view()), &Format::default());
     Ok(())
 }
 
@@ -71,10 +71,10 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let suffix = operand(text);
     let change = Change {
         added_bytes: text.len(),
-        copies_match: true,
+        appends_text: true,
         ..Change::new(key, path, |value| matches!(value, View::String(_)))
     };
-    let results = change.run(cx, |value, _| {
+    let results = change.run(cx, |value, _, _| {
         let suffix = suffix.as_ref().map_err(Clone::clone)?.as_str();
         suffix.and_then(|suffix| value.push_str(suffix)).ok_or(EXPECTED_STRING)
     })?;
@@ -85,7 +85,7 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, path) = (args.key()?, args.bytes()?);
     let change = Change::new(key, path, |value| value.as_bool().is_some());
-    let results = change.run(cx, |value, _| {
+    let results = change.run(cx, |value, _, _| {
         let new = value.as_bool() == Some(false);
         *value = new.into();
         Ok(new)
@@ -102,19 +102,19 @@ fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 pub const COMMANDS: &[CommandSpec] = &[
     row::json("json.numincrby", 4, flags!(WRITE), numincrby)
-        .keys(WRITES)
+        .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Adds to the JSON numbers at a path.")
         .complexity("O(N), where N is the number of values that the path visits")
         .syntax("key:key path value:double"),
     row::json("json.nummultby", 4, flags!(WRITE), nummultby)
-        .keys(WRITES)
+        .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Multiplies the JSON numbers at a path.")
         .complexity("O(N), where N is the number of values that the path visits")
         .syntax("key:key path value:double"),
     row::json("json.numpowby", 4, flags!(WRITE), numpowby)
-        .keys(WRITES)
+        .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Raises the JSON numbers at a path to a power.")
         .complexity("O(N), where N is the number of values that the path visits")
@@ -128,7 +128,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         )
         .syntax("key:key [path] value"),
     row::json("json.toggle", 3, flags!(WRITE), toggle)
-        .keys(WRITES)
+        .keys(READS_AND_WRITES)
         .since("2.0.0")
         .summary("Negates the JSON booleans at a path.")
         .complexity("O(N), where N is the number of values that the path visits")

@@ -1,9 +1,9 @@
 //! JSON.SET, JSON.MSET and JSON.MERGE.
 
-use super::{WRITES, WRONG_TYPE, document_mut, error, parse_path};
+use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
 use crate::common::room::Room;
-use json::{FloatType, Path, SetMode, Target, Value};
+use json::{FloatType, SetMode, Target, Value, View};
 use keyspace::object::{SharedObject, TypedValue};
 use keyspace::types::json::JsonValue;
 use node::data::lazyfree;
@@ -93,7 +93,7 @@ fn write(
     mode: SetMode,
     write: Write,
 ) -> Result<bool, ReplyError> {
-    let room = Room::of(cx);
+    let (room, mut budget) = (Room::of(cx), budget::of(cx));
     let (document, value) = (document_mut(&mut cx.keys, key)?, value.map_err(error)?);
     if let Some(mut document) = document {
         let root = document.root_mut();
@@ -101,10 +101,16 @@ fn write(
             replace_root(root, value);
             return Ok(true);
         }
-        let Some(target) = find_target(root, &parse_path(path)?, mode, &value, room)? else {
+        let Some(target) = parse_path(path)?.target(root, mode, budget.with(root)).map_err(error)? else {
             return Ok(false);
         };
-        return Ok(if write == Write::Merge { root.merge(target, &value) } else { root.set(target, &value) });
+        let freed_bytes = if write == Write::Merge { 0 } else { replaced_bytes(root, &target) };
+        let copies = budget::pay_for_copies(&mut budget, room, copied_bytes(&target, &value), freed_bytes)?;
+        return Ok(if write == Write::Merge {
+            root.merge(target, &value, copies)
+        } else {
+            root.set(target, &value, copies)
+        });
     }
     drop(document);
     if mode == SetMode::IfPresent {
@@ -117,19 +123,19 @@ fn write(
     Ok(true)
 }
 
-/// Also checks that there is room for the copies, if several places get the value.
-fn find_target(
-    root: &Value,
-    path: &Path,
-    mode: SetMode,
-    value: &Value,
-    room: Room<'_>,
-) -> Result<Option<Target>, ReplyError> {
-    let target = path.target(root, mode).map_err(error)?;
-    if let Some(Target::Matches(locations)) = &target {
-        room.check_copies(locations.len(), value.memory_bytes())?;
-    }
-    Ok(target)
+/// Returns the places after the first one.
+fn further_places(target: &Target) -> &[json::Location] {
+    if let Target::Matches(locations) = target { locations.get(1..).unwrap_or_default() } else { &[] }
+}
+
+fn copied_bytes(target: &Target, value: &Value) -> usize {
+    further_places(target).len().saturating_mul(value.memory_bytes())
+}
+
+/// A path can match a value many times, so this is at most the size of the document.
+fn replaced_bytes(root: &Value, target: &Target) -> usize {
+    let old = further_places(target).iter().filter_map(|location| root.at(location));
+    old.map(View::memory_bytes).sum::<usize>().min(root.memory_bytes())
 }
 
 fn create(cx: &mut Cx<'_>, key: &[u8], root: Value) {
@@ -156,7 +162,8 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !args.left().is_multiple_of(3) {
         return Err(ReplyError::arity("json.mset"));
     }
-    let (room, mut writes) = (Room::of(cx), Vec::with_capacity(args.left() / 3));
+    let (mut budget, mut bytes, mut writes) =
+        (budget::OfKeys::new(cx), 0_usize, Vec::with_capacity(args.left() / 3));
     while !args.is_empty() {
         let (key, path, value) = (args.key()?, args.bytes()?, Value::parse(args.bytes()?));
         let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
@@ -164,17 +171,21 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             Place::Root
         } else {
             let (document, path) = (document.ok_or(NOT_AT_ROOT)?, parse_path(path)?);
-            let value = value.as_ref().unwrap_or(&Value::NULL);
-            find_target(document.root(), &path, SetMode::Always, value, room)?
-                .map_or(Place::Nowhere, Place::Within)
+            let target = path.target(document.root(), SetMode::Always, budget.with(key, document.root()));
+            target.map_err(error)?.map_or(Place::Nowhere, Place::Within)
         };
-        writes.push((key, place, value.map_err(error)?));
+        let value = value.map_err(error)?;
+        if let Place::Within(target) = &place {
+            bytes = bytes.saturating_add(copied_bytes(target, &value));
+        }
+        writes.push((key, place, value));
     }
+    let copies = budget::pay_for_copies(&mut budget.budget, Room::of(cx), bytes, 0)?;
     for (key, place, value) in writes {
         let is_written = match place {
             Place::Root => write(cx, key, b"$", Ok(value), SetMode::Always, Write::Replace)?,
             Place::Within(target) => document_mut(&mut cx.keys, key)?
-                .is_some_and(|mut document| document.root_mut().set(target, &value)),
+                .is_some_and(|mut document| document.root_mut().set(target, &value, copies)),
             Place::Nowhere => false,
         };
         cx.keys.changed_by(is_written.into(), key, Classes::MODULE, "json.mset");
@@ -193,7 +204,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         )
         .syntax("key:key path value [condition(NX|XX)] [FPHA=type(FP16|BF16|FP32|FP64)]"),
     row::json("json.mset", -4, flags!(WRITE | DENYOOM), mset)
-        .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW))])
+        .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW | UPDATE))])
         .since("2.6.0")
         .summary("Sets JSON values in several documents.")
         .complexity(

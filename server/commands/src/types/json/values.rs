@@ -1,7 +1,7 @@
 //! The forms in which a reply can contain a JSON value.
 
 use crate::common::score;
-use json::{Format, Number, View};
+use json::{Format, Number, Output, Selection, View};
 use protocol::{Reply, ReplyError};
 
 /// The argument of FORMAT.
@@ -26,19 +26,29 @@ impl Form {
 
 pub const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argument is not supported on RESP2");
 
-/// Replies with the bulk string that `write` appends.
-pub fn written(reply: &mut Reply<'_>, write: impl FnOnce(&mut Vec<u8>)) {
+struct Text<'r, 'b>(&'r mut Reply<'b>);
+
+impl Output for Text<'_, '_> {
+    #[inline]
+    fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>> {
+        self.0.room_for(bytes)
+    }
+}
+
+/// Replies with JSON text as a bulk string.
+pub fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Format<'_>) {
     let start = reply.out.len();
-    write(reply.out);
+    format.write(selection, &mut Text(reply));
     let len = reply.out.len() - start;
     reply.insert_at(start, |reply| reply.bulk_head(len));
-    reply.out.extend_from_slice(b"\r\n");
+    reply.raw(b"\r\n");
 }
 
 pub fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: Form, format: &Format<'_>) {
     match (value, form) {
+        _ if reply.overflow.is_some() => {}
         (_, Form::Text) | (View::String(_) | View::Array(_) | View::Object(_), Form::NativeScalars) => {
-            written(reply, |out| format.write(value, out));
+            text(reply, &Selection::One(value), format);
         }
         (View::Null, _) => reply.null(),
         (View::Bool(value), _) => reply.boolean(value),
@@ -68,6 +78,7 @@ pub fn number(reply: &mut Reply<'_>, number: Number) {
 /// The form of JSON.RESP: a container is an array that begins with its bracket.
 pub fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
     match value {
+        _ if reply.overflow.is_some() => {}
         View::Null => reply.null(),
         View::Bool(value) => reply.simple(if value { "true" } else { "false" }),
         View::Number(value) => number(reply, value),

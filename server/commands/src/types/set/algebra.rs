@@ -116,7 +116,10 @@ fn unite(sets: &[Option<&SetValue>], limits: &Limits, mut show: impl FnMut(Eleme
 /// Returns a set with the members of all sets.
 fn union_of(sets: &[&SetValue], limits: &Limits) -> SetValue {
     let mut union = SetBuilder::default();
-    sets.iter().flat_map(|set| set.iter()).for_each(|member| union.push(member, limits));
+    // The builder keeps duplicates until its end, so a set that is named again is left out.
+    let mut seen = foldhash::HashSet::default();
+    let distinct = sets.iter().filter(|&&set| sets.len() <= FEW_SETS || seen.insert(std::ptr::from_ref(set)));
+    distinct.flat_map(|set| set.iter()).for_each(|member| union.push(member, limits));
     union.build()
 }
 

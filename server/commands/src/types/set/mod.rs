@@ -170,7 +170,7 @@ fn srandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::SYNTAX);
     }
     let count = if args.is_empty() { None } else { Some(draws(args)?) };
-    let (mut rng, bytes_max) = (cx.keys.rng.fork(), cx.reply_bytes_max());
+    let mut rng = cx.keys.rng.fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let set = keys.typed::<SetValue>(key)?;
     let Some(count) = count else {
@@ -187,12 +187,9 @@ fn srandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let Ok(distinct) = usize::try_from(count) else {
         let repeats = count.unsigned_abs() as usize;
         reply.array(repeats);
-        for round in random_rounds(repeats) {
+        random_rounds(reply, repeats, |reply, round| {
             set.random_with_repeats(round, &mut rng).into_iter().for_each(|member| element(reply, member));
-            if reply.out.len() > bytes_max {
-                break;
-            }
-        }
+        });
         return Ok(());
     };
     let drawn = set.random_distinct(distinct, &mut rng);

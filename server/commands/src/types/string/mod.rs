@@ -74,7 +74,7 @@ pub(super) fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string
         Some(Request::SendStrings(strings)) => strings.push(placed),
         _ => session.request = Some(Box::new(Request::SendStrings(vec![placed]))),
     }
-    reply.out.extend_from_slice(b"\r\n");
+    reply.raw(b"\r\n");
 }
 
 /// Restores the usual representation of a long string, if this is possible now. Otherwise, each reply would copy it twice.

@@ -190,7 +190,7 @@ fn bzmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let draw = Draw::parse(args, "WITHSCORES")?;
-    let (mut rng, bytes_max) = (cx.keys.rng.fork(), cx.reply_bytes_max());
+    let mut rng = cx.keys.rng.fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
     let Some(draw) = draw else {
@@ -216,13 +216,9 @@ fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // The count is negative: the same member can be returned several times.
         let count = draw.count.unsigned_abs() as usize;
         draw.head(reply, count);
-        for round in random_rounds(count) {
+        random_rounds(reply, count, |reply, round| {
             zset.random_with_repeats(round, &mut rng).into_iter().for_each(|pair| show(reply, pair));
-            // The reply is longer than the output buffer may be, so the client will be disconnected.
-            if reply.out.len() > bytes_max {
-                break;
-            }
-        }
+        });
         return Ok(());
     };
     let drawn = zset.random_distinct(distinct, &mut rng);

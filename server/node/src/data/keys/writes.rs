@@ -4,11 +4,13 @@
 //! [recorded](crate::data::changes) when the command ends or unlocks its slots. So a handler cannot hide one by mistake.
 
 use super::Keys;
-use crate::command::spec::Flags;
+use crate::command::spec::{Flags, KeyFlags};
 use crate::command::table::Command;
 use crate::config::Classes;
 use crate::data::changes::{Change, ChangeKind};
 use crate::data::effects::{Effects, WriteAccess};
+use protocol::Argv;
+use std::collections::BTreeSet;
 
 /// A longer list of accesses is freed after use.
 const KEPT_ACCESSES: usize = 64;
@@ -59,7 +61,7 @@ impl Keys<'_> {
 
     /// Records the changes of a command that has ended. `has_counted`: it has added to [`Effects::dirty`].
     #[inline]
-    pub fn end_command(&mut self, command: &Command, has_counted: bool) {
+    pub fn end_command(&mut self, command: &Command, argv: Argv<'_>, has_counted: bool) {
         if cfg!(debug_assertions) {
             let (name, spec, effects) = (&command.full_name, &command.spec, &self.effects);
             let is_for_keys = !spec.keys.is_empty() && !spec.flags.intersects(Flags::RUNS_SCRIPT);
@@ -70,10 +72,27 @@ impl Keys<'_> {
             }
             let is_told = effects.writes.iter().any(|write| write.kind == ChangeKind::Written);
             assert!(!is_told || !effects.logged || effects.has_commands(), "{name} has not logged a change");
+            assert!(
+                !is_told || !is_for_keys || self.are_writes_declared(command, argv),
+                "{name} lacks a key spec for a change"
+            );
         }
         self.is_unbounded |=
             command.spec.flags.intersects(Flags::EXCLUSIVE | Flags::WALKS | Flags::COUNTS_KEYS);
         self.record_changes();
+    }
+
+    /// Whether the key specs, from which the rights follow, declare all changes of a command.
+    fn are_writes_declared(&self, command: &Command, argv: Argv<'_>) -> bool {
+        let mut declared = BTreeSet::new();
+        let _ = command.spec.each_key(argv, |at, flags| {
+            let may_change = command.spec.flags_of_call(argv, flags).intersects(KeyFlags::CHANGING);
+            declared.extend(may_change.then(|| argv.get(at)));
+        });
+        self.effects
+            .writes
+            .iter()
+            .all(|write| write.kind != ChangeKind::Written || declared.contains(&*write.key))
     }
 
     /// Records the changes so far, whether they were counted or not.

@@ -8,7 +8,7 @@ use super::state::{Names, check_size, tick};
 use crate::script::engine::Host;
 use keyspace::types::number::append_double;
 use lua::number::to_integer;
-use lua::{Lua, Result, Str, Table, Value, View};
+use lua::{Error, Lua, Result, Str, Table, Value, View};
 use protocol::{ReplyError, Resp};
 
 /// The maximum nesting of tables.
@@ -59,7 +59,12 @@ impl<'a> Writer<'a> {
         let errors_bytes = self.uncounted.len() * (size_of::<ReplyError>() + BYTES_PER_VALUE);
         let reply_bytes = self.host.writer().out.len() - self.start;
         check_size(reply_bytes + bytes + errors_bytes)?;
+        self.reserve(0)?;
         tick(self.host)
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Result<()> {
+        if self.host.has_room_for(bytes) { Ok(()) } else { Err(Error::Memory) }
     }
 
     fn bytes(&mut self, text: Str) -> Result<&'a [u8]> {
@@ -90,7 +95,7 @@ impl<'a> Writer<'a> {
         }
         check_size(self.host.writer().out.len() - self.start + bytes.len())?;
         self.host.writer().bulk_head(bytes.len());
-        self.host.writer().out.reserve(bytes.len() + 2);
+        self.reserve(bytes.len())?;
         for piece in bytes.chunks(BYTES_PER_TICK).chain([&b"\r\n"[..]]) {
             self.spend(piece.len())?;
             self.host.writer().out.extend_from_slice(piece);

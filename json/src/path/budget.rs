@@ -1,0 +1,92 @@
+//! `Budget`: what all paths of one command may cost together.
+//!
+//! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length, and a command can
+//! repeat a path or a key. So the budget is a constant, plus a multiple of the size of the documents.
+
+use super::patterns::Patterns;
+use crate::value::{MAX_DEPTH, Value};
+
+const BASE_STEPS: usize = 1 << 23;
+const BASE_MATCHES: usize = 1 << 20;
+const BASE_BYTES: usize = 256 << 20;
+const STEPS_PER_BYTE: usize = 32;
+
+/// The limit that a command has reached.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum TooComplex {
+    #[error(
+        "ERR the path has too many matches, or takes too many steps: the limit of steps per command is reached"
+    )]
+    Steps,
+    #[error(
+        "ERR the path has too many matches, or takes too many steps: the limit of matches per command is reached"
+    )]
+    Matches,
+    #[error(
+        "ERR the path has too many matches, or takes too many steps: the limit of bytes per command is reached"
+    )]
+    Bytes,
+}
+
+/// What is left until one limit is reached.
+#[derive(Clone, Copy)]
+pub(super) struct Allowance {
+    left: usize,
+    limit: TooComplex,
+}
+
+impl Allowance {
+    #[inline]
+    pub fn spend(&mut self, amount: usize) -> Result<(), TooComplex> {
+        self.left = self.left.checked_sub(amount).ok_or(self.limit)?;
+        Ok(())
+    }
+}
+
+pub struct Budget {
+    /// A step is about the time for visiting one value.
+    pub(super) steps: Allowance,
+    pub(super) matches: Allowance,
+    /// The size of the matches, and of what is made of them.
+    bytes: Allowance,
+    pub(super) patterns: Option<Box<Patterns>>,
+}
+
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget::new(BASE_STEPS, BASE_MATCHES, BASE_BYTES)
+    }
+}
+
+impl Budget {
+    fn new(steps: usize, matches: usize, bytes: usize) -> Budget {
+        Budget {
+            steps: Allowance { left: steps, limit: TooComplex::Steps },
+            matches: Allowance { left: matches, limit: TooComplex::Matches },
+            bytes: Allowance { left: bytes, limit: TooComplex::Bytes },
+            patterns: None,
+        }
+    }
+
+    /// Returns the budget for repeating a command that another server has accepted.
+    pub fn unlimited() -> Budget {
+        Budget::new(usize::MAX, usize::MAX, usize::MAX)
+    }
+
+    /// Adds the share of a document. Requires: it has not been added before.
+    pub fn with(&mut self, document: &Value) -> &mut Budget {
+        let size = document.view().memory_bytes();
+        for (part, factor) in
+            [(&mut self.steps, STEPS_PER_BYTE), (&mut self.matches, 1), (&mut self.bytes, MAX_DEPTH)]
+        {
+            part.left = part.left.saturating_add(size.saturating_mul(factor));
+        }
+        self
+    }
+
+    /// Pays for bytes that the command reads, copies or prints.
+    #[inline]
+    pub fn spend_bytes(&mut self, bytes: usize) -> Result<(), TooComplex> {
+        self.bytes.spend(bytes)
+    }
+}

@@ -1,0 +1,107 @@
+//! The limit of a client's replies, and the end of a command whose reply has exceeded it.
+
+use super::Cx;
+use node::acl::limits::Resource;
+use node::client::conn::SMALL_REPLIES_BYTES;
+use node::client::session::Request;
+use node::client::view::{ClientType, View};
+use node::client::{Mail, Session, SessionFlags};
+use node::command::spec::Flags;
+use node::config::Settings;
+use node::os::limits::has_memory_for;
+use node::os::log;
+use node::stats::ThreadStats;
+use protocol::reply::{Overflow, ReplyLimit};
+use protocol::{Reply, ReplyError};
+
+/// More than a socket accepts at once. This part of a reply does not count for the memory of its client.
+const SOCKET_BYTES: u64 = 16 << 20;
+/// A longer reply would not fit into the memory of Lua.
+const SCRIPT_BYTES_MAX: usize = 1 << 30;
+
+/// A session without these flags has the [`ordinary`] limit.
+pub(super) const SPECIAL: SessionFlags = SessionFlags::MASTER
+    .union(SessionFlags::AOF_REPLAY)
+    .union(SessionFlags::REPLICA)
+    .union(SessionFlags::SUBSCRIBED)
+    .union(SessionFlags::LIMITED)
+    .union(SessionFlags::NO_EVICT);
+
+/// Returns the length from which the client would be disconnected anyway. In the arguments, 0 is no limit.
+#[inline]
+fn limit(output_bytes: u64, memory_bytes: u64) -> ReplyLimit {
+    let mut bytes_max =
+        if output_bytes > 0 { output_bytes.max(SMALL_REPLIES_BYTES as u64) } else { u64::MAX };
+    if memory_bytes > 0 {
+        bytes_max = bytes_max.min(memory_bytes.saturating_add(SOCKET_BYTES));
+    }
+    ReplyLimit { bytes_max: bytes_max as usize, has_memory_for }
+}
+
+#[inline]
+pub(super) fn ordinary(settings: &Settings) -> ReplyLimit {
+    limit(settings.buffer_limits.normal.hard_bytes, settings.client_memory_limit_bytes)
+}
+
+#[inline]
+pub(super) fn of(session: &Session, settings: &Settings) -> ReplyLimit {
+    if session.must_obey() { ReplyLimit::NONE } else { of_client(session, settings) }
+}
+
+#[cold]
+fn of_client(session: &Session, settings: &Settings) -> ReplyLimit {
+    let of_user = session.user.as_ref().map_or(0, |user| user.usage.limit(Resource::Memory));
+    let applies = |&bytes: &u64| bytes > 0 && !session.is(SessionFlags::NO_EVICT);
+    let memory_bytes = [of_user, settings.client_memory_limit_bytes].into_iter().filter(applies).min();
+    limit(ClientType::of(session).output_limit(settings).hard_bytes, memory_bytes.unwrap_or(0))
+}
+
+/// Returns the limit for a command of a script, whose reply begins at `start`. The client does not get this reply.
+#[inline]
+pub fn in_script(start: usize) -> ReplyLimit {
+    ReplyLimit { bytes_max: start + SCRIPT_BYTES_MAX, has_memory_for }
+}
+
+/// Drops the incomplete reply that begins at `start`. As in Redis, a client that exceeds its limit is disconnected, and its
+/// command or transaction has its full effect. If memory is missing, a command that only reads gets an error instead.
+#[cold]
+#[inline(never)]
+pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
+    cx.reply.out.truncate(start);
+    if cx.in_transaction && !cx.in_script {
+        return;
+    }
+    cx.reply.out.shrink_to(SMALL_REPLIES_BYTES);
+    cx.session.request.take_if(|request| matches!(**request, Request::SendStrings(_)));
+    let is_silent = cx.session.flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
+    let error = ReplyError::fixed(match cx.reply.overflow.take() {
+        Some(Overflow::Length) if cx.in_script => "ERR The reply exceeds the limit of 1 GiB for scripts",
+        Some(Overflow::Memory) if cx.in_script || cx.command.has(Flags::READONLY) => {
+            "ERR Insufficient memory for the reply"
+        }
+        _ if is_silent => return,
+        _ => return disconnect(cx),
+    });
+    Reply::new(cx.reply.out, cx.reply.resp).error(&error);
+    cx.server.stats.count_error(error.code());
+    cx.stats.error_replies.add(1);
+}
+
+/// Also drops the replies to earlier commands of a pipeline, and keeps later ones from running.
+fn disconnect(cx: &mut Cx<'_>) {
+    note_disconnection(cx.stats, &View::own(cx.session), cx.now_ms);
+    cx.reply.out.clear();
+    cx.session.request = None;
+    cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    // The flag waits for unread output, and a blocked client's command has only a copy of the session.
+    cx.server.mailboxes.post(cx.session.thread, Mail::Kill { client: cx.session.id });
+}
+
+/// Logs and counts the end of a client whose output exceeds its limit.
+pub fn note_disconnection(stats: &ThreadStats, client: &View<'_>, now_ms: i64) {
+    stats.output_limit_disconnections.add(1);
+    log::warning(&format!(
+        "Client {} scheduled to be closed ASAP for overcoming of output buffer limits.",
+        log::client_line(&client.line(now_ms))
+    ));
+}

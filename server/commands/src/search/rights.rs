@@ -1,0 +1,58 @@
+//! The rights on an index. They follow from the rights on all keys that it can have, which its prefixes tell.
+
+use crate::common::prelude::*;
+use crate::exec::rights::{database_scope, deny};
+use node::acl::check::no_perm;
+use node::acl::selector::DenialReason;
+use node::acl::{Context, User};
+use search::Definition;
+
+/// What a command does with an index.
+#[derive(Clone, Copy)]
+pub enum Use {
+    /// Finds only keys that match [`readable_patterns`].
+    Search,
+    /// Shows something of any key.
+    Inspect,
+    /// Creates, changes or drops the index or an alias, or deletes its keys.
+    Change,
+}
+
+fn restricted_user<'c>(cx: &'c Cx<'_>) -> Option<&'c User> {
+    cx.session.user.as_deref().filter(|_| cx.session.is(SessionFlags::RESTRICTED))
+}
+
+pub fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
+    let (user, flags) = match (restricted_user(cx), purpose) {
+        (None, _) | (_, Use::Search) => return Ok(()),
+        (Some(user), Use::Inspect) => (user, key!(ACCESS)),
+        (Some(user), Use::Change) => (user, key!(UPDATE)),
+    };
+    let (rules, scope) = (user.rules(), database_scope(&cx.server.config, cx.session));
+    let of_all_keys = definition.prefixes().is_empty().then_some(&b""[..]);
+    let mut prefixes = definition.prefixes().iter().map(Vec::as_slice).chain(of_all_keys);
+    let Some(denied) =
+        prefixes.find(|prefix| !rules.allows_prefix(cx.command, args.argv(), scope, prefix, flags))
+    else {
+        return Ok(());
+    };
+    let context = match (cx.in_script, cx.in_transaction) {
+        (true, _) => Context::Lua,
+        (false, true) => Context::Multi,
+        (false, false) => Context::Toplevel,
+    };
+    let pattern = [denied, b"*"].concat();
+    Err(no_perm(&deny(
+        cx.server,
+        cx.session,
+        (cx.command, args.argv()),
+        context,
+        (DenialReason::AllKeys, &pattern),
+    )))
+}
+
+/// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
+pub fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
+    let scope = database_scope(&cx.server.config, cx.session);
+    restricted_user(cx)?.rules().readable_patterns(cx.command, args.argv(), scope)
+}
