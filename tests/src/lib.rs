@@ -31,6 +31,7 @@
 //! | `BALAS_STRESS_SECONDS`, `BALAS_STRESS_SEED` | duration and seed of the stress test |
 //! | `BALAS_WATCH_SECONDS` | how long the test of a mixed cluster watches for false failure reports |
 
+pub mod calls;
 pub mod certificates;
 pub mod cluster;
 pub mod compare;

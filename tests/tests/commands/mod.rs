@@ -1,5 +1,6 @@
 //! Replies and side effects of commands.
 
+mod calls;
 mod changes;
 mod consumer_groups;
 mod details;

@@ -4,5 +4,5 @@ mod container;
 mod defragmentation;
 mod eviction;
 mod loading;
-mod usage;
+pub mod usage;
 mod snapshots;

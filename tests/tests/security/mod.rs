@@ -4,6 +4,8 @@ mod audit;
 mod before_authentication;
 mod bus;
 mod cluster_secret;
+mod command_limits;
+mod command_rights;
 mod permissions;
 mod secrets;
 mod tls;
