@@ -32,6 +32,7 @@
 //! | `BALAS_TOOLS_SECONDS`, `BALAS_TOOLS_SEED` | duration and first seed of the random operations of the tools |
 //! | `BALAS_WATCH_SECONDS` | how long the test of a mixed cluster watches for false failure reports |
 
+pub mod calls;
 pub mod certificates;
 pub mod cluster;
 pub mod compare;
