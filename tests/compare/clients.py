@@ -5,9 +5,9 @@ from contextlib import closing
 from dataclasses import dataclass
 from random import Random
 
-from connection import Command, Connection, encode, error_kinds, pipeline, pipelines
+from harness.connection import Command, Connection, encode, error_kinds, pipeline, pipelines
 from scenario import Part, Scenario
-from stage import HANG_SECONDS, Action, Stage
+from stage import Action, Stage
 
 # At size 1. Python sends so many without effort.
 MAX_PIPELINES = 300
@@ -223,7 +223,7 @@ class Visitors(Part):
 
         def come_and_go() -> None:
             for _ in stage.paced(self.CONNECTIONS * stage.size):
-                with closing(Connection(stage.server.port, HANG_SECONDS)) as connection:
+                with closing(stage.server.connect()) as connection:
                     stage.count_errors(error_kinds(connection.exchange(visit)))
 
         return come_and_go
@@ -246,7 +246,7 @@ class Searcher(Part):
 
     def prepare(self, stage: Stage) -> Action:
         search: Command = ["PING"]
-        if stage.server.program.is_balas:
+        if stage.program.is_balas:
             search = ["FT.SEARCH", "index", "*", "LIMIT", 0, 1, "RETURN", 0]
             create: Command = ["FT.CREATE", "index", "PREFIX", 1, stage.data.key_prefix, "SCHEMA", "f0", self.kind]
             stage.connect().require(pipeline([create, [*search, "TIMEOUT", 0]]))

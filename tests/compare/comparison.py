@@ -4,10 +4,10 @@ from collections.abc import Generator
 from dataclasses import dataclass, field
 
 import trial
-from connection import ServerFailure
+from harness.waiting import ServerFailure
 from measures import ACCEPTED, GROWTH, MEASURES, Measure, errors_of
+from program import Program
 from scenario import Scenario
-from server import Program
 from stage import HANG_SECONDS
 from trial import Outcome
 

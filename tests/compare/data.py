@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from random import Random
 
-from connection import Command, Word, pipelines
+from harness.connection import Command, Word, pipelines
 
 MB = 1 << 20
 # About what a server needs for an element, beyond its bytes.

@@ -1,7 +1,6 @@
 """The background events of a scenario. A new kind is a class, and a line in `EVENTS`."""
 
 import signal
-import socket
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -9,12 +8,12 @@ from dataclasses import dataclass
 from random import Random
 
 from clients import publisher
-from connection import HOST, Command, Connection, pipelines
 from data import HASH, STRING, Data, Expiry, Layout, encoded_creation
+from harness.connection import HOST, Command, Connection, pipelines
+from harness.server import reserve_port
 from scenario import Part, Scenario
-from server import started
 from snapshots import Backup, FullSync, Rewrite, Save
-from stage import HANG_SECONDS, Action, Stage
+from stage import Action, Stage
 
 
 @dataclass(frozen=True)
@@ -67,7 +66,7 @@ class ExpiryWave(Part):
     def load(self, stage: Stage, wave: Data) -> None:
         """Creates the wave, and lets the run begin at its deadline. Starts again if that comes too early."""
         expirations = list(pipelines(self.expirations(wave), 100))
-        with closing(Connection(stage.server.port, HANG_SECONDS)) as loader:
+        with closing(stage.server.connect()) as loader:
             spare_seconds = 0.3
             while stage.begin < time.monotonic() + 0.2:
                 start = time.monotonic()
@@ -148,12 +147,11 @@ class LostMaster(Part):
 
     def prepare(self, stage: Stage) -> Action:
         # The port is reserved, and refuses connections.
-        master = stage.cleanup.enter_context(socket.socket())
-        master.bind((HOST, 0))
+        port = reserve_port(stage.cleanup)
         admin = stage.connect()
 
         def follow_nobody() -> None:
-            admin.call("REPLICAOF", HOST, master.getsockname()[1])
+            admin.call("REPLICAOF", HOST, port)
             stage.sleep(stage.seconds / 2)
             admin.call("REPLICAOF", "NO", "ONE")
 
@@ -172,9 +170,9 @@ class HangingNode(Part):
         return scenario.settings.is_cluster
 
     def prepare(self, stage: Stage) -> Action:
-        other = stage.cleanup.enter_context(started(stage.server.program, ["cluster-enabled yes"]))
+        other = stage.program.start(stage.cleanup, "cluster-enabled yes")
         nodes = [stage.connect(), stage.connect(other)]
-        nodes[0].call("CLUSTER", "MEET", HOST, other.port, other.bus_port)
+        nodes[0].call("CLUSTER", "MEET", HOST, other.port, nodes[1].call("CONFIG", "GET", "cluster-port")[1])
 
         def knows_both(node: Connection) -> bool:
             view = node.call("CLUSTER", "NODES")

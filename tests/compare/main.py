@@ -15,12 +15,12 @@ from pathlib import Path
 import catalog
 from comparison import Comparison, NoReference, Results
 from faults import runner, sandbox
+from harness import ROOT
 from measures import GROWTH
 from migrate import runner as migrate_runner
-from server import Program
+from program import Program
 from sync import runner as sync_runner
 
-ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 PEERS = {"valkey9": "valkey9/bin/valkey-server", "redis8": "redis8/bin/redis-server"}
 DEFAULT_MINUTES = 10

@@ -61,6 +61,7 @@ class Settings:
     def directives(self, is_balas: bool) -> list[str]:
         """Returns the configuration for the start. `maxmemory` and `appendfsync` are set when the data is there."""
         lines = [f"io-threads {self.io_threads if is_balas else self._stock_io_threads()}"]
+        lines += ['save ""', "repl-backlog-size 1mb"]
         if self.limit:
             lines.append(f"maxmemory-policy {self.limit.policy}")
         if self.appendfsync:

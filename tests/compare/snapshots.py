@@ -1,8 +1,7 @@
 """The background events that take a snapshot."""
 
+import os
 import re
-import subprocess
-import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -10,9 +9,11 @@ from pathlib import Path
 from random import Random
 from typing import ClassVar
 
-from connection import HOST, Connection, ServerFailure, encode
+from harness.connection import HOST, Connection, encode
+from harness.process import Process
+from harness.server import temporary_folder
+from harness.waiting import ServerFailure
 from scenario import Part, Scenario
-from server import Server
 from stage import Action, Stage
 
 # A slow disk or link needs about this share of the run for the data.
@@ -35,7 +36,7 @@ def _key_save_delay(stage: Stage, keys: int) -> int:
     negative value, it sleeps once in so many keys.
     """
     micros = 1e6 * SLOW_SHARE * stage.seconds / max(1, keys)
-    if stage.server.program.is_balas:
+    if stage.program.is_balas:
         return round(micros)
     if micros > SLEEP_OVERHEAD_MICROS + 1:
         return round(micros - SLEEP_OVERHEAD_MICROS)
@@ -155,9 +156,9 @@ class FullSync(Snapshot):
         return sync
 
 
-def _backup_command(server: Server, folder: Path) -> list[str | Path]:
-    program, address = server.program.path, ["-h", HOST, "-p", str(server.port)]
-    if server.program.is_balas:
+def _backup_command(stage: Stage, folder: Path) -> list[str | Path]:
+    program, address = stage.program.path, ["-h", HOST, "-p", str(stage.server.port)]
+    if stage.program.is_balas:
         return [program, "backup", *address, folder]
     return [program.with_name(program.name.replace("-server", "-cli")), *address, "--rdb", folder / "dump.rdb"]
 
@@ -181,15 +182,14 @@ class Backup(Snapshot):
 
     def prepare(self, stage: Stage) -> Action:
         admin = stage.connect()
-        folder = Path(stage.cleanup.enter_context(tempfile.TemporaryDirectory(prefix="balas-compare-")))
-        command = _backup_command(stage.server, folder)
+        folder = temporary_folder(stage.cleanup)
+        command = _backup_command(stage, folder)
 
         def save() -> None:
             if self.is_slow:
                 _slow_down_snapshots(stage, admin)
             # Variables such as REDISCLI_AUTH must not reach the tool.
-            tool = subprocess.Popen(command, env={}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            stage.cleanup.callback(tool.wait)
+            tool = Process(command, folder, Path(os.devnull), env={})
             stage.cleanup.callback(tool.kill)
             stage.wait_until("the backup has ended", lambda: tool.poll() is not None)
             if tool.returncode != 0:

@@ -8,9 +8,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from random import Random
 
-from connection import Command, Connection, ServerFailure, error_kinds, pipeline
 from data import Data
-from server import Server
+from harness.connection import Command, Connection, error_kinds, pipeline
+from harness.server import Server
+from harness.waiting import ServerFailure
+from program import Program
+from usage import Usage
 
 Action = Callable[[], None]
 
@@ -26,8 +29,10 @@ class Stopped(Exception):
 
 
 class Stage:
-    def __init__(self, server: Server, data: Data, size: int, cleanup: ExitStack) -> None:
+    def __init__(self, program: Program, server: Server, data: Data, size: int, cleanup: ExitStack) -> None:
+        self.program = program
         self.server = server
+        self.usage = Usage(server)
         self.data = data
         self.size = size
         self.cleanup = cleanup
@@ -44,7 +49,7 @@ class Stage:
 
     def connect(self, server: Server | None = None) -> Connection:
         """Returns a connection that is closed after the run."""
-        connection = Connection((server or self.server).port, HANG_SECONDS)
+        connection = (server or self.server).connect()
         self.cleanup.callback(connection.close)
         return connection
 

@@ -6,12 +6,13 @@ from collections import Counter
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 
-from connection import Connection, ServerFailure, pipeline
 from data import encoded_creation
+from harness.connection import pipeline
+from harness.waiting import ServerFailure
+from program import Program
 from scenario import Scenario
-from server import Program, started
 from settings import MemoryLimit, Settings
-from stage import HANG_SECONDS, POLL_SECONDS, Action, Stage, Stopped
+from stage import POLL_SECONDS, Action, Stage, Stopped
 
 # Each reading of the memory walks the page tables.
 MEMORY_POLL_SECONDS = 0.1
@@ -74,7 +75,7 @@ class KeyCounter:
 
 
 def _fill(stage: Stage, settings: Settings) -> None:
-    with closing(Connection(stage.server.port, HANG_SECONDS)) as loader:
+    with closing(stage.server.connect()) as loader:
         if settings.is_cluster:
             loader.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
             stage.wait_until("the cluster is up", lambda: "cluster_state:ok" in loader.call("CLUSTER", "INFO"))
@@ -95,7 +96,7 @@ def _set_maxmemory(stage: Stage, limit: MemoryLimit) -> None:
 
 
 def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outcome:
-    server, data = stage.server, stage.data
+    usage, data = stage.usage, stage.data
     stage.add_probe([[data.type.length, data.key(stage.rng.randrange(data.layout.keys))] for _ in range(1000)])
     parts = sorted(scenario.clients + scenario.events, key=lambda part: part.sets_begin)
     actors = [Actor(stage, type(part).__name__, part.prepare(stage)) for part in parts]
@@ -103,23 +104,22 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
     companions = [Actor(stage, action.__name__, action) for action in [*stage.companions, keys.follow]]
     if scenario.settings.limit:
         _set_maxmemory(stage, scenario.settings.limit)
-    memory_before = peak_memory = server.memory_bytes()
+    memory_before = peak_memory = usage.memory_bytes()
     stage.sleep_until(stage.begin)
 
-    server.reset_own_peak()
-    cpu_before, stage.begin = server.cpu_seconds(), time.monotonic()
+    usage.reset_own_peak()
+    cpu_before, stage.begin = usage.cpu_seconds(), time.monotonic()
     for actor in companions + actors:
         actor.start()
     while any(actor.is_alive() for actor in actors) and time.monotonic() < stage.begin + patience_seconds:
         time.sleep(MEMORY_POLL_SECONDS)
-        peak_memory = max(peak_memory, server.memory_bytes())
+        peak_memory = max(peak_memory, usage.memory_bytes())
     end = time.monotonic()
 
     for actor in companions + actors:
         if actor.defect:
             raise actor.defect
-    if server.has_ended():
-        raise ServerFailure(f"the server has ended: {server.end_of_log()}")
+    stage.server.require_running()
     stage.count_errors(f"{actor.name} is unfinished" for actor in actors if actor.is_alive())
     background_ends = [actor.end for actor, part in zip(actors, parts, strict=True) if part.is_background_work]
     return Outcome(
@@ -128,10 +128,10 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
         fewest_keys=keys.fewest,
         evicted_keys=keys.evicted,
         memory_before_bytes=memory_before,
-        peak_memory_bytes=max(peak_memory, server.own_peak_bytes()),
-        memory_after_bytes=server.memory_bytes(),
+        peak_memory_bytes=max(peak_memory, usage.own_peak_bytes()),
+        memory_after_bytes=usage.memory_bytes(),
         longest_wait_seconds=stage.longest_wait_seconds,
-        cpu_seconds=server.cpu_seconds() - cpu_before,
+        cpu_seconds=usage.cpu_seconds() - cpu_before,
         background_seconds=max((at or end for at in background_ends), default=stage.begin) - stage.begin,
         is_background_finished=None not in background_ends,
         seconds=end - stage.begin,
@@ -141,12 +141,13 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
 def run(program: Program, scenario: Scenario, size: int, patience_seconds: float) -> Outcome:
     """Raises `ServerFailure` if the server crashes, or the scenario cannot be prepared."""
     with ExitStack() as cleanup:
-        server = cleanup.enter_context(started(program, scenario.settings.directives(program.is_balas)))
-        stage = Stage(server, scenario.data.times(size), size, cleanup)
+        server = program.start(cleanup, *scenario.settings.directives(program.is_balas))
+        stage = Stage(program, server, scenario.data.times(size), size, cleanup)
         try:
             _fill(stage, scenario.settings)
             return _perform(stage, scenario, patience_seconds)
         except OSError as error:
-            raise ServerFailure(f"{error}; the log ends with: {server.end_of_log()}") from error
+            server.require_running()
+            raise ServerFailure(str(error)) from error
         finally:
             stage.stopped.set()

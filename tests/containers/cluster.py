@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from deployment import Deployment, run_steps
-from engine import Engine, expect, wait_until
+from harness.containers import Engine, expect
+from harness.waiting import wait_until
 
 NODES = [f"node-{number}" for number in range(1, 7)]
 

@@ -5,7 +5,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from engine import ROOT, Engine, Failure, expect, run, step, wait_until
+from harness import ROOT
+from harness.containers import Engine, expect, step
+from harness.process import run
+from harness.waiting import Failure, wait_until
 
 # It has characters that shells and configuration files treat specially.
 PASSWORD = 'a "pass" word#\\1'
@@ -26,7 +29,7 @@ class Deployment:
     def compose(self, *arguments: str) -> None:
         file = ROOT / "deploy/compose" / self.kind / "compose.yaml"
         env = os.environ | {"BALAS_IMAGE": self.engine.image, "REDIS_PASSWORD": self.password}
-        run([*self.engine.compose, "-p", self.project, "-f", str(file), *arguments], env=env)
+        run(*self.engine.compose, "-p", self.project, "-f", str(file), *arguments, timeout=300, env=env)
 
     def container(self, service: str) -> str:
         labels = [f"project={self.project}", f"service={service}"]

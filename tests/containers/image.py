@@ -3,7 +3,8 @@
 import itertools
 from functools import partial
 
-from engine import Engine, expect, step, wait_until
+from harness.containers import Engine, expect, step
+from harness.waiting import wait_until
 
 ROLES = ["server", "sentinel", "cli", "benchmark", "check-rdb", "check-aof"]
 TOOLS = ["awk", "getent", "grep", "hostname", "nc", "nslookup", "ps", "sed", "sleep", "timeout", "wget"]

@@ -12,7 +12,9 @@ from pathlib import Path
 import cluster
 import image
 import sentinel
-from engine import ROOT, Engine, Failure, step
+from harness import ROOT
+from harness.containers import Engine, step
+from harness.waiting import Failure
 
 PARTS: dict[str, Callable[[Engine], None]] = {"image": image.test, "cluster": cluster.test, "sentinel": sentinel.test}
 

@@ -4,7 +4,8 @@ import tempfile
 from pathlib import Path
 
 from deployment import Deployment, run_steps
-from engine import Engine, expect, wait_until
+from harness.containers import Engine, expect
+from harness.waiting import wait_until
 
 SERVERS = ["server-1", "server-2", "server-3"]
 SENTINELS = ["sentinel-1", "sentinel-2", "sentinel-3"]

@@ -4,12 +4,15 @@ import os
 import re
 import shutil
 import subprocess
-import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from support import BALAS, PATIENCE_SECONDS, ROOT, Release, reserve_port, wait_until
+from harness import ROOT
+from harness.process import Process
+from harness.server import reserve_port, temporary_folder
+from harness.waiting import PATIENCE_SECONDS, wait_until
+from support import BALAS, Release
 
 # It has characters that shells and configuration files treat specially.
 PASSWORD = 'a "pass" word#\\1'
@@ -20,7 +23,7 @@ class Namespace(ExitStack):
 
     def __init__(self, machines: str) -> None:
         super().__init__()
-        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="balas-pods-")))
+        self.folder = temporary_folder(self)
         self.machines = machines
         self.pods: list[Pod] = []
         for name in ["bin", "balas", "balas-tls"]:
@@ -56,16 +59,13 @@ class Namespace(ExitStack):
                 variables[variable["name"]] = PASSWORD
         return variables
 
-    def spawn(self, command: list[str], env: dict[str, str], log: Path) -> "subprocess.Popen[bytes]":
+    def spawn(self, command: list[str], env: dict[str, str], log: Path) -> Process:
         """Starts a process in the folder of its log. It and its children end with the namespace."""
-        with log.open("ab") as file:
-            process = subprocess.Popen(
-                command, env=env, cwd=log.parent, stdout=file, stderr=file, start_new_session=True
-            )
-        self.callback(kill, process)
+        process = Process(command, log.parent, log, env)
+        self.callback(process.kill)
         return process
 
-    def start_job(self) -> "subprocess.Popen[bytes]":
+    def start_job(self) -> Process:
         (container,) = self.release.job["spec"]["template"]["spec"]["containers"]
         addresses = {f"{pod.name}.cache-balas-nodes:6379": pod.address for pod in self.pods}
         command = [addresses.get(word, word) for word in container["args"]]
@@ -92,20 +92,13 @@ class Namespace(ExitStack):
         return [[m, *(pod for pod in self.pods if roles[pod][::2][:2] == ["slave", m.port])] for m in masters]
 
 
-def kill(process: "subprocess.Popen[bytes]") -> None:
-    if process.poll() is None:
-        os.killpg(process.pid, 9)
-        process.wait()
-
-
 class Pod:
     def __init__(self, namespace: Namespace, number: int) -> None:
         self.namespace = namespace
         self.name = f"cache-balas-{number}"
         self.machine = namespace.machines[number]
         self.volume = namespace.folder / self.name
-        ports = [str(namespace.enter_context(reserve_port()).getsockname()[1]) for _ in range(3)]
-        self.port, self.bus_port, self.http_port = ports
+        self.port, self.bus_port, self.http_port = (str(reserve_port(namespace)) for _ in range(3))
         self.address = f"127.0.0.1:{self.port}"
         (self.container,) = namespace.release.pod["spec"]["containers"]
         self.env = namespace.environment(self.container, {"metadata.name": self.name, "spec.nodeName": self.machine})
@@ -133,7 +126,7 @@ class Pod:
     def is_ready(self) -> bool:
         return self.execute(*self.container["readinessProbe"]["exec"]["command"]).returncode == 0
 
-    def start_stop_hook(self) -> "subprocess.Popen[bytes]":
+    def start_stop_hook(self) -> Process:
         command = list(map(self.namespace.localize, self.container["lifecycle"]["preStop"]["exec"]["command"]))
         return self.namespace.spawn(command, self.env, self.volume / "log")
 

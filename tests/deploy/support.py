@@ -1,20 +1,16 @@
-"""Renders the chart, and waits for conditions."""
+"""Renders the chart."""
 
 import json
 import os
-import socket
 import subprocess
-import time
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import yaml
 
-ROOT = Path(__file__).resolve().parents[2]
+from harness import ROOT
+
 CHART = ROOT / "deploy/helm/balas"
 BALAS = os.environ["BALAS_BIN"]
-PATIENCE_SECONDS = 120
 
 
 class Refused(Exception):
@@ -46,19 +42,3 @@ class Release:
     @property
     def files(self) -> dict[str, str]:
         return dict(self.find("ConfigMap")["data"])
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"waited in vain until {what}")
-        time.sleep(0.1)
-
-
-def reserve_port() -> socket.socket:
-    """Returns a socket that keeps a free port from others. A server can listen on it, because it sets SO_REUSEADDR."""
-    reservation = socket.socket()
-    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reservation.bind(("127.0.0.1", 0))
-    return reservation

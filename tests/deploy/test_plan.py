@@ -5,7 +5,7 @@ import subprocess
 import unittest
 from collections import Counter
 
-from support import ROOT
+from harness import ROOT
 
 MASTERS = {0: "0-5460", 2: "5461-10922", 4: "10923-16382 16383 [5-<-0]"}
 REPLICAS = {1: 0, 3: 2, 5: 4}

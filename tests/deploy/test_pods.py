@@ -4,8 +4,9 @@ import shutil
 import unittest
 from typing import Any
 
-from pods import Namespace, Pod, kill
-from support import PATIENCE_SECONDS, Release, wait_until
+from harness.waiting import PATIENCE_SECONDS, wait_until
+from pods import Namespace, Pod
+from support import Release
 
 CONFIG = "repl-diskless-sync-delay 0"
 KEYS = [str(key) for key in range(100, 200)]
@@ -55,14 +56,14 @@ class Pods(unittest.TestCase):
         self.assertFalse(namespace.pods[7].is_ready())
         interrupted = namespace.start_job()
         wait_until("the job adds a pod", lambda: "Add " in namespace.job_log())
-        kill(interrupted)
+        interrupted.kill()
         namespace.run_job()
         self.expect_shards(namespace, 4)
         for master, _ in namespace.shards():
             self.assertIn("in_sync_status:replicated", master.cli("info", "replication"))
 
         lost = namespace.shards()[1][0]
-        kill(lost.process)
+        lost.process.kill()
         shutil.rmtree(lost.volume)
         lost.start()
         self.assertFalse(lost.is_ready())
@@ -75,7 +76,7 @@ class Pods(unittest.TestCase):
             pod = namespace.pods.pop()
             result = pod.execute("balas", "cluster", "remove-node", pod.address)
             self.assertEqual(result.returncode, 0, result)
-            kill(pod.process)
+            pod.process.kill()
         namespace.apply(Release(config=CONFIG, allowFewerPods=True))
         namespace.run_job()
         shards = namespace.shards()
@@ -98,15 +99,14 @@ class Pods(unittest.TestCase):
 
         # A master waits for its replica, and serves meanwhile.
         increased = [str(int(key) + 1) for key in KEYS]
-        kill(replica.process)
+        replica.process.kill()
         hook = master.start_stop_hook()
         wait_until("the master waits", master.is_waiting_to_stop)
         self.assertEqual(self.ask_for_each_key([master, second, third], "incr {0}"), increased)
         self.assertIsNone(hook.poll())
         replica.start()
         self.assertEqual(hook.wait(PATIENCE_SECONDS), 0)
-        master.process.terminate()
-        master.process.wait(PATIENCE_SECONDS)
+        self.assertTrue(master.process.stop())
         self.assertEqual(replica.cli("role").split()[0], "master")
         self.assertEqual(self.ask_for_each_key([replica, second, third], "get {0}"), increased)
         master, replica = replica, master
@@ -114,21 +114,21 @@ class Pods(unittest.TestCase):
         wait_until("the former master is ready", replica.is_ready)
 
         # A replica waits while it has the only copy.
-        kill(second.process)
+        second.process.kill()
         hooks = {second_replica: second_replica.start_stop_hook()}
         wait_until("the replica has taken over", lambda: second_replica.cli("role").startswith("master"))
         wait_until("the replica waits", second_replica.is_waiting_to_stop)
         self.assertIsNone(hooks[second_replica].poll())
 
         # Nobody waits when everything is being deleted.
-        kill(replica.process)
-        kill(third_replica.process)
+        replica.process.kill()
+        third_replica.process.kill()
         hooks |= {pod: pod.start_stop_hook() for pod in [master, third]}
 
         def have_all_stopped() -> bool:
             ended = [pod for pod, hook in hooks.items() if hook.poll() == 0]
             for pod in ended:
-                kill(pod.process)
+                pod.process.kill()
             return len(ended) == len(hooks)
 
         wait_until("all pods have stopped", have_all_stopped)

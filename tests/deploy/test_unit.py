@@ -8,8 +8,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from pods import kill
-from support import BALAS, PATIENCE_SECONDS, ROOT, wait_until
+from harness import ROOT
+from harness.process import Process
+from harness.waiting import PATIENCE_SECONDS, wait_until
+from support import BALAS
 
 
 def allowed_calls() -> set[str]:
@@ -38,8 +40,8 @@ class Unit(unittest.TestCase):
             "appendonly yes\naclfile users.acl\nlogfile log\npidfile pid\nio-threads 2\n"
         )
         command = ["strace", "-f", "-qq", "-o", "calls", BALAS, "server", "./redis.conf"]
-        server = subprocess.Popen(command, cwd=folder, start_new_session=True)
-        self.addCleanup(kill, server)
+        server = Process(command, folder, folder / "output")
+        self.addCleanup(server.kill)
 
         def cli(*words: str) -> str:
             command = [BALAS, "cli", "-s", "socket", *words]

@@ -16,10 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import manual
+from harness.process import UNSHARE
 from support import PEERS, GroupRecipe, Protection, Recipe
 
-AS_ROOT = [] if os.geteuid() == 0 else ["--user", "--map-root-user"]
-UNSHARE = ["unshare", *AS_ROOT, "--net", "--pid", "--mount-proc", "--fork", "--kill-child"]
 # The shell stays the first process, because it collects the daemons that exit. Files are in memory, so no sync waits.
 SETUP = 'ip link set lo up && ip address add 10.0.0.0/24 dev lo && mount -t tmpfs tmpfs "$TMPDIR" && "$@"; exit'
 # The tests mostly wait for timeouts.

@@ -3,9 +3,9 @@
 import re
 import textwrap
 from dataclasses import dataclass, replace
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from harness import ROOT
+
 # A command follows `$ `, and continues after a line that ends with a backslash or `&&`.
 COMMAND = re.compile(r"^\$ ((?:.*(?:\\|&&)\n)*.*)", re.MULTILINE)
 

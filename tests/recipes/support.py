@@ -8,18 +8,16 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
 import unittest
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from harness.waiting import PATIENCE_SECONDS, wait_until
 from manual import Block, section
 
 BALAS = os.environ["BALAS_BIN"]
 PEERS = Path(os.environ["BALAS_PEERS"])
-PATIENCE_SECONDS = 90
 # Each of three shards gets some.
 KEYS = {f"{kind}:{number}": f"value-{number}" for kind in ("user", "order") for number in range(1, 5)}
 
@@ -29,14 +27,6 @@ class Protection(enum.Enum):
     PASSWORD = "password"
     # The default user is off. The ACL file and the certificates have relative paths, and clients need a certificate.
     ACL_AND_TLS = "acl+tls"
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"waited in vain until {what}")
-        time.sleep(0.2)
 
 
 @dataclass(frozen=True)

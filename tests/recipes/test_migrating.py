@@ -1,7 +1,8 @@
 """docs/migrating.md, from the `redis-server` in PATH."""
 
+from harness.waiting import wait_until
 from manual import section
-from support import GroupRecipe, Protection, Recipe, wait_until
+from support import GroupRecipe, Protection, Recipe
 
 PAGE = "docs/migrating.md"
 

@@ -3,7 +3,8 @@
 import re
 import sys
 
-from manual import ROOT, section
+from harness import ROOT
+from manual import section
 from support import Protection, Recipe
 
 

@@ -4,11 +4,11 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 
-from connection import ServerFailure
 from faults.client import Client, ask, fields
 from faults.deployment import MASTER_NAME, SERVER_PORT, Deployment, Replication, Shard, address_of
 from faults.stage import Stage
 from faults.writer import list_of
+from harness.waiting import ServerFailure
 
 OLD_KEYS = 100
 POLL_SECONDS = 0.25

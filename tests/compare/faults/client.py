@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from contextlib import closing
 
-from connection import Command, Connection, ServerFailure, Word, encode
 from faults.deployment import Replication, address_of, port_of
+from harness.connection import Command, Connection, Word, encode
+from harness.waiting import ServerFailure
 
 TIMEOUT_SECONDS = 3
 WAIT_MS = 700
@@ -17,22 +18,15 @@ class Unconfirmed(ServerFailure):
 class Client(Connection):
     def __init__(self, host: str, timeout_seconds: float = TIMEOUT_SECONDS) -> None:
         super().__init__(port_of(host), timeout_seconds, address_of(host))
-        self._host = host
-        self._input = self.socket.makefile("rb")
-
-    def close(self) -> None:
-        self._input.close()
-        super().close()
 
     def ask(self, *command: Word) -> list[str]:
         """Returns the strings and numbers of the reply as a flat list. Raises `ServerFailure` for an error."""
-        self.send(encode(command))
-        return self._read()
+        return _flat(self.call(*command))
 
     def ask_all(self, commands: Sequence[Command]) -> list[list[str]]:
         """Sends a pipeline. Raises `ServerFailure` for the first error, and the connection is then of no more use."""
         self.send(b"".join(map(encode, commands)))
-        return [self._read() for _ in commands]
+        return [_flat(self.read()) for _ in commands]
 
     def write(self, replication: Replication, *command: Word) -> list[str]:
         """As `ask`, but returns only if the write counts as acknowledged."""
@@ -46,18 +40,11 @@ class Client(Connection):
                 raise Unconfirmed("WAIT finds no replica")
         return reply
 
-    def _read(self) -> list[str]:
-        line = self._input.readline().decode(errors="replace")
-        if not line.endswith("\r\n"):
-            raise ConnectionError("closed by the server")
-        kind, rest = line[0], line[1:-2]
-        if kind == "-":
-            raise ServerFailure(rest)
-        if kind == "*":
-            return [word for _ in range(int(rest)) for word in self._read()]
-        if kind == "$":
-            return [] if rest == "-1" else [self._input.read(int(rest) + 2)[:-2].decode(errors="replace")]
-        return [rest]
+
+def _flat(reply: object) -> list[str]:
+    if isinstance(reply, list):
+        return [word for part in reply for word in _flat(part)]
+    return [] if reply is None else [str(reply)]
 
 
 def ask(host: str, *command: Word) -> list[str]:

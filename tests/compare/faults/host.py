@@ -1,16 +1,14 @@
 """The process of a host. If it ends by itself, it is started again, as systemd or Kubernetes would do."""
 
-import os
 import signal
-import subprocess
 import threading
 import time
-from contextlib import suppress
 from pathlib import Path
 
 from faults.deployment import SENTINELS, Deployment, Persistence
 from faults.disk import Disk
 from faults.journal import Journal
+from harness.process import Process
 
 # Longer than the default of `shutdown-timeout`.
 GRACE_SECONDS = 12
@@ -31,40 +29,29 @@ class Host:
         self.crashes = 0
         self.has_lost_directory = False
         self.is_gone = False
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: Process | None = None
 
     def start(self) -> None:
         is_sentinel = self.name in SENTINELS
         config = self.disk.directory / "server.conf"
         if not config.exists() or (self._deployment.resets_config and not is_sentinel):
             self.disk.write(config, "\n".join([*self._deployment.config(self.name), ""]))
-        command = ["ip", "netns", "exec", self.name, "env", *self.disk.environment, str(self._program), str(config)]
-        with self.log.open("ab") as output:
-            self._process = subprocess.Popen(
-                [*command, *(["--sentinel"] if is_sentinel else [])],
-                cwd=self.disk.directory,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                start_new_session=True,
-            )
+        role = ["--sentinel"] if is_sentinel else []
+        command = ["env", *self.disk.environment, str(self._program), str(config), *role]
+        self._process = Process(command, self.disk.directory, self.log, network=self.name)
         self._journal.note(f"{self.name} starts")
 
     def signal(self, number: signal.Signals) -> None:
         """Sends a signal to the server and its child processes."""
         assert self._process
-        with suppress(ProcessLookupError):
-            os.killpg(self._process.pid, number)
+        self._process.signal_all(number)
 
     def kill(self) -> None:
         self._end(is_orderly=False)
 
     def stop(self) -> None:
         assert self._process
-        self._process.terminate()
-        with suppress(subprocess.TimeoutExpired):
-            self._process.wait(GRACE_SECONDS)
-        self._end(is_orderly=self._process.returncode == 0)
+        self._end(is_orderly=self._process.stop(GRACE_SECONDS))
 
     def note_data_loss(self) -> None:
         self.data_losses.append(self._journal.now())
@@ -72,7 +59,7 @@ class Host:
 
     def _end(self, is_orderly: bool) -> None:
         assert self._process
-        self.signal(signal.SIGKILL)
+        self._process.kill()
         self._journal.note(f"{self.name} has ended with {self._process.wait()}")
         self._process = None
         persistence = self._deployment.persistence

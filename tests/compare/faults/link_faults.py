@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from enum import Enum
 from random import Random
 
-from connection import ServerFailure
 from faults.client import Client
 from faults.deployment import BUS_PORT, PORTS, SENTINELS, SERVER_PORT, Deployment, ProxyKind, address_of, alias_of
 from faults.network import RESET, nft_set
 from faults.schedule import Fault
 from faults.stage import Stage
+from harness.waiting import ServerFailure
 
 MESSAGE_BYTES = 50_000
 

@@ -4,11 +4,11 @@ import time
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
-from connection import ServerFailure
 from faults.client import Client
 from faults.host import Host
 from faults.journal import Journal
 from faults.writer import CONNECT_SECONDS, INTERVAL_SECONDS, REPLY_SECONDS
+from harness.waiting import ServerFailure
 
 # The values of `in_sync_status` with which a master acknowledges writes, and with which it serves at all.
 WRITING = ("replicated", "alone")

@@ -1,13 +1,13 @@
 """The network of a trial. This process is on the router, and each host has a namespace and a cable to it."""
 
 import itertools
-import subprocess
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from faults.deployment import PORTS, address_of
+from harness import process
 
 # The clients have this address, so no fault between hosts affects them.
 ROUTER = "10.0.0.1"
@@ -15,16 +15,8 @@ RESET = "reject with tcp reset"
 TCP_ESTABLISHED = "01"
 
 
-class ToolFailure(Exception):
-    """A program that sets up the trial has failed."""
-
-
 def run(*command: str, script: Iterable[str] = ()) -> str:
-    text = "".join(f"{line}\n" for line in script)
-    result = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise ToolFailure(f"{' '.join(command)}: {result.stderr.strip()}")
-    return result.stdout
+    return process.run(*command, stdin="".join(f"{line}\n" for line in script).encode())
 
 
 def nft_set(elements: Iterable[object]) -> str:

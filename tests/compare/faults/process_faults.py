@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from enum import Enum
 from random import Random
 
-from connection import ServerFailure
 from faults.client import Client
 from faults.deployment import SENTINELS, Deployment
 from faults.schedule import Fault
 from faults.stage import Flushed, Stage
 from faults.writer import INTERVAL_SECONDS, REPLY_SECONDS
+from harness.waiting import ServerFailure
 
 
 class End(Enum):

@@ -8,12 +8,12 @@ from contextlib import closing, suppress
 from functools import partial
 from random import Random
 
-from connection import ServerFailure
 from faults.client import Client
 from faults.deployment import Replication, Shard
 from faults.history import MISSING, REGISTERS, Access, History, Operation
 from faults.journal import Journal
 from faults.writer import CONNECT_SECONDS, INTERVAL_SECONDS, REPLY_SECONDS, Writer
+from harness.waiting import ServerFailure
 
 SLOTS = 16384
 # It returns what it has found, so that each value on which an operation depends is in the history.

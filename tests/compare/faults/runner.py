@@ -16,9 +16,9 @@ from comparison import Difference, NoReference, Results
 from faults import catalog
 from faults.comparison import Comparison
 from faults.disk import build_library
-from faults.network import ToolFailure
 from faults.sandbox import Order, Result, Sandboxes
 from faults.schedule import Schedule
+from harness.process import ToolFailure
 
 Item = TypeVar("Item")
 

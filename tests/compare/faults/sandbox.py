@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from faults.network import RESET, ToolFailure, run
+from faults.network import RESET, run
 from faults.schedule import Schedule
-from server import Program
+from harness.process import UNSHARE, ToolFailure
+from program import Program
 
 Result = TypeVar("Result")
 
@@ -26,7 +27,6 @@ PACKAGES = {
     "nft": "nftables",
     "cc": "gcc",
 }
-UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"]
 # Uses each feature of the kernel that a trial needs.
 KERNEL_PROBE = f"""
     mount -t tmpfs tmpfs /run

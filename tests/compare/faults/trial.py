@@ -7,7 +7,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from connection import ServerFailure
 from faults import administration
 from faults.administration import POLL_SECONDS, require, wait_until_passes
 from faults.deployment import Replication, Shard
@@ -24,6 +23,7 @@ from faults.sandbox import NoStart, Order
 from faults.schedule import Fault
 from faults.stage import Stage
 from faults.writer import Writer
+from harness.waiting import ServerFailure
 
 # Before the first fault, so that all hosts know the state of the others.
 WARM_UP_SECONDS = 3

@@ -6,10 +6,10 @@ import time
 from contextlib import closing
 from dataclasses import dataclass
 
-from connection import ServerFailure
 from faults.client import Client
 from faults.deployment import Replication, Shard
 from faults.journal import Journal
+from harness.waiting import ServerFailure
 
 INTERVAL_SECONDS = 0.05
 # Short, so that the client notices soon that a host is back.

@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from random import Random
 
-from connection import Command, ServerFailure
 from faults.client import TIMEOUT_SECONDS, Client
 from faults.deployment import address_of
 from faults.journal import Journal
+from harness.connection import Command
+from harness.waiting import ServerFailure
 from migrate.data import KeySet, Writes
 from migrate.model import Read, Write
 

@@ -8,8 +8,9 @@ from contextlib import closing
 from dataclasses import dataclass
 from random import Random
 
-from connection import Command, ServerFailure
 from faults.client import Client
+from harness.connection import Command
+from harness.waiting import ServerFailure
 from migrate.model import EXPIRY, Cell, Contents, Write
 
 SLOTS = 16384

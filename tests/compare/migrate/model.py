@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from connection import Command
+from harness.connection import Command
 
 # A key, and a part of its value.
 Cell = tuple[str, str]

@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
 
-from connection import ServerFailure
 from faults.client import ask, fields
 from faults.deployment import BUS_PORT, SERVER_PORT
 from faults.schedule import Fault
 from faults.stage import Stage
 from faults.trial import in_thread
+from harness.waiting import ServerFailure
 from migrate.wire import Wire
 
 # Much less than the slots need.

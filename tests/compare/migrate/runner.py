@@ -13,9 +13,9 @@ from pathlib import Path
 
 from comparison import Results
 from faults.disk import build_library
-from faults.network import ToolFailure
 from faults.runner import keep_logs, side_by_side
 from faults.sandbox import NoStart, Sandboxes
+from harness.process import ToolFailure
 from migrate import catalog, trial
 from migrate.checks import Findings
 from migrate.scenario import Scenario

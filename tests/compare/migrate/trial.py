@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from connection import ServerFailure
 from faults import administration, network
 from faults.administration import require, wait_until_passes
 from faults.client import ask
@@ -19,6 +18,7 @@ from faults.sandbox import NoStart, Order
 from faults.schedule import Schedule
 from faults.stage import Stage
 from faults.trial import build_stage, in_thread, logs_of
+from harness.waiting import ServerFailure
 from migrate import checks
 from migrate.checks import Findings, Layout
 from migrate.clients import ClusterClient
@@ -27,7 +27,7 @@ from migrate.model import Excuse
 from migrate.move_faults import ConnectionFault, FullTarget, LateBus, Role, Scene
 from migrate.scenario import SOME_SLOTS, Move, Scenario, Timed
 from migrate.wire import Phase, Wire
-from server import Program
+from program import Program
 
 # The timeouts of the clients. With the long one, a client sees how a command ends that has waited for a hand-over.
 REPLY_SECONDS = (1, 20)

@@ -9,7 +9,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from faults.history import MISSING, REGISTERS, Access, Operation
-from faults.network import ToolFailure, run
+from faults.network import run
+from harness.process import ToolFailure
 
 TIMEOUT_SECONDS = 30
 NEVER_MICROSECONDS = 10**12

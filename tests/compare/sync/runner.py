@@ -15,10 +15,10 @@ from comparison import Results
 from faults import trial
 from faults.deployment import Replication
 from faults.disk import build_library
-from faults.network import ToolFailure
 from faults.runner import keep_logs, side_by_side
 from faults.sandbox import NoStart, Order, Sandboxes
 from faults.schedule import Schedule
+from harness.process import ToolFailure
 from sync import catalog, porcupine
 from sync.porcupine import Porcupine
 from sync.summary import SIDES, Summary

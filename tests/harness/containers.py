@@ -1,41 +1,21 @@
-"""Runs Docker or Podman, and waits for conditions."""
+"""Runs Docker or Podman."""
 
 import json
-import shlex
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[2]
-PATIENCE_SECONDS = 120
-
-
-class Failure(Exception):
-    """A command has failed, or a result is wrong."""
+from harness.process import run
+from harness.waiting import Failure
 
 
 def expect(what: str, found: object, wanted: object) -> None:
     if found != wanted:
         raise Failure(f"{what}: expected {wanted!r}, found {found!r}")
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    """Waits until the condition is true. A `Failure` counts as false."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    last = ""
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                return
-        except Failure as failure:
-            last = f" The last error: {failure}"
-        time.sleep(0.2)
-    raise Failure(f"waited in vain until {what}.{last}")
 
 
 @contextmanager
@@ -48,18 +28,6 @@ def step(name: str) -> Iterator[None]:
         print("failed", flush=True)
         raise
     print(f"ok, {time.monotonic() - start:.0f} s", flush=True)
-
-
-def run(command: list[str], stdin: bytes = b"", timeout: float = 300, env: dict[str, str] | None = None) -> str:
-    """Returns the output of a command that must succeed."""
-    try:
-        result = subprocess.run(command, input=stdin, capture_output=True, timeout=timeout, env=env, check=False)
-    except subprocess.TimeoutExpired:
-        raise Failure(f"{shlex.join(command)} has not ended after {timeout} s") from None
-    if result.returncode != 0:
-        output = (result.stdout + result.stderr).decode(errors="replace")
-        raise Failure(f"{shlex.join(command)} ended with {result.returncode}:\n{output[-3000:]}")
-    return result.stdout.decode(errors="replace").replace("\r", "").strip()
 
 
 @dataclass
@@ -86,7 +54,7 @@ class Engine:
         return ["docker", "compose"] if self.program == "docker" else ["podman-compose"]
 
     def run(self, *arguments: str, stdin: bytes = b"", timeout: float = 300) -> str:
-        return run([self.program, *arguments], stdin, timeout)
+        return run(self.program, *arguments, stdin=stdin, timeout=timeout)
 
     def attempt(self, *arguments: str) -> bool:
         """Runs a command that may fail, and returns whether it has succeeded."""

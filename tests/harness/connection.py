@@ -5,6 +5,9 @@ import select
 import socket
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
+from typing import Any
+
+from harness.waiting import ServerFailure
 
 Word = bytes | str | int
 Command = Sequence[Word]
@@ -14,10 +17,6 @@ CHUNK_BYTES = 1 << 18
 # No value of a scenario contains a line break or begins with a minus, so errors are found without parsing the replies.
 ERROR = re.compile(rb"\n-([A-Z]+)")
 LAST_REPLY = b"end-of-pipeline\r\n"
-
-
-class ServerFailure(Exception):
-    """The server has not done what a scenario needs in order to go on."""
 
 
 def encode(command: Command) -> bytes:
@@ -45,9 +44,29 @@ class Connection:
     def __init__(self, port: int, timeout_seconds: float, address: str = HOST) -> None:
         self.socket = socket.create_connection((address, port), timeout_seconds)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._input = self.socket.makefile("rb")
 
     def close(self) -> None:
+        self._input.close()
         self.socket.close()
+
+    def read(self) -> Any:
+        """Returns one reply of RESP2: a string, None or a list. Raises `ServerFailure` for an error."""
+        line = self._input.readline().decode(errors="replace")
+        if not line.endswith("\r\n"):
+            raise ConnectionError("closed by the server")
+        kind, rest = line[0], line[1:-2]
+        if kind == "-":
+            raise ServerFailure(rest)
+        if kind == "*":
+            return [self.read() for _ in range(int(rest))]
+        if kind == "$":
+            return None if rest == "-1" else self._input.read(int(rest) + 2)[:-2].decode(errors="replace")
+        return rest
+
+    def call(self, *command: Word) -> Any:
+        self.send(encode(command))
+        return self.read()
 
     def limit_receive_buffer(self) -> None:
         """Leaves what is not read yet with the server, rather than in the kernel."""
@@ -85,10 +104,6 @@ class Connection:
         if error := ERROR.search(b"\n" + replies):
             raise ServerFailure(replies[error.start() :].splitlines()[0].decode(errors="replace"))
         return replies
-
-    def call(self, *command: Word) -> str:
-        """Returns the reply in RESP to a command that must not fail."""
-        return self.require(pipeline([command])).decode(errors="replace")
 
     def info(self, *sections: str) -> dict[str, str]:
         """Returns the fields of INFO. Those of the first database are fields too: `keys`, `expires` and so on."""

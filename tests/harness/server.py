@@ -1,0 +1,65 @@
+"""A server with its ports and its folder. An `ExitStack` releases each of them."""
+
+import socket
+import tempfile
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+from harness.connection import HOST, Connection
+from harness.process import Process
+from harness.waiting import PATIENCE_SECONDS, ServerFailure, wait_until
+
+
+def temporary_folder(cleanup: ExitStack) -> Path:
+    return Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="balas-test-")))
+
+
+def reserve_port(cleanup: ExitStack) -> int:
+    """Keeps a free port from others. A server can listen on it, because it sets SO_REUSEADDR."""
+    reservation = cleanup.enter_context(socket.socket())
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind((HOST, 0))
+    return int(reservation.getsockname()[1])
+
+
+class Server:
+    """Starts in a temporary folder on free ports, or with a given configuration file and its port."""
+
+    def __init__(self, cleanup: ExitStack, program: Path, config: Path, port: int, *arguments: str) -> None:
+        self.folder, self.port = config.parent, port
+        self._cleanup, self._log = cleanup, temporary_folder(cleanup) / "log"
+        self._command = [str(program), config.name, *arguments]
+        self.start()
+        self.wait_until_loaded()
+
+    @staticmethod
+    def temporary(cleanup: ExitStack, program: Path, directives: Sequence[str]) -> "Server":
+        config, port = temporary_folder(cleanup) / "server.conf", reserve_port(cleanup)
+        addresses = [f"bind {HOST}", f"port {port}", f"cluster-port {reserve_port(cleanup)}"]
+        config.write_text("\n".join([*addresses, *directives, ""]))
+        return Server(cleanup, program, config, port)
+
+    def start(self, *arguments: str) -> None:
+        """Returns when the server listens. It may still be loading."""
+        self.process = Process([*self._command, *arguments], self.folder, self._log)
+        self._cleanup.callback(self.process.kill)
+        wait_until("the server listens", lambda: self.process.poll() is not None or self._listens(), 0.005)
+        self.require_running()
+
+    def _listens(self) -> bool:
+        with suppress(ConnectionError), closing(self.connect()):
+            return True
+        return False
+
+    def wait_until_loaded(self) -> None:
+        with closing(self.connect()) as connection:
+            wait_until("the server has loaded", lambda: connection.info().get("loading") != "1", 0.02)
+
+    def connect(self) -> Connection:
+        return Connection(self.port, PATIENCE_SECONDS)
+
+    def require_running(self) -> None:
+        if self.process.poll() is not None:
+            end_of_log = " | ".join(self._log.read_text(errors="replace").splitlines()[-3:])
+            raise ServerFailure(f"the server has ended: {end_of_log}")

@@ -1,0 +1,122 @@
+"""Lets a build of Balas write tests/old_releases/NAME. Never change that folder afterwards, nor writes.txt.
+
+It needs redis-cli, and the right to create a network of its own, in which the usual ports are free.
+"""
+
+import argparse
+import os
+import re
+import shlex
+import shutil
+import sys
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from harness.process import UNSHARE, run
+from harness.server import Server
+from harness.waiting import Failure, wait_until
+
+HERE = Path(__file__).resolve().parent
+WRITES = (HERE / "writes.txt").read_bytes()
+
+
+def cli(words: str, stdin: bytes = b"") -> str:
+    return run("redis-cli", "-e", *shlex.split(words), stdin=stdin)
+
+
+def wait_for(text: str, words: str) -> None:
+    wait_until(f"the reply to `{words}` has {text}", lambda: text in cli(words))
+
+
+class Group(ExitStack):
+    """Servers that shut down at the end of a `with` block, the last one first."""
+
+    def __init__(self, balas: Path) -> None:
+        super().__init__()
+        self.balas = balas
+
+    def start(self, file: str, port: int, *lines: str) -> None:
+        config = Path(file)
+        config.parent.mkdir(parents=True, exist_ok=True)
+        config.write_text("\n".join(["# A comment of the user", f"port {port}", *lines, ""]))
+        server = Server(self, self.balas, config, port, *(["--sentinel"] if config.stem == "sentinel" else []))
+        self.callback(server.process.wait)
+        self.callback(cli, f"-p {port} shutdown")
+
+
+def server(group: Group) -> None:
+    """Database 0 is in the base of the AOF, and database 1 in its increment. The dump has both."""
+    Path("server").mkdir()
+    Path("server/users.acl").touch()
+    group.start("server/redis.conf", 6379, "appendonly yes", "aclfile users.acl", "list-max-listpack-size 4")
+    for db in (0, 1):
+        cli(f"-n {db}", WRITES)
+        cli(f"-n {db} hset session token x name ada")
+        cli(f"-n {db} hpexpireat session 7258118400002 fields 1 token")
+        code = f"redis.register_function('function{db}', function() return {db} end)"
+        cli(f'function load "#!lua name=library{db}\n{code}"')
+        if db == 0:
+            cli("bgrewriteaof")
+            wait_for("aof_rewrite_in_progress:0", "info persistence")
+    cli("acl setuser reader on >secret ~string &news -@all +get '(~counter +incr)'")
+    cli("acl save")
+    cli("config set maxmemory 100mb maxmemory-policy allkeys-lfu save '60 5' masterauth 'two words'")
+    cli("config set notify-keyspace-events Ex")
+    cli("config rewrite")
+    Path("commands.txt").write_text("\n".join(sorted(cli("command list").splitlines())) + "\n")
+    Path("directives.txt").write_text("\n".join(sorted(cli("config get *").splitlines()[::2])) + "\n")
+
+
+def cluster(group: Group) -> None:
+    """Two masters and a replica of the first. They authenticate each other if the build can."""
+    lines, ports = ["cluster-enabled yes", "appendonly yes", "repl-diskless-sync-delay 0"], (7000, 7001, 7002)
+    with suppress(Failure), ExitStack() as probe:
+        Server.temporary(probe, group.balas, ["cluster-secret x"])
+        lines.append("cluster-secret a-secret-for-tests")
+    for port in ports:
+        group.start(f"cluster/{port}/redis.conf", port, *lines)
+    cli("-p 7000 cluster addslotsrange 0 8191")
+    cli("-p 7001 cluster addslotsrange 8192 16383")
+    for port in ports[1:]:
+        cli(f"-p 7000 cluster meet 127.0.0.1 {port}")
+    wait_for("OK", f"-p 7002 cluster replicate {cli('-p 7000 cluster myid')}")
+    for port in ports:
+        wait_for("cluster_state:ok", f"-p {port} cluster info")
+        wait_for("slave", f"-p {port} cluster nodes")
+    wait_for("master_link_status:up", "-p 7002 info")
+    cli("-c -p 7000", WRITES)
+    wait_for(re.findall(r"master_repl_offset:\d+", cli("-p 7000 info"))[0], "-p 7002 info")
+
+
+def sentinel(group: Group) -> None:
+    """The file of a Sentinel that knows another one, after a failover from 6379 to 6380."""
+    if "sentinel.conf" not in run("sh", "-c", '"$0" --help 2>&1 || true', str(group.balas)):
+        return
+    group.callback(shutil.rmtree, "others")
+    group.start("others/master/redis.conf", 6379, "repl-diskless-sync-delay 0")
+    group.start("others/replica/redis.conf", 6380, "replicaof 127.0.0.1 6379")
+    wait_for("master_link_status:up", "-p 6380 info")
+    lines = ["sentinel monitor mymaster 127.0.0.1 6379 2", "sentinel down-after-milliseconds mymaster 4000"]
+    group.start("sentinel/sentinel.conf", 26379, *lines)
+    group.start("others/sentinel.conf", 26380, *lines)
+    wait_for("26380", "-p 26379 sentinel sentinels mymaster")
+    wait_for("OK", "-p 26379 sentinel failover mymaster")
+    wait_for("127.0.0.1:6379", "-p 26379 sentinel replicas mymaster")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="tests/old_releases/make", description=__doc__)
+    parser.add_argument("balas", type=lambda path: Path(path).resolve())
+    parser.add_argument("name")
+    options = parser.parse_args()
+    if os.getpid() != 1:
+        os.execvp(UNSHARE[0], [*UNSHARE, sys.executable, "-B", *sys.argv])
+    run("ip", "link", "set", "lo", "up")
+    (HERE / options.name).mkdir()
+    os.chdir(HERE / options.name)
+    for write in (server, cluster, sentinel):
+        with Group(options.balas) as servers:
+            write(servers)
+    # Rewritten files have absolute paths.
+    for path in Path().rglob("*.conf"):
+        path.write_text(re.sub(r"(?m)^dir .*", 'dir "."', path.read_text()))
