@@ -10,6 +10,8 @@ from clients import (
     Adder,
     CachingReader,
     Changer,
+    HotKeys,
+    Idlers,
     Scripts,
     Searcher,
     SlowReader,
@@ -18,11 +20,14 @@ from clients import (
     Visitors,
     Workers,
 )
-from data import HASH, SORTED_SET, STREAM, STRING, Data, Expiry, Layout
+from commands import Commands, Sweep
+from data import HASH, LAYOUTS, SORTED_SET, STREAM, STRING, Data, Expiry, Layout
 from events import EVENTS, ExpiryWave
+from interruptions import BrokenLink, Restart
 from scenario import Part, Scenario
-from settings import MemoryLimit, Settings
+from settings import NO_SAVES, MemoryLimit, Settings
 from snapshots import FullSync, Rewrite, Save
+from tables import Tables
 
 
 def _another(kinds: Sequence[type[Part]], scenario: Scenario, rng: Random) -> tuple[Part, ...]:
@@ -32,18 +37,54 @@ def _another(kinds: Sequence[type[Part]], scenario: Scenario, rng: Random) -> tu
     return (rng.choice(fitting),) if fitting else ()
 
 
-def draw(seed: int, of_modules: bool, has_index: bool) -> Scenario:
-    rng = Random(seed)
-    data = Data.draw(rng, of_modules)
-    if has_index:
-        data = replace(data, type=HASH)
-    scenario = Scenario(data, Settings.draw(rng, data), (Searcher.draw(rng),) if has_index else ())
+def _mixture(scenario: Scenario, rng: Random, tables: Tables) -> Scenario:
+    if rng.random() < 0.2:
+        scenario = replace(scenario, clients=(*scenario.clients, Commands.from_tables(rng, tables)))
     # Most pressure needs writes.
-    for kinds in [WRITERS if rng.random() < 0.8 else CLIENTS, *[CLIENTS] * rng.randint(0, 2)]:
+    for kinds in [WRITERS if rng.random() < 0.8 else CLIENTS, *[CLIENTS] * rng.randint(0, 3)]:
         scenario = replace(scenario, clients=scenario.clients + _another(kinds, scenario, rng))
     for _ in range(rng.choice([0, 1, 1, 1, 1, 2, 2])):
         scenario = replace(scenario, events=scenario.events + _another(EVENTS, scenario, rng))
     return scenario
+
+
+def _sweep(scenario: Scenario, rng: Random, tables: Tables) -> Scenario:
+    data = replace(scenario.data, layout=Layout(2000, 1, 16))
+    settings = replace(scenario.settings, limit=None, appendfsync=None, has_replica=False, save=NO_SAVES)
+    idlers = [Idlers.draw(rng)] if rng.random() < 0.5 else []
+    return Scenario(data, settings, (*idlers, Sweep.from_tables(rng, tables)))
+
+
+def _cache(scenario: Scenario, rng: Random, _: Tables) -> Scenario:
+    data = replace(scenario.data, layout=rng.choice([layout for layout in LAYOUTS if layout.keys >= HotKeys.MIN_KEYS]))
+    settings = replace(scenario.settings, limit=MemoryLimit(rng.choice(["allkeys-lru", "allkeys-lfu"])))
+    scenario = Scenario(data, settings, (HotKeys(),))
+    return replace(scenario, events=_another([Restart] if rng.random() < 0.7 else EVENTS, scenario, rng))
+
+
+def _replicated(scenario: Scenario, rng: Random, _: Tables) -> Scenario:
+    aof = rng.choice(["everysec", scenario.settings.appendfsync])
+    scenario = replace(
+        scenario, settings=replace(scenario.settings, is_cluster=False, has_replica=True, appendfsync=aof)
+    )
+    scenario = replace(scenario, clients=_another(CLIENTS, scenario, rng))
+    return replace(scenario, events=(*_another([Restart], scenario, rng), BrokenLink()))
+
+
+# A mixture would rarely have all the parts that the others need.
+THEMES = {_mixture: 5, _sweep: 3, _cache: 1, _replicated: 1}
+
+
+def draw(seed: int, tables: Tables, of_modules: bool, has_index: bool) -> Scenario:
+    rng = Random(seed)
+    data = Data.draw(rng, of_modules)
+    if has_index:
+        data = replace(data, type=HASH)
+    scenario = Scenario(data, Settings.draw(rng, data, tables))
+    if has_index:
+        return _mixture(replace(scenario, clients=(Searcher.draw(rng),)), rng, tables)
+    [theme] = rng.choices(list(THEMES), list(THEMES.values()))
+    return theme(scenario, rng, tables)
 
 
 QUICK_SIZE = 3
@@ -76,5 +117,10 @@ QUICK = [
         Settings(is_cluster=True),
         (Changer(share=0.05, depth=16), SlowReader(share=0.4, has_limit=True), Subscribers(5, 10, is_slow=True)),
         (ExpiryWave(Layout(1, 10_000, 12), is_of_fields=True, is_read=False),),
+    ),
+    Scenario(
+        Data(STRING, Layout(100, 1, 100)),
+        Settings(appendfsync="everysec", has_replica=True),
+        events=(Restart(is_of_replica=False), BrokenLink()),
     ),
 ]

@@ -1,13 +1,15 @@
 """The clients of a scenario. A new kind is a class, and a line in `CLIENTS`."""
 
+import json
 from collections.abc import Iterable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
+from data import Expiry, Layout
 from harness.connection import Command, Connection, encode, error_kinds, pipeline, pipelines
 from scenario import Part, Scenario
-from stage import Action, Stage
+from stage import Action, Figure, Stage
 
 # At size 1. Python sends so many without effort.
 MAX_PIPELINES = 300
@@ -50,6 +52,9 @@ class Adder(Pipelines):
     def __str__(self) -> str:
         return f"adds {self.amount()}"
 
+    def fits(self, scenario: Scenario) -> bool:
+        return not scenario.has(HotKeys)
+
     def prepare(self, stage: Stage) -> Action:
         return _sender(stage, stage.data.additions(self.count(stage)), self.depth)
 
@@ -91,6 +96,135 @@ class Scripts(Pipelines):
         changes = stage.data.at_random(stage.data.type.change, self.count(stage), stage.rng)
         calls = (["EVAL", self.SCRIPT, 1, key, name, *rest] for name, key, *rest in changes)
         return _sender(stage, calls, self.depth)
+
+
+class Renewer(Pipelines):
+    def __str__(self) -> str:
+        return f"renews the time to live of the keys of {self.amount()}"
+
+    def fits(self, scenario: Scenario) -> bool:
+        return scenario.data.expiry is Expiry.KEYS
+
+    def prepare(self, stage: Stage) -> Action:
+        renewals = stage.data.at_random(lambda key, _: [["EXPIRE", key, 7200]], self.count(stage), stage.rng)
+        return _sender(stage, renewals, self.depth)
+
+
+@dataclass(frozen=True)
+class Garbage(Part):
+    CONNECTIONS = 16
+
+    script: str
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        words = "local t = {} for w in ARGV[1]:gmatch('%d+') do t[#t + 1] = {w .. 'x'} end return #t"
+        return cls(rng.choice(["return #cjson.decode(ARGV[1])", "return #ARGV[1]:rep(10)", words]))
+
+    def __str__(self) -> str:
+        return f"{self.CONNECTIONS} connections take turns with a script that makes garbage: {self.script}"
+
+    def prepare(self, stage: Stage) -> Action:
+        clients = [stage.connect() for _ in range(self.CONNECTIONS)]
+        document = json.dumps([{"id": number, "tags": [str(number)]} for number in range(1000 * stage.size)])
+        call = pipeline([["EVAL", self.script, 0, document]])
+
+        def send() -> None:
+            for number in stage.paced(len(clients)):
+                stage.count_errors(error_kinds(clients[number].exchange(call)))
+
+        return send
+
+
+@dataclass(frozen=True)
+class Tenants(Part):
+    databases: int
+    keys: int
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        return cls(databases=rng.choice([3, 15, 15]), keys=rng.choice([10, 100]))
+
+    def __str__(self) -> str:
+        return f"adds small keys to {self.databases} other databases"
+
+    def fits(self, scenario: Scenario) -> bool:
+        return not scenario.settings.is_cluster
+
+    def prepare(self, stage: Stage) -> Action:
+        keys = list(replace(stage.data, layout=Layout(self.keys * stage.size, 1, 16)).creation())
+        return stage.sender(pipeline([["SELECT", 1 + number], *keys]) for number in range(self.databases))
+
+
+class HotKeys(Part):
+    MIN_KEYS = 500
+    ONE_IN = 10
+    READS = 20
+
+    def __str__(self) -> str:
+        return f"has often read one key in {self.ONE_IN}, adds half as many keys as exist, and needs the hot ones again"
+
+    def fits(self, scenario: Scenario) -> bool:
+        return (
+            scenario.settings.limit is not None
+            and scenario.data.layout.keys >= self.MIN_KEYS
+            and not scenario.has(Adder)
+        )
+
+    def _for_each(self, stage: Stage, command: str) -> list[Command]:
+        return [[command, stage.data.key(number)] for number in range(0, stage.data.layout.keys, self.ONE_IN)]
+
+    def warm_up(self, stage: Stage) -> None:
+        client = stage.connect()
+        # The clock of LRU counts seconds.
+        stage.sleep(1.1)
+        for encoded in list(pipelines(self._for_each(stage, stage.data.type.length), 1000)) * self.READS:
+            client.require(encoded)
+
+    def prepare(self, stage: Stage) -> Action:
+        client, lookups = stage.connect(), self._for_each(stage, "EXISTS")
+        add = _sender(stage, stage.data.additions(stage.data.elements // 2), 100)
+
+        def displace() -> None:
+            add()
+            misses = sum(client.require(encoded).count(b":0\r\n") for encoded in pipelines(lookups, 100))
+            stage.record(Figure.MISSES, "hot keys", 100 * misses / len(lookups))
+
+        return displace
+
+
+@dataclass(frozen=True)
+class Idlers(Part):
+    command: str
+    is_crowd: bool
+
+    @classmethod
+    def draw(cls, rng: Random) -> Part:
+        if rng.random() < 0.5:
+            return cls(rng.choice(["BLPOP", "BZPOPMIN", "WATCH", "SUBSCRIBE"]), is_crowd=True)
+        return cls(rng.choice(["SUBSCRIBE", "SSUBSCRIBE", "PSUBSCRIBE"]), is_crowd=False)
+
+    def __str__(self) -> str:
+        if self.is_crowd:
+            return f"thousands of connections wait after {self.command} of five names"
+        return f"one connection waits after {self.command} of very many names"
+
+    def fits(self, scenario: Scenario) -> bool:
+        # The buffers that stock takes back from idle connections would be room for keys.
+        return not (self.is_crowd and scenario.settings.limit)
+
+    def prepare(self, stage: Stage) -> Action:
+        if self.is_crowd:
+            timeout = ["0"] if self.command.startswith("B") else []
+            for client in [stage.connect() for _ in range(300 * stage.size)]:
+                client.send(encode([self.command, *(f"{{idle}}{number}" for number in range(5)), *timeout]))
+        else:
+            # Each message is matched with each pattern.
+            client, names = stage.connect(), (100 if self.command == "PSUBSCRIBE" else 20_000) * stage.size
+            for encoded in pipelines(([self.command, f"idle:{number}"] for number in range(names)), 1000):
+                client.require(encoded)
+        stage.connect().call("PING")
+        return lambda: None
 
 
 @dataclass(frozen=True)
@@ -253,5 +387,6 @@ class Searcher(Part):
         return stage.sender(pipelines([search] * (self.SEARCHES * stage.size), 1))
 
 
-WRITERS: list[type[Part]] = [Adder, Changer, Scripts]
+WRITERS: list[type[Part]] = [Adder, Changer, Scripts, Renewer]
 CLIENTS: list[type[Part]] = [*WRITERS, Reader, CachingReader, SlowReader, Trackers, Subscribers, Workers, Visitors]
+CLIENTS += [Garbage, Tenants, HotKeys, Idlers]

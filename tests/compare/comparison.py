@@ -1,11 +1,14 @@
 """Runs a scenario on both servers until each difference is confirmed or gone."""
 
+import math
 from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 
 import trial
 from harness.waiting import ServerFailure
-from measures import ACCEPTED, GROWTH, MEASURES, Measure, errors_of
+from measures import ALLOWANCES, GROWTH, MEASURES, Measure, errors_of, measure_of
 from program import Program
 from scenario import Scenario
 from stage import HANG_SECONDS
@@ -27,8 +30,8 @@ Results = Generator[tuple[str, list[str] | NoReference], None, None]
 class Difference:
     measure: str
     figures: str
-    # Where the manual names it, if it is accepted.
-    manual: str | None = None
+    # The bound and the reason, if it is within an allowance.
+    allowance: str | None = None
 
 
 @dataclass(frozen=True)
@@ -38,12 +41,9 @@ class Pair:
     ours: Outcome
     theirs: Outcome
 
-    def is_worse(self, measure: Measure) -> bool:
-        return measure.is_worse(measure.of(self.ours), measure.of(self.theirs))
-
-    def grows_faster(self, measure: Measure, small: "Pair") -> bool:
+    def grows_faster(self, measure: Measure, small: "Pair", allowed: float) -> bool:
         of = measure.of
-        return measure.grows_faster((of(small.ours), of(self.ours)), (of(small.theirs), of(self.theirs)))
+        return measure.grows_faster((of(small.ours), of(self.ours) - allowed), (of(small.theirs), of(self.theirs)))
 
 
 @dataclass
@@ -58,7 +58,7 @@ class Comparison:
     small: list[Pair] = field(default_factory=list)
 
     def run(self, rounds: int) -> list[Difference]:
-        """Returns the differences that each round has shown."""
+        """Returns the differences that each round has shown, and the losses that one has shown."""
         differences: list[Difference] = []
         for _ in range(rounds):
             try:
@@ -69,13 +69,15 @@ class Comparison:
                 # A crash is no noise.
                 return [Difference("failure", str(failure))]
             differences = [difference for measure in self.measures() if (difference := self._judge(measure))]
-            if all(difference.manual for difference in differences):
+            if all(difference.allowance for difference in differences):
                 break
         return differences
 
     def measures(self) -> list[Measure]:
         kinds = sorted({kind for pair in self.large for kind in pair.ours.errors + pair.theirs.errors})
-        return [measure for measure in [*map(errors_of, kinds), *MEASURES] if measure.is_quick or not self.is_quick]
+        figures = {key: None for pair in self.large for key in pair.ours.figures}
+        measures = [*map(errors_of, kinds), *MEASURES, *(measure_of(*key) for key in figures)]
+        return [measure for measure in measures if measure.is_quick or not self.is_quick]
 
     def figures(self, measure: Measure, pairs: list[Pair]) -> str:
         def side(program: Program, outcomes: list[Outcome]) -> str:
@@ -85,19 +87,31 @@ class Comparison:
         return f"{side(self.ours, [p.ours for p in pairs])}; {side(self.theirs, [p.theirs for p in pairs])}"
 
     def _run_pair(self, size: int) -> Pair:
-        try:
-            theirs = trial.run(self.theirs, self.scenario, size, HANG_SECONDS if self.is_quick else PATIENCE_SECONDS)
-        except ServerFailure as failure:
-            raise NoReference(f"{self.theirs.name}: {failure}") from failure
+        run = partial(trial.run, scenario=self.scenario, size=size, has_totals=size == self.size and not self.is_quick)
+        with ThreadPoolExecutor() as pool:
+            # Where no time is judged, both run at once.
+            ours = pool.submit(run, self.ours, patience_seconds=HANG_SECONDS) if self.is_quick else None
+            try:
+                theirs = run(self.theirs, patience_seconds=HANG_SECONDS if self.is_quick else PATIENCE_SECONDS)
+            except ServerFailure as failure:
+                raise NoReference(f"{self.theirs.name}: {failure}") from failure
         # Long enough for each measure to become clearly worse.
-        patience_seconds = HANG_SECONDS if self.is_quick else 2.5 * theirs.seconds + 2
-        return Pair(trial.run(self.ours, self.scenario, size, patience_seconds), theirs)
+        return Pair(ours.result() if ours else run(self.ours, patience_seconds=2.5 * theirs.seconds + 2), theirs)
 
-    def _is_always_worse(self, measure: Measure) -> bool:
-        return all(pair.is_worse(measure) for pair in self.large)
+    def _is_worse(self, measure: Measure, allowed: float) -> bool:
+        fair = [pair for pair in self.large if measure.is_fair(pair.ours, pair.theirs)]
+        ours = [measure.of(pair.ours) - allowed for pair in fair]
+        theirs = [measure.of(pair.theirs) for pair in self.large]
+        if measure.is_loss:
+            worst = max((figure for figure in theirs if not math.isnan(figure)), default=0)
+            return any(measure.is_worse(figure, worst) for figure in ours)
+        return len(fair) == len(self.large) and all(map(measure.is_worse, ours, theirs))
 
-    def _always_grows_faster(self, measure: Measure) -> bool:
-        return all(large.grows_faster(measure, small) for large, small in zip(self.large, self.small, strict=False))
+    def _always_grows_faster(self, measure: Measure, allowed: float = 0) -> bool:
+        return all(
+            measure.is_fair(large.ours, large.theirs) and large.grows_faster(measure, small, allowed)
+            for large, small in zip(self.large, self.small, strict=False)
+        )
 
     def _needs_small_size(self, measure: Measure) -> bool:
         has_all_earlier_rounds = len(self.small) == len(self.large) - 1
@@ -105,12 +119,16 @@ class Comparison:
         return has_all_earlier_rounds and is_large_enough and self._always_grows_faster(measure)
 
     def _judge(self, measure: Measure) -> Difference | None:
-        if not all(measure.is_fair(pair.ours, pair.theirs) for pair in self.large):
-            return None
-        rows = (row for row in ACCEPTED if row.measure == measure.name and row.applies(self.scenario))
-        manual, figures = next((row.manual for row in rows), None), self.figures(measure, self.large)
-        if len(self.small) == len(self.large) and self._always_grows_faster(measure):
+        rows = [row for row in ALLOWANCES if measure.name in row.measures and row.applies(self.scenario)]
+        allowed = sum(row.bound(self.scenario.data.times(self.size), self.size) for row in rows)
+        reasons = f"up to {allowed:.3g} {measure.unit} more, because {' and '.join(row.reason for row in rows)}"
+        return self._difference(measure, allowed, None) or self._difference(measure, 0, reasons)
+
+    def _difference(self, measure: Measure, allowed: float, allowance: str | None) -> Difference | None:
+        figures, is_worse = self.figures(measure, self.large), self._is_worse(measure, allowed)
+        if len(self.small) == len(self.large) and self._always_grows_faster(measure, allowed):
             figures += f". At a tenth of the size: {self.figures(measure, self.small)}"
-            also = " and its growth" if self._is_always_worse(measure) else ", only its growth"
-            return Difference(measure.name + also, figures, manual)
-        return Difference(measure.name, figures, manual) if self._is_always_worse(measure) else None
+            return Difference(
+                measure.name + (" and its growth" if is_worse else ", only its growth"), figures, allowance
+            )
+        return Difference(measure.name, figures, allowance) if is_worse else None

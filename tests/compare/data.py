@@ -46,6 +46,8 @@ class Type:
 
     name: str
     length: str
+    # How the names of the directives for this type begin.
+    directives: str
     add: Callable[[bytes, Sequence[Element]], list[Command]]
     read: Operation
     change: Operation
@@ -72,6 +74,7 @@ def _flat(elements: Sequence[Element], words: Callable[[Element], tuple[Word, ..
 STRING = Type(
     "strings",
     "STRLEN",
+    "proto-",
     add=_add_text,
     read=lambda key, e: [["GETRANGE", key, e.offset, e.offset + len(e.value) - 1]],
     change=lambda key, e: [["SETRANGE", key, e.offset, e.value]],
@@ -80,6 +83,7 @@ STRING = Type(
 HASH = Type(
     "hashes",
     "HLEN",
+    "hash-",
     add=lambda key, es: [["HSET", key, *_flat(es, lambda e: (e.field, e.value))]],
     read=lambda key, e: [["HGET", key, e.field]],
     change=lambda key, e: [["HSET", key, e.field, e.value[::-1]]],
@@ -88,6 +92,7 @@ HASH = Type(
 LIST = Type(
     "lists",
     "LLEN",
+    "list-",
     add=lambda key, es: [["RPUSH", key, *(e.value for e in es)]],
     read=lambda key, e: [["LINDEX", key, e.number]],
     change=lambda key, e: [["RPUSH", key, e.value], ["LTRIM", key, 1, -1]],
@@ -96,6 +101,7 @@ LIST = Type(
 SET = Type(
     "sets",
     "SCARD",
+    "set-",
     add=lambda key, es: [["SADD", key, *(e.member for e in es)]],
     read=lambda key, e: [["SISMEMBER", key, e.member]],
     change=lambda key, e: [["SREM", key, e.member], ["SADD", key, e.member]],
@@ -104,6 +110,7 @@ SET = Type(
 SORTED_SET = Type(
     "sorted sets",
     "ZCARD",
+    "zset-",
     add=lambda key, es: [["ZADD", key, *_flat(es, lambda e: (e.number * 7919 % 1_000_003, e.member))]],
     read=lambda key, e: [["ZRANK", key, e.member]],
     change=lambda key, e: [["ZINCRBY", key, 100_000, e.member]],
@@ -112,6 +119,7 @@ SORTED_SET = Type(
 STREAM = Type(
     "streams",
     "XLEN",
+    "stream-",
     add=_add_entries,
     read=lambda key, e: [["XRANGE", key, e.entry_id, "+", "COUNT", 1]],
     change=lambda key, e: [*_add_entries(key, [e]), ["XDEL", key, e.entry_id]],
@@ -134,6 +142,7 @@ def _add_members(key: bytes, elements: Sequence[Element]) -> list[Command]:
 JSON = Type(
     "JSON documents",
     "JSON.OBJLEN",
+    "json-",
     add=_add_members,
     read=lambda key, e: [["JSON.GET", key, b"$." + e.field]],
     change=lambda key, e: [["JSON.MERGE", key, "$", b'{"%b":"%b"}' % (e.field, e.value[::-1])]],
@@ -142,6 +151,7 @@ JSON = Type(
 BLOOM_FILTER = Type(
     "Bloom filters",
     "BF.CARD",
+    "bf-",
     add=lambda key, es: [["BF.MADD", key, *(e.member for e in es)]],
     read=lambda key, e: [["BF.EXISTS", key, e.member]],
     change=lambda key, e: [["BF.ADD", key, e.member]],
@@ -176,6 +186,7 @@ class Layout:
 
 # At size 1.
 LAYOUTS = [
+    Layout(keys=500, elements_per_key=1, element_bytes=1_000),
     Layout(keys=10_000, elements_per_key=1, element_bytes=16),
     Layout(keys=6_000, elements_per_key=1, element_bytes=1_000),
     Layout(keys=2_000, elements_per_key=10, element_bytes=40),
@@ -193,7 +204,7 @@ def _text(is_compressible: bool) -> bytes:
     rng = Random(0)
     if not is_compressible:
         return base64.b64encode(rng.randbytes(3 * MB))
-    words = [rng.randbytes(rng.randint(2, 4)).hex().encode() for _ in range(3000)]
+    words = [rng.randbytes(rng.randint(2, 4)).hex().encode() for _ in range(30)]
     return b" ".join(rng.choices(words, k=MB // 2))
 
 
@@ -210,14 +221,15 @@ class Data:
         # Caches consist of strings and hashes.
         kind = rng.choice(MODULE_TYPES if of_modules else [STRING, STRING, HASH, HASH, *TYPES])
         expiries = [Expiry.NONE, Expiry.NONE, Expiry.KEYS, *[Expiry.FIELDS] * (2 if kind is HASH else 0)]
-        prefix = rng.choice([b"key:", b"long-name:" * 10])
-        return Data(kind, rng.choice(LAYOUTS), rng.choice(expiries), rng.random() < 0.3, prefix)
+        prefix = rng.choice([b"key:", b"long-name:" * 10, b"{tag}:"])
+        return Data(kind, rng.choice(LAYOUTS), rng.choice(expiries), rng.random() < 0.4, prefix)
 
     def __str__(self) -> str:
         layout, text = self.layout, "compressible" if self.is_compressible else "random"
         return (
             f"{self.type.name} {self.expiry.value}: {layout.keys:,} x {layout.elements_per_key:,} elements "
             f"of {layout.element_bytes:,} {text} bytes, with names of about {len(self.key(layout.keys))} bytes"
+            f"{' under one hash tag' if b'{' in self.key_prefix else ''}"
         )
 
     def times(self, size: int) -> "Data":

@@ -8,9 +8,11 @@ from dataclasses import dataclass
 from random import Random
 
 from clients import publisher
+from commands import Commands
 from data import HASH, STRING, Data, Expiry, Layout, encoded_creation
 from harness.connection import HOST, Command, Connection, pipelines
 from harness.server import reserve_port
+from interruptions import BrokenLink, Restart
 from scenario import Part, Scenario
 from snapshots import Backup, FullSync, Rewrite, Save
 from stage import Action, Stage
@@ -50,6 +52,8 @@ class ExpiryWave(Part):
 
     def fits(self, scenario: Scenario) -> bool:
         # The wave has ended when nothing has an expiry.
+        if scenario.has(Commands):
+            return False
         return scenario.data.expiry is Expiry.NONE and not (self.is_of_fields and scenario.has(Backup))
 
     def expirations(self, wave: Data) -> Iterator[Command]:
@@ -100,10 +104,6 @@ class Deletion(Part):
     # A server notices fragmentation within this time.
     QUIET_SECONDS = 1.3
 
-    @classmethod
-    def draw(cls, rng: Random) -> Part:
-        return cls()
-
     def __str__(self) -> str:
         return f"all but one in {self.KEPT_ONE_IN} elements are deleted, with activedefrag"
 
@@ -134,16 +134,13 @@ class Deletion(Part):
 
 
 class LostMaster(Part):
-    @classmethod
-    def draw(cls, rng: Random) -> Part:
-        return cls()
-
     def __str__(self) -> str:
         return "for half of the time, the server is a replica that cannot reach its master"
 
     def fits(self, scenario: Scenario) -> bool:
         # Only a replica has to keep what has expired. Its writers fail on any server.
-        return scenario.has(ExpiryWave) and not scenario.has(FullSync) and not scenario.settings.is_cluster
+        is_alone = not (scenario.has(FullSync) or scenario.settings.is_cluster or scenario.settings.has_replica)
+        return scenario.has(ExpiryWave) and is_alone
 
     def prepare(self, stage: Stage) -> Action:
         # The port is reserved, and refuses connections.
@@ -159,10 +156,6 @@ class LostMaster(Part):
 
 
 class HangingNode(Part):
-    @classmethod
-    def draw(cls, rng: Random) -> Part:
-        return cls()
-
     def __str__(self) -> str:
         return "another node of the cluster hangs, while a client publishes short messages"
 
@@ -189,4 +182,15 @@ class HangingNode(Part):
         return hang
 
 
-EVENTS: list[type[Part]] = [Save, Rewrite, FullSync, Backup, ExpiryWave, Deletion, LostMaster, HangingNode]
+EVENTS: list[type[Part]] = [
+    Save,
+    Rewrite,
+    FullSync,
+    Backup,
+    ExpiryWave,
+    Deletion,
+    LostMaster,
+    HangingNode,
+    Restart,
+    BrokenLink,
+]

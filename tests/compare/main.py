@@ -4,9 +4,11 @@ import argparse
 import itertools
 import os
 import random
+import resource
 import shlex
 import signal
 import sys
+import textwrap
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -20,6 +22,7 @@ from measures import GROWTH
 from migrate import runner as migrate_runner
 from program import Program
 from sync import runner as sync_runner
+from tables import common_tables
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 PEERS = {"valkey9": "valkey9/bin/valkey-server", "redis8": "redis8/bin/redis-server"}
@@ -47,7 +50,7 @@ def arguments() -> argparse.Namespace:
     add("--seed", type=int, help="run this scenario, or with --minutes begin with it. By default, a random one")
     add("--minutes", type=float, help=f"start scenarios for so long. Without --seed, the default is {DEFAULT_MINUTES}")
     add("--quick", action="store_true", help="run a few fixed scenarios, and judge nothing by time")
-    add("--rounds", type=int, default=3, help="how many runs must all show a difference (default: 3)")
+    add("--rounds", type=int, default=3, help="how many runs must show a difference, except a loss (default: 3)")
     add("--verbose", action="store_true", help="print each scenario with all its figures")
     add = parser.add_argument_group("clusters and Sentinel groups under faults").add_argument
     add("--faults", action="store_true", help="compare these with Valkey, instead of one server under pressure")
@@ -113,7 +116,9 @@ def comparisons(options: argparse.Namespace) -> Iterator[tuple[str, list[str], C
         return
     for seed in seeds(options):
         peer = options.stock[seed % len(options.stock)]
-        scenario = catalog.draw(seed, of_modules=bool(options.modules), has_index=options.search)
+        scenario = catalog.draw(
+            seed, common_tables(options.ours, peer), of_modules=bool(options.modules), has_index=options.search
+        )
         repeat = ["--seed", str(seed), *(["--modules", *map(str, options.modules)] if options.modules else [])]
         repeat += ["--search"] if options.search else []
         yield f"seed {seed}", repeat, Comparison(scenario, options.ours, peer, GROWTH, False)
@@ -123,13 +128,13 @@ def report(title: str, repeat: list[str], comparison: Comparison, options: argpa
     """Runs a comparison and prints its result. Returns the names of the findings."""
     start = time.monotonic()
     differences = comparison.run(options.rounds)
-    findings = [difference.measure for difference in differences if difference.manual is None]
+    findings = [difference.measure for difference in differences if difference.allowance is None]
     print(f"{title}, {comparison.theirs.name}, {time.monotonic() - start:.0f} s: {'WORSE' if findings else 'ok'}")
     lines = comparison.scenario.describe(comparison.size) if differences or options.verbose else []
     if options.verbose:
         lines += [f"{row.name}: {comparison.figures(row, comparison.large)}" for row in comparison.measures()]
     for difference in differences:
-        verdict = f"accepted by {difference.manual}" if difference.manual else "WORSE"
+        verdict = f"allowed ({difference.allowance})" if difference.allowance else "WORSE"
         lines.append(f"{verdict}: {difference.measure}: {difference.figures}")
     if findings:
         programs = ["--binary", str(options.binary), "--peers", str(options.peers), "--peer", comparison.theirs.name]
@@ -153,6 +158,9 @@ def main() -> int:
     # These clean up, as Ctrl-C does.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
+    # Some scenarios have thousands of connections.
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     # A probe that has its reply must not wait long for Python's lock.
     sys.setswitchinterval(0.001)
     results: dict[str, list[str]] = {}
@@ -177,7 +185,7 @@ def main() -> int:
     worse = {title: findings for title, findings in results.items() if findings}
     print(f"\n{len(results)} scenarios compared, {len(worse)} with findings, {skipped} skipped")
     for title, findings in worse.items():
-        print(f"    {title}: {', '.join(findings)}")
+        print(f"    {title}: {textwrap.shorten(', '.join(findings), 300)}")
     if worse:
         return 1
     return code or (2 if not results or (skipped and options.quick) else 0)

@@ -1,12 +1,15 @@
 """What is compared, and when a figure is clearly worse. A new measure is a row in `MEASURES`."""
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
-from clients import Searcher, Workers
-from data import MB, STRING
+from clients import WRITERS, HotKeys, Searcher, Workers
+from data import MB, STRING, Data
 from events import Deletion
 from scenario import Scenario
+from stage import Figure
 from trial import Outcome
 
 GROWTH = 10
@@ -23,6 +26,8 @@ class Measure:
     margin: float
     # Whether `--quick` judges it: it depends neither on the speed of the machine nor on that of the build.
     is_quick: bool = False
+    # Whether it counts lost data. One round is then enough, unless a round of stock shows the same.
+    is_loss: bool = False
     # By this factor it may grow at `GROWTH` times the size, whatever stock does. With None, growth is not judged.
     normal_growth: float | None = None
     # Whether the outcomes of Balas and of stock can be compared by it.
@@ -70,9 +75,16 @@ def _stock_does_the_same_work(ours: Outcome, theirs: Outcome) -> bool:
 
 MEASURES = [
     Measure(
-        "keys lost at the lowest point", "%", _keys_lost, ratio=2, margin=15, is_quick=True, is_fair=_is_loss_measurable
+        "keys lost at the lowest point",
+        "%",
+        _keys_lost,
+        ratio=2,
+        margin=15,
+        is_quick=True,
+        is_loss=True,
+        is_fair=_is_loss_measurable,
     ),
-    Measure("keys evicted", "%", _keys_evicted, ratio=2, margin=15, is_quick=True),
+    Measure("keys evicted", "%", _keys_evicted, ratio=2, margin=15, is_quick=True, is_loss=True),
     Measure("memory at the start", "MB", lambda o: o.memory_before_bytes / MB, ratio=1.25, margin=10),
     Measure("peak memory", "MB", lambda o: o.peak_memory_bytes / MB, ratio=1.25, margin=16),
     Measure("additional memory", "MB", _additional_memory, ratio=1.5, margin=16, normal_growth=GROWTH),
@@ -95,14 +107,43 @@ def errors_of(kind: str) -> Measure:
     return Measure(f"errors ({kind})", "", lambda o: o.errors[kind], ratio=3, margin=0, is_quick=True)
 
 
-@dataclass(frozen=True)
-class Accepted:
-    """A difference that the manual names with its reason. It is printed, but is no finding."""
+_loss = partial(Measure, unit="", ratio=1, margin=0, is_quick=True, is_loss=True)
+# The name of each figure, and its measure.
+FIGURES = {
+    Figure.CALL_TIME: ("CPU time of a call", partial(Measure, unit="ms", ratio=3, margin=1)),
+    Figure.REFUSAL: ("refused", partial(Measure, unit="", ratio=1, margin=0)),
+    Figure.COUNTED_USE: ("counts as a use of the key", partial(Measure, unit="", ratio=1, margin=0)),
+    Figure.UNCOUNTED_USE: ("counts as no use of the key", partial(Measure, unit="", ratio=1, margin=0)),
+    Figure.LOST_KEYS: ("keys lost", _loss),
+    Figure.LOST_MESSAGES: ("messages lost", _loss),
+    Figure.REPEATED_MESSAGES: ("messages repeated", _loss),
+    Figure.FILES: ("size of files", partial(Measure, unit="MB", ratio=1.25, margin=1, is_quick=True)),
+    Figure.MISSES: ("misses", partial(Measure, unit="%", ratio=1.25, margin=10)),
+    Figure.USED_MEMORY: ("used memory", partial(Measure, unit="MB", ratio=1.25, margin=4)),
+}
 
-    measure: str
+
+def measure_of(figure: Figure, subject: str) -> Measure:
+    name, measure = FIGURES[figure]
+
+    def is_fair(ours: Outcome, theirs: Outcome) -> bool:
+        """A server that has evicted or refused more has less to store."""
+        stock_has_less = _keys_evicted(theirs) > _keys_evicted(ours) + 10 or theirs.errors["OOM"] > ours.errors["OOM"]
+        return not (figure in (Figure.FILES, Figure.USED_MEMORY) and stock_has_less)
+
+    # No comparison with NaN is true, so a round without the figure shows nothing.
+    return measure(f"{name} ({subject})", of=lambda o: o.figures.get((figure, subject), math.nan), is_fair=is_fair)
+
+
+@dataclass(frozen=True)
+class Allowance:
+    """A known cost of Balas. It is subtracted before a figure is judged, so anything beyond it is a finding."""
+
+    measures: tuple[str, ...]
     applies: Callable[[Scenario], bool]
-    # The page and heading, as in `docs/memory.md#defragmentation`.
-    manual: str
+    # In the unit of the measures, from the data at its real size and that size.
+    bound: Callable[[Data, int], float]
+    reason: str
 
 
 def _has_long_strings(scenario: Scenario) -> bool:
@@ -110,16 +151,55 @@ def _has_long_strings(scenario: Scenario) -> bool:
 
 
 def _recreates_long_strings(scenario: Scenario) -> bool:
-    return _has_long_strings(scenario) and scenario.has(Deletion)
+    return _has_long_strings(scenario) and scenario.has(Deletion) and scenario.has(*WRITERS)
 
 
-LONG_STRINGS = "docs/memory.md#long-strings"
-COSTS_OF_AN_INDEX = ["memory at the start", "peak memory", "additional memory", "memory at the end", "CPU time"]
-ACCEPTED = [
-    *(Accepted(cost, lambda s: s.has(Searcher), "docs/search.md#memory") for cost in COSTS_OF_AN_INDEX),
-    Accepted("memory at the start", _has_long_strings, LONG_STRINGS),
-    Accepted("peak memory", _has_long_strings, LONG_STRINGS),
-    Accepted("additional memory", _recreates_long_strings, LONG_STRINGS),
-    Accepted("CPU time", _recreates_long_strings, LONG_STRINGS),
-    Accepted("keys evicted", lambda s: s.has(Workers), "docs/internals/testing.md#comparison-under-pressure"),
+def _indexed_mb(data: Data) -> float:
+    """Returns the size of the indexed field and the name of all keys, with 50 bytes for each key."""
+    return data.layout.keys * (data.layout.element_bytes + len(data.key_prefix) + 50) / MB
+
+
+ALLOWANCES = [
+    Allowance(
+        ("memory at the start", "peak memory", "memory at the end", "used memory (growth after the clients have left)"),
+        lambda scenario: scenario.has(Searcher),
+        lambda data, _: 6 * _indexed_mb(data),
+        "only Balas has an index",
+    ),
+    Allowance(
+        ("additional memory",),
+        lambda scenario: scenario.has(Searcher) and scenario.has(*WRITERS, HotKeys),
+        lambda data, _: 3 * _indexed_mb(data),
+        "only Balas indexes what is written, which is up to half of the data",
+    ),
+    Allowance(
+        ("CPU time",),
+        lambda scenario: scenario.has(Searcher),
+        lambda data, _: 0.05 * _indexed_mb(data),
+        "only Balas indexes and searches",
+    ),
+    Allowance(
+        ("memory at the start", "peak memory"),
+        _has_long_strings,
+        lambda data, _: 2 * data.payload_bytes / MB,
+        "a string that grows is copied, and the allocator keeps its old blocks for a while",
+    ),
+    Allowance(
+        ("additional memory",),
+        _recreates_long_strings,
+        lambda data, _: 2 * data.payload_bytes / MB,
+        "a deleted string grows again, and the allocator keeps its old blocks for a while",
+    ),
+    Allowance(
+        ("CPU time",),
+        _recreates_long_strings,
+        lambda _, size: 0.15 * size,
+        "a deleted string is copied while it grows again",
+    ),
+    Allowance(
+        ("keys evicted",),
+        lambda scenario: scenario.has(Workers),
+        lambda data, size: 100 * Workers.CONNECTIONS * size * 15 * 1024 / data.estimated_memory_bytes,
+        "stock shrinks the buffer of each new connection by 15 KB after `maxmemory` is set, which is room for keys",
+    ),
 ]

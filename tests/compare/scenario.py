@@ -19,8 +19,8 @@ class Part(ABC):
     sets_begin: ClassVar[bool] = False
 
     @classmethod
-    @abstractmethod
-    def draw(cls, rng: Random) -> "Part": ...
+    def draw(cls, rng: Random) -> "Part":
+        return cls()
 
     @abstractmethod
     def __str__(self) -> str: ...
@@ -31,6 +31,10 @@ class Part(ABC):
     def fits(self, scenario: "Scenario") -> bool:
         """Returns whether the part can be added to the scenario."""
         return True
+
+    def warm_up(self, stage: Stage) -> None:
+        """Runs when the data is there, before any part is prepared. Clients come before events."""
+        return
 
     @abstractmethod
     def prepare(self, stage: Stage) -> Action:

@@ -5,9 +5,21 @@ from dataclasses import dataclass
 from random import Random
 
 from data import Data, Expiry
+from tables import Tables
 
 ALLKEYS_POLICIES = ["allkeys-lru", "allkeys-lfu", "allkeys-random"]
 VOLATILE_POLICIES = ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"]
+NO_SAVES, USUAL_SAVES, FREQUENT_SAVES = '""', "3600 1 300 100 60 10000", "1 1"
+
+
+def _draw_directives(rng: Random, data: Data, tables: Tables) -> tuple[str, ...]:
+    """Each name has a generator of its own, so that a new directive changes no other one of a seed."""
+    salt, lines = rng.random(), []
+    for name, values in tables.directives.items():
+        own = Random(f"{salt} {name}")
+        if own.random() < (0.4 if name.startswith(data.type.directives) else 0.03):
+            lines.append(f"{name} {own.choice(values)}")
+    return tuple(lines)
 
 
 @dataclass(frozen=True)
@@ -43,25 +55,42 @@ class Settings:
     appendfsync: str | None = None
     io_threads: str = "1"
     is_cluster: bool = False
+    has_replica: bool = False
+    save: str = NO_SAVES
+    backlog: str = "1mb"
+    # From the table of directives.
+    others: tuple[str, ...] = ()
 
     @staticmethod
-    def draw(rng: Random, data: Data) -> "Settings":
+    def draw(rng: Random, data: Data, tables: Tables) -> "Settings":
+        is_cluster = rng.random() < 0.2
         return Settings(
             limit=MemoryLimit.draw(rng, data) if rng.random() < 0.7 else None,
             appendfsync=rng.choice(["everysec", "everysec", "always", "no"]) if rng.random() < 0.3 else None,
-            io_threads=rng.choice(["1", "1", "1", "2", "4", "auto"]),
-            is_cluster=rng.random() < 0.2,
+            io_threads=rng.choice(["1", "1", "1", "2", "4", "8", "auto"]),
+            is_cluster=is_cluster,
+            has_replica=not is_cluster and rng.random() < 0.15,
+            save=rng.choices([NO_SAVES, USUAL_SAVES, FREQUENT_SAVES], [4, 2, 1])[0],
+            backlog=rng.choice(["64kb", "1mb", "10mb", "64mb"]),
+            others=_draw_directives(rng, data, tables),
         )
+
+    @property
+    def saves_often(self) -> bool:
+        return self.save == FREQUENT_SAVES
+
+    def _plain_directives(self) -> list[str]:
+        return [f"save {self.save}", f"repl-backlog-size {self.backlog}", *self.others]
 
     def __str__(self) -> str:
         aof = f"AOF with appendfsync {self.appendfsync}" if self.appendfsync else "no AOF"
-        mode = "cluster mode" if self.is_cluster else "standalone"
-        return f"{self.limit or 'no maxmemory'}; {aof}; io-threads {self.io_threads}; {mode}"
+        mode = "cluster mode" if self.is_cluster else "with a replica" if self.has_replica else "standalone"
+        parts = [str(self.limit or "no maxmemory"), aof, f"io-threads {self.io_threads}", mode]
+        return "; ".join(parts + self._plain_directives())
 
     def directives(self, is_balas: bool) -> list[str]:
         """Returns the configuration for the start. `maxmemory` and `appendfsync` are set when the data is there."""
-        lines = [f"io-threads {self.io_threads if is_balas else self._stock_io_threads()}"]
-        lines += ['save ""', "repl-backlog-size 1mb"]
+        lines = [f"io-threads {self.io_threads if is_balas else self._stock_io_threads()}", *self._plain_directives()]
         if self.limit:
             lines.append(f"maxmemory-policy {self.limit.policy}")
         if self.appendfsync:

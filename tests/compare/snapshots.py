@@ -5,6 +5,7 @@ import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import ClassVar
@@ -26,7 +27,7 @@ class Snapshot(Part):
     is_background_work = True
 
     def fits(self, scenario: Scenario) -> bool:
-        return not scenario.has(Snapshot)
+        return not scenario.has(Snapshot) and not scenario.settings.saves_often
 
 
 def _key_save_delay(stage: Stage, keys: int) -> int:
@@ -65,21 +66,20 @@ class FileSnapshot(Snapshot):
         return f"{self.COMMAND}{' on a slow disk' if self.is_disk_slow else ''}"
 
     def prepare(self, stage: Stage) -> Action:
-        admin = stage.connect()
+        return partial(self.perform, stage, stage.connect())
 
+    def perform(self, stage: Stage, admin: Connection) -> None:
         def has_ended() -> bool:
             info = admin.info("persistence")
             return all(info[field] == "0" for field in self.IN_PROGRESS)
 
-        def save() -> None:
-            if self.is_disk_slow:
-                _slow_down_snapshots(stage, admin)
-            admin.call(self.COMMAND)
-            stage.wait_until(f"{self.COMMAND} has ended", has_ended)
-            if admin.info("persistence")[self.STATUS] != "ok":
-                raise ServerFailure(f"{self.COMMAND} has failed")
-
-        return save
+        stage.wait_until("no other one is in progress", has_ended)
+        if self.is_disk_slow:
+            _slow_down_snapshots(stage, admin)
+        admin.call(self.COMMAND)
+        stage.wait_until(f"{self.COMMAND} has ended", has_ended)
+        if admin.info("persistence")[self.STATUS] != "ok":
+            raise ServerFailure(f"{self.COMMAND} has failed")
 
 
 class Save(FileSnapshot):

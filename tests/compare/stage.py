@@ -5,7 +5,8 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from enum import Enum, auto
 from random import Random
 
 from data import Data
@@ -28,11 +29,29 @@ class Stopped(Exception):
     """The run has ended before the action."""
 
 
+class Figure(Enum):
+    """A kind of figure that only some scenarios have, for one or more subjects. `measures.py` describes each."""
+
+    CALL_TIME = auto()
+    REFUSAL = auto()
+    COUNTED_USE = auto()
+    UNCOUNTED_USE = auto()
+    LOST_KEYS = auto()
+    LOST_MESSAGES = auto()
+    REPEATED_MESSAGES = auto()
+    FILES = auto()
+    MISSES = auto()
+    USED_MEMORY = auto()
+
+
 class Stage:
     def __init__(self, program: Program, server: Server, data: Data, size: int, cleanup: ExitStack) -> None:
         self.program = program
         self.server = server
         self.usage = Usage(server)
+        self.replica: Server | None = None
+        self.connections: list[Connection] = []
+        self.figures: dict[tuple[Figure, str], float] = {}
         self.data = data
         self.size = size
         self.cleanup = cleanup
@@ -51,7 +70,29 @@ class Stage:
         """Returns a connection that is closed after the run."""
         connection = (server or self.server).connect()
         self.cleanup.callback(connection.close)
+        self.connections.append(connection)
         return connection
+
+    def record(self, figure: Figure, subject: str, value: float) -> None:
+        self.figures[figure, subject] = value
+
+    def wait_for_cluster(self) -> None:
+        with closing(self.server.connect()) as admin:
+            if admin.info("cluster")["cluster_enabled"] == "1":
+                self.wait_until("the cluster is up", lambda: "cluster_state:ok" in admin.call("CLUSTER", "INFO"))
+
+    def wait_for_replica(self) -> None:
+        if not self.replica:
+            return
+        with closing(self.server.connect()) as master, closing(self.replica.connect()) as replica:
+            goal = master.info("replication")
+
+            def has_caught_up() -> bool:
+                info = replica.info("replication")
+                is_linked = info["master_link_status"] == "up" and "state=online" in master.call("INFO", "replication")
+                return is_linked and int(info["master_repl_offset"]) >= int(goal["master_repl_offset"])
+
+            self.wait_until("the replica has caught up", has_caught_up)
 
     def count_errors(self, kinds: Iterable[str]) -> None:
         with self._lock:

@@ -1,21 +1,27 @@
 """Runs one scenario on one server, and records what happens."""
 
+import socket
 import threading
 import time
 from collections import Counter
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
-from data import encoded_creation
-from harness.connection import pipeline
+from data import MB, encoded_creation
+from harness.connection import HOST, Connection, pipeline
 from harness.waiting import ServerFailure
 from program import Program
 from scenario import Scenario
-from settings import MemoryLimit, Settings
-from stage import POLL_SECONDS, Action, Stage, Stopped
+from settings import Settings
+from stage import POLL_SECONDS, Action, Figure, Stage, Stopped
 
 # Each reading of the memory walks the page tables.
 MEMORY_POLL_SECONDS = 0.1
+# The time that a server gets to free what its clients have left.
+RELEASE_SECONDS = 0.5
+# Fewer lookups give no reliable hit rate.
+MIN_LOOKUPS = 2000
 
 
 @dataclass(frozen=True)
@@ -32,6 +38,7 @@ class Outcome:
     background_seconds: float
     is_background_finished: bool
     seconds: float
+    figures: dict[tuple[Figure, str], float]
 
 
 class Actor(threading.Thread):
@@ -74,25 +81,57 @@ class KeyCounter:
             self.fewest = min(self.fewest, max(int(info["keys"]), self.before - self.evicted))
 
 
-def _fill(stage: Stage, settings: Settings) -> None:
+def _fill(stage: Stage, scenario: Scenario) -> None:
+    settings = scenario.settings
     with closing(stage.server.connect()) as loader:
         if settings.is_cluster:
             loader.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-            stage.wait_until("the cluster is up", lambda: "cluster_state:ok" in loader.call("CLUSTER", "INFO"))
+            stage.wait_for_cluster()
         for encoded in encoded_creation(stage.data):
             loader.require(encoded)
-        if settings.appendfsync:
+    if settings.has_replica:
+        directives = settings.directives(stage.program.is_balas)
+        stage.replica = stage.program.start(stage.cleanup, *directives, f"replicaof {HOST} {stage.server.port}")
+        stage.wait_for_replica()
+    for part in scenario.clients + scenario.events:
+        part.warm_up(stage)
+    if settings.appendfsync:
+        with closing(stage.server.connect()) as loader:
             # One synced write, so that the disk has all the data before the run begins.
             loader.call("CONFIG", "SET", "appendfsync", "always")
             loader.require(pipeline([["SET", "sync", 1], ["DEL", "sync"]]))
             loader.call("CONFIG", "SET", "appendfsync", settings.appendfsync)
 
 
-def _set_maxmemory(stage: Stage, limit: MemoryLimit) -> None:
-    admin = stage.connect()
+def _counted_bytes(admin: Connection) -> int:
+    """Returns the memory that counts for `maxmemory`."""
     info = admin.info("memory")
-    counted_bytes = int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
-    admin.call("CONFIG", "SET", "maxmemory", counted_bytes + limit.room_bytes(stage.data))
+    return int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
+
+
+@contextmanager
+def _recording_totals(stage: Stage, settings: Settings) -> Iterator[None]:
+    """Records the files, the hit rate and the used memory, before the clients come and after they have left."""
+    with closing(stage.server.connect()) as admin:
+        before, file_bytes, used_bytes = admin.info("stats"), stage.usage.file_bytes(), _counted_bytes(admin)
+        yield
+        stage.stopped.set()
+        for connection in stage.connections:
+            with suppress(OSError):
+                connection.socket.shutdown(socket.SHUT_RDWR)
+        time.sleep(RELEASE_SECONDS)
+        after = admin.info("stats")
+        hits, misses = (int(after[field]) - int(before[field]) for field in ("keyspace_hits", "keyspace_misses"))
+        if hits + misses >= MIN_LOOKUPS:
+            stage.record(Figure.MISSES, "all reads", 100 * misses / (hits + misses))
+        stage.record(Figure.USED_MEMORY, "with the data", used_bytes / MB)
+        stage.record(
+            Figure.USED_MEMORY, "growth after the clients have left", max(0, _counted_bytes(admin) - used_bytes) / MB
+        )
+        # Chance decides when a rule has saved last.
+        if not settings.saves_often:
+            stage.record(Figure.FILES, "with the data", file_bytes / MB)
+            stage.record(Figure.FILES, "growth in the run", max(0, stage.usage.file_bytes() - file_bytes) / MB)
 
 
 def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outcome:
@@ -103,7 +142,8 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
     keys = KeyCounter(stage)
     companions = [Actor(stage, action.__name__, action) for action in [*stage.companions, keys.follow]]
     if scenario.settings.limit:
-        _set_maxmemory(stage, scenario.settings.limit)
+        admin = stage.connect()
+        admin.call("CONFIG", "SET", "maxmemory", _counted_bytes(admin) + scenario.settings.limit.room_bytes(data))
     memory_before = peak_memory = usage.memory_bytes()
     stage.sleep_until(stage.begin)
 
@@ -119,7 +159,8 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
     for actor in companions + actors:
         if actor.defect:
             raise actor.defect
-    stage.server.require_running()
+    for server in filter(None, [stage.server, stage.replica]):
+        server.require_running()
     stage.count_errors(f"{actor.name} is unfinished" for actor in actors if actor.is_alive())
     background_ends = [actor.end for actor, part in zip(actors, parts, strict=True) if part.is_background_work]
     return Outcome(
@@ -135,17 +176,19 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
         background_seconds=max((at or end for at in background_ends), default=stage.begin) - stage.begin,
         is_background_finished=None not in background_ends,
         seconds=end - stage.begin,
+        figures=stage.figures,
     )
 
 
-def run(program: Program, scenario: Scenario, size: int, patience_seconds: float) -> Outcome:
+def run(program: Program, scenario: Scenario, size: int, patience_seconds: float, has_totals: bool) -> Outcome:
     """Raises `ServerFailure` if the server crashes, or the scenario cannot be prepared."""
     with ExitStack() as cleanup:
         server = program.start(cleanup, *scenario.settings.directives(program.is_balas))
         stage = Stage(program, server, scenario.data.times(size), size, cleanup)
         try:
-            _fill(stage, scenario.settings)
-            return _perform(stage, scenario, patience_seconds)
+            _fill(stage, scenario)
+            with _recording_totals(stage, scenario.settings) if has_totals else nullcontext():
+                return _perform(stage, scenario, patience_seconds)
         except OSError as error:
             server.require_running()
             raise ServerFailure(str(error)) from error

@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +20,19 @@ class Usage:
             int(field) for pid in self._pids() for field in _read(pid, "stat").rpartition(")")[2].split()[11:15]
         )
         return ticks / os.sysconf("SC_CLK_TCK")
+
+    def own_cpu_seconds(self) -> float:
+        """Returns the CPU time without child processes, to the nanosecond."""
+        # The clock that `clock_getcpuclockid` returns.
+        return time.clock_gettime(~self.server.process.pid << 3 | 2)
+
+    def file_bytes(self) -> int:
+        """Returns the size of the RDB file and the AOF."""
+        total = 0
+        for path in [self.server.folder / "dump.rdb", *self.server.folder.glob("appendonlydir/appendonly*")]:
+            with suppress(FileNotFoundError):
+                total += path.stat().st_size
+        return total
 
     def memory_bytes(self) -> int:
         """Returns the resident memory without files. A page that is shared with a child process counts once."""

@@ -12,7 +12,7 @@ from harness.waiting import PATIENCE_SECONDS, ServerFailure, wait_until
 
 
 def temporary_folder(cleanup: ExitStack) -> Path:
-    return Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="balas-test-")))
+    return Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="balas-harness-")))
 
 
 def reserve_port(cleanup: ExitStack) -> int:

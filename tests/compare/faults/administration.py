@@ -169,6 +169,14 @@ def check(stage: Stage) -> dict[Shard, str]:
     return masters
 
 
+def know_removed(stage: Stage) -> int:
+    """Returns how many Sentinels know the one that was removed."""
+    if not stage.removed_sentinel:
+        return 0
+    views = [ask(host, "SENTINEL", "SENTINELS", MASTER_NAME) for host in stage.present(stage.deployment.sentinels)]
+    return sum(address_of(stage.removed_sentinel) in view for view in views)
+
+
 def offset_of(host: str) -> int:
     return int(fields(host, "INFO", "replication")["master_repl_offset"])
 

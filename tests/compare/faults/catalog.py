@@ -6,7 +6,7 @@ from random import Random
 from faults.deployment import Deployment, Persistence, ProxyKind
 from faults.disk_faults import DiskFault, FullDisk, HungDisk, SlowDisk
 from faults.link_faults import Direction, Firewall, Outage, ProxyOutage, SlowLink, Verdict
-from faults.process_faults import End, Flush, Pause, Restart
+from faults.process_faults import End, Flush, Pause, Removal, Restart
 from faults.schedule import Fault, Schedule
 
 # Faults with the second at which each begins.
@@ -24,6 +24,10 @@ WEIGHTS: dict[type[Fault], int] = {
 }
 # No fault begins later.
 LAST_SECOND = 12
+# The data needs a small part of this, so each evicted key is a loss.
+MEMORY_LIMIT = ("maxmemory 16mb", "maxmemory-policy allkeys-lru")
+# After SENTINEL RESET, a Sentinel finds the replicas with its next INFO.
+REDISCOVERY_SECONDS = 12
 
 QUICK = [
     Schedule(
@@ -141,4 +145,9 @@ def schedule_of(rng: Random, deployment: Deployment, faults: Timed) -> Schedule:
 def draw(seed: int, is_always_mixed: bool) -> Schedule:
     rng = Random(seed)
     deployment = draw_deployment(rng, is_always_mixed)
-    return schedule_of(rng, deployment, draw_faults(rng, deployment))
+    faults = schedule_of(rng, deployment, draw_faults(rng, deployment)).faults
+    if not deployment.is_cluster and rng.random() < 0.2:
+        faults = ((0, Removal("s2", 1)), *((moment + REDISCOVERY_SECONDS, fault) for moment, fault in faults))
+    more = MEMORY_LIMIT if rng.random() < 0.25 else ()
+    deployment = replace(deployment, directives=(*deployment.directives, *more), has_audience=rng.random() < 0.4)
+    return Schedule(deployment, faults)

@@ -22,7 +22,7 @@ class Comparison:
     logs: dict[Path, str] = field(default_factory=dict)
 
     def run(self, sandboxes: Sandboxes, rounds: int) -> list[Difference]:
-        """Returns the differences that each round has shown, and those that need no repetition."""
+        """Returns the findings. After a loss, the further rounds give stock the chance to show the same."""
         for number in range(1, rounds + 1):
             with ThreadPoolExecutor() as pool:
                 ours, theirs = pool.map(sandboxes.run, [partial(trial.run, side) for side in (self.ours, self.theirs)])
@@ -50,7 +50,9 @@ class Comparison:
             return f"{order.program.name} {numbers} {measure.unit}".strip()
 
         ours, theirs = zip(*self.rounds, strict=True)
-        return f"{side(self.ours, ours)}; {side(self.theirs, theirs)}"
+        bounds = ", ".join(f"{round(measure.bound(*outcomes), 1):g}" for outcomes in self.rounds)
+        justified = f", which justifies {bounds}" if measure.justified else ""
+        return f"{side(self.ours, ours)}; {side(self.theirs, theirs)}{justified}"
 
     def _worse_rounds(self, measure: Measure) -> list[bool]:
         """Compares each round with the worst one of stock, because chance decides much in a failover."""
@@ -60,4 +62,4 @@ class Comparison:
         ]
 
     def _is_finding(self, measure: Measure) -> bool:
-        return (any if measure.is_certain else all)(self._worse_rounds(measure))
+        return (all if measure.needs_each_round else any)(self._worse_rounds(measure))

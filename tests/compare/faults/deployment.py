@@ -74,6 +74,8 @@ class Deployment:
     replication: Replication = Replication.ASYNC
     min_sync_replicas: int = 0
     disk_bytes: int = 8 << 20
+    # Whether each host of the first shard has a publisher and a subscriber.
+    has_audience: bool = False
 
     @property
     def shards(self) -> list[Shard]:
@@ -131,6 +133,7 @@ class Deployment:
             *self.directives,
             *([f"min-sync-replicas {self.min_sync_replicas}"] if self.min_sync_replicas else []),
             *(["each start has the first configuration"] if self.resets_config else []),
+            *(["subscribers"] if self.has_audience else []),
             *([f"a proxy {self.proxy.value}"] if self.proxy else []),
             *([f"{mixed_program} on {' '.join(self.mixed_hosts)}"] if self.mixed_hosts else []),
         ]

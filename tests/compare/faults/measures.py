@@ -21,8 +21,8 @@ class Measure:
     justified: Callable[[Outcome, Outcome], float] | None = None
     # Whether `--quick` judges it: it depends neither on the speed of the machine nor on that of the build.
     is_quick: bool = True
-    # Whether one round is enough, because no timing can excuse it.
-    is_certain: bool = False
+    # Whether chance decides so much that each round must show it. Otherwise, one is enough.
+    needs_each_round: bool = False
 
     def bound(self, ours: Outcome, theirs: Outcome) -> float:
         return self.justified(ours, theirs) if self.justified else self.of(theirs)
@@ -70,7 +70,7 @@ def _time_without_writes(name: str, shards: list[str]) -> Measure:
             return float("inf")
         return of(theirs) + max(0, _lost_writes(theirs) - _lost_writes(ours)) * INTERVAL_SECONDS
 
-    return Measure(name, "s", of, ratio=1.3, margin=2, justified=justified, is_quick=False)
+    return Measure(name, "s", of, ratio=1.3, margin=2, justified=justified, is_quick=False, needs_each_round=True)
 
 
 def measures(schedule: Schedule) -> list[Measure]:
@@ -79,9 +79,9 @@ def measures(schedule: Schedule) -> list[Measure]:
     others = [shard.name for shard in shards if shard.name not in involved]
     stock_loss = _if_comparable(lambda _, theirs: _lost_writes(theirs))
     return [
-        Measure("crashes", "", lambda outcome: outcome.crashes, is_certain=True),
-        Measure("replicas that differ", "", _total(ShardOutcome.differing_replicas), is_certain=True),
-        Measure("no recovery", "", lambda outcome: outcome.disorder is not None),
+        Measure("crashes", "", lambda outcome: outcome.crashes),
+        Measure("replicas that differ", "", _total(ShardOutcome.differing_replicas)),
+        Measure("no recovery", "", lambda outcome: outcome.disorder is not None, needs_each_round=True),
         Measure("two masters", "s", _total(ShardOutcome.seconds_with_two_masters), ratio=1.5, margin=0.2),
         Measure(
             "old keys lost", "", _lost_old_keys, justified=_if_comparable(lambda _, theirs: _lost_old_keys(theirs))
@@ -89,6 +89,9 @@ def measures(schedule: Schedule) -> list[Measure]:
         Measure("flushed keys are back", "", _total(ShardOutcome.returned_keys)),
         Measure("writes discarded", "", _total(lambda shard: len(shard.discarded_writes())), 1.5, 10, stock_loss),
         Measure("writes lost", "", _lost_writes, 1.5, 20, _if_comparable(_justified_loss)),
+        Measure("messages repeated", "", lambda outcome: outcome.repeated_messages),
+        Measure("messages missed", "", lambda outcome: outcome.missed_messages, 1.5, 20),
+        Measure("removed Sentinels are back", "", lambda outcome: outcome.returned_sentinels),
         _time_without_writes("time without writes", involved),
         *([_time_without_writes("time without writes in other shards", others)] if others else []),
     ]

@@ -88,3 +88,7 @@ class Outcome:
     crashes: int
     # The journal and the log of each host, by file name.
     logs: dict[str, str]
+    repeated_messages: int
+    missed_messages: int
+    # How many Sentinels know one that they were told to forget.
+    returned_sentinels: int

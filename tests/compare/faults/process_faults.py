@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from enum import Enum
 from random import Random
 
-from faults.client import Client
-from faults.deployment import SENTINELS, Deployment
+from faults.client import Client, ask
+from faults.deployment import MASTER_NAME, SENTINELS, Deployment
 from faults.schedule import Fault
 from faults.stage import Flushed, Stage
 from faults.writer import INTERVAL_SECONDS, REPLY_SECONDS
@@ -85,6 +85,19 @@ class Pause(Fault):
                 host.signal(signal.SIGSTOP)
                 time.sleep(self.seconds)
                 host.signal(signal.SIGCONT)
+
+
+class Removal(Fault):
+    def __str__(self) -> str:
+        return f"{self.host} is taken out of service, and the others get SENTINEL RESET after {self.seconds:g} s"
+
+    def perform(self, stage: Stage) -> None:
+        Restart(self.host, 0, returns=Return.NEVER).perform(stage)
+        time.sleep(self.seconds)
+        with suppress(ServerFailure):
+            for host in stage.present(SENTINELS):
+                ask(host, "SENTINEL", "RESET", MASTER_NAME)
+            stage.removed_sentinel = self.host
 
 
 class Flush(Fault):

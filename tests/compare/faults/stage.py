@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from faults.audience import Audience
 from faults.deployment import Deployment, Shard
 from faults.history import History
 from faults.host import Host
@@ -35,6 +36,8 @@ class Stage:
     # Each FLUSHALL that was sent to a master, with or without a reply: the host and the moment.
     flushes: list[tuple[str, float]] = field(default_factory=list)
     flushed: Flushed | None = None
+    audience: Audience = field(default_factory=Audience)
+    removed_sentinel: str | None = None
 
     def present(self, hosts: list[str] | tuple[str, ...]) -> list[str]:
         """Returns those of the hosts that are not gone for good."""

@@ -180,7 +180,8 @@ def _settle(stage: Stage) -> Outcome:
     shards = {shard.name: outcome_of(shard) for shard in stage.deployment.shards}
     logs = logs_of(stage)
     crashes = sum(host.crashes for host in stage.hosts.values()) + sum("panicked at" in log for log in logs.values())
-    return Outcome(shards, disorder, crashes, logs)
+    messages = stage.audience.repeated(), stage.audience.missed()
+    return Outcome(shards, disorder, crashes, logs, *messages, 0 if disorder else administration.know_removed(stage))
 
 
 def run(order: Order) -> Outcome | NoStart:
@@ -192,6 +193,9 @@ def run(order: Order) -> Outcome | NoStart:
     stage.journal.begin_schedule_in(WARM_UP_SECONDS)
     for action in [*(writer.run for writer in stage.writers), *(host.supervise for host in stage.hosts.values())]:
         in_thread(action)
+    for name in stage.deployment.shards[0].hosts if stage.deployment.has_audience else ():
+        in_thread(partial(stage.audience.publish, name))
+        in_thread(partial(stage.audience.subscribe, name))
     for shard in order.schedule.disturbed_shards if order.records_history else []:
         _record_history(stage, shard)
     for thread in [in_thread(partial(_perform, stage, *timed)) for timed in order.schedule.faults]:
