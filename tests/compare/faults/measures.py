@@ -7,6 +7,9 @@ from faults.outcome import Outcome, ShardOutcome
 from faults.schedule import Schedule
 from faults.writer import INTERVAL_SECONDS
 
+# The greatest margin where stock has lost nothing: the writes or messages that can be under way at a fault.
+IN_FLIGHT = 3
+
 
 @dataclass(frozen=True)
 class Measure:
@@ -28,7 +31,7 @@ class Measure:
         return self.justified(ours, theirs) if self.justified else self.of(theirs)
 
     def is_worse(self, ours: float, bound: float) -> bool:
-        return ours > self.ratio * bound and ours > bound + self.margin
+        return ours > self.ratio * bound and ours > bound + (self.margin if bound else min(self.margin, IN_FLIGHT))
 
 
 def _total(figure: Callable[[ShardOutcome], float]) -> Callable[[Outcome], float]:
