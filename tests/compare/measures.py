@@ -155,8 +155,8 @@ def _recreates_long_strings(scenario: Scenario) -> bool:
 
 
 def _indexed_mb(data: Data) -> float:
-    """Returns the size of the indexed field and the name of all keys, with 50 bytes for each key."""
-    return data.layout.keys * (data.layout.element_bytes + len(data.key_prefix) + 50) / MB
+    """Returns the size of the indexed field and the name of all keys, with 80 bytes for each key."""
+    return data.layout.keys * (data.layout.element_bytes + len(data.key_prefix) + 80) / MB
 
 
 ALLOWANCES = [
