@@ -7,15 +7,14 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import trial
-from harness.waiting import ServerFailure
+from harness.waiting import PATIENCE_SECONDS, ServerFailure
 from measures import ALLOWANCES, GROWTH, MEASURES, Measure, errors_of, measure_of
 from program import Program
 from scenario import Scenario
-from stage import HANG_SECONDS
 from trial import Outcome
 
 # How long a stock server may take for a scenario. What is unfinished then, counts as an error.
-PATIENCE_SECONDS = 15
+STOCK_SECONDS = 15
 
 
 class NoReference(Exception):
@@ -90,9 +89,9 @@ class Comparison:
         run = partial(trial.run, scenario=self.scenario, size=size, has_totals=size == self.size and not self.is_quick)
         with ThreadPoolExecutor() as pool:
             # Where no time is judged, both run at once.
-            ours = pool.submit(run, self.ours, patience_seconds=HANG_SECONDS) if self.is_quick else None
+            ours = pool.submit(run, self.ours, patience_seconds=PATIENCE_SECONDS) if self.is_quick else None
             try:
-                theirs = run(self.theirs, patience_seconds=HANG_SECONDS if self.is_quick else PATIENCE_SECONDS)
+                theirs = run(self.theirs, patience_seconds=PATIENCE_SECONDS if self.is_quick else STOCK_SECONDS)
             except ServerFailure as failure:
                 raise NoReference(f"{self.theirs.name}: {failure}") from failure
         # Long enough for each measure to become clearly worse.

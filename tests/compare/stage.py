@@ -12,7 +12,7 @@ from random import Random
 from data import Data
 from harness.connection import Command, Connection, error_kinds, pipeline
 from harness.server import Server
-from harness.waiting import ServerFailure
+from harness.waiting import wait_until
 from program import Program
 from usage import Usage
 
@@ -20,8 +20,6 @@ Action = Callable[[], None]
 
 # The clients spread their work over this time, multiplied by the size.
 SECONDS_PER_SIZE = 0.3
-# Only a server that hangs takes so long for a reply, or for a step of the preparation.
-HANG_SECONDS = 120
 POLL_SECONDS = 0.02
 
 
@@ -110,11 +108,8 @@ class Stage:
         self.sleep_until(time.monotonic() + seconds)
 
     def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + HANG_SECONDS
-        while not condition():
-            if time.monotonic() > deadline:
-                raise ServerFailure(f"waited in vain until {what}")
-            self.sleep(POLL_SECONDS)
+        wait_until(what, lambda: self.stopped.is_set() or condition(), POLL_SECONDS)
+        self.sleep(0)
 
     def paced(self, count: int) -> Iterator[int]:
         """Yields the numbers below `count`, evenly spread over the run. A slow server gets them all, too."""

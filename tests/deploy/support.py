@@ -2,19 +2,15 @@
 
 import json
 import os
-import subprocess
 from typing import Any
 
 import yaml
 
 from harness import ROOT
+from harness.process import run
 
 CHART = ROOT / "deploy/helm/balas"
 BALAS = os.environ["BALAS_BIN"]
-
-
-class Refused(Exception):
-    """Helm has refused the values."""
 
 
 class Release:
@@ -22,10 +18,8 @@ class Release:
 
     def __init__(self, **values: Any) -> None:
         command = [os.environ.get("BALAS_HELM", "helm"), "template", "cache", str(CHART), "-n", "shop", "-f", "-"]
-        result = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
-        if result.returncode != 0:
-            raise Refused(result.stderr)
-        self.objects: list[Any] = [found for found in yaml.safe_load_all(result.stdout) if found]
+        output = run(*command, stdin=json.dumps(values).encode()) + "\n"
+        self.objects: list[Any] = [found for found in yaml.safe_load_all(output) if found]
 
     def find(self, kind: str, name: str = "cache-balas") -> Any:
         """Returns the first object of a kind whose name begins with `name`."""

@@ -6,7 +6,8 @@ from typing import Any
 
 import yaml
 
-from support import CHART, Refused, Release
+from harness.process import ToolFailure
+from support import CHART, Release
 
 TLS = {"enabled": True, "existingSecret": "certificates"}
 NODES = {
@@ -46,7 +47,7 @@ class Values(unittest.TestCase):
             ({"minSyncReplicas": 2}, "minSyncReplicas"),
         ]
         for values, text in cases:
-            with self.subTest(values), self.assertRaisesRegex(Refused, text):
+            with self.subTest(values), self.assertRaisesRegex(ToolFailure, text):
                 Release(**values)
 
     def test_config_follows_the_defaults(self) -> None:

@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 
 from harness import ROOT
-from harness.process import Process
+from harness.process import Process, run
 from harness.waiting import PATIENCE_SECONDS, wait_until
 from support import BALAS
 
@@ -44,8 +44,7 @@ class Unit(unittest.TestCase):
         self.addCleanup(server.kill)
 
         def cli(*words: str) -> str:
-            command = [BALAS, "cli", "-s", "socket", *words]
-            return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout.strip()
+            return run(BALAS, "cli", "-s", str(folder / "socket"), *words)
 
         wait_until("the server answers", lambda: cli("set", "k", "v") == "OK")
         for words in ["save", "config rewrite", "acl save", "config set maxclients 100", "memory purge", "flushall"]:

@@ -10,12 +10,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from harness.process import run
-from harness.waiting import Failure
+from harness.waiting import Failure, require
 
 
 def expect(what: str, found: object, wanted: object) -> None:
-    if found != wanted:
-        raise Failure(f"{what}: expected {wanted!r}, found {found!r}")
+    require(found == wanted, f"{what}: expected {wanted!r}, found {found!r}")
 
 
 @contextmanager

@@ -3,7 +3,7 @@
 import socket
 import tempfile
 from collections.abc import Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from harness.connection import HOST, Connection
@@ -48,9 +48,8 @@ class Server:
         self.require_running()
 
     def _listens(self) -> bool:
-        with suppress(ConnectionError), closing(self.connect()):
-            return True
-        return False
+        with socket.socket() as probe:
+            return probe.connect_ex((HOST, self.port)) == 0
 
     def wait_until_loaded(self) -> None:
         with closing(self.connect()) as connection:

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 PATIENCE_SECONDS = 120
 
@@ -14,14 +15,20 @@ class ServerFailure(Failure):
     """A server has not done what a test needs in order to go on."""
 
 
-def wait_until(what: str, condition: Callable[[], object], poll_seconds: float = 0.2) -> None:
-    """Waits until the condition is true. A `Failure` counts as false."""
-    deadline, last = time.monotonic() + PATIENCE_SECONDS, ""
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                return
-        except Failure as failure:
-            last = f". The last error: {failure}"
+def require(condition: object, otherwise: str) -> None:
+    if not condition:
+        raise ServerFailure(otherwise)
+
+
+def wait_until_passes(check: Callable[[], object], seconds: float = 40, poll_seconds: float = 0.25) -> object:
+    """Repeats a check as long as it raises `Failure`, but at most for this time."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        with suppress(Failure):
+            return check()
         time.sleep(poll_seconds)
-    raise ServerFailure(f"waited in vain until {what}{last}")
+    return check()
+
+
+def wait_until(what: str, condition: Callable[[], object], poll_seconds: float = 0.1) -> None:
+    wait_until_passes(lambda: require(condition(), f"waited in vain until {what}"), PATIENCE_SECONDS, poll_seconds)

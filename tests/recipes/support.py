@@ -52,9 +52,8 @@ class Recipe(unittest.TestCase):
 
     def setUp(self) -> None:
         self.protection = Protection(os.environ["RECIPE_PROTECTION"])
-        temporary = tempfile.TemporaryDirectory(prefix="balas-recipe-", ignore_cleanup_errors=True)
-        self.addCleanup(temporary.cleanup)
-        self.home = Path(temporary.name)
+        # It vanishes with the namespaces.
+        self.home = Path(tempfile.mkdtemp())
         self.addCleanup(self.print_logs)
         self.programs = self.home / "bin"
         self.programs.mkdir()

@@ -1,36 +1,15 @@
 """What an operator does: forms the deployment, adds nodes again, and checks that all is in order."""
 
-import time
-from collections.abc import Callable
 from contextlib import closing, suppress
 
 from faults.client import Client, ask, fields
 from faults.deployment import MASTER_NAME, SERVER_PORT, Deployment, Replication, Shard, address_of
 from faults.stage import Stage
 from faults.writer import list_of
-from harness.waiting import ServerFailure
+from harness.waiting import ServerFailure, require, wait_until_passes
 
 OLD_KEYS = 100
 POLL_SECONDS = 0.25
-STEP_SECONDS = 40
-
-
-def wait_until_passes(check: Callable[[], object], seconds: float = STEP_SECONDS) -> None:
-    """Repeats a check as long as it raises `ServerFailure`, but at most for this time."""
-    end = time.monotonic() + seconds
-    while True:
-        try:
-            check()
-            return
-        except ServerFailure:
-            if time.monotonic() > end:
-                raise
-        time.sleep(POLL_SECONDS)
-
-
-def require(condition: object, otherwise: str) -> None:
-    if not condition:
-        raise ServerFailure(otherwise)
 
 
 def _node_id(host: str) -> str:

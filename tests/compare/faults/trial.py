@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from faults import administration
-from faults.administration import POLL_SECONDS, require, wait_until_passes
+from faults.administration import POLL_SECONDS
 from faults.deployment import Replication, Shard
 from faults.disk import Disk
 from faults.history import History, Operation
@@ -23,7 +23,7 @@ from faults.sandbox import NoStart, Order
 from faults.schedule import Fault
 from faults.stage import Stage
 from faults.writer import Writer
-from harness.waiting import ServerFailure
+from harness.waiting import ServerFailure, require, wait_until_passes
 
 # Before the first fault, so that all hosts know the state of the others.
 WARM_UP_SECONDS = 3

@@ -6,11 +6,10 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from faults import administration
-from faults.administration import require, wait_until_passes
 from faults.client import TIMEOUT_SECONDS, ask
 from faults.deployment import Shard
 from faults.stage import Stage
-from harness.waiting import ServerFailure
+from harness.waiting import ServerFailure, require, wait_until_passes
 from migrate.clients import ClusterClient
 from migrate.data import KeySet, read_contents
 from migrate.model import Contents, Excuse, Model, describe

@@ -10,7 +10,6 @@ from pathlib import Path
 from random import Random
 
 from faults import administration, network
-from faults.administration import require, wait_until_passes
 from faults.client import ask
 from faults.deployment import BUS_PORT, SERVER_PORT, ProxyKind, Replication, Shard
 from faults.proxy import Proxy
@@ -18,7 +17,7 @@ from faults.sandbox import NoStart, Order
 from faults.schedule import Schedule
 from faults.stage import Stage
 from faults.trial import build_stage, in_thread, logs_of
-from harness.waiting import ServerFailure
+from harness.waiting import ServerFailure, require, wait_until_passes
 from migrate import checks
 from migrate.checks import Findings, Layout
 from migrate.clients import ClusterClient
