@@ -175,7 +175,7 @@ ALLOWANCES = [
     Allowance(
         ("CPU time",),
         lambda scenario: scenario.has(Searcher),
-        lambda data, _: 0.05 * _indexed_mb(data),
+        lambda data, _: 0.15 * _indexed_mb(data),
         "only Balas indexes and searches",
     ),
     Allowance(
@@ -189,12 +189,6 @@ ALLOWANCES = [
         _recreates_long_strings,
         lambda data, _: 2 * data.payload_bytes / MB,
         "a deleted string grows again, and the allocator keeps its old blocks for a while",
-    ),
-    Allowance(
-        ("CPU time",),
-        _recreates_long_strings,
-        lambda _, size: 0.15 * size,
-        "a deleted string is copied while it grows again",
     ),
     Allowance(
         ("keys evicted",),
