@@ -1,7 +1,6 @@
 """The background events of a scenario. A new kind is a class, and a line in `EVENTS`."""
 
 import signal
-import socket
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -9,12 +8,14 @@ from dataclasses import dataclass
 from random import Random
 
 from clients import publisher
-from connection import HOST, Command, Connection, pipelines
+from commands import Commands
 from data import HASH, STRING, Data, Expiry, Layout, encoded_creation
+from harness.connection import HOST, Command, Connection, pipelines
+from harness.server import reserve_port
+from interruptions import BrokenLink, Restart
 from scenario import Part, Scenario
-from server import started
 from snapshots import Backup, FullSync, Rewrite, Save
-from stage import HANG_SECONDS, Action, Stage
+from stage import Action, Stage
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,8 @@ class ExpiryWave(Part):
 
     def fits(self, scenario: Scenario) -> bool:
         # The wave has ended when nothing has an expiry.
+        if scenario.has(Commands):
+            return False
         return scenario.data.expiry is Expiry.NONE and not (self.is_of_fields and scenario.has(Backup))
 
     def expirations(self, wave: Data) -> Iterator[Command]:
@@ -67,7 +70,7 @@ class ExpiryWave(Part):
     def load(self, stage: Stage, wave: Data) -> None:
         """Creates the wave, and lets the run begin at its deadline. Starts again if that comes too early."""
         expirations = list(pipelines(self.expirations(wave), 100))
-        with closing(Connection(stage.server.port, HANG_SECONDS)) as loader:
+        with closing(stage.server.connect()) as loader:
             spare_seconds = 0.3
             while stage.begin < time.monotonic() + 0.2:
                 start = time.monotonic()
@@ -101,10 +104,6 @@ class Deletion(Part):
     # A server notices fragmentation within this time.
     QUIET_SECONDS = 1.3
 
-    @classmethod
-    def draw(cls, rng: Random) -> Part:
-        return cls()
-
     def __str__(self) -> str:
         return f"all but one in {self.KEPT_ONE_IN} elements are deleted, with activedefrag"
 
@@ -135,25 +134,21 @@ class Deletion(Part):
 
 
 class LostMaster(Part):
-    @classmethod
-    def draw(cls, rng: Random) -> Part:
-        return cls()
-
     def __str__(self) -> str:
         return "for half of the time, the server is a replica that cannot reach its master"
 
     def fits(self, scenario: Scenario) -> bool:
         # Only a replica has to keep what has expired. Its writers fail on any server.
-        return scenario.has(ExpiryWave) and not scenario.has(FullSync) and not scenario.settings.is_cluster
+        is_alone = not (scenario.has(FullSync) or scenario.settings.is_cluster or scenario.settings.has_replica)
+        return scenario.has(ExpiryWave) and is_alone
 
     def prepare(self, stage: Stage) -> Action:
         # The port is reserved, and refuses connections.
-        master = stage.cleanup.enter_context(socket.socket())
-        master.bind((HOST, 0))
+        port = reserve_port(stage.cleanup)
         admin = stage.connect()
 
         def follow_nobody() -> None:
-            admin.call("REPLICAOF", HOST, master.getsockname()[1])
+            admin.call("REPLICAOF", HOST, port)
             stage.sleep(stage.seconds / 2)
             admin.call("REPLICAOF", "NO", "ONE")
 
@@ -161,10 +156,6 @@ class LostMaster(Part):
 
 
 class HangingNode(Part):
-    @classmethod
-    def draw(cls, rng: Random) -> Part:
-        return cls()
-
     def __str__(self) -> str:
         return "another node of the cluster hangs, while a client publishes short messages"
 
@@ -172,9 +163,9 @@ class HangingNode(Part):
         return scenario.settings.is_cluster
 
     def prepare(self, stage: Stage) -> Action:
-        other = stage.cleanup.enter_context(started(stage.server.program, ["cluster-enabled yes"]))
+        other = stage.program.start(stage.cleanup, "cluster-enabled yes")
         nodes = [stage.connect(), stage.connect(other)]
-        nodes[0].call("CLUSTER", "MEET", HOST, other.port, other.bus_port)
+        nodes[0].call("CLUSTER", "MEET", HOST, other.port, nodes[1].call("CONFIG", "GET", "cluster-port")[1])
 
         def knows_both(node: Connection) -> bool:
             view = node.call("CLUSTER", "NODES")
@@ -191,4 +182,15 @@ class HangingNode(Part):
         return hang
 
 
-EVENTS: list[type[Part]] = [Save, Rewrite, FullSync, Backup, ExpiryWave, Deletion, LostMaster, HangingNode]
+EVENTS: list[type[Part]] = [
+    Save,
+    Rewrite,
+    FullSync,
+    Backup,
+    ExpiryWave,
+    Deletion,
+    LostMaster,
+    HangingNode,
+    Restart,
+    BrokenLink,
+]

@@ -5,19 +5,21 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from enum import Enum, auto
 from random import Random
 
-from connection import Command, Connection, ServerFailure, error_kinds, pipeline
 from data import Data
-from server import Server
+from harness.connection import Command, Connection, error_kinds, pipeline
+from harness.server import Server
+from harness.waiting import wait_until
+from program import Program
+from usage import Usage
 
 Action = Callable[[], None]
 
 # The clients spread their work over this time, multiplied by the size.
 SECONDS_PER_SIZE = 0.3
-# Only a server that hangs takes so long for a reply, or for a step of the preparation.
-HANG_SECONDS = 120
 POLL_SECONDS = 0.02
 
 
@@ -25,9 +27,29 @@ class Stopped(Exception):
     """The run has ended before the action."""
 
 
+class Figure(Enum):
+    """A kind of figure that only some scenarios have, for one or more subjects. `measures.py` describes each."""
+
+    CALL_TIME = auto()
+    REFUSAL = auto()
+    COUNTED_USE = auto()
+    UNCOUNTED_USE = auto()
+    LOST_KEYS = auto()
+    LOST_MESSAGES = auto()
+    REPEATED_MESSAGES = auto()
+    FILES = auto()
+    MISSES = auto()
+    USED_MEMORY = auto()
+
+
 class Stage:
-    def __init__(self, server: Server, data: Data, size: int, cleanup: ExitStack) -> None:
+    def __init__(self, program: Program, server: Server, data: Data, size: int, cleanup: ExitStack) -> None:
+        self.program = program
         self.server = server
+        self.usage = Usage(server)
+        self.replica: Server | None = None
+        self.connections: list[Connection] = []
+        self.figures: dict[tuple[Figure, str], float] = {}
         self.data = data
         self.size = size
         self.cleanup = cleanup
@@ -44,9 +66,31 @@ class Stage:
 
     def connect(self, server: Server | None = None) -> Connection:
         """Returns a connection that is closed after the run."""
-        connection = Connection((server or self.server).port, HANG_SECONDS)
+        connection = (server or self.server).connect()
         self.cleanup.callback(connection.close)
+        self.connections.append(connection)
         return connection
+
+    def record(self, figure: Figure, subject: str, value: float) -> None:
+        self.figures[figure, subject] = value
+
+    def wait_for_cluster(self) -> None:
+        with closing(self.server.connect()) as admin:
+            if admin.info("cluster")["cluster_enabled"] == "1":
+                self.wait_until("the cluster is up", lambda: "cluster_state:ok" in admin.call("CLUSTER", "INFO"))
+
+    def wait_for_replica(self) -> None:
+        if not self.replica:
+            return
+        with closing(self.server.connect()) as master, closing(self.replica.connect()) as replica:
+            goal = master.info("replication")
+
+            def has_caught_up() -> bool:
+                info = replica.info("replication")
+                is_linked = info["master_link_status"] == "up" and "state=online" in master.call("INFO", "replication")
+                return is_linked and int(info["master_repl_offset"]) >= int(goal["master_repl_offset"])
+
+            self.wait_until("the replica has caught up", has_caught_up)
 
     def count_errors(self, kinds: Iterable[str]) -> None:
         with self._lock:
@@ -64,11 +108,8 @@ class Stage:
         self.sleep_until(time.monotonic() + seconds)
 
     def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + HANG_SECONDS
-        while not condition():
-            if time.monotonic() > deadline:
-                raise ServerFailure(f"waited in vain until {what}")
-            self.sleep(POLL_SECONDS)
+        wait_until(what, lambda: self.stopped.is_set() or condition(), POLL_SECONDS)
+        self.sleep(0)
 
     def paced(self, count: int) -> Iterator[int]:
         """Yields the numbers below `count`, evenly spread over the run. A slow server gets them all, too."""

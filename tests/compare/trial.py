@@ -1,20 +1,27 @@
 """Runs one scenario on one server, and records what happens."""
 
+import socket
 import threading
 import time
 from collections import Counter
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
-from connection import Connection, ServerFailure, pipeline
-from data import encoded_creation
+from data import MB, encoded_creation
+from harness.connection import HOST, Connection, pipeline
+from harness.waiting import ServerFailure
+from program import Program
 from scenario import Scenario
-from server import Program, started
-from settings import MemoryLimit, Settings
-from stage import HANG_SECONDS, POLL_SECONDS, Action, Stage, Stopped
+from settings import Settings
+from stage import POLL_SECONDS, Action, Figure, Stage, Stopped
 
 # Each reading of the memory walks the page tables.
 MEMORY_POLL_SECONDS = 0.1
+# The time that a server gets to free what its clients have left.
+RELEASE_SECONDS = 0.5
+# Fewer lookups give no reliable hit rate.
+MIN_LOOKUPS = 2000
 
 
 @dataclass(frozen=True)
@@ -31,6 +38,7 @@ class Outcome:
     background_seconds: float
     is_background_finished: bool
     seconds: float
+    figures: dict[tuple[Figure, str], float]
 
 
 class Actor(threading.Thread):
@@ -73,53 +81,86 @@ class KeyCounter:
             self.fewest = min(self.fewest, max(int(info["keys"]), self.before - self.evicted))
 
 
-def _fill(stage: Stage, settings: Settings) -> None:
-    with closing(Connection(stage.server.port, HANG_SECONDS)) as loader:
+def _fill(stage: Stage, scenario: Scenario) -> None:
+    settings = scenario.settings
+    with closing(stage.server.connect()) as loader:
         if settings.is_cluster:
             loader.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-            stage.wait_until("the cluster is up", lambda: "cluster_state:ok" in loader.call("CLUSTER", "INFO"))
+            stage.wait_for_cluster()
         for encoded in encoded_creation(stage.data):
             loader.require(encoded)
-        if settings.appendfsync:
+    if settings.has_replica:
+        directives = settings.directives(stage.program.is_balas)
+        stage.replica = stage.program.start(stage.cleanup, *directives, f"replicaof {HOST} {stage.server.port}")
+        stage.wait_for_replica()
+    for part in scenario.clients + scenario.events:
+        part.warm_up(stage)
+    if settings.appendfsync:
+        with closing(stage.server.connect()) as loader:
             # One synced write, so that the disk has all the data before the run begins.
             loader.call("CONFIG", "SET", "appendfsync", "always")
             loader.require(pipeline([["SET", "sync", 1], ["DEL", "sync"]]))
             loader.call("CONFIG", "SET", "appendfsync", settings.appendfsync)
 
 
-def _set_maxmemory(stage: Stage, limit: MemoryLimit) -> None:
-    admin = stage.connect()
+def _counted_bytes(admin: Connection) -> int:
+    """Returns the memory that counts for `maxmemory`."""
     info = admin.info("memory")
-    counted_bytes = int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
-    admin.call("CONFIG", "SET", "maxmemory", counted_bytes + limit.room_bytes(stage.data))
+    return int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
+
+
+@contextmanager
+def _recording_totals(stage: Stage, settings: Settings) -> Iterator[None]:
+    """Records the files, the hit rate and the used memory, before the clients come and after they have left."""
+    with closing(stage.server.connect()) as admin:
+        before, file_bytes, used_bytes = admin.info("stats"), stage.usage.file_bytes(), _counted_bytes(admin)
+        yield
+        stage.stopped.set()
+        for connection in stage.connections:
+            with suppress(OSError):
+                connection.socket.shutdown(socket.SHUT_RDWR)
+        time.sleep(RELEASE_SECONDS)
+        after = admin.info("stats")
+        hits, misses = (int(after[field]) - int(before[field]) for field in ("keyspace_hits", "keyspace_misses"))
+        if hits + misses >= MIN_LOOKUPS:
+            stage.record(Figure.MISSES, "all reads", 100 * misses / (hits + misses))
+        stage.record(Figure.USED_MEMORY, "with the data", used_bytes / MB)
+        stage.record(
+            Figure.USED_MEMORY, "growth after the clients have left", max(0, _counted_bytes(admin) - used_bytes) / MB
+        )
+        # Chance decides when a rule has saved last.
+        if not settings.saves_often:
+            stage.record(Figure.FILES, "with the data", file_bytes / MB)
+            stage.record(Figure.FILES, "growth in the run", max(0, stage.usage.file_bytes() - file_bytes) / MB)
 
 
 def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outcome:
-    server, data = stage.server, stage.data
+    usage, data = stage.usage, stage.data
     stage.add_probe([[data.type.length, data.key(stage.rng.randrange(data.layout.keys))] for _ in range(1000)])
     parts = sorted(scenario.clients + scenario.events, key=lambda part: part.sets_begin)
     actors = [Actor(stage, type(part).__name__, part.prepare(stage)) for part in parts]
     keys = KeyCounter(stage)
     companions = [Actor(stage, action.__name__, action) for action in [*stage.companions, keys.follow]]
     if scenario.settings.limit:
-        _set_maxmemory(stage, scenario.settings.limit)
-    memory_before = peak_memory = server.memory_bytes()
+        admin = stage.connect()
+        admin.call("CONFIG", "SET", "maxmemory", _counted_bytes(admin) + scenario.settings.limit.room_bytes(data))
+    memory_before = peak_memory = usage.memory_bytes()
     stage.sleep_until(stage.begin)
 
-    server.reset_own_peak()
-    cpu_before, stage.begin = server.cpu_seconds(), time.monotonic()
+    usage.reset_own_peak()
+    cpu_before, stage.begin = usage.cpu_seconds(), time.monotonic()
     for actor in companions + actors:
         actor.start()
     while any(actor.is_alive() for actor in actors) and time.monotonic() < stage.begin + patience_seconds:
         time.sleep(MEMORY_POLL_SECONDS)
-        peak_memory = max(peak_memory, server.memory_bytes())
+        peak_memory = max(peak_memory, usage.memory_bytes())
     end = time.monotonic()
 
     for actor in companions + actors:
         if actor.defect:
             raise actor.defect
-    if server.has_ended():
-        raise ServerFailure(f"the server has ended: {server.end_of_log()}")
+    for server in filter(None, [stage.server, stage.replica]):
+        server.require_running()
     stage.count_errors(f"{actor.name} is unfinished" for actor in actors if actor.is_alive())
     background_ends = [actor.end for actor, part in zip(actors, parts, strict=True) if part.is_background_work]
     return Outcome(
@@ -128,25 +169,28 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
         fewest_keys=keys.fewest,
         evicted_keys=keys.evicted,
         memory_before_bytes=memory_before,
-        peak_memory_bytes=max(peak_memory, server.own_peak_bytes()),
-        memory_after_bytes=server.memory_bytes(),
+        peak_memory_bytes=max(peak_memory, usage.own_peak_bytes()),
+        memory_after_bytes=usage.memory_bytes(),
         longest_wait_seconds=stage.longest_wait_seconds,
-        cpu_seconds=server.cpu_seconds() - cpu_before,
+        cpu_seconds=usage.cpu_seconds() - cpu_before,
         background_seconds=max((at or end for at in background_ends), default=stage.begin) - stage.begin,
         is_background_finished=None not in background_ends,
         seconds=end - stage.begin,
+        figures=stage.figures,
     )
 
 
-def run(program: Program, scenario: Scenario, size: int, patience_seconds: float) -> Outcome:
+def run(program: Program, scenario: Scenario, size: int, patience_seconds: float, has_totals: bool) -> Outcome:
     """Raises `ServerFailure` if the server crashes, or the scenario cannot be prepared."""
     with ExitStack() as cleanup:
-        server = cleanup.enter_context(started(program, scenario.settings.directives(program.is_balas)))
-        stage = Stage(server, scenario.data.times(size), size, cleanup)
+        server = program.start(cleanup, *scenario.settings.directives(program.is_balas))
+        stage = Stage(program, server, scenario.data.times(size), size, cleanup)
         try:
-            _fill(stage, scenario.settings)
-            return _perform(stage, scenario, patience_seconds)
+            _fill(stage, scenario)
+            with _recording_totals(stage, scenario.settings) if has_totals else nullcontext():
+                return _perform(stage, scenario, patience_seconds)
         except OSError as error:
-            raise ServerFailure(f"{error}; the log ends with: {server.end_of_log()}") from error
+            server.require_running()
+            raise ServerFailure(str(error)) from error
         finally:
             stage.stopped.set()

@@ -1,36 +1,15 @@
 """What an operator does: forms the deployment, adds nodes again, and checks that all is in order."""
 
-import time
-from collections.abc import Callable
 from contextlib import closing, suppress
 
-from connection import ServerFailure
 from faults.client import Client, ask, fields
 from faults.deployment import MASTER_NAME, SERVER_PORT, Deployment, Replication, Shard, address_of
 from faults.stage import Stage
 from faults.writer import list_of
+from harness.waiting import ServerFailure, require, wait_until_passes
 
 OLD_KEYS = 100
 POLL_SECONDS = 0.25
-STEP_SECONDS = 40
-
-
-def wait_until_passes(check: Callable[[], object], seconds: float = STEP_SECONDS) -> None:
-    """Repeats a check as long as it raises `ServerFailure`, but at most for this time."""
-    end = time.monotonic() + seconds
-    while True:
-        try:
-            check()
-            return
-        except ServerFailure:
-            if time.monotonic() > end:
-                raise
-        time.sleep(POLL_SECONDS)
-
-
-def require(condition: object, otherwise: str) -> None:
-    if not condition:
-        raise ServerFailure(otherwise)
 
 
 def _node_id(host: str) -> str:
@@ -167,6 +146,14 @@ def check(stage: Stage) -> dict[Shard, str]:
         is_right = (address, state) == (address_of(masters[deployment.shards[0]]), "master")
         require(is_right, f"{host} names the master {address} with the flags {state}")
     return masters
+
+
+def know_removed(stage: Stage) -> int:
+    """Returns how many Sentinels know the one that was removed."""
+    if not stage.removed_sentinel:
+        return 0
+    views = [ask(host, "SENTINEL", "SENTINELS", MASTER_NAME) for host in stage.present(stage.deployment.sentinels)]
+    return sum(address_of(stage.removed_sentinel) in view for view in views)
 
 
 def offset_of(host: str) -> int:

@@ -9,9 +9,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from connection import ServerFailure
 from faults import administration, network
-from faults.administration import require, wait_until_passes
 from faults.client import ask
 from faults.deployment import BUS_PORT, SERVER_PORT, ProxyKind, Replication, Shard
 from faults.proxy import Proxy
@@ -19,6 +17,7 @@ from faults.sandbox import NoStart, Order
 from faults.schedule import Schedule
 from faults.stage import Stage
 from faults.trial import build_stage, in_thread, logs_of
+from harness.waiting import ServerFailure, require, wait_until_passes
 from migrate import checks
 from migrate.checks import Findings, Layout
 from migrate.clients import ClusterClient
@@ -27,7 +26,7 @@ from migrate.model import Excuse
 from migrate.move_faults import ConnectionFault, FullTarget, LateBus, Role, Scene
 from migrate.scenario import SOME_SLOTS, Move, Scenario, Timed
 from migrate.wire import Phase, Wire
-from server import Program
+from program import Program
 
 # The timeouts of the clients. With the long one, a client sees how a command ends that has waited for a hand-over.
 REPLY_SECONDS = (1, 20)
