@@ -16,6 +16,7 @@ mod resizing;
 mod restore;
 mod restore_scope;
 mod roles;
+mod secrets;
 mod sentinel;
 mod sync_replication;
 mod top;

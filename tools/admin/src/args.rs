@@ -268,9 +268,13 @@ pub fn parse(args: Vec<OsString>) -> Result<Command, ExitCode> {
         }
     });
     parsed.map_err(|error| {
+        if error.use_stderr() {
+            print_error!("{}", error.to_string().trim_end());
+            return ExitCode::FAILURE;
+        }
         // Printing fails only if the output is closed.
         let _ = error.print();
-        if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+        ExitCode::SUCCESS
     })
 }
 

@@ -3,7 +3,7 @@
 //! `survey` finds and asks the nodes for all of them, for `balas top` and for the dashboard. `backup` has `balas backup` and
 //! `balas restore`.
 //!
-//! This crate uses none of the server's code but TLS and the RDB format. It starts nodes as processes, reads their folders and sends them
+//! This crate uses none of the server's code but TLS, the RDB format and the search engine. It starts nodes as processes, reads their folders and sends them
 //! commands, so it works with Redis nodes, too.
 //!
 //! ```text
@@ -28,7 +28,7 @@ macro_rules! print_line {
 macro_rules! print_error {
     ($($words:tt)*) => {{
         use std::io::Write;
-        let _ = writeln!(std::io::stderr(), $($words)*);
+        let _ = writeln!(std::io::stderr(), "{}", client::secrets::hide(format_args!($($words)*)));
     }};
 }
 
