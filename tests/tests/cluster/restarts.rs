@@ -300,3 +300,19 @@ fn nodes_conf_has_each_change_when_it_is_confirmed() {
         }
     }
 }
+
+#[test]
+fn a_replica_that_was_reset_does_not_get_its_keys_back_in_a_restart() {
+    for directive in ["appendonly yes", "appendonly no"] {
+        let mut cluster = cluster(4, &[directive]);
+        fill(&cluster, 10);
+        let node = &mut cluster.nodes[3];
+        wait_until("it has saved", SOON, || node.ask_line("SAVE") == "OK");
+        let size = |node: &Server| fs::metadata(node.folder.join("dump.rdb")).unwrap().len();
+        let full_size = size(node);
+        node.ok(&["CLUSTER", "RESET"]);
+        wait_until("it has saved again", SOON, || size(node) < full_size);
+        node.restart();
+        assert_eq!((node.ask_line("DBSIZE"), node.info_number("cluster_slots_assigned")), ("0".into(), 0));
+    }
+}

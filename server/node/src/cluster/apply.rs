@@ -153,7 +153,12 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         }
         Action::FlushData => {
             cluster.data.empty(&proof.into());
-            // The log lacks this change, so no partial resync may continue from its offset.
+            // Otherwise, a restart would bring the keys back, and the node would claim their slots.
+            if cluster.data.log().is_active() {
+                cluster.data.log().append(0, 0, b"*1\r\n$8\r\nFLUSHALL\r\n");
+            }
+            cluster.replication.replace_dump_soon();
+            // No node of the old shard may continue from here.
             cluster.data.history().begin(crate::os::random::hex(40));
         }
         Action::PauseWrites { until_ms } => {

@@ -252,6 +252,13 @@ impl Replication {
         }
     }
 
+    /// Saves the dataset if there is an RDB file, which a full sync leaves also without save points.
+    pub(crate) fn replace_dump_soon(&self) {
+        if Path::new(&self.data.settings().dbfilename).exists() {
+            self.disk.saves.save_scheduled.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Whether this node keeps a record.
     pub(super) fn keeps_record(&self) -> bool {
         self.data.settings().cluster_enabled || self.restart_rules().is_some()
