@@ -12,9 +12,9 @@
 
 mod clock;
 mod text;
+pub mod secrets;
 mod address;
 mod uri;
-pub mod secrets;
 mod tls;
 mod access;
 mod error;

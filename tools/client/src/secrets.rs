@@ -4,7 +4,6 @@
 //! secret parts of all its arguments once, and each tool passes what it writes to stderr through [`hide`].
 
 use crate::text::printable;
-use crate::uri::Uri;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -42,13 +41,22 @@ fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
             secrets.push((rest[..=end].to_owned(), if is_url { "://***@" } else { ":***@" }))
         }
         // Without its `@`, the login cannot be told from the host.
-        None if is_url && format!("redis{rest}").parse::<Uri>().is_err() => {
+        None if is_url && has_colon_without_port(&rest[3..query.unwrap_or(rest.len())]) => {
             return vec![(rest.to_owned(), "://***")];
         }
         _ => {}
     }
     secrets.extend(query.map(|at| (rest[at..].to_owned(), "?***")));
     secrets
+}
+
+/// Whether `HOST:PORT/DATABASE` has something else after its host.
+fn has_colon_without_port(place: &str) -> bool {
+    let after_ipv6 =
+        place.strip_prefix('[').and_then(|rest| rest.split_once(']')).map_or(place, |(_, rest)| rest);
+    after_ipv6
+        .split_once(':')
+        .is_some_and(|(_, rest)| rest.split_terminator('/').any(|number| number.parse::<u16>().is_err()))
 }
 
 #[cfg(test)]
