@@ -66,6 +66,18 @@ impl Machine {
         true
     }
 
+    /// Pings a master whose last PONG is from before it knew this node. That PONG does not tell whether the link is direct, so
+    /// its close would be no evidence.
+    pub(super) fn ask_for_endpoints(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
+        let lacks_them =
+            |link: &LinkId| self.links.get(*link).is_some_and(|link| link.peer_endpoints.is_none());
+        if let Some(link) = self.link_to(master).filter(lacks_them)
+            && self.nodes[master].ping_sent_ms == 0
+        {
+            self.send_heartbeat(cx, link, crate::wire::Heartbeat::Ping);
+        }
+    }
+
     /// Handles a link that the other side has closed in order.
     pub(super) fn link_closed(&mut self, cx: &mut Cx<'_>, id: LinkId) {
         let link = self.links.get(id).copied();

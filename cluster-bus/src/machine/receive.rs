@@ -86,6 +86,9 @@ impl Machine {
     fn process_short_message(&mut self, cx: &mut Cx<'_>, link: LinkId, message: ShortMessage) {
         let Some(sender) = self.links.get(link).and_then(|entry| entry.node) else { return };
         self.nodes[sender].data_received_ms = cx.now_ms;
+        if matches!(message, ShortMessage::LeaseRequest { .. } | ShortMessage::Offset { .. }) {
+            self.ask_for_endpoints(cx, sender);
+        }
         match message {
             ShortMessage::LeaseRequest { sent_ms, limit_ms } => {
                 self.process_lease_request(cx, link, sender, sent_ms, limit_ms);

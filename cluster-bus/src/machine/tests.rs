@@ -720,3 +720,30 @@ fn a_replica_uses_the_tls_port_as_soon_as_it_is_told_to() {
         cluster.actions
     );
 }
+
+#[test]
+fn a_voter_knows_that_its_link_is_direct_as_soon_as_a_new_master_asks_for_a_lease() {
+    let mut cluster = Cluster::new(6);
+    for at in 0..6 {
+        cluster.machines[at].config.node_timeout_ms = 60_000;
+        let slots: Vec<Slot> = Slot::all().skip(at).step_by(6).collect();
+        cluster.call(at, |m, cx| m.add_slots(cx, &slots)).unwrap();
+    }
+    (1..6).for_each(|at| cluster.call(at, |m, cx| m.meet(cx, "127.0.0.1", 7000, 17000)).unwrap());
+    let mut checked = 0;
+    for _ in 0..100 {
+        cluster.tick(1);
+        for machine in &cluster.machines {
+            for (_, node) in machine.nodes.iter() {
+                let links = [node.link, node.inbound].map(|link| machine.links.get(link?));
+                if let [Some(outgoing), Some(incoming)] = links
+                    && incoming.is_used_by_master
+                {
+                    assert!(outgoing.is_direct(), "{outgoing:?}");
+                    checked += 1;
+                }
+            }
+        }
+    }
+    assert!(checked > 0);
+}
