@@ -2,7 +2,7 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::server::{Server, Setup, free_port};
+use crate::server::{Server, Setup};
 use std::path::Path;
 
 /// How long a cluster may take to form, or to fail over.
@@ -10,13 +10,11 @@ const TIMEOUT_MS: u64 = 120_000;
 
 /// Starts a node without slots, and introduces it to `others`.
 pub fn start_node(program: &Path, mut setup: Setup, others: &[&Server]) -> Result<Server, BenchError> {
-    let bus_port = free_port().map_err(BenchError::io("finding a free port"))?.to_string();
-    setup.arguments +=
-        &format!(" --cluster-enabled yes --cluster-port {bus_port} --repl-diskless-sync-delay 0");
+    setup.arguments += " --cluster-enabled yes --repl-diskless-sync-delay 0";
     let node = Server::start_with(program, &setup)?;
     node.run(&["CLUSTER", "SET-CONFIG-EPOCH", &(others.len() + 1).to_string()])?;
     for other in others {
-        other.run(&["CLUSTER", "MEET", "127.0.0.1", &node.address.port.to_string(), &bus_port])?;
+        other.run(&["CLUSTER", "MEET", "127.0.0.1", &node.address.port.to_string()])?;
     }
     Ok(node)
 }

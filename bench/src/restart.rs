@@ -78,7 +78,7 @@ fn load(program: &Path, server: &mut Server, source: Source, keys: u64) -> Resul
         }
         &replica
     } else {
-        server.shut_down()?;
+        server.shut_down();
         watch = Stopwatch::start();
         server.start_again()?;
         server

@@ -2,11 +2,13 @@
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
+use balas_tests::folder::TempFolder;
+use balas_tests::ports::ReservedPort;
+use balas_tests::process::{Process, signal};
 use client::{Address, Auth, Client, ClientError, Info};
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 const START_TIMEOUT_MS: u64 = 60_000;
 
@@ -47,8 +49,9 @@ pub struct Server {
     pub address: Address,
     auth: Auth,
     command: Command,
-    child: Child,
-    dir: PathBuf,
+    process: Process,
+    dir: TempFolder,
+    _port: ReservedPort,
 }
 
 impl Server {
@@ -60,11 +63,8 @@ impl Server {
     /// Like [`Server::start`], with other settings.
     pub fn start_with(program: &Path, setup: &Setup) -> Result<Server, BenchError> {
         let label = program.display().to_string();
-        let port = free_port().map_err(BenchError::io("finding a free port"))?;
-        let dir = std::env::temp_dir().join(format!("balas-bench-{}-{port}", std::process::id()));
-        fs::create_dir_all(&dir).map_err(BenchError::io(format!("creating {}", dir.display())))?;
-        let output = File::create(dir.join("output.log")).map_err(BenchError::io("creating a log"))?;
-        let errors = output.try_clone().map_err(BenchError::io("opening a log"))?;
+        let (reserved, dir) = (ReservedPort::choose(), TempFolder::new());
+        let port = reserved.port;
         let mut command = match setup.wrapper {
             [] if setup.is_pinned => pinned(program, setup.core),
             [] => Command::new(program),
@@ -76,7 +76,7 @@ impl Server {
                 command
             }
         };
-        let child = command
+        command
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(setup.arguments.split_whitespace())
             .args(
@@ -86,29 +86,35 @@ impl Server {
                     .flat_map(|password| ["--requirepass", password, "--masterauth", password]),
             )
             .arg("--dir")
-            .arg(&dir)
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(errors)
-            .spawn()
+            .arg(&*dir);
+        let process = Process::with_log(&mut command, &dir.join("output.log"))
             .map_err(BenchError::io(format!("starting {label}")))?;
         let auth = Auth::new(setup.password.map(str::to_owned), None);
-        let mut server = Server { name: label, address: Address::local(port), auth, command, child, dir };
+        let mut server = Server {
+            name: label,
+            address: Address::local(port),
+            auth,
+            command,
+            process,
+            dir,
+            _port: reserved,
+        };
         server.wait_ready()?;
         server.name = server.own_name()?;
         Ok(server)
     }
 
     /// Ends the process without a snapshot, and keeps its files.
-    pub fn shut_down(&mut self) -> Result<(), BenchError> {
+    pub fn shut_down(&mut self) {
         // There is no reply.
         let _ = self.run(&["SHUTDOWN", "NOSAVE"]);
-        self.child.wait().map(drop).map_err(BenchError::io(format!("waiting for {}", self.name)))
+        self.process.wait();
     }
 
     /// Follows [`Server::shut_down`]. Returns when the server has loaded its files.
     pub fn start_again(&mut self) -> Result<(), BenchError> {
-        self.child = self.command.spawn().map_err(BenchError::io(format!("starting {}", self.name)))?;
+        self.process =
+            Process::start(&mut self.command).map_err(BenchError::io(format!("starting {}", self.name)))?;
         self.wait_ready()
     }
 
@@ -122,7 +128,7 @@ impl Server {
                 },
                 Err(error) => error.to_string(),
             };
-            let ended = matches!(self.child.try_wait(), Ok(Some(_)));
+            let ended = self.process.status().is_some();
             if ended || watch.elapsed_ms() > START_TIMEOUT_MS {
                 let output = fs::read_to_string(self.dir.join("output.log")).unwrap_or_default();
                 return Err(BenchError::Failed(format!("{} does not start: {failure}\n{output}", self.name)));
@@ -149,13 +155,12 @@ impl Server {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     /// Sends the process a signal, such as `STOP`.
-    pub fn signal(&self, name: &str) -> Result<(), BenchError> {
-        let sent = Command::new("sh").args(["-c", &format!("kill -{name} {}", self.pid())]).status();
-        sent.map(drop).map_err(BenchError::io("sending a signal"))
+    pub fn signal(&self, name: &str) {
+        signal(self.pid(), name);
     }
 
     pub fn client(&self) -> Result<Client, BenchError> {
@@ -182,14 +187,6 @@ impl Server {
             Err(ClientError::Reply(text)) => Ok(!text.starts_with("ERR unknown command")),
             other => other.map(|_| true).map_err(BenchError::client(&self.name)),
         }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -227,8 +224,4 @@ pub fn can_pin() -> bool {
         };
         on(SERVER_CORE) && on(CLIENT_CORE)
     })
-}
-
-pub fn free_port() -> std::io::Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
 }

@@ -250,8 +250,8 @@ fn lose_replica(cluster: &Cluster, signal: &str) -> Result<u64, BenchError> {
         // The timers of the nodes are at a random point.
         sleep_ms(fastrand::Rng::with_seed(u64::from(master.pid())).u64(AROUND_FAULT_MS..2 * AROUND_FAULT_MS));
         let is_alone = || master.info("replication").is_ok_and(|info| info.text("in_sync_status") == "alone");
-        let dropped =
-            cluster.replica().signal(signal).and_then(|()| wait("the master to be alone", is_alone));
+        cluster.replica().signal(signal);
+        let dropped = wait("the master to be alone", is_alone);
         sleep_ms(AROUND_FAULT_MS);
         stop.store(true, Relaxed);
         let longest_ms = writer.join().expect("the writer does not panic");

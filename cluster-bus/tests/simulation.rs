@@ -1,5 +1,8 @@
 //! Simulated clusters. A failed test prints the seed, and the command that repeats the run.
 
+#[macro_use]
+extern crate balas_tests;
+
 use balas_cluster_bus::sim::{Outcome, Plan, run, run_many};
 
 fn all(outcomes: Result<Vec<Outcome>, String>) -> Vec<Outcome> {

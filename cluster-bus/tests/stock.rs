@@ -1,10 +1,13 @@
 //! Balas and Redis nodes in one cluster, with real sockets. The tests do nothing if no Redis server is installed.
 
+#[macro_use]
+extern crate balas_tests;
+
 mod common;
 
 use balas_cluster_bus::{Action, Epoch, FailoverMode, NodesConf};
 use balas_tests::resp::split_line;
-use balas_tests::server::{Kind, Server};
+use balas_tests::server::Server;
 use common::{SocketNode, drive_until, start_stock, stock_node};
 use protocol::Slot;
 use std::ops::Range;
@@ -59,9 +62,6 @@ fn mixed_cluster(extra: &[&str]) -> (Server, Server, Vec<SocketNode>) {
 
 #[test]
 fn a_mixed_cluster_forms() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (first, second, mut nodes) = mixed_cluster(&["cluster-announce-hostname stock.example"]);
     let name = |nodes: &[SocketNode], id: &str| {
         nodes[0]
@@ -99,9 +99,6 @@ fn a_mixed_cluster_forms() {
 
 #[test]
 fn a_balas_replica_replaces_a_redis_master() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (mut first, second, mut nodes) = mixed_cluster(&[]);
     let (master, replica) = (first.id(), nodes[1].id());
     nodes[1].call(|machine, cx| machine.replicate(cx, master.as_bytes(), true)).unwrap();
@@ -121,9 +118,6 @@ fn a_balas_replica_replaces_a_redis_master() {
 
 #[test]
 fn a_redis_replica_replaces_a_balas_master() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (first, second, mut nodes) = mixed_cluster(&[]);
     let stock = start_stock(&[]);
     ok(&first, &format!("CLUSTER MEET 127.0.0.1 {}", stock.port));
@@ -146,9 +140,6 @@ fn a_redis_replica_replaces_a_balas_master() {
 
 #[test]
 fn manual_failover_in_both_directions() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (first, second, mut nodes) = mixed_cluster(&[]);
     // A Balas replica replaces a Redis master.
     let (master, replica) = (first.id(), nodes[1].id());
@@ -178,9 +169,6 @@ fn manual_failover_in_both_directions() {
 
 #[test]
 fn slots_migrate_in_both_directions() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (first, second, mut nodes) = mixed_cluster(&[]);
     let (stock, ours) = (first.id(), nodes[0].id());
     let (to_ours, to_stock) = (Slot::new(7).unwrap(), Slot::new(16000).unwrap());
@@ -206,9 +194,6 @@ fn slots_migrate_in_both_directions() {
 
 #[test]
 fn redis_reads_our_nodes_conf() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (first, _second, mut nodes) = mixed_cluster(&[]);
     let mut stock = stock_node(&[]);
     std::fs::write(stock.folder.join("nodes.conf"), nodes[0].machine.nodes_conf_text()).unwrap();
@@ -239,9 +224,6 @@ fn reply<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
 
 #[test]
 fn command_errors_are_those_of_redis() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (stock, mut ours) = (start_stock(&[]), SocketNode::start(3));
     let unknown_id = "a".repeat(40);
     let one = |n: u16| vec![Slot::new(n).unwrap()];

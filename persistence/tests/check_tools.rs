@@ -1,29 +1,19 @@
 //! Compares the output and exit codes of the check tools with those of Redis.
 
+#[macro_use]
+extern crate balas_tests;
+
 use balas_persistence::check::{AofMode, RdbMode, check_aof, check_aof_command, check_rdb};
 use balas_tests::folder::TempFolder;
+use balas_tests::missing::tool;
+use balas_tests::process::Process;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
-/// Runs a check tool of Redis with `answer` as its input. Returns its output and exit code, or `None` if it is not
-/// installed.
-fn stock(tool: &str, arguments: &[&str], answer: &str) -> Option<(String, i32)> {
-    use std::io::Write;
-    let spawned = Command::new(tool)
-        .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
-    let Ok(mut process) = spawned else {
-        balas_tests::missing::leave_out(tool);
-        return None;
-    };
-    // This fails if the tool ends without asking a question.
-    let _ = process.stdin.take().unwrap().write_all(answer.as_bytes());
-    let output = process.wait_with_output().unwrap();
-    Some((String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code().unwrap()))
+/// Runs a check tool of Redis with `answer` as its input. Returns its output and exit code.
+fn stock(name: &str, arguments: &[&str], answer: &str) -> (String, i32) {
+    let output = Process::run(tool(name).args(arguments), answer);
+    (String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code().unwrap())
 }
 
 fn fixtures() -> Vec<PathBuf> {
@@ -68,9 +58,7 @@ fn rdb_reports_are_those_of_redis() {
             let mut ours = Vec::new();
             let code = check_rdb(&file, RdbMode::Validity, 1_900_000_000_000, &mut ours).unwrap();
             let ours = without_source_lines(&String::from_utf8(ours).unwrap());
-            let Some((theirs, their_code)) = stock("redis-check-rdb", &[file.to_str().unwrap()], "") else {
-                return;
-            };
+            let (theirs, their_code) = stock("redis-check-rdb", &[file.to_str().unwrap()], "");
             let story = format!("{} variant {index}", path.display());
             // For a truncated stream, Redis reports the part of the stream.
             if index < cut && !theirs.contains("-> Stream") {
@@ -143,7 +131,7 @@ fn aof_reports_and_truncated_files_are_those_of_redis() {
             let our_file = fs::read(&file).unwrap();
             fs::write(&file, &sample).unwrap();
             let arguments: Vec<_> = flags.iter().copied().chain([name]).collect();
-            let Some((theirs, their_code)) = stock("redis-check-aof", &arguments, answer) else { return };
+            let (theirs, their_code) = stock("redis-check-aof", &arguments, answer);
             let their_file = fs::read(&file).unwrap();
             let story = format!("{sample:?} {flags:?} {answer:?}");
             let ours = String::from_utf8(ours).unwrap();
@@ -182,7 +170,7 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
             let code = check_aof(name, mode, 0, &mut &b"y\n"[..], &mut ours).unwrap();
             write();
             let arguments: Vec<_> = flags.iter().copied().chain([name]).collect();
-            let Some((theirs, their_code)) = stock("redis-check-aof", &arguments, "y\n") else { return };
+            let (theirs, their_code) = stock("redis-check-aof", &arguments, "y\n");
             // Redis 7.0 prints the name of the base without its folder, and Redis 7.2 with it.
             let path = format!("RDB file {}", folder.join("b").display());
             assert_eq!(
@@ -198,6 +186,6 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
 fn the_usage_text_is_that_of_redis() {
     let mut out = Vec::new();
     let code = check_aof_command("redis-check-aof", &[], 0, &mut &b""[..], &mut out).unwrap();
-    let Some((theirs, their_code)) = stock("redis-check-aof", &[], "") else { return };
+    let (theirs, their_code) = stock("redis-check-aof", &[], "");
     assert_eq!((String::from_utf8(out).unwrap(), code), (theirs, their_code));
 }

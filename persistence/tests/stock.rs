@@ -1,9 +1,13 @@
 //! Exchanges RDB files and DUMP payloads with a Redis server. The tests are skipped if none is installed.
 
+#[macro_use]
+extern crate balas_tests;
+
 mod support;
 
 use balas_persistence::rdb::*;
 use balas_tests::folder::TempFolder;
+use balas_tests::missing::tool;
 use balas_tests::resp::Value;
 use keyspace::object::TypedValue;
 use keyspace::types::Limits;
@@ -15,7 +19,6 @@ use keyspace::{Entry, NewValue};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use support::content::{Content, content, encoding_name};
 use support::stock::{dump_of, start_stock};
 
@@ -228,10 +231,7 @@ fn redis_check_rdb_accepts_our_files() {
     let folder = TempFolder::new();
     let path = folder.join("dump.rdb");
     fs::write(&path, our_file()).unwrap();
-    let Ok(output) = Command::new("redis-check-rdb").arg(&path).output() else {
-        balas_tests::missing::leave_out("redis-check-rdb");
-        return;
-    };
+    let output = tool("redis-check-rdb").arg(&path).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("RDB looks OK!"), "{text}");
 }

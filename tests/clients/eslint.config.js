@@ -1,4 +1,4 @@
-// The rules for all JavaScript. Paths begin at the root of the repository, where tests/run calls eslint.
+// The rules for all JavaScript. Paths begin at the root of the repository, where tests/all calls eslint.
 "use strict";
 
 const js = require("@eslint/js");

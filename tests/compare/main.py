@@ -95,7 +95,7 @@ def arguments() -> argparse.Namespace:
     options.mixed = options.mix_with and Program(str(options.mix_with), options.mix_with.absolute(), is_balas=True)
     for program in filter(None, [options.ours, options.mixed, *options.stock]):
         if not (program.path.is_file() and os.access(program.path, os.X_OK)):
-            parser.error(f"{program.path} is missing. `cargo build --release` builds Balas, tests/run installs peers")
+            parser.error(f"{program.path} is missing. `cargo build --release` builds Balas, tests/all installs peers")
     return options
 
 

@@ -70,8 +70,6 @@ def pages() -> list[str]:
 
 
 def recipes() -> list[Block]:
-    """The blocks that a test must run. `tests/install/run` tests the installation with Cargo."""
+    """The blocks that a test must run."""
     blocks = (block for page in pages() for block in blocks_of(page))
-    return [
-        block for block in blocks if block.language in ("console", "python") and not block.text.startswith("$ cargo ")
-    ]
+    return [block for block in blocks if block.language in ("console", "python")]

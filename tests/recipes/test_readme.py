@@ -2,6 +2,7 @@
 
 import re
 import sys
+from dataclasses import replace
 
 from harness import ROOT
 from manual import section
@@ -13,7 +14,8 @@ class Readme(Recipe):
     further_protections = ()
 
     def test_the_tour_and_a_client(self) -> None:
-        _install, start = section("README.md", "Balas")
+        [start] = section("README.md", "Balas")
+        start = replace(start, text=start.text.replace("cargo run --release --", "balas"))
         tour, stop = section("README.md", "A first tour")
         self.follow(start, tour)
 

@@ -4,7 +4,7 @@ use crate::server::{Kind, Server};
 use crate::wait::{SOON, now, wait_until};
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 /// The number of slots of a cluster.
@@ -273,7 +273,7 @@ pub fn redis_cli(args: &[&str]) -> String {
 
 /// Runs redis-cli. `--cluster fix` asks one question that `--cluster-yes` does not answer; the answer is yes.
 pub fn try_redis_cli(args: &[&str]) -> Output {
-    let mut child = Command::new("redis-cli")
+    let mut child = crate::missing::tool("redis-cli")
         .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

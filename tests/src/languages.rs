@@ -2,6 +2,7 @@
 //!
 //! A script gets ports as its arguments. To have a node killed or restarted, it prints `> kill PORT` or `> start PORT`.
 
+use crate::missing::skip;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,47 +13,26 @@ const TIMEOUT_S: &str = "240";
 /// The language of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Language {
-    /// Run by `BALAS_PYTHON`, or `python3` in `PATH`.
+    /// Run by `BALAS_PYTHON`.
     Python,
     /// Run by `node` in `PATH`, with the packages in the folder `BALAS_NODE_MODULES`.
     JavaScript,
 }
 
 impl Language {
-    /// The command that runs scripts. Where no interpreter is installed, prints so and returns `None`.
-    ///
-    /// # Panics
-    /// When Python is installed without the packages. `tests/run` installs them.
-    fn interpreter(self) -> Option<Command> {
-        let found = match self {
-            Language::Python => python(),
-            Language::JavaScript => javascript(),
-        };
-        if found.is_none() {
-            crate::missing::leave_out(&format!("{self:?} with its packages"));
+    /// Returns the command that runs scripts. Ends the test if the packages are missing.
+    fn interpreter(self) -> Command {
+        let variable =
+            |name| std::env::var(name).unwrap_or_else(|_| skip(&format!("the packages of {self:?}")));
+        match self {
+            Language::Python => command(&variable("BALAS_PYTHON")),
+            Language::JavaScript => {
+                let mut node = command("node");
+                node.env("NODE_PATH", variable("BALAS_NODE_MODULES"));
+                node
+            }
         }
-        found
     }
-}
-
-fn python() -> Option<Command> {
-    if let Ok(named) = std::env::var("BALAS_PYTHON") {
-        return Some(command(&named));
-    }
-    let probe = Command::new("python3").args(["-c", "import celery, django_redis, redis"]).output().ok()?;
-    assert!(
-        probe.status.success(),
-        "python3 lacks the packages: use tests/run, or set BALAS_PYTHON to a Python that has them"
-    );
-    Some(command("python3"))
-}
-
-fn javascript() -> Option<Command> {
-    let packages = std::env::var("BALAS_NODE_MODULES").ok()?;
-    Command::new("node").arg("--version").output().ok()?;
-    let mut node = command("node");
-    node.env("NODE_PATH", packages);
-    Some(node)
 }
 
 /// Runs the interpreter with a timeout.
@@ -88,7 +68,7 @@ pub fn run_script(language: Language, name: &str, ports: &[u16]) {
 
 /// As [`run_script`], and calls `handle` for the script's requests.
 pub fn run_script_with(language: Language, name: &str, ports: &[u16], mut handle: impl FnMut(Request, u16)) {
-    let Some(mut interpreter) = language.interpreter() else { return };
+    let mut interpreter = language.interpreter();
     let (output, input) = io::pipe().expect("a pipe");
     let mut child = interpreter
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name))

@@ -1,9 +1,10 @@
 //! Connections to servers under test, and replies without their RESP types.
 
+use crate::process::Process;
 use crate::resp::{self, Client};
 use crate::server::{Kind, Server};
 use std::io::{ErrorKind, Write};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 /// A reply.
 #[derive(Clone, PartialEq, Debug)]
@@ -141,5 +142,5 @@ impl Node {
 /// Runs Balas until it ends by itself.
 pub fn run_ours(args: &[&str]) -> Output {
     let mut command = Command::new(Kind::Balas.program());
-    command.args(args).stdin(Stdio::null()).output().expect("Balas runs")
+    Process::run(command.args(args), "")
 }

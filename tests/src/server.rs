@@ -7,24 +7,23 @@
 //! server.restart();
 //! assert_eq!(server.ask(&["GET", "key"]), "value");
 //! ```
-//!
-//! The tests of all crates start servers with [`Server`]. Two other places start servers themselves, because they are
-//! programs for users, which return errors and must not depend on test code: `admin/src/node/process.rs` for
-//! `balas cluster up`, and `bench/src/server.rs` for `balas-bench`.
 
 use crate::folder::TempFolder;
+use crate::missing;
 use crate::ports::ReservedPort;
+use crate::process::Process;
 use crate::resp::{Client, Value};
 use crate::wait::{SOON, now, wait_until};
 use std::fs;
 use std::io;
 use std::net::Shutdown;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 pub use crate::ports::{BUS_PORT_OFFSET, free_port, free_ports};
+pub use crate::process::signal;
 
 /// Lines of a server's log that a failed test prints.
 const LOG_LINES_SHOWN: usize = 40;
@@ -43,19 +42,37 @@ pub enum Kind {
 /// Stock Redis and Balas, for tests that expect the same of both.
 pub const BOTH: [Kind; 2] = [Kind::Stock, Kind::Balas];
 
-static BALAS: OnceLock<PathBuf> = OnceLock::new();
+/// Returns those of [`BOTH`] that are installed.
+pub fn both() -> impl Iterator<Item = Kind> {
+    BOTH.into_iter().filter(|kind| kind.is_installed())
+}
 
 impl Kind {
-    /// The path of the program. By default, Balas is `BALAS_BIN`, or is built if that is not set. Stock Redis is
-    /// `REDIS_BIN`, or `redis-server` in `PATH`. The newer servers are in `BALAS_PEERS`, or in `target/peers`.
+    /// Returns the path of the program. Ends the test if it is missing.
     pub fn program(self) -> PathBuf {
+        self.find().unwrap_or_else(|| missing::skip(self.name()))
+    }
+
+    /// Balas is `BALAS_BIN`, or the one that was built with the test. Stock Redis is `REDIS_BIN`, or `redis-server` in
+    /// `PATH`. The newer servers are in `BALAS_PEERS`, or in `target/peers`.
+    fn find(self) -> Option<PathBuf> {
         let variable = |name| std::env::var_os(name).map(PathBuf::from);
-        match self {
-            Kind::Balas => BALAS.get_or_init(|| variable("BALAS_BIN").unwrap_or_else(build)).clone(),
+        missing::find(&match self {
+            Kind::Balas => return Some(variable("BALAS_BIN").unwrap_or_else(built)),
             Kind::Stock => variable("REDIS_BIN").unwrap_or_else(|| "redis-server".into()),
             Kind::Redis74 => peers().join("redis74/bin/redis-server"),
             Kind::Redis8 => peers().join("redis8/bin/redis-server"),
             Kind::Valkey9 => peers().join("valkey9/bin/valkey-server"),
+        })
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Kind::Balas => "Balas",
+            Kind::Stock => "Redis 7.2",
+            Kind::Redis74 => "Redis 7.4",
+            Kind::Redis8 => "Redis 8.8",
+            Kind::Valkey9 => "Valkey 9.1",
         }
     }
 
@@ -65,12 +82,11 @@ impl Kind {
         self.program().with_file_name(format!("{fork}-{name}"))
     }
 
-    /// Whether the program can be run. If not, records that the test is left out.
+    /// Whether the program exists. If not, records that a part of the test is left out.
     pub fn is_installed(self) -> bool {
-        let program = self.program();
-        let is_installed = Command::new(&program).arg("--version").stdout(Stdio::null()).status().is_ok();
+        let is_installed = self.find().is_some();
         if !is_installed {
-            crate::missing::leave_out(&program.to_string_lossy());
+            missing::leave_out(self.name());
         }
         is_installed
     }
@@ -86,25 +102,16 @@ fn peers() -> PathBuf {
 pub fn stock_is_7_0() -> bool {
     static IS_OLD: OnceLock<bool> = OnceLock::new();
     *IS_OLD.get_or_init(|| {
-        let output = Command::new(Kind::Stock.program()).arg("--version").output();
-        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(" v=7.0."))
+        let output =
+            Kind::Stock.find().and_then(|program| Command::new(program).arg("--version").output().ok());
+        output.is_some_and(|output| String::from_utf8_lossy(&output.stdout).contains(" v=7.0."))
     })
 }
 
-/// Builds Balas in the profile in which the running test was built.
-fn build() -> PathBuf {
-    // The test is in target/PROFILE/deps, and the server will be in target/PROFILE.
+/// The test is in target/PROFILE/deps, and the server in target/PROFILE.
+fn built() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test");
-    let folder = test.ancestors().nth(2).expect("cargo's folders");
-    let profile = match folder.file_name().and_then(|name| name.to_str()) {
-        Some("debug") | None => "dev",
-        Some(profile) => profile,
-    };
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()));
-    cargo.args(["build", "--quiet", "--package", "balas", "--bin", "balas", "--profile", profile]);
-    let status = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().expect("cargo runs");
-    assert!(status.success(), "the server does not build");
-    folder.join("balas")
+    test.ancestors().nth(2).expect("cargo's folders").join("balas")
 }
 
 /// A server process. When dropped, it is killed and its folder removed; if the test has failed, it prints the end of
@@ -117,7 +124,7 @@ pub struct Server {
     /// Shell commands that run in the process before it becomes the server.
     preparations: String,
     /// `None` after the process has ended.
-    process: Option<Child>,
+    process: Option<Process>,
     _reserved: ReservedPort,
 }
 
@@ -165,20 +172,15 @@ impl Server {
     /// As [`Server::launch`], with more directives for this time only. They are given on the command line.
     pub fn launch_with(&mut self, directives: &[&str]) {
         assert!(self.process.is_none(), "the server is running");
-        let log = fs::File::options().create(true).append(true).open(self.folder.join("log"));
-        let log = log.expect("the log can be opened");
         let options = directives.iter().map(|line| format!("--{line}"));
-        let process = Command::new("sh")
+        let mut command = Command::new("sh");
+        command
             .args(["-c", &format!("{}\nexec \"$0\" \"$@\"", self.preparations)])
             .arg(self.kind.program())
             .arg(self.folder.join("redis.conf"))
             .args(options.flat_map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>()))
-            .current_dir(&self.folder)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
-            .stderr(log)
-            .spawn();
-        self.process = Some(process.expect("sh runs"));
+            .current_dir(&self.folder);
+        self.process = Some(Process::with_log(&mut command, &self.folder.join("log")).expect("sh runs"));
     }
 
     /// Waits until the server accepts connections and has loaded its dataset. It may require a password.
@@ -189,7 +191,7 @@ impl Server {
                 return;
             }
             let process = self.process.as_mut().expect("the server is running");
-            if let Ok(Some(status)) = process.try_wait() {
+            if let Some(status) = process.status() {
                 panic!("{:?} ended with {status}:\n{}", self.kind, self.log());
             }
             assert!(begun.elapsed() < SOON, "{:?} on port {} does not answer", self.kind, self.port);
@@ -230,10 +232,7 @@ impl Server {
 
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
     }
 
     /// Kills a master so that the other masters see an orderly close, as an early failover needs. The kernel resets
@@ -263,13 +262,7 @@ impl Server {
 
     /// Waits until the process has ended. Returns its exit code, or `None` if a signal has killed it.
     pub fn wait_for_exit(&mut self) -> Option<i32> {
-        let mut process = self.process.take().expect("the server is running");
-        let mut status = None;
-        wait_until("the server ends", SOON, || {
-            status = process.try_wait().expect("a child of this process");
-            status.is_some()
-        });
-        status.and_then(|status| status.code())
+        self.process.take().expect("the server is running").wait().code()
     }
 
     /// Whether the process was started, and neither killed nor awaited since.
@@ -278,7 +271,7 @@ impl Server {
     }
 
     pub fn pid(&self) -> u32 {
-        self.process.as_ref().expect("the server is running").id()
+        self.process.as_ref().expect("the server is running").pid()
     }
 
     /// Sends a signal by its name, such as `TERM`.
@@ -380,10 +373,4 @@ impl Drop for Server {
             eprintln!("The log of {:?} on port {} ends with\n    {end}", self.kind, self.port);
         }
     }
-}
-
-/// Sends a signal to a process by its name, such as `TERM`.
-pub fn signal(pid: u32, name: &str) {
-    let sent = Command::new("kill").args(["-s", name, &pid.to_string()]).status();
-    assert!(sent.is_ok_and(|status| status.success()), "kill -s {name} {pid}");
 }

@@ -1,7 +1,7 @@
 //! Damaged payloads for all decoders of values: none may panic, memory must stay in proportion to the input, and
 //! accepted values must be usable.
 //!
-//! The inputs are made from a corpus of valid payloads, which is changed at random. `tests/run` uses some thousands
+//! The inputs are made from a corpus of valid payloads, which is changed at random. `tests/run --all` uses some thousands
 //! for each decoder. This runs for about an hour:
 //!
 //! ```text

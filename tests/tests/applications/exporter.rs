@@ -4,43 +4,35 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::http::{self, Metrics};
 use balas_tests::load::Router;
+use balas_tests::missing::tool;
+use balas_tests::process::Process;
 use balas_tests::sentinel::{self, Group};
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::collections::BTreeMap;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 /// The name in Debian's package.
 const PROGRAM: &str = "prometheus-redis-exporter";
 
 struct Exporter {
-    process: Child,
+    _process: Process,
     port: u16,
     log: std::path::PathBuf,
 }
 
 impl Exporter {
-    /// Starts the exporter. Where it is not installed, prints so and returns `None`.
-    fn start(folder: &Path, options: &[&str]) -> Option<Exporter> {
+    fn start(folder: &Path, options: &[&str]) -> Exporter {
         let (port, log) = (free_port(), folder.join("exporter.log"));
-        let file = std::fs::File::create(&log).expect("a log");
-        let started = Command::new(PROGRAM)
+        let mut command = tool(PROGRAM);
+        command
             .args(["-web.listen-address", &format!("127.0.0.1:{port}"), "-connection-timeout", "30s"])
             .args(["-include-system-metrics", "-export-client-list"])
-            .args(options)
-            .stdin(Stdio::null())
-            .stdout(file.try_clone().expect("a second handle"))
-            .stderr(file)
-            .spawn();
-        let Ok(process) = started else {
-            balas_tests::missing::leave_out(PROGRAM);
-            return None;
-        };
-        let exporter = Exporter { process, port, log };
+            .args(options);
+        let _process = Process::with_log(&mut command, &log).expect("the exporter starts");
         wait_until("the exporter listens", SOON, || TcpStream::connect(("127.0.0.1", port)).is_ok());
-        Some(exporter)
+        Exporter { _process, port, log }
     }
 
     /// The metrics of a node.
@@ -59,13 +51,6 @@ impl Exporter {
     fn warnings(&self) -> Vec<String> {
         let log = std::fs::read_to_string(&self.log).expect("a log");
         log.lines().filter(|line| !line.contains("level=info")).map(str::to_owned).collect()
-    }
-}
-
-impl Drop for Exporter {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -255,7 +240,7 @@ fn the_exporter_reads_a_single_node() {
     let node = Server::start(Kind::Balas, &["appendonly yes", "maxmemory 1gb", "io-threads 2"]);
     let mut options = vec!["-check-single-keys", "db0={metrics}:list,db0={metrics}:text"];
     options.extend(["-check-single-streams", "db0={metrics}:stream"]);
-    let Some(exporter) = Exporter::start(&node.folder, &options) else { return };
+    let exporter = Exporter::start(&node.folder, &options);
     for argv in WRITES {
         assert!(!node.call(argv).is_error(), "{argv:?}");
     }
@@ -275,7 +260,7 @@ fn the_exporter_reads_every_node_of_a_cluster() {
     }
     // The replicas must have the keys too.
     assert_eq!(router.call("{metrics}", &["WAIT", "1", "30000"]).to_string(), "1");
-    let Some(exporter) = Exporter::start(&cluster.nodes[0].folder, &[]) else { return };
+    let exporter = Exporter::start(&cluster.nodes[0].folder, &[]);
     for (n, node) in cluster.nodes.iter().enumerate() {
         let metrics = exporter.scrape(node);
         assert_metrics_agree_with_info(node, &metrics);
@@ -307,7 +292,7 @@ fn a_sentinel_has_the_metrics_of_the_exporter_and_counts_failovers() {
     watcher.launch_with(&["sentinel", &format!("http-port {port}")]);
     watcher.wait_until_ready();
     assert_eq!(http::get(port, "/readyz").brief(), (200, "ok"));
-    let Some(exporter) = Exporter::start(&watcher.folder, &[]) else { return };
+    let exporter = Exporter::start(&watcher.folder, &[]);
     assert_same_as_exporter(&exporter, watcher, port);
 
     let of_master = |name: &str| {

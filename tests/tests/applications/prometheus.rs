@@ -4,6 +4,8 @@ use balas_tests::certificates::Authority;
 use balas_tests::cluster::Cluster;
 use balas_tests::folder::TempFolder;
 use balas_tests::http::{self, open_port};
+use balas_tests::missing::tool;
+use balas_tests::process::Process;
 use balas_tests::sentinel::{self, MASTER};
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
@@ -11,7 +13,6 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
 
 const RULES: &str = include_str!("../../../deploy/monitoring/rules.yml");
 const DASHBOARD: &str = include_str!("../../../deploy/monitoring/grafana-dashboard.json");
@@ -24,14 +25,14 @@ const OF_EXPORTER_USERS: &str = "redis_up redis_uptime_in_seconds redis_connecte
     redis_cluster_slots_assigned redis_cluster_slots_fail redis_cluster_slots_pfail redis_connected_slaves";
 
 struct Prometheus {
-    process: Child,
+    _process: Process,
     port: u16,
     _folder: TempFolder,
 }
 
 impl Prometheus {
-    /// Starts Prometheus with the shipped rules, whose alerts fire without a delay. Returns `None` if it is missing.
-    fn start(targets: &[u16]) -> Option<Prometheus> {
+    /// Starts Prometheus with the shipped rules, whose alerts fire without a delay.
+    fn start(targets: &[u16]) -> Prometheus {
         let (folder, port) = (TempFolder::new(), free_port());
         let rules: Vec<&str> = RULES.lines().filter(|line| !line.trim_start().starts_with("for:")).collect();
         fs::write(folder.join("rules.yml"), rules.join("\n")).unwrap();
@@ -42,17 +43,16 @@ impl Prometheus {
             "scrape_configs": [{ "job_name": "cache", "static_configs": [{ "targets": targets }] }],
         });
         fs::write(folder.join("prometheus.yml"), config.to_string()).unwrap();
-        let started = Command::new("prometheus")
+        let mut command = tool("prometheus");
+        command
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error"])
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
-            .current_dir(&folder)
-            .stdin(Stdio::null())
-            .spawn();
-        let Ok(process) = started else {
-            balas_tests::missing::leave_out("prometheus");
-            return None;
-        };
-        Some(Prometheus { process, port, _folder: folder })
+            .current_dir(&folder);
+        Prometheus {
+            _process: Process::start(&mut command).expect("Prometheus starts"),
+            port,
+            _folder: folder,
+        }
     }
 
     /// Returns the series of an expression; none while Prometheus starts.
@@ -82,13 +82,6 @@ impl Prometheus {
     }
 }
 
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 /// Returns the names of the metrics in a text.
 fn metrics_in(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -104,7 +97,7 @@ fn assert_promtool_accepts(port: u16) {
     let folder = TempFolder::new();
     fs::write(folder.join("metrics"), http::get(port, "/metrics").body).unwrap();
     let metrics = File::open(folder.join("metrics")).unwrap();
-    let output = Command::new("promtool").args(["check", "metrics"]).stdin(metrics).output().unwrap();
+    let output = tool("promtool").args(["check", "metrics"]).stdin(metrics).output().unwrap();
     for remark in String::from_utf8_lossy(&output.stderr).lines() {
         let is_style =
             ["\"_total\" suffix", "abbreviated units", "use base unit"].iter().any(|of| remark.contains(of));
@@ -142,10 +135,8 @@ fn start_monitored_master(authority: &Authority) -> [(Server, u16); 2] {
 
 #[test]
 fn each_cause_that_clients_suffer_from_fires_one_alert() {
-    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/applications/alerts.yml");
-    let Ok(output) = Command::new("promtool").args(["test", "rules", cases]).output() else {
-        return balas_tests::missing::leave_out("prometheus");
-    };
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tests/applications/alerts.yml");
+    let output = tool("promtool").args(["test", "rules", cases]).output().unwrap();
     balas_tests::output::assert_output(balas_tests::output::text(output), 0, "SUCCESS");
 }
 
@@ -154,14 +145,12 @@ fn alerts_fire_when_a_master_is_killed() {
     let (mut cluster, authority) = (Cluster::start(&[Kind::Balas; 6], &[]), Authority::new());
     let ports: Vec<u16> = cluster.nodes.iter().map(open_port).collect();
     let [(mut monitored, of_monitored), (_sentinel, of_sentinel)] = start_monitored_master(&authority);
-    let Some(prometheus) = Prometheus::start(&[&ports[..], &[of_monitored, of_sentinel]].concat()) else {
-        return;
-    };
+    let prometheus = Prometheus::start(&[&ports[..], &[of_monitored, of_sentinel]].concat());
     cluster.form(3);
     cluster.nodes[1].call(&["NO-SUCH-COMMAND"]);
     [ports[0], ports[3], of_monitored, of_sentinel].into_iter().for_each(assert_promtool_accepts);
-    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/monitoring/rules.yml");
-    let checked = Command::new("promtool").args(["check", "rules", rules]).output().unwrap();
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/monitoring/rules.yml");
+    let checked = tool("promtool").args(["check", "rules", rules]).output().unwrap();
     assert!(checked.status.success(), "{checked:?}");
     prometheus
         .wait_for("sum(redis_up) == 8 and sum(redis_cluster_state) == 6 and sum(redis_master_link_up) == 3");

@@ -3,9 +3,10 @@
 use balas_tests::cluster::{Cluster, redis_cli, start_migration, try_redis_cli};
 use balas_tests::dataset::{Dataset, assert_same_after_migrate, cluster_dataset, fill};
 use balas_tests::load::Router;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::missing::tool;
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// Creates a cluster of six nodes, and writes keys whose hash tags are `k0` to `k19`.
 fn create_and_fill() -> (Cluster, Dataset) {
@@ -147,7 +148,7 @@ fn redis_benchmark_runs_all_tests_on_a_cluster() {
     cluster.create(1);
     let port = cluster.nodes[0].port.to_string();
     for pipeline in ["1", "16"] {
-        let result = Command::new("redis-benchmark")
+        let result = tool("redis-benchmark")
             .args(["--cluster", "-p", &port, "-n", "1500", "-c", "20", "-r", "1000", "-q", "-P", pipeline])
             .stdin(Stdio::null())
             .output()
@@ -167,7 +168,7 @@ fn redis_benchmark_runs_all_tests_on_a_cluster() {
 
 #[test]
 fn redis_cli_rdb_copies_the_dataset_without_a_file_on_the_server() {
-    for kind in BOTH {
+    for kind in both() {
         // Without save points, a file for replicas would be deleted after the sync. This one is never reached.
         let node = Server::start_for_replication(kind, &["save 3600 1000000"]);
         node.ok(&["SET", "key", "value"]);
@@ -202,9 +203,9 @@ fn redis_cli_rdb_copies_the_dataset_without_a_file_on_the_server() {
 
 #[test]
 fn redis_cli_replica_shows_the_writes() {
-    for kind in BOTH {
+    for kind in both() {
         let node = Server::start_for_replication(kind, &[]);
-        let mut child = Command::new("redis-cli")
+        let mut child = tool("redis-cli")
             .args(["-p", &node.port.to_string(), "--replica"])
             .stdin(Stdio::null())
             .stdout(std::fs::File::create(node.folder.join("output")).expect("a file"))

@@ -2,7 +2,7 @@
 
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::resp::split_line;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, now, wait_until};
 
 /// The slots of the keys `a` and `b`.
@@ -36,7 +36,7 @@ fn reset_and_meet(node: &Server, master: &Server) -> String {
 
 #[test]
 fn cluster_reset_takes_effect_before_the_next_command() {
-    for kind in BOTH {
+    for kind in both() {
         let cluster = pair(kind);
         let replica = &cluster.nodes[1];
         let replies =
@@ -49,7 +49,7 @@ fn cluster_reset_takes_effect_before_the_next_command() {
 
 #[test]
 fn after_failover_takeover_the_next_command_can_write() {
-    for kind in BOTH {
+    for kind in both() {
         let cluster = pair(kind);
         let replica = &cluster.nodes[1];
         let replies = pipeline(replica, &["CLUSTER FAILOVER TAKEOVER", "SET a 2", "GET a", "ROLE"]);
@@ -60,7 +60,7 @@ fn after_failover_takeover_the_next_command_can_write() {
 
 #[test]
 fn cluster_replicate_takes_effect_before_the_next_command() {
-    for kind in BOTH {
+    for kind in both() {
         let cluster = pair(kind);
         let [master, other] = [&cluster.nodes[0], &cluster.nodes[1]];
         let id = reset_and_meet(other, master);
@@ -72,7 +72,7 @@ fn cluster_replicate_takes_effect_before_the_next_command() {
 
 #[test]
 fn a_replica_that_loads_a_small_dataset_never_replies_with_loading() {
-    for kind in BOTH {
+    for kind in both() {
         let cluster = pair(kind);
         let [master, other] = [&cluster.nodes[0], &cluster.nodes[1]];
         for round in 0..5 {
@@ -100,7 +100,7 @@ fn cluster_reset_in_a_transaction_takes_effect_before_the_next_command() {
 
 #[test]
 fn superfluous_arguments_of_cluster_subcommands_are_refused() {
-    for kind in BOTH {
+    for kind in both() {
         let node = Server::start(kind, &["cluster-enabled yes"]);
         for (line, name) in [
             ("CLUSTER FAILOVER FORCE TAKEOVER", "FAILOVER"),
@@ -119,7 +119,7 @@ fn superfluous_arguments_of_cluster_subcommands_are_refused() {
 #[test]
 fn migrate_is_redirected_to_the_node_that_serves_the_keys() {
     const CROSSED: &str = "-CROSSSLOT Keys in request don't hash to the same slot";
-    for kind in BOTH {
+    for kind in both() {
         let cluster = Cluster::start(&[kind; 2], &[]);
         cluster.form(2);
         let [here, there] = [&cluster.nodes[0], &cluster.nodes[1]];
@@ -143,7 +143,7 @@ fn an_unserved_slot_is_reported_before_the_state_of_the_cluster() {
     const DOWN: &str = "-CLUSTERDOWN The cluster is down";
     const ONLY_READS: &str = "-CLUSTERDOWN The cluster is down and only accepts read commands";
     const CROSSED: &str = "-CROSSSLOT Keys in request don't hash to the same slot";
-    for kind in BOTH {
+    for kind in both() {
         let node = Server::start(kind, &["cluster-enabled yes"]);
         for line in [
             "GET a",

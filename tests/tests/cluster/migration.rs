@@ -307,9 +307,6 @@ fn a_target_with_only_save_points_keeps_the_keys_in_a_crash() {
 
 #[test]
 fn writes_of_valkey_reach_their_database_after_a_snapshot_of_several() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let cluster =
         Cluster::start(&[Kind::Valkey9, Kind::Balas], &["cluster-databases 2", "enable-debug-command yes"]);
     cluster.form(2);

@@ -124,9 +124,6 @@ fn lag_is_the_number_of_unread_entries() {
 /// Redis 8 leaves a counter null in more cases than Balas. After XSETID and LASTID, its lag is wrong.
 #[test]
 fn counters_that_redis_8_knows_are_the_same() {
-    if !Kind::Redis8.is_installed() {
-        return;
-    }
     let servers = Server::start_all(&[Kind::Redis8, Kind::Balas], &["stream-node-max-entries 4"]);
     let mut clients = [servers[0].client(), servers[1].client()];
     let (mut commands, mut compared) = (Commands { rng: fastrand::Rng::with_seed(seed()), top: 0 }, 0);

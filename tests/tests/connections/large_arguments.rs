@@ -2,7 +2,7 @@
 //! Redis, no matter how the network splits the bytes. Clients that disconnect or wait in the middle are tested, too.
 
 use balas_tests::resp::{Client, Value, encode};
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{BOTH, Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 
 /// Arguments of at least this many bytes are large.
@@ -234,7 +234,7 @@ fn large_replies_can_be_skipped_and_are_limited() {
 #[test]
 fn long_replies_arrive_completely_before_the_connection_ends() {
     let original = value(24 << 20, 2);
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &[]);
         let mut client = server.client();
         client.ok(&[&b"SET"[..], b"key", &original]);

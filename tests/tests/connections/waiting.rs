@@ -1,7 +1,7 @@
 //! Clients that wait, and clients that are served beside a slow script.
 
 use balas_tests::resp::{Client, split_line};
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::io::{ErrorKind, Write};
 
@@ -23,7 +23,7 @@ fn start_slow_script(server: &Server, other: &mut Client) -> Client {
 
 #[test]
 fn a_client_that_is_unblocked_twice_gets_one_reply() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &[]);
         for (first, second) in [("ERROR", "ERROR"), ("ERROR", "TIMEOUT"), ("TIMEOUT", "ERROR")] {
             let (mut waiter, mut other) = (server.client(), server.client());
@@ -41,7 +41,7 @@ fn a_client_that_is_unblocked_twice_gets_one_reply() {
 
 #[test]
 fn quit_and_the_query_buffer_limit_close_connections_during_a_slow_script() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &["client-query-buffer-limit 1mb"]);
         let [mut other, mut quitter, mut talker] = [(); 3].map(|()| server.accepted_client());
         let mut runner = start_slow_script(&server, &mut other);

@@ -3,11 +3,10 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::http::open_port;
 use balas_tests::languages::{Language, Request, run_script_with};
-use balas_tests::missing::leave_out;
+use balas_tests::missing::tool;
 use balas_tests::sentinel::Group;
 use balas_tests::server::Kind::{Balas, Stock};
 use balas_tests::server::free_port;
-use std::process::Command;
 
 /// Starts a master, its replica, and a Sentinel with this HTTP port.
 fn start_group(http_port: u16) -> Group {
@@ -19,9 +18,7 @@ fn start_group(http_port: u16) -> Group {
 
 #[test]
 fn the_page_works_in_chromium() {
-    if Command::new("chromium").arg("--version").output().is_err() {
-        return leave_out("chromium");
-    }
+    tool("chromium");
     let sentinel_http = free_port();
     let (group, mut cluster) = std::thread::scope(|scope| {
         let group = scope.spawn(|| start_group(sentinel_http));

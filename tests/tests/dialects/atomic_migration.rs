@@ -68,9 +68,6 @@ fn a_promoted_replica_deletes_the_keys_of_an_unfinished_import() {
 
 #[test]
 fn valkey_hands_over_to_balas_when_it_shuts_down() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let mut cluster = cluster_of(Kind::Valkey9);
     let master = &mut cluster.nodes[0];
     master.ok(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"]);

@@ -55,9 +55,6 @@ fn an_old_replica_at_the_end_of_a_chain_loses_no_transaction() {
 
 #[test]
 fn redis_7_4_at_the_end_of_a_chain_needs_one_more_full_sync() {
-    if !Kind::Redis74.is_installed() {
-        return;
-    }
     let master = Server::start_for_replication(Kind::Redis74, &[]);
     let middle = replica_of(&master, Kind::Balas);
     let end = replica_of(&middle, Kind::Redis74);

@@ -37,9 +37,6 @@ fn listed(client: &mut Client, filter: &str) -> String {
 
 #[test]
 fn filters_select_the_clients_that_valkey_selects() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let servers = valkey_and_balas(&[]);
     let [mut stock, mut balas] = servers.each_ref().map(connect_three);
     let filters = "type pubsub;type primary;user app;name reader;name '';lib-name py;lib-name '';lib-ver 1;db 3;db 16;\
@@ -65,9 +62,6 @@ fn filters_select_the_clients_that_valkey_selects() {
 
 #[test]
 fn client_commands_reply_as_in_redis_8() {
-    if !Kind::Redis8.is_installed() {
-        return;
-    }
     let [stock, balas] = [Kind::Redis8, Kind::Balas].map(|kind| Server::start(kind, &[]));
     let lines = "CLIENT KILL MAXAGE 0;CLIENT KILL MAXAGE x;CLIENT KILL MAXAGE 9999;CLIENT KILL ID x;CLIENT KILL ID 0;\
         CLIENT LIST ID x;CLIENT LIST ID 0;CLIENT LIST ID 1 x;CLIENT TRACKING ON REDIRECT 0;CLIENT GETREDIR;READONLY";
@@ -84,9 +78,6 @@ fn maxage_kills_old_clients() {
 
 #[test]
 fn a_replica_redirects_clients_that_ask_for_it() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let master = Server::start_for_replication(Kind::Balas, &[]);
     let servers = [Kind::Valkey9, Kind::Balas].map(|kind| Server::start(kind, &[]));
     let [mut stock, mut balas] = servers.each_ref().map(Server::client);
@@ -108,9 +99,6 @@ fn a_replica_redirects_clients_that_ask_for_it() {
 
 #[test]
 fn in_import_mode_only_writes_remove_expired_keys() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let servers = valkey_and_balas(&["maxmemory-policy allkeys-lru"]);
     let [mut stock, mut balas] = servers.each_ref().map(Server::client);
     let lines = "CLIENT IMPORT-SOURCE ON;CLIENT IMPORT-SOURCE OFF;CONFIG SET import-mode yes;CLIENT IMPORT-SOURCE x;\

@@ -54,9 +54,6 @@ fn trimslots_keeps_a_slot_that_is_being_imported_and_needs_all_databases() {
 
 #[test]
 fn commands_in_several_databases_reply_as_in_valkey() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let clusters = valkey_and_balas(&["cluster-databases 4"]);
     let [mut stock, mut balas] = clusters.each_ref().map(|cluster| cluster.nodes[0].client());
     let lines = "SET b 0;SELECT 1;SET b 1;SET {b}2 2;CLUSTER COUNTKEYSINSLOT 3300;CLUSTER SLOT-STATS SLOTSRANGE 3300 3300;\
@@ -85,9 +82,6 @@ fn commands_in_several_databases_reply_as_in_valkey() {
 
 #[test]
 fn a_slot_moves_with_its_keys_in_all_databases() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let kinds = [Kind::Balas, Kind::Valkey9, Kind::Valkey9, Kind::Balas];
     let mut cluster = formed(&kinds, 2, &["cluster-databases 3", "appendonly yes"]);
     let Cluster { nodes } = &cluster;
@@ -204,9 +198,6 @@ fn setslot_waits_for_replicas_and_a_replica_can_leave() {
 
 #[test]
 fn setslot_reaches_a_valkey_replica_and_spares_a_redis_replica() {
-    if !Kind::Valkey9.is_installed() || !Kind::Redis8.is_installed() {
-        return;
-    }
     let Cluster { nodes } = formed(&[Kind::Balas, Kind::Balas, Kind::Valkey9, Kind::Redis8], 2, &[]);
     for (node, action, other) in [(1, "IMPORTING", 0), (0, "MIGRATING", 1)] {
         nodes[node].ok(&["CLUSTER", "SETSLOT", "3300", action, &nodes[other].id(), "TIMEOUT", "0"]);
@@ -219,9 +210,6 @@ fn setslot_reaches_a_valkey_replica_and_spares_a_redis_replica() {
 
 #[test]
 fn addresses_for_clients_and_zones_are_exchanged_with_valkey_only() {
-    if !Kind::Valkey9.is_installed() || !Kind::Redis8.is_installed() {
-        return;
-    }
     let Cluster { nodes } = formed(&[Kind::Balas, Kind::Valkey9, Kind::Redis8], 3, &[]);
     for (n, node) in nodes.iter().enumerate().take(2) {
         let line = format!(

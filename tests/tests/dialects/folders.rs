@@ -83,9 +83,6 @@ fn the_oldest_supported_server_can_come_back_when_no_field_expires_any_more() {
 
 #[test]
 fn a_directive_carries_a_folder_to_the_other_fork() {
-    if !Kind::Redis8.is_installed() || !Kind::Valkey9.is_installed() {
-        return;
-    }
     let mut server = Server::start(Kind::Redis8, &[SAVES]);
     fill_all(&server);
     run(&server, &["SAVE"]);
@@ -108,9 +105,6 @@ fn a_directive_carries_a_folder_to_the_other_fork() {
 
 #[test]
 fn a_replica_keeps_the_dialect_of_its_folder_after_a_full_sync() {
-    if !Kind::Redis8.is_installed() || !Kind::Valkey9.is_installed() {
-        return;
-    }
     let master = Server::start_for_replication(Kind::Redis8, &[]);
     fill_all(&master);
     let mut replica = Server::start(Kind::Valkey9, &[SAVES]);
@@ -124,9 +118,6 @@ fn a_replica_keeps_the_dialect_of_its_folder_after_a_full_sync() {
 
 #[test]
 fn an_unsupported_type_is_an_error_that_names_the_key() {
-    if !Kind::Redis8.is_installed() {
-        return;
-    }
     let mut source = Server::start(Kind::Redis8, &[]);
     for (write, name) in
         [("ARSET odd 0 text 12 1.5 a-longer-text", "array"), ("VADD odd VALUES 2 1 2 e", "vectorset")]

@@ -115,9 +115,6 @@ fn sample_in(cluster: &Cluster) -> Contents {
 
 #[test]
 fn a_cluster_moves_through_all_forks_under_load() {
-    if !Kind::Redis8.is_installed() || !Kind::Valkey9.is_installed() {
-        return;
-    }
     // No node may be taken for dead while it is replaced.
     let mut cluster =
         Cluster::start(&[Kind::Redis8; 2 * SHARDS], &["save 3600 1", "cluster-node-timeout 10000"]);

@@ -27,9 +27,6 @@ fn field_names(map: &Value) -> Vec<String> {
 
 #[test]
 fn large_commands_are_logged_with_the_sizes_of_valkey() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let servers = [Kind::Valkey9, Kind::Balas].map(|kind| Server::start(kind, &[]));
     let [mut stock, mut balas] = servers.each_ref().map(Server::client);
     let errors = "COMMANDLOG GET -2 slow;COMMANDLOG GET 1 x;COMMANDLOG GET x x;COMMANDLOG LEN x;COMMANDLOG RESET x;\
@@ -67,9 +64,6 @@ fn metrics_of_a(client: &mut Client) -> Value {
 
 #[test]
 fn slots_count_the_traffic_that_valkey_counts() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let servers = lone_masters(Kind::Valkey9, &[]);
     servers[1].ok(&["CONFIG", "SET", "server-identity", "valkey"]);
     let [mut stock, mut balas] = servers.each_ref().map(Server::client);
@@ -118,9 +112,6 @@ fn the_time_of_a_pipeline_is_spread_over_its_slots() {
 
 #[test]
 fn hotkeys_reply_as_in_redis_8() {
-    if !Kind::Redis8.is_installed() {
-        return;
-    }
     let servers = lone_masters(Kind::Redis8, &[]);
     let [mut stock, mut balas] = servers.each_ref().map(Server::client);
     assert_same_replies(

@@ -185,9 +185,6 @@ fn assert_follows_at_last(master: &Server, replica: &Server) {
 
 #[test]
 fn an_unsupported_type_stops_a_replica_and_changes_nothing() {
-    if !Kind::Redis8.is_installed() {
-        return;
-    }
     let master = Server::start_for_replication(Kind::Redis8, &[]);
     run(&master, &["SET kept 1"]);
     let replica = replica_of(&master, Kind::Balas, &[]);
@@ -204,9 +201,6 @@ fn an_unsupported_type_stops_a_replica_and_changes_nothing() {
 
 #[test]
 fn a_chain_carries_data_between_the_forks() {
-    if !Kind::Redis8.is_installed() || !Kind::Valkey9.is_installed() {
-        return;
-    }
     for (first, last) in [(Kind::Redis8, Kind::Valkey9), (Kind::Valkey9, Kind::Redis8)] {
         let master = Server::start_for_replication(first, &[]);
         fill_all(&master);

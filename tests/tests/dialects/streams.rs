@@ -139,9 +139,6 @@ fn all_replicas_follow_the_log_and_a_full_sync() {
 
 #[test]
 fn a_replica_of_redis_8_has_its_state() {
-    if !Kind::Redis8.is_installed() {
-        return;
-    }
     let master = Server::start_for_replication(Kind::Redis8, &[]);
     let directives = [&format!("replicaof 127.0.0.1 {}", master.port)[..]];
     let early = Server::start(Kind::Balas, &directives);

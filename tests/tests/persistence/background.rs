@@ -1,13 +1,13 @@
 //! BGSAVE and AOF rewrites that fail, overlap or are killed.
 
 use balas_tests::operate::{fill, shut_down, temporary_files, wait_for};
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 
 #[test]
 fn config_set_appendonly_fails_if_the_aof_cannot_be_created() {
-    for kind in BOTH {
+    for kind in both() {
         let mut server = Server::start(kind, &[]);
         let folder = server.folder.join("appendonlydir");
         fs::write(&folder, "a file in place of the folder").expect("a file");
@@ -34,7 +34,7 @@ fn config_set_appendonly_fails_if_the_aof_cannot_be_created() {
 
 #[test]
 fn writes_are_refused_after_a_failed_bgsave_but_not_after_a_failed_save() {
-    for kind in BOTH {
+    for kind in both() {
         let mut server = Server::start(kind, &["enable-protected-configs yes"]);
         fs::create_dir(server.folder.join("folder")).expect("a folder");
         server.ok(&["CONFIG", "SET", "dbfilename", "folder"]);
@@ -71,7 +71,7 @@ fn the_next_start_removes_the_temporary_file_of_a_killed_rewrite() {
 
 #[test]
 fn info_about_persistence_after_a_start_is_as_in_stock() {
-    for kind in BOTH {
+    for kind in both() {
         let mut server = Server::start(kind, &["appendonly yes", "enable-debug-command yes"]);
         for status in ["aof_last_bgrewrite_status", "aof_last_write_status", "rdb_last_bgsave_status"] {
             assert_eq!(server.info(status), "ok", "{status}");
@@ -96,7 +96,7 @@ fn debug_loadaof_without_an_aof_fails() {
 
 #[test]
 fn during_an_aof_rewrite_save_runs_and_bgsave_is_scheduled() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &["appendonly yes", "rdb-key-save-delay 10000000"]);
         fill(&server, 10);
         assert_eq!(server.ask(&["BGREWRITEAOF"]), "Background append only file rewriting started");

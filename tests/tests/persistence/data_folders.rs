@@ -1,7 +1,7 @@
 //! Data folders that change while the server runs, and details of configuration files.
 
 use balas_tests::folder::TempFolder;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -84,7 +84,7 @@ fn the_paths_of_include_are_patterns_as_for_glob() {
     // Relative paths begin in the folder that `dir` has set before.
     lines.extend([format!("dir {path}"), "include conf.d/c1.conf".to_owned(), "requirepass \"\"".to_owned()]);
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &lines);
         let mut client = server.client();
         assert_eq!((client.config("timeout").as_str(), client.config("maxclients").as_str()), ("11", "77"));

@@ -4,6 +4,7 @@
 
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{Dataset, assert_same, cluster_dataset, dataset};
+use balas_tests::node::run_ours;
 use balas_tests::resp::Client;
 use balas_tests::sentinel;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server, free_port};
@@ -12,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("old_releases")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/old_releases")
 }
 
 /// The file or folder with this name of each build that has it. Older builds lack some features.
@@ -235,6 +236,32 @@ fn old_commands_and_directives_still_exist() {
                 !client.call(&["CONFIG", "GET", name]).items().is_empty(),
                 "the directive {name} is gone"
             );
+        }
+    }
+}
+
+#[test]
+fn old_documents_filters_and_indexes_open_from_an_aof_a_dump_and_a_backup() {
+    for folder in of_all_builds("modules") {
+        let [of_aof, of_dump] = ["appendonly yes", "appendonly no"].map(|directive| {
+            let mut server = server_with(&folder, "redis.conf");
+            server.restart_with(&[directive]);
+            server
+        });
+        let restored = Server::start(Kind::Balas, &[]);
+        let output = run_ours(&["restore", &of_aof.folder.file("backup"), &restored.address()]);
+        assert!(output.status.success(), "{output:?}");
+        for server in [of_aof, of_dump, restored] {
+            for name in ["base", "increment"] {
+                assert_eq!(
+                    server.ask_line(&format!("JSON.GET {name}:1")),
+                    r#"{"name":"ada","years":[1815,1852.5]}"#
+                );
+                assert_eq!(server.ask_line(&format!("BF.MEXISTS {name}-filter ada other")), "1\n0");
+                wait_until("the index has the document", SOON, || {
+                    server.ask(&["FT.SEARCH", name, "@name:{ada}", "NOCONTENT"]) == format!("1\n{name}:1")
+                });
+            }
         }
     }
 }

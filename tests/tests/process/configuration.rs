@@ -3,7 +3,7 @@
 use balas_tests::folder::TempFolder;
 use balas_tests::known::OTHER_DEFAULTS;
 use balas_tests::resp::Client;
-use balas_tests::server::{BOTH, Kind, Server, free_port};
+use balas_tests::server::{BOTH, Kind, Server, both, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -294,7 +294,7 @@ fn config_rewrite_writes_a_file_that_both_servers_read_with_the_same_meaning() {
 
 #[test]
 fn config_set_accepts_a_name_and_its_alias_and_uses_the_last_value() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &[]);
         let mut client = server.client();
         let both = ["CONFIG", "SET", "slave-read-only", "yes", "replica-read-only", "no"];
@@ -307,7 +307,7 @@ fn config_set_accepts_a_name_and_its_alias_and_uses_the_last_value() {
 
 #[test]
 fn maxmemory_accepts_64_bits() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &[]);
         let mut client = server.client();
         for (set, shown) in [

@@ -3,7 +3,7 @@
 use balas_tests::folder::TempFolder;
 use balas_tests::node::Node;
 use balas_tests::operate::{shut_down, wait_for};
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -11,7 +11,7 @@ use std::path::Path;
 
 #[test]
 fn after_the_log_is_renamed_a_new_one_is_created() {
-    for kind in BOTH {
+    for kind in both() {
         let args = ["logfile my.log", "enable-debug-command yes"];
         let server = Server::start(kind, &args);
         let (log, old) = (server.folder.join("my.log"), server.folder.join("my.log.1"));
@@ -26,7 +26,7 @@ fn after_the_log_is_renamed_a_new_one_is_created() {
 
 #[test]
 fn the_log_names_the_file_that_could_not_be_saved_and_warns_of_a_tiny_maxmemory() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &["maxmemory 1000"]);
         let in_the_way = format!("temp-{}.rdb", server.pid());
         fs::create_dir(server.folder.join(&in_the_way)).expect("a folder");
@@ -120,7 +120,7 @@ fn logs_of_masters_and_replicas_have_the_lines_of_stock() {
         "Setting secondary replication ID to ",
         "MASTER MODE enabled (user request from 'id=",
     ];
-    for kind in BOTH {
+    for kind in both() {
         let mut master = Server::start(kind, &["appendonly yes", "repl-diskless-sync-delay 0"]);
         master.ask(&["BGREWRITEAOF"]);
         wait_for(&master, "aof_rewrites", "1");

@@ -2,7 +2,7 @@
 
 use balas_tests::node::Node;
 use balas_tests::operate::{FULL_DISK, fill, fill_with, shut_down, temporary_files, wait_for};
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, now, wait_until};
 use std::fs;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn fill_for_loading(server: &Server, keys: usize) {
 
 #[test]
 fn shutdown_is_refused_only_while_the_first_aof_rewrite_runs() {
-    for kind in BOTH {
+    for kind in both() {
         let mut server = Server::start(kind, &["rdb-key-save-delay 10000000"]);
         fill(&server, 100);
         server.ok(&["CONFIG", "SET", "appendonly", "yes"]);
@@ -43,7 +43,7 @@ fn shutdown_is_refused_only_while_the_first_aof_rewrite_runs() {
 
 #[test]
 fn shutdown_succeeds_on_a_full_disk() {
-    for kind in BOTH {
+    for kind in both() {
         let start = || Server::start_after(FULL_DISK, kind, &["appendonly yes"]);
         for command in [&["SHUTDOWN"][..], &["SHUTDOWN", "NOSAVE"], &[]] {
             let mut server = start();
@@ -100,7 +100,7 @@ fn a_loading_server_shuts_down_at_once_without_saving() {
     const KEYS: usize = 300;
     /// Loading takes at least twelve seconds.
     const LOADS_SLOWLY: [&str; 2] = ["key-load-delay 40000", "save 900 1"];
-    for kind in BOTH {
+    for kind in both() {
         for aof in ["no", "yes"] {
             let mut server = Server::start(kind, &[&format!("appendonly {aof}"), "rdbcompression no"]);
             fill_for_loading(&server, KEYS);
@@ -134,7 +134,7 @@ fn a_loading_server_shuts_down_at_once_without_saving() {
 
 #[test]
 fn a_replica_that_loads_its_masters_dataset_shuts_down_at_once() {
-    for kind in BOTH {
+    for kind in both() {
         let directives = ["repl-diskless-sync-delay 0", "rdbcompression no"];
         let master = Server::start(kind, &directives);
         fill_for_loading(&master, 300);
@@ -160,7 +160,7 @@ fn a_replica_that_loads_its_masters_dataset_shuts_down_at_once() {
 #[test]
 fn shutdown_removes_temporary_files() {
     const NONE: Vec<String> = Vec::new();
-    for kind in BOTH {
+    for kind in both() {
         let mut server = Server::start(kind, &["rdb-key-save-delay 10000000"]);
         fill(&server, 100);
         assert_eq!(server.ask(&["BGSAVE"]), "Background saving started");
@@ -185,7 +185,7 @@ fn shutdown_removes_temporary_files() {
 
 #[test]
 fn a_server_with_a_small_stack_saves_and_shuts_down() {
-    for kind in BOTH {
+    for kind in both() {
         let mut server = Server::start_after("ulimit -s 32", kind, &["save 900 1"]);
         fill(&server, 100);
         assert_eq!(server.terminate(), Some(0), "{kind:?}:\n{}", server.log());

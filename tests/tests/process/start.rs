@@ -1,10 +1,11 @@
 //! Starting a server: configurations that both Balas and stock Redis refuse, and the errors they print.
 
 use balas_tests::folder::TempFolder;
-use balas_tests::server::{BOTH, Kind, Server, free_port};
-use balas_tests::wait::{SOON, now, wait_until};
+use balas_tests::process::Process;
+use balas_tests::server::{Kind, Server, both, free_port};
+use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// How a process ended, and its output.
 struct End {
@@ -24,31 +25,15 @@ fn run(kind: Kind, folder: &TempFolder, args: &[&str]) -> End {
     run_command(Command::new(kind.program()).args(args), folder)
 }
 
-/// Runs a command that is expected to end by itself. If it does not, it is killed, and there is no exit code.
 fn run_command(command: &mut Command, folder: &TempFolder) -> End {
-    let file = |name: &str| fs::File::create(folder.join(name)).expect("a file");
-    let (out, err) = (file("stdout"), file("stderr"));
-    let command = command.current_dir(folder).stdin(Stdio::null()).stdout(out).stderr(err);
-    let mut child = command.spawn().expect("the program runs");
-    let begun = now();
-    let code = loop {
-        if let Some(status) = child.try_wait().expect("a child of this process") {
-            break status.code();
-        }
-        if begun.elapsed() > SOON {
-            let _ = child.kill();
-            let _ = child.wait();
-            break None;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    };
-    let text = |name: &str| String::from_utf8_lossy(&fs::read(folder.join(name)).unwrap_or_default()).into();
-    End { code, out: text("stdout"), err: text("stderr") }
+    let output = Process::run(command.current_dir(folder), "");
+    let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into());
+    End { code: output.status.code(), out, err }
 }
 
 /// Asserts that both servers end with exit code 1 when started with these arguments, and print all these texts.
 fn both_refuse(args: &[&str], texts: &[&str]) {
-    refuse(&BOTH, args, texts);
+    refuse(&both().collect::<Vec<_>>(), args, texts);
 }
 
 fn refuse(kinds: &[Kind], args: &[&str], texts: &[&str]) {
@@ -151,7 +136,7 @@ fn a_server_without_a_listening_socket_does_not_start() {
         &["--unixsocket", "absent/socket"],
         &["Failed opening Unix socket: bind: No such file or directory"],
     );
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &["bind 127.0.0.1 -1.2.3.4"]);
         assert!(server.log().contains(warning), "{kind:?}: {}", server.log());
     }
@@ -160,7 +145,7 @@ fn a_server_without_a_listening_socket_does_not_start() {
 #[test]
 fn a_too_low_limit_of_open_files_is_reported() {
     let port = free_port().to_string();
-    for kind in BOTH {
+    for kind in both() {
         let folder = TempFolder::new();
         let line = format!("ulimit -n 20; exec '{}' --port {port}", kind.program().display());
         let end = run_command(Command::new("sh").args(["-c", &line]), &folder);
@@ -185,7 +170,7 @@ fn a_log_or_aof_that_cannot_be_opened_is_reported() {
 
 #[test]
 fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
-    for kind in BOTH {
+    for kind in both() {
         for streams in ["2>&-", "2>/dev/full", ">&- 2>&-", ">/dev/full 2>/dev/full"] {
             for args in ["--port nonsense", "--dir /nowhere", "--help"] {
                 let folder = TempFolder::new();
@@ -214,7 +199,7 @@ fn a_file_at_the_path_of_the_unix_socket_is_kept() {
 
 #[test]
 fn an_rdb_file_that_cannot_be_opened_prevents_the_start() {
-    for kind in BOTH {
+    for kind in both() {
         let (folder, port) = (TempFolder::new(), free_port().to_string());
         // An error that occurs for root too, unlike missing permissions.
         std::os::unix::fs::symlink("dump.rdb", folder.file("dump.rdb")).expect("a link to itself");
@@ -228,7 +213,7 @@ fn an_rdb_file_that_cannot_be_opened_prevents_the_start() {
 fn a_node_whose_bus_port_is_in_use_does_not_start() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let bus_port = listener.local_addr().expect("an address").port().to_string();
-    for kind in BOTH {
+    for kind in both() {
         let (folder, port) = (TempFolder::new(), free_port().to_string());
         let args =
             ["--port", &port, "--bind", "127.0.0.1", "--cluster-enabled", "yes", "--cluster-port", &bus_port];
@@ -244,7 +229,7 @@ fn tls_without_certificates_is_refused() {
     for directive in [["--tls-port", "6380"], ["--tls-cluster", "yes"], ["--tls-replication", "yes"]] {
         both_refuse(&directive, &["No tls-cert-file configured!", reason]);
     }
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &["tls-port 0", "tls-cluster no", "tls-protocols \"\""]);
         let refused = server.ask(&["CONFIG", "SET", "tls-port", "6380"]);
         assert!(refused.contains("CONFIG SET failed (possibly related to argument 'tls-"), "{refused}");
@@ -261,7 +246,7 @@ fn an_error_in_redis_conf_is_reported_with_its_line() {
         ("user x on nonsense", USER, "Error in user declaration '"),
         ("user x on (~a", USER, "Error in user declaration '"),
     ] {
-        for kind in BOTH {
+        for kind in both() {
             let shown = if kind == Kind::Balas { shown } else { line };
             let folder = TempFolder::new();
             fs::write(folder.file("conf"), format!("# first\n{line}\n")).expect("a file");
@@ -283,7 +268,7 @@ fn an_error_in_redis_conf_is_reported_with_its_line() {
 
 #[test]
 fn acl_rules_use_the_original_names_of_renamed_commands() {
-    for kind in BOTH {
+    for kind in both() {
         let directives = ["rename-command flushdb badger", "user x on nopass +flushdb"];
         let server = Server::start(kind, &directives);
         let mut client = server.client();
@@ -296,7 +281,7 @@ fn acl_rules_use_the_original_names_of_renamed_commands() {
 
 #[test]
 fn options_that_start_no_server_work_as_in_stock() {
-    for kind in BOTH {
+    for kind in both() {
         let folder = TempFolder::new();
         let end = run(kind, &folder, &["--help"]);
         assert_eq!((end.code, end.out.as_str()), (Some(1), ""), "{kind:?}");

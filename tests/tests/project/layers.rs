@@ -68,7 +68,7 @@ fn first_name(path: &str) -> String {
 
 #[test]
 fn a_module_uses_only_the_modules_above_it() {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this crate is in the workspace");
+    let top = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut wrong = BTreeSet::new();
     for root in ROOTS.iter().map(|root| top.join(root)) {
         let text = fs::read_to_string(&root).expect("a root file");

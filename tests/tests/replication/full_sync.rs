@@ -5,7 +5,7 @@ use balas_tests::load::{Acknowledged, Load};
 use balas_tests::operate::{FULL_DISK, fill_with, wait_for};
 use balas_tests::proxy::Proxy;
 use balas_tests::replication::assert_replicates;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, now, wait_until};
 use std::fs;
 use std::time::Duration;
@@ -262,7 +262,7 @@ fn wait_does_not_count_a_replica_that_is_still_loading_its_snapshot() {
 
 #[test]
 fn a_replica_without_history_requests_a_full_sync() {
-    for kind in BOTH {
+    for kind in both() {
         let master = Server::start(kind, &["repl-diskless-sync-delay 0"]);
         let replica = Server::start(kind, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
         wait_for(&replica, "master_link_status", "up");

@@ -3,7 +3,7 @@
 use balas_tests::operate::{fill, wait_for};
 use balas_tests::replication::assert_replicates;
 use balas_tests::resp::{Client, encode};
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 
@@ -68,7 +68,7 @@ fn no_aof_has_messages_and_waitaof_does_not_wait_for_them() {
 
 #[test]
 fn a_partial_resync_brings_the_messages_that_a_replica_has_missed() {
-    for kind in BOTH {
+    for kind in both() {
         let (master, replica) = pair(kind, Kind::Balas);
         let mut subscriber = subscribe(&replica);
         replica.pause();
@@ -82,7 +82,7 @@ fn a_partial_resync_brings_the_messages_that_a_replica_has_missed() {
 
 #[test]
 fn a_replica_that_has_crashed_continues_without_repeating_messages() {
-    for kind in BOTH {
+    for kind in both() {
         let (master, mut replica) = pair(kind, Kind::Balas);
         fill(&master, 3);
         // More than the backlog holds.

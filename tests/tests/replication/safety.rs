@@ -2,7 +2,7 @@
 
 use balas_tests::cluster::Cluster;
 use balas_tests::replication::assert_replicates;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::io::Read;
 use std::net::TcpListener;
@@ -61,7 +61,7 @@ fn wait_until_refused(replica: &Server) {
 
 #[test]
 fn a_replica_keeps_its_keys_if_its_master_restarts_empty_until_an_operator_accepts_it() {
-    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+    for kind in both() {
         let (mut master, mut replica, _paused) = shard(kind);
         master.kill();
         master.restart();
@@ -151,7 +151,7 @@ fn a_replica_that_is_ahead_by_messages_only_continues_after_its_master_has_crash
 
 #[test]
 fn a_new_replication_id_or_flushall_is_no_loss_of_data() {
-    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+    for kind in both() {
         let (master, replica, _paused) = shard(kind);
         for (syncs, node) in [(2, &replica), (3, &master)] {
             node.ok(&["DEBUG", "CHANGE-REPL-ID"]);
@@ -169,7 +169,7 @@ fn a_new_replication_id_or_flushall_is_no_loss_of_data() {
 
 #[test]
 fn a_replica_does_not_copy_a_stranger_at_the_address_of_its_master() {
-    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+    for kind in both() {
         let (mut master, replica, _paused) = shard(Kind::Balas);
         master.kill();
         master.kind = kind;
@@ -219,9 +219,6 @@ fn an_error_inside_a_transaction_causes_a_full_sync_unless_the_replica_is_writab
 
 #[test]
 fn a_replica_keeps_its_data_if_it_cannot_load_the_snapshot() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let master = Server::start_for_replication(Kind::Stock, &[]);
     write_to_db_3(&master, "value");
     for load in ["repl-diskless-load disabled", "repl-diskless-load swapdb"] {
@@ -265,7 +262,7 @@ fn a_killed_replica_starts_with_the_snapshot_that_it_has_received() {
 
 #[test]
 fn a_replica_uses_sync_if_its_master_has_no_psync() {
-    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+    for kind in both() {
         let master = Server::start_for_replication(kind, &["rename-command PSYNC hidden"]);
         master.ok(&["SET", "before", "1"]);
         let replica = start(&[]);

@@ -223,9 +223,6 @@ fn a_message_of_a_transaction_reaches_other_nodes_only_with_its_writes() {
 
 #[test]
 fn a_stock_replica_is_no_member_and_the_master_says_so() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let cluster = Cluster::start(&[Kind::Balas, Kind::Balas, Kind::Balas, Kind::Stock], &[]);
     cluster.form(3);
     let master = &cluster.nodes[0];

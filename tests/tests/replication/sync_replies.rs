@@ -1,7 +1,7 @@
 //! With `replication-mode sync`, no client sees a write before the in-sync replicas have it.
 
 use balas_tests::resp::Client;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::io::ErrorKind;
 use std::net::Shutdown;
@@ -81,7 +81,7 @@ fn everything_that_shows_a_write_waits_and_other_reads_do_not() {
 
 #[test]
 fn a_write_without_enough_replicas_is_never_confirmed_and_reads_go_on() {
-    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+    for kind in both() {
         let (master, mut replica) = pair(kind, &[]);
         master.ok(&["SET", "k", "1"]);
         assert_eq!(replica.ask_line("GET k"), "1");

@@ -1,11 +1,11 @@
 //! Scripts may write only if commands may.
 
-use balas_tests::server::{BOTH, Server};
+use balas_tests::server::{Server, both};
 use balas_tests::wait::{SOON, wait_until};
 
 #[test]
 fn a_script_may_not_write_on_a_writable_replica_whose_save_has_failed() {
-    for kind in BOTH {
+    for kind in both() {
         let master = Server::start(kind, &[]);
         let replica = Server::start(kind, &["replica-read-only no", "save 3600 1"]);
         // Nothing can be renamed to the name of a folder.

@@ -2,12 +2,13 @@
 //! list of processes.
 
 use balas_tests::folder::TempFolder;
+use balas_tests::process::Process;
 use balas_tests::resp::Client;
-use balas_tests::server::{BOTH, Kind, Server, free_port};
+use balas_tests::server::{Kind, Server, both, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use protocol::request::split_quoted;
 use std::fs::{self, Permissions};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
@@ -109,20 +110,9 @@ fn passwords_in_commands_are_shown_nowhere() {
 /// The output of a server that is started with this configuration on standard input, and refuses it.
 fn refusal(configuration: &str, args: &[&str]) -> String {
     let folder = TempFolder::new();
-    let mut server = Command::new(Kind::Balas.program())
-        .arg("-")
-        .args(["--port", &free_port().to_string()])
-        .args(args)
-        .current_dir(&folder)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the server starts");
-    let mut stdin = server.stdin.take().expect("a pipe");
-    stdin.write_all(configuration.as_bytes()).expect("the server reads it");
-    drop(stdin);
-    let output = server.wait_with_output().expect("it ends");
+    let mut server = Command::new(Kind::Balas.program());
+    server.args(["-", "--port", &free_port().to_string()]).args(args).current_dir(&folder);
+    let output = Process::run(&mut server, configuration);
     assert_eq!(output.status.code(), Some(1), "{configuration}");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
@@ -246,7 +236,7 @@ fn the_log_does_not_contain_the_password_that_a_master_refuses() {
 /// What stock Redis does, for those who compare.
 #[test]
 fn stock_redis_hides_the_same_passwords_of_common_commands() {
-    for kind in BOTH {
+    for kind in both() {
         let server = Server::start(kind, &["slowlog-log-slower-than 0"]);
         let mut client: Client = server.client();
         client.call(&["AUTH", "default", "Zq7"]);

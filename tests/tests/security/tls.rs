@@ -1,12 +1,13 @@
 //! TLS, with redis-cli and stock servers at the other end.
 
 use balas_tests::certificates::Authority;
-use balas_tests::server::{BOTH, Kind, Server, free_port};
+use balas_tests::missing::tool;
+use balas_tests::server::{Kind, Server, both, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// A server with a port for TLS, beside the plain one.
 struct TlsServer {
@@ -25,7 +26,7 @@ impl TlsServer {
 
     /// Runs redis-cli as the owner of a certificate, with this standard input. Returns its output, or its error.
     fn cli(&self, options: &[String], input: &str, command: &[&str]) -> String {
-        let mut process = Command::new("redis-cli")
+        let mut process = tool("redis-cli")
             .args(["-p", &self.port])
             .args(options)
             .args(command)
@@ -137,7 +138,7 @@ fn an_expired_certificate_is_reported() {
 #[test]
 fn clients_that_do_not_speak_tls_get_nothing() {
     let authority = Authority::new();
-    for kind in BOTH {
+    for kind in both() {
         let node = TlsServer::start(kind, &authority, &[]);
         let port: u16 = node.port.parse().expect("a port");
         // Handshakes that never continue do not delay others.

@@ -1,12 +1,13 @@
 //! Unusual certificates and keys, made by the program `openssl`. A stock server shows what OpenSSL does with them.
 
 use balas_tests::folder::TempFolder;
+use balas_tests::missing::tool;
 use balas_tests::server::{BOTH, Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::io::Read;
 use std::net::TcpStream;
-use std::process::{Command, Output};
+use std::process::Output;
 
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P384: &str = "ec -pkeyopt ec_paramgen_curve:P-384";
@@ -28,7 +29,7 @@ impl Pki {
 
     fn run(&self, line: &str) -> Output {
         let input = fs::File::open(self.0.join("commands")).expect("a file");
-        let mut openssl = Command::new("openssl");
+        let mut openssl = tool("openssl");
         openssl.args(line.split_ascii_whitespace()).current_dir(&self.0).stdin(input);
         openssl.output().expect("openssl is installed")
     }

@@ -216,9 +216,6 @@ fn a_migration_gives_a_right_backup_or_an_error() {
 
 #[test]
 fn stock_clusters_and_sentinel_groups_are_saved() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (cluster, folder) = (formed(Kind::Stock, 2), TempFolder::new());
     let expected = fill_cluster(&cluster, 8);
     for (name, options) in [("together", ""), ("serial", " --one-by-one")] {

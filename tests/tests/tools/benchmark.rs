@@ -2,6 +2,7 @@
 
 use balas_tests::certificates::Authority;
 use balas_tests::folder::TempFolder;
+use balas_tests::missing::tool;
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs::{self, File};
@@ -84,7 +85,7 @@ fn ours() -> Command {
 }
 
 pub fn stock(port: u16, line: &str) -> Run {
-    Run::of(Command::new("redis-benchmark"), port, line, b"")
+    Run::of(tool("redis-benchmark"), port, line, b"")
 }
 
 /// Returns the lines that stay on a terminal. Measured numbers become `#`, and equal lines in a row become one.

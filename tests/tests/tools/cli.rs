@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 type Outcome = (Option<i32>, String, String);
 
 fn program(kind: Kind, port: u16) -> Command {
-    let mut command = Command::new(if kind == Kind::Balas { kind.program() } else { "redis-cli".into() });
+    let mut command = Command::new(if kind == Kind::Balas { kind.program() } else { kind.tool("cli") });
     command.args((kind == Kind::Balas).then_some("cli")).args(["-p", &port.to_string()]);
     command
         .env_remove("REDISCLI_AUTH")

@@ -1,4 +1,4 @@
-//! `balas cluster …` with Balas nodes. `admin/tests/stock.rs` tests it with Redis nodes.
+//! `balas cluster …` with Balas nodes. `stock_nodes.rs` tests it with Redis nodes.
 
 use balas_tests::cluster::Cluster;
 use balas_tests::folder::TempFolder;

@@ -4,7 +4,7 @@ use super::manager::{balas, command};
 use super::pty::Pty;
 use balas_tests::cluster::Cluster;
 use balas_tests::output::assert_output;
-use balas_tests::server::{BOTH, Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -84,7 +84,7 @@ fn the_last_copy_of_a_shard_is_neither_removed_nor_overwritten() {
 
 #[test]
 fn a_removed_replica_stays_empty_after_a_crash() {
-    for kind in BOTH.into_iter().filter(|kind| kind.is_installed()) {
+    for kind in both() {
         for (files, remove) in [
             ("appendonly yes", "cli --cluster del-node SEED ID"),
             ("save 3600 1", "cluster remove-node ID SEED"),

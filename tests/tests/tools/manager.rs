@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 const SLOT_0: &str = "{3560}";
 
 pub fn command(kind: Kind, line: &str) -> Command {
-    let mut command = Command::new(if kind == Kind::Balas { kind.program() } else { "redis-cli".into() });
+    let mut command = Command::new(if kind == Kind::Balas { kind.program() } else { kind.tool("cli") });
     command.args(line.split(' ')).env_remove("TERM").env_remove("REDISCLI_AUTH").stdin(Stdio::null());
     command
 }
@@ -40,9 +40,6 @@ fn migrate(from: &Server, to: &Server, key: &str, options: &[&str]) {
 
 #[test]
 fn reports_and_plans_are_those_of_redis_cli() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (cluster, _) = create(Kind::Balas, 3, 3, 0);
     let (seed, id) = (cluster.nodes[0].address(), cluster.nodes[1].id());
     let compare = |line: String| {

@@ -18,5 +18,6 @@ mod restore_scope;
 mod roles;
 mod secrets;
 mod sentinel;
+mod stock_nodes;
 mod sync_replication;
 mod top;

@@ -78,9 +78,6 @@ fn a_cluster_grows_and_shrinks_and_no_client_sees_an_error() {
 
 #[test]
 fn a_master_of_redis_joins_and_leaves_key_by_key() {
-    if !Kind::Stock.is_installed() {
-        return;
-    }
     let (mut cluster, _) = create(Kind::Balas, 3, 3, 0);
     let spare = Cluster::start(&[Kind::Stock; 2], &[]).nodes;
     let (seed, new, replica) = (cluster.nodes[0].address(), spare[0].address(), spare[1].address());
@@ -105,9 +102,6 @@ fn a_master_of_redis_joins_and_leaves_key_by_key() {
 
 #[test]
 fn valkey_cli_moves_slots_atomically() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
     cluster.form(2);
     let [source, target] = &cluster.nodes[..] else { unreachable!() };
@@ -122,9 +116,6 @@ fn valkey_cli_moves_slots_atomically() {
 
 #[test]
 fn slots_of_valkey_move_key_by_key_if_another_database_has_keys() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let cluster = Cluster::start(&[Kind::Balas, Kind::Valkey9], &["cluster-databases 3"]);
     cluster.form(2);
     let [ours, valkey] = &cluster.nodes[..] else { unreachable!() };
@@ -185,9 +176,6 @@ fn rebalance_evens_out_a_load_and_says_what_is_in_its_way() {
 /// The source is Valkey, whose DEBUG keeps a migration running.
 #[test]
 fn a_running_migration_is_shown_cancelled_and_continued_after_a_failover() {
-    if !Kind::Valkey9.is_installed() {
-        return;
-    }
     let mut cluster = Cluster::start(
         &[Kind::Valkey9, Kind::Balas, Kind::Balas, Kind::Balas],
         &["enable-debug-command yes"],

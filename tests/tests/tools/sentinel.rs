@@ -2,11 +2,12 @@
 
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
-use balas_tests::server::{BOTH, Kind, Server, free_ports};
+use balas_tests::process::Process;
+use balas_tests::server::{BOTH, Kind, Server, both, free_ports};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 
 /// The folder in which the commands run. When it is dropped, `down` stops what `up` has started there.
 struct Folder {
@@ -16,16 +17,13 @@ struct Folder {
 }
 
 impl Folder {
-    /// Creates a folder for Sentinels of this kind, or returns `None` if it is not installed.
-    fn new(kind: Kind) -> Option<Folder> {
-        if !kind.is_installed() {
-            return None;
-        }
+    /// Creates a folder for Sentinels of this kind.
+    fn new(kind: Kind) -> Folder {
         let path = TempFolder::new();
         // Both programs are a Sentinel if this is their name.
         let sentinel = path.join("redis-sentinel");
-        std::os::unix::fs::symlink(find(&kind.program()), &sentinel).expect("a link");
-        Some(Folder { path, sentinel })
+        std::os::unix::fs::symlink(kind.program(), &sentinel).expect("a link");
+        Folder { path, sentinel }
     }
 
     /// Runs `balas sentinel …`. Returns the exit code, and all output.
@@ -58,13 +56,6 @@ impl Drop for Folder {
     }
 }
 
-/// The path of a program, which can be a name in `PATH`.
-fn find(program: &Path) -> PathBuf {
-    let folders = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.exists());
-    found.expect("an installed program is in PATH")
-}
-
 fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
@@ -75,7 +66,7 @@ fn a_failover_is_complete_and_survives_a_restart() {
 }
 
 fn fail_over_and_restart(kind: Kind) {
-    let Some(folder) = Folder::new(kind) else { return };
+    let folder = Folder::new(kind);
     let (master, sentinel) = folder.up(&[]);
     let seed = local(sentinel);
     assert_output(folder.run(&["status", &seed]), 0, &format!("the master is {}", local(master)));
@@ -99,7 +90,7 @@ fn fail_over_and_restart(kind: Kind) {
 
 #[test]
 fn check_reports_nodes_that_are_missing() {
-    let Some(folder) = Folder::new(Kind::Balas) else { return };
+    let folder = Folder::new(Kind::Balas);
     let (master, sentinel) = folder.up(&[]);
     let kill = |port: u16| {
         let pid =
@@ -124,7 +115,7 @@ fn check_reports_nodes_that_are_missing() {
 
 #[test]
 fn passwords_and_tls_are_for_servers_and_sentinels() {
-    let Some(folder) = Folder::new(Kind::Balas) else { return };
+    let folder = Folder::new(Kind::Balas);
     let (_, sentinel) = folder.up(&["--tls", "-a", "s3 cret"]);
     let seed = local(sentinel);
     let tls = ["--tls", "--cacert", "balas-sentinel/tls/ca.crt"];
@@ -138,19 +129,9 @@ fn passwords_and_tls_are_for_servers_and_sentinels() {
     assert_output(folder.resume(&["-a", "other"]), 1, "another password");
 }
 
-/// A Sentinel that is killed when it is dropped.
-struct Sentinel(Child);
-
-impl Drop for Sentinel {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Reads a file in `configs/sentinel`, and replaces the port at the end of `directive`.
 fn example(name: &str, directive: &str, port: u16) -> String {
-    let path = format!("{}/../configs/sentinel/{name}.conf", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/configs/sentinel/{name}.conf", env!("CARGO_MANIFEST_DIR"));
     let text = fs::read_to_string(path).expect("an example");
     assert!(text.contains(directive), "{name}.conf has no {directive}");
     let (start, _) = directive.rsplit_once(' ').expect("a port at the end");
@@ -159,8 +140,8 @@ fn example(name: &str, directive: &str, port: u16) -> String {
 
 #[test]
 fn the_example_files_work_with_balas_and_redis() {
-    for kind in BOTH {
-        let Some(folder) = Folder::new(kind) else { return };
+    for kind in both() {
+        let folder = Folder::new(kind);
         // `Server` chooses the port that the server listens on.
         let start = |text: String| Server::start(kind, &text.lines().collect::<Vec<_>>());
         let master = start(example("master", "port 6379", free_ports(1)));
@@ -171,7 +152,7 @@ fn the_example_files_work_with_balas_and_redis() {
             example("sentinel", "port 26379", port).replace("6379 2\n", &format!("{} 2\n", master.port));
         fs::write(&file, text).expect("sentinel.conf is written");
         let mut command = Command::new(&folder.sentinel);
-        let _sentinel = Sentinel(command.arg(&file).stdout(Stdio::null()).spawn().expect("Redis runs"));
+        let _sentinel = Process::with_log(command.arg(&file), &folder.path.join("log")).expect("Redis runs");
         wait_until("the only problem is the number of Sentinels", SOON, || {
             let (_, output) = folder.run(&["check", &local(port)]);
             let problems: Vec<&str> = output.lines().filter(|line| line.contains("PROBLEM")).collect();

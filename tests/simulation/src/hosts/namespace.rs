@@ -6,6 +6,7 @@ use super::Host;
 use crate::kernel::{Filter, ProcessState};
 use crate::real;
 use crate::report::{self, CLIENTS_IP, lock};
+use balas_tests::process::Process;
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::wait::{WaitStatus, wait};
@@ -15,7 +16,7 @@ use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub struct NamespaceHost {
     /// Also the name of the namespace.
     ip: Ipv4Addr,
     program: PathBuf,
-    process: Mutex<Option<Child>>,
+    process: Mutex<Option<Process>>,
 }
 
 impl NamespaceHost {
@@ -60,14 +61,14 @@ impl NamespaceHost {
         NamespaceHost { ip, program, process: Mutex::default() }
     }
 
-    fn with_process<R>(&self, f: impl FnOnce(&mut Child) -> R) -> R {
+    fn with_process<R>(&self, f: impl FnOnce(&mut Process) -> R) -> R {
         f(lock(&self.process).as_mut().expect("the server was started"))
     }
 
     /// Sends a signal to the server, and to the children that Redis forks.
     fn signal(&self, signal: Signal) {
         // Fails if they have ended.
-        let _ = self.with_process(|process| killpg(Pid::from_raw(process.id() as i32), signal));
+        let _ = self.with_process(|process| killpg(Pid::from_raw(process.pid() as i32), signal));
     }
 
     fn change_firewall(&self, change: &str, from: Ipv4Addr, filter: Filter) {
@@ -89,7 +90,7 @@ impl Host for NamespaceHost {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &ip.to_string()]).arg(&self.program).args(args).process_group(0);
         command.stdout(output.try_clone().expect("a file descriptor")).stderr(output);
-        *lock(&self.process) = Some(command.spawn().expect("`ip` has run before"));
+        *lock(&self.process) = Some(Process::start(&mut command).expect("`ip` has run before"));
         std::thread::spawn(move || {
             for line in BufReader::new(log).split(b'\n').map_while(Result::ok) {
                 report::record(report::elapsed(), ip, &String::from_utf8_lossy(&line));
@@ -99,11 +100,11 @@ impl Host for NamespaceHost {
 
     fn kill(&self) {
         self.signal(Signal::SIGKILL);
-        self.with_process(Child::wait).expect("a child of this process");
+        self.with_process(Process::wait);
     }
 
     fn state(&self) -> ProcessState {
-        match self.with_process(Child::try_wait).expect("a child of this process") {
+        match self.with_process(Process::status) {
             Some(status) => status.code().map_or(ProcessState::Killed, ProcessState::Exited),
             None => ProcessState::Running,
         }
@@ -124,7 +125,7 @@ impl Host for NamespaceHost {
     }
 
     fn open_files(&self) -> usize {
-        let folder = self.with_process(|process| format!("/proc/{}/fd", process.id()));
+        let folder = self.with_process(|process| format!("/proc/{}/fd", process.pid()));
         let descriptors = std::fs::read_dir(folder).expect("the server runs").flatten();
         descriptors.flat_map(|descriptor| descriptor.path().read_link()).collect::<BTreeSet<_>>().len()
     }

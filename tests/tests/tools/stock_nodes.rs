@@ -1,92 +1,32 @@
-//! Tests the commands with clusters of Redis nodes, and their error messages.
-//!
-//! This program is also the command that it tests: with the arguments `cluster …`, it calls `admin::run`. Otherwise,
-//! it runs the tests. Each has its own folder and ports.
+//! `balas cluster …` with Redis nodes, and its error messages.
 
+use balas_tests::folder::TempFolder;
+use balas_tests::missing::tool;
 use balas_tests::server::{Kind, Server, free_ports, signal};
-use balas_tests::wait::{now, wait_until};
+use balas_tests::wait::wait_until;
 use std::fs;
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitCode, Output, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::path::PathBuf;
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
-
-const STOCK: &str = "/usr/bin/redis-server";
-
-/// The tests mostly wait for nodes, so several run at the same time.
-const THREADS: usize = 3;
-
-type Test = (&'static str, fn(&TestEnv));
-
-const TESTS: &[Test] = &[
-    ("all commands: up, check, status, test, failover-test, down, up again, down", all_commands),
-    ("Ctrl-C stops all nodes, and the next up starts them with their data", ctrl_c_stops_all),
-    ("up stops its nodes even if its output is closed", closed_output),
-    ("Ctrl-C during the start stops all nodes", early_ctrl_c),
-    ("the folder of a cluster can be copied and renamed", copied_and_renamed_folder),
-    ("up reports a missing node, and the others keep running", missing_node),
-    ("passwords are written to redis.conf and used", passwords),
-    ("with TLS: up, check, failover-test, down, up again", tls),
-    ("up creates nothing if a port is in use", port_in_use),
-    ("up shows the line of an unknown directive, and removes the new cluster", unknown_directive),
-    (
-        "create fails for nodes that are not empty, not in cluster mode, not running, or too few",
-        create_errors,
-    ),
-    ("check fails if a slot has no owner", check_errors),
-    ("invalid arguments return 1", invalid_arguments),
-];
-
-fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    match args.first().map(String::as_str) {
-        Some("cluster") => {
-            return balas_admin::run(args.iter().map(Into::into).collect(), |_| ExitCode::FAILURE);
-        }
-        // Test runners use this option.
-        Some("--list") => {
-            TESTS.iter().for_each(|(name, _)| println!("{name}: test"));
-            return ExitCode::SUCCESS;
-        }
-        _ => {}
-    }
-    if !Path::new(STOCK).exists() {
-        balas_tests::missing::leave_out(STOCK);
-        return ExitCode::SUCCESS;
-    }
-    let filter = args.iter().find(|arg| !arg.starts_with('-'));
-    let wanted = |(_, (name, _)): &(usize, &Test)| filter.is_none_or(|filter| name.contains(filter.as_str()));
-    let tests: Vec<_> = TESTS.iter().enumerate().filter(wanted).collect();
-    let next = AtomicUsize::new(0);
-    thread::scope(|scope| {
-        for _ in 0..THREADS {
-            scope.spawn(|| {
-                while let Some((number, (name, run))) = tests.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let started = now();
-                    run(&TestEnv::new(*number));
-                    println!("ok  {name} ({:.1} s)", started.elapsed().as_secs_f64());
-                }
-            });
-        }
-    });
-    ExitCode::SUCCESS
-}
 
 /// The folder and the ports of one test. When it is dropped, the nodes are stopped and the folder is removed.
 struct TestEnv {
-    dir: PathBuf,
+    dir: TempFolder,
+    /// The program of the nodes.
+    server: String,
     /// The first of eight free ports.
     port: u16,
 }
 
 impl TestEnv {
-    fn new(number: usize) -> TestEnv {
-        let dir = std::env::temp_dir().join(format!("balas-admin-{}-{number}", std::process::id()));
-        fs::create_dir(&dir).unwrap();
-        TestEnv { dir, port: free_ports(8) }
+    fn new() -> TestEnv {
+        TestEnv {
+            dir: TempFolder::new(),
+            server: Kind::Stock.program().display().to_string(),
+            port: free_ports(8),
+        }
     }
 
     fn cluster_dir(&self) -> PathBuf {
@@ -94,7 +34,7 @@ impl TestEnv {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(std::env::current_exe().unwrap());
+        let mut command = Command::new(Kind::Balas.program());
         command.arg("cluster").args(args).current_dir(&self.dir).env_remove("REDISCLI_AUTH");
         command
     }
@@ -104,8 +44,8 @@ impl TestEnv {
     }
 
     /// Returns the arguments of `up` for this test.
-    fn up_args<'a>(&self, more: &[&'a str]) -> Vec<&'a str> {
-        [&["up", "--dir", "a cluster", "--server", STOCK], more].concat()
+    fn up_args<'a>(&'a self, more: &[&'a str]) -> Vec<&'a str> {
+        [&["up", "--dir", "a cluster", "--server", &self.server], more].concat()
     }
 
     fn up(&self, more: &[&str]) -> CommandOutput {
@@ -133,7 +73,7 @@ impl TestEnv {
 
     fn redis_cli(&self, args: &[&str]) -> String {
         let port = self.port.to_string();
-        let output = Command::new("redis-cli").args(["-c", "-p", &port]).args(args).output().unwrap();
+        let output = tool("redis-cli").args(["-c", "-p", &port]).args(args).output().unwrap();
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
@@ -152,7 +92,6 @@ impl Drop for TestEnv {
         if self.cluster_dir().exists() {
             let _ = self.command(&["down", "--dir", "a cluster"]).output();
         }
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -188,14 +127,16 @@ impl CommandOutput {
     }
 }
 
-fn all_commands(test: &TestEnv) {
+#[test]
+fn all_commands_work_from_up_to_down() {
+    let test = TestEnv::new();
     test.up(&["--detach"]).ok(&["0-5460", "5461-10922", "10923-16383", "replica of", "balas cli -c -p"]);
     test.run(&["check", &test.address(5)]).ok(&["6 nodes: 3 masters, 3 replicas", "healthy"]);
     test.run(&["status", &test.address(0)]).ok(&["hit rate", "State ok, 16384 of 16384"]);
     test.run(&["test", &test.address(4)]).ok(&["17 passed, 0 failed"]);
     // The same command again finds the running nodes.
     test.run(&test.up_args(&["--detach"])).ok(&["6 nodes were running already"]);
-    let failover = ["failover-test", "--dir", "a cluster", "--server", STOCK];
+    let failover = ["failover-test", "--dir", "a cluster", "--server", &test.server];
     test.run(&failover).ok(&["marked failed after", "The failover test passed"]);
     test.run(&["check", &test.address(0)]).ok(&["healthy"]);
     assert_eq!(test.redis_cli(&["SET", "kept", "1"]), "OK");
@@ -210,7 +151,9 @@ fn all_commands(test: &TestEnv) {
     test.run(&["check", &test.address(0), "--tls", "--insecure"]).fails(&["may not use TLS on this port"]);
 }
 
-fn ctrl_c_stops_all(test: &TestEnv) {
+#[test]
+fn ctrl_c_stops_all_nodes_and_up_starts_them_with_their_data() {
+    let test = TestEnv::new();
     for round in 0..2 {
         let mut up = test.spawn_up("Stop it: Ctrl-C");
         match round {
@@ -224,14 +167,16 @@ fn ctrl_c_stops_all(test: &TestEnv) {
     }
 }
 
-fn copied_and_renamed_folder(test: &TestEnv) {
+#[test]
+fn the_folder_of_a_cluster_can_be_copied_and_renamed() {
+    let test = TestEnv::new();
     const SMALL: [&str; 5] = ["--detach", "--nodes", "3", "--replicas", "0"];
     test.up(&SMALL).ok(&["A cluster of 3 nodes is ready"]);
     assert_eq!(test.redis_cli(&["SET", "k", "original"]), "OK");
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 3 nodes"]);
     let copy = Command::new("cp").args(["-r", "a cluster", "copy"]).current_dir(&test.dir).status();
     assert!(copy.is_ok_and(|status| status.success()));
-    let up = |dir| test.run(&["up", "--dir", dir, "--server", STOCK, "--detach"]);
+    let up = |dir| test.run(&["up", "--dir", dir, "--server", &test.server, "--detach"]);
     up("copy").ok(&["A cluster of 3 nodes is ready"]);
     assert_eq!(test.redis_cli(&["SET", "k", "changed in the copy"]), "OK");
     test.run(&["down", "--dir", "a cluster"]).ok(&["No node of"]);
@@ -242,7 +187,9 @@ fn copied_and_renamed_folder(test: &TestEnv) {
     test.run(&["down", "--dir", "renamed"]).ok(&["Stopped 3 nodes"]);
 }
 
-fn missing_node(test: &TestEnv) {
+#[test]
+fn up_reports_a_missing_node_and_the_others_keep_running() {
+    let test = TestEnv::new();
     test.up(&["--detach", "--nodes", "3", "--replicas", "0"]).ok(&["A cluster of 3 nodes is ready"]);
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 3 nodes"]);
     let (node, elsewhere) = (test.cluster_dir().join((test.port + 1).to_string()), test.dir.join("node"));
@@ -255,7 +202,9 @@ fn missing_node(test: &TestEnv) {
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 3 nodes"]);
 }
 
-fn closed_output(test: &TestEnv) {
+#[test]
+fn up_stops_its_nodes_even_if_its_output_is_closed() {
+    let test = TestEnv::new();
     let mut up = test.spawn_up("A cluster of 6 nodes is ready");
     drop(up.stdout.take());
     signal(up.id(), "TERM");
@@ -263,7 +212,9 @@ fn closed_output(test: &TestEnv) {
     test.assert_nothing_runs();
 }
 
-fn early_ctrl_c(test: &TestEnv) {
+#[test]
+fn ctrl_c_during_the_start_stops_all_nodes() {
+    let test = TestEnv::new();
     for delay_ms in [50, 300, 900, 2000] {
         let port = test.port.to_string();
         let mut up = test.command(&test.up_args(&["--port", &port])).stderr(Stdio::null()).spawn().unwrap();
@@ -274,7 +225,9 @@ fn early_ctrl_c(test: &TestEnv) {
     }
 }
 
-fn passwords(test: &TestEnv) {
+#[test]
+fn passwords_are_written_to_redis_conf_and_used() {
+    let test = TestEnv::new();
     test.up(&["--detach", "-a", "s3 \"cret"]).ok(&["-a PASSWORD"]);
     let seed = test.address(0);
     test.run(&["check", &seed]).fails(&["wants a password"]);
@@ -288,21 +241,25 @@ fn passwords(test: &TestEnv) {
     test.run(&test.up_args(&["--detach"])).ok(&["-a PASSWORD"]);
 }
 
-fn tls(test: &TestEnv) {
+#[test]
+fn the_commands_work_with_tls() {
+    let test = TestEnv::new();
     test.up(&["--detach", "--tls"]).ok(&["-c -p", " --tls --cacert '", "a cluster/tls/ca.crt'"]);
     let seed = test.address(0);
     test.run(&["check", &seed]).fails(&["if the node uses TLS, give --tls"]);
     test.run(&["check", &seed, "--tls", "--cacert", "a cluster/tls/ca.crt"]).ok(&["healthy"]);
     test.run(&["check", &seed, "--tls", "--insecure"]).ok(&["healthy"]);
     test.run(&["check", &seed, "--tls", "--cacert", "no.crt"]).fails(&["--cacert 'no.crt': "]);
-    let failover = ["failover-test", "--dir", "a cluster", "--server", STOCK];
+    let failover = ["failover-test", "--dir", "a cluster", "--server", &test.server];
     test.run(&failover).ok(&["The failover test passed"]);
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 6 nodes"]);
     // The cluster has its certificates and needs no option.
     test.run(&test.up_args(&["--detach"])).ok(&["0-5460", "--tls --cacert"]);
 }
 
-fn port_in_use(test: &TestEnv) {
+#[test]
+fn up_creates_nothing_if_a_port_is_in_use() {
+    let test = TestEnv::new();
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, test.port + 3)).unwrap();
     test.up(&[]).fails(&[&format!("port {} is taken", test.port + 3)]);
     drop(taken);
@@ -312,7 +269,9 @@ fn port_in_use(test: &TestEnv) {
     assert!(!test.cluster_dir().exists());
 }
 
-fn unknown_directive(test: &TestEnv) {
+#[test]
+fn up_shows_an_unknown_directive_and_removes_the_new_cluster() {
+    let test = TestEnv::new();
     fs::write(test.dir.join("mine.conf"), "maxmemory 64mb\n\nno-such-directive 5\n").unwrap();
     test.up(&["--config", "mine.conf"]).fails(&["line 3", "no-such-directive 5"]);
     assert!(!test.cluster_dir().exists());
@@ -323,7 +282,9 @@ fn unknown_directive(test: &TestEnv) {
     assert_eq!(test.redis_cli(&["CONFIG", "GET", "maxmemory"]), "maxmemory\n67108864");
 }
 
-fn create_errors(test: &TestEnv) {
+#[test]
+fn create_refuses_nodes_that_cannot_form_a_cluster() {
+    let test = TestEnv::new();
     let plain = Server::start(Kind::Stock, &[]);
     let nodes = Server::start_all(&[Kind::Stock; 3], &["cluster-enabled yes"]);
     let addresses: Vec<String> = nodes.iter().map(Server::address).collect();
@@ -340,7 +301,9 @@ fn create_errors(test: &TestEnv) {
     test.run(&["create", a, b, c]).fails(&["is not empty: it knows other nodes"]);
 }
 
-fn check_errors(test: &TestEnv) {
+#[test]
+fn check_fails_if_a_slot_has_no_owner() {
+    let test = TestEnv::new();
     test.up(&["--detach", "--nodes", "3", "--replicas", "0"]).ok(&[]);
     let seed = test.address(0);
     assert_eq!(test.redis_cli(&["CLUSTER", "DELSLOTS", "7"]), "OK");
@@ -360,7 +323,9 @@ fn check_errors(test: &TestEnv) {
     output.fails(&["the cluster has a problem"]);
 }
 
-fn invalid_arguments(test: &TestEnv) {
+#[test]
+fn invalid_arguments_return_1() {
+    let test = TestEnv::new();
     test.run(&["sideways"]).fails(&["sideways"]);
     test.run(&["check", "nowhere"]).fails(&["is not HOST:PORT"]);
     test.run(&["down", "--dir", "empty"]).fails(&["holds no cluster"]);
