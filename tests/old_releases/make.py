@@ -104,6 +104,19 @@ def sentinel(group: Group) -> None:
     wait_for("127.0.0.1:6379", "-p 26379 sentinel replicas mymaster")
 
 
+def modules(group: Group) -> None:
+    """JSON, Bloom filters and indexes in the base of the AOF, in its increment, in the dump and in a backup."""
+    group.start("modules/redis.conf", 6379, "appendonly yes")
+    for name in ("base", "increment"):
+        cli(f"ft.create {name} on json prefix 1 {name}: schema $.name as name tag")
+        cli(f"""json.set {name}:1 $ '{{"name":"ada","years":[1815,1852.5]}}'""")
+        cli(f"bf.add {name}-filter ada")
+        if name == "base":
+            cli("bgrewriteaof")
+            wait_for("aof_rewrite_in_progress:0", "info persistence")
+    run(str(group.balas), "backup", "127.0.0.1:6379", "modules/backup")
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/old_releases/make", description=__doc__)
     parser.add_argument("balas", type=lambda path: Path(path).resolve())
@@ -114,7 +127,7 @@ if __name__ == "__main__":
     run("ip", "link", "set", "lo", "up")
     (HERE / options.name).mkdir()
     os.chdir(HERE / options.name)
-    for write in (server, cluster, sentinel):
+    for write in (server, cluster, sentinel, modules):
         with Group(options.balas) as servers:
             write(servers)
     # Rewritten files have absolute paths.
