@@ -404,3 +404,16 @@ fn a_reply_waits_for_the_disk_if_its_client_is_served_twice_in_a_batch() {
     other.ok(&["DEBUG", "AOF-FLUSH-SLEEP", "0"]);
     assert_eq!([(); 7].map(|()| writer.receive().to_string())[5..], ["1", "PONG"]);
 }
+
+#[test]
+fn a_kill_during_a_rewrite_loses_no_acknowledged_write() {
+    let mut server = Server::start(Kind::Balas, &["appendonly yes", "appendfsync no"]);
+    for round in 1..=12 {
+        let mut client = server.client();
+        client.call_line("BGREWRITEAOF");
+        let last = (0..round * 8).map(|_| client.ask(&["INCR", "n"])).reduce(|_, later| later);
+        server.kill();
+        server.restart();
+        assert_eq!(Some(server.ask_line("GET n")), last);
+    }
+}

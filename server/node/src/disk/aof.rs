@@ -11,8 +11,8 @@
 //! the file is synced or switched, after an error or a slow write, for large writes, and always with
 //! `appendfsync always`.
 //!
-//! **Data loss.** If the process is killed, it loses no acknowledged write, except for those of up to two seconds if
-//! the file was busy. If the machine crashes, `appendfsync everysec` loses what was written since the start of the last
+//! **Data loss.** If the process is killed, it loses no acknowledged write, except for those of up to two seconds
+//! during a sync of `everysec`. If the machine crashes, `appendfsync everysec` loses what was written since the start of the last
 //! complete sync. `aof-strict-everysec` limits this to two seconds: when the oldest write that is not synced is older,
 //! replies to writes wait for the sync.
 //!

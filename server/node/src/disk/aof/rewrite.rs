@@ -14,6 +14,9 @@ use persistence::storage::{self, Storage, StorageFile};
 use std::io;
 use std::sync::atomic::Ordering;
 
+/// A rewrite usually ends with a manifest, a base and two increments. Few file descriptors are reserved.
+const OPEN_FILES_MAX: usize = 4;
+
 /// The delay before another attempt, after the rewrite that creates the first base has failed.
 const RETRY_MS: i64 = 5_000;
 
@@ -147,6 +150,12 @@ impl Aof {
     /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
     fn install_base(&self, number: u64, base: &Base) -> io::Result<()> {
         let settings = self.data.settings();
+        // Replies wait while the files are changed. Freeing the blocks of the old ones takes long, and happens when they are closed.
+        let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
+        let own =
+            files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
+        let _open: Vec<_> =
+            own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
         self.sync_beside(false)?;
         let (_idle, mut core) = self.lock_idle();
         let core = self.rewritten(&mut core, number)?;
@@ -154,11 +163,8 @@ impl Aof {
         core.writer.set_base_checksum(base.checksum);
         // The checksum of the last seal is that of the old files.
         core.sealer = Sealer::default();
-        core.give_slack(self);
         let temporary_increment = core.writer.is_waiting().then(|| core.increment_name(self));
-        let finished = self.switch_files(|| core.writer.finish_rewrite(None));
-        self.replies.end_slack();
-        let removed = finished?;
+        let removed = self.switch_files(|| core.writer.finish_rewrite(None))?;
         log::notice("Background AOF rewrite terminated with success");
         if let Some(base) = &core.writer.manifest().base {
             let temporary = names(&settings).temporary_base();

@@ -61,6 +61,8 @@ pub(super) struct Core {
     unsynced_since: Option<Instant>,
     /// The time of the oldest write that the running sync covers.
     syncing_since: Option<Instant>,
+    /// The running sync is that of `everysec`. Only then does Redis acknowledge writes that are not in the file.
+    has_slack: bool,
     /// The time of the first write during the running sync that has not been reported as delayed.
     delayed_since: Option<Instant>,
     /// IO threads do not write until this time, because a write was slow.
@@ -111,6 +113,7 @@ impl Aof {
             sync_began: clock::monotonic(),
             unsynced_since: None,
             syncing_since: None,
+            has_slack: false,
             delayed_since: None,
             slow_until: None,
             replaces_failed: !self.saves.aof_write_ok.load(Ordering::Relaxed),
@@ -239,7 +242,7 @@ impl Aof {
         match result {
             Err(_) => Step::Failed,
             Ok(()) if core.written_offset < end => Step::More,
-            Ok(()) if core.syncing_since.is_some() => Step::Busy,
+            Ok(()) if core.syncing_since.is_some() && core.has_slack => Step::Busy,
             Ok(()) => Step::Done,
         }
     }
@@ -252,7 +255,7 @@ impl Aof {
             Some(core) => {
                 let is_wanted =
                     !when_due || core.is_sync_due(self, &self.data.settings(), clock::monotonic());
-                if is_wanted { core.begin_sync(self)? } else { None }
+                if is_wanted { core.begin_sync(self, when_due)? } else { None }
             }
         };
         let Some((sync, offset)) = begun else { return Ok(()) };
@@ -454,12 +457,14 @@ impl Core {
     fn begin_sync(
         &mut self,
         aof: &Aof,
+        is_due: bool,
     ) -> io::Result<Option<(BackgroundSync<<storage::Disk as Storage>::File>, u64)>> {
         if self.writer.synced_bytes() == self.writer.size_bytes() {
             self.all_synced(aof);
             return Ok(None);
         }
         let sync = self.writer.begin_sync()?;
+        self.has_slack = is_due;
         self.give_slack(aof);
         self.sync_began = clock::monotonic();
         self.syncing_since = self.unsynced_since.take();
@@ -485,13 +490,13 @@ impl Core {
 
     /// Lets replies leave before the writes are in the file, which will be busy. Their size is limited because
     /// [writes are paused](crate::data::Dataset::are_writes_paused) while the AOF is far behind.
-    pub(super) fn give_slack(&self, aof: &Aof) {
+    fn give_slack(&self, aof: &Aof) {
         let settings = aof.data.config().settings();
         let (bytes, time) = match settings.aof_strict_everysec {
             true => (STRICT_SLACK_BYTES, STRICT_UNSYNCED.saturating_sub(self.unsynced_for())),
             false => (u64::MAX, MAX_SLACK),
         };
-        if settings.appendfsync != AppendFsync::Always && !time.is_zero() {
+        if self.has_slack && settings.appendfsync == AppendFsync::Everysec && !time.is_zero() {
             aof.replies.give_slack(bytes, clock::steady_ms() + time.as_millis() as i64);
         }
     }
