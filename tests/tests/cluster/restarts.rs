@@ -294,7 +294,8 @@ fn nodes_conf_has_each_change_when_it_is_confirmed() {
             ("RESET HARD".to_owned(), &other, false),
             ("SET-CONFIG-EPOCH 77".to_owned(), " 77 connected", true),
         ] {
-            assert_eq!(client.call_line(&format!("CLUSTER {line}")).to_string(), "OK", "{line}");
+            client.send_bytes(format!("CLUSTER {line}\r\nRESET\r\n").as_bytes());
+            assert_eq!([(); 2].map(|()| client.receive().to_string()), ["OK", "RESET"], "{line}");
             let file = fs::read_to_string(node.folder.join("nodes.conf")).unwrap();
             assert_eq!(file.contains(text), is_there, "{mode}: {line}: {file}");
         }

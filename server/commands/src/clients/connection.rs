@@ -170,10 +170,12 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.data.pubsub().forget(cx.session);
     cx.server.data.tracking().end(cx.session);
     cx.server.monitors.remove(cx.session);
-    // Removes all other flags. RESET changes neither how the client is connected, nor SCRIPT DEBUG, CLIENT CAPA and
+    // Removes all other flags. RESET changes neither how the client is connected or what it has done, nor SCRIPT DEBUG, CLIENT CAPA and
     // IMPORT-SOURCE.
     cx.session.flags &= SessionFlags::UNIX_SOCKET
         | SessionFlags::TLS
+        | SessionFlags::NO_SENTINEL
+        | SessionFlags::CHANGED_CLUSTER
         | SessionFlags::DEBUGS_ON_COPY
         | SessionFlags::FOLLOWS_REDIRECTS
         | SessionFlags::IMPORT_SOURCE;
