@@ -26,10 +26,16 @@ const STEPS_PER_UNUSUAL_STATE: usize = 4;
 #[derive(Default)]
 pub struct Patterns {
     /// `None` stands for an invalid pattern.
-    compiled: HashMap<Box<str>, Option<NFA>>,
+    compiled: HashMap<Box<str>, Option<Compiled>>,
     /// The size of the patterns and their automata.
     kept_bytes: usize,
     matcher: Matcher,
+}
+
+struct Compiled {
+    automaton: NFA,
+    /// The length of the shortest match.
+    min_bytes: usize,
 }
 
 impl Patterns {
@@ -40,32 +46,37 @@ impl Patterns {
         text: &str,
         steps: &mut Allowance,
     ) -> Result<bool, TooComplex> {
-        let automaton = match self.compiled.get(pattern) {
-            Some(automaton) => automaton,
+        let compiled = match self.compiled.get(pattern) {
+            Some(compiled) => compiled,
             None => {
-                let automaton = compile(pattern, steps)?;
+                let compiled = compile(pattern, steps)?;
                 if self.kept_bytes > MAX_KEPT_BYTES {
                     *self = Patterns::default();
                 }
-                self.kept_bytes += pattern.len() + automaton.as_ref().map_or(0, NFA::memory_usage);
-                self.compiled.entry(pattern.into()).or_insert(automaton)
+                self.kept_bytes +=
+                    pattern.len() + compiled.as_ref().map_or(0, |it| it.automaton.memory_usage());
+                self.compiled.entry(pattern.into()).or_insert(compiled)
             }
         };
-        automaton.as_ref().map_or(Ok(false), |automaton| self.matcher.is_match(automaton, text, steps))
+        compiled.as_ref().map_or(Ok(false), |compiled| self.matcher.is_match(compiled, text, steps))
     }
 }
 
-fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<NFA>, TooComplex> {
+fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<Compiled>, TooComplex> {
     if pattern.len() > MAX_PATTERN_BYTES {
         return Err(TooComplex::Steps);
     }
     steps.spend(STEPS_PER_PATTERN + pattern.len() * STEPS_PER_PATTERN_BYTE)?;
     steps.spend(folded_classes(pattern) * STEPS_PER_FOLDED_CLASS)?;
-    let built =
-        NFA::compiler().configure(NFA::config().nfa_size_limit(Some(MAX_AUTOMATON_BYTES))).build(pattern);
+    let Ok(parsed) = regex_automata::util::syntax::parse(pattern) else { return Ok(None) };
+    let built = NFA::compiler()
+        .configure(NFA::config().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)))
+        .build_from_hir(&parsed);
     let bytes = built.as_ref().map_or_else(|error| error.size_limit().unwrap_or(0), NFA::memory_usage);
     steps.spend(bytes / COMPILED_BYTES_PER_STEP)?;
-    Ok(built.ok())
+    Ok(built
+        .ok()
+        .map(|automaton| Compiled { automaton, min_bytes: parsed.properties().minimum_len().unwrap_or(0) }))
 }
 
 /// Returns an upper bound of the classes for which the parser looks up the other case of up to a million characters.
@@ -93,12 +104,18 @@ struct Matcher {
 }
 
 impl Matcher {
-    fn is_match(&mut self, automaton: &NFA, text: &str, steps: &mut Allowance) -> Result<bool, TooComplex> {
+    fn is_match(
+        &mut self,
+        compiled: &Compiled,
+        text: &str,
+        steps: &mut Allowance,
+    ) -> Result<bool, TooComplex> {
+        let Compiled { automaton, min_bytes } = compiled;
         self.active_in.resize(self.active_in.len().max(automaton.states().len()), 0);
         self.pending.clear();
         self.following.clear();
         for at in 0..=text.len() {
-            if at == 0 || !automaton.is_always_start_anchored() {
+            if (at == 0 || !automaton.is_always_start_anchored()) && text.len() - at >= *min_bytes {
                 self.pending.extend(text.is_char_boundary(at).then(|| automaton.start_anchored()));
             } else if self.pending.is_empty() {
                 break;

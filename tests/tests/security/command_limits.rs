@@ -2,6 +2,7 @@
 
 use crate::memory::usage::peak_megabytes;
 use balas_tests::calls::{Stage, TEXT_MARK, Way, sections};
+use balas_tests::missing::takes_long;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::wait_until;
@@ -64,6 +65,7 @@ fn with_large_values(directives: &[&str]) -> Stage {
 /// The calls run in a transaction, so that none waits for its timeout.
 #[test]
 fn no_count_path_or_pattern_fills_the_memory() {
+    takes_long();
     let mut stage = with_large_values(&[
         "client-output-buffer-limit normal 2mb 0 0",
         "maxmemory 30mb",
@@ -179,21 +181,49 @@ fn all_keys_and_paths_of_a_command_have_one_budget() {
 #[test]
 fn copies_of_a_json_value_count_at_once() {
     let (server, value) = (Server::start(Kind::Balas, &[]), format!(r#"{{"a":[{}]}}"#, long_string()));
-    for (key, line) in [
-        "JSON.SET 0 $[*] v",
-        "JSON.MSET 1 $[*] v",
-        "JSON.MERGE 2 $[*] v",
-        "JSON.ARRAPPEND 3 $[*] v",
-        "COPY 0 4 REPLACE",
-    ]
-    .iter()
-    .enumerate()
+    for (key, line) in
+        ["JSON.SET 0 $[*] v", "JSON.MSET 1 $[*] v", "JSON.MERGE 2 $[*] v", "JSON.ARRAPPEND 3 $[*] v"]
+            .iter()
+            .enumerate()
     {
         server.ok(&["JSON.SET", &key.to_string(), "$", &format!("[{}]", repeated("[]", 100, ","))]);
         let before = server.info_number("used_memory");
         server.ask_line(&line.replace('v', &value));
         assert!(server.info_number("used_memory") - before > 90 * VALUE_BYTES as i64, "{line}");
     }
+}
+
+#[test]
+fn the_copies_that_maxmemory_admits_fit_after_a_restart() {
+    let text = "x".repeat(1 << 20);
+    for line in [
+        "SET k $",
+        "RPUSH k a $",
+        "HSET k a $",
+        "SADD k $",
+        "ZADD k 1 $",
+        "XADD k * a $",
+        "JSON.SET k . \"$\"",
+        "BF.RESERVE k 0.01 800000",
+    ] {
+        let mut server =
+            Server::start(Kind::Balas, &["maxmemory 12mb", "enable-debug-command yes", "rdbcompression no"]);
+        assert!(!server.call(&line.replace('$', &text).split(' ').collect::<Vec<_>>()).is_error());
+        let copies = (0..30).take_while(|key| server.ask_line(&format!("COPY k {key}")) == "1").count();
+        assert!((2..12).contains(&copies), "{line}: {copies}");
+        assert_eq!(server.ask_line("DEBUG DIGEST-VALUE 0"), server.ask_line("DEBUG DIGEST-VALUE k"));
+        server.ok(&["SAVE"]);
+        server.restart();
+        assert!(server.info_number("used_memory") < 15 << 20, "{line}");
+    }
+}
+
+#[test]
+fn a_regex_costs_nothing_for_texts_that_are_shorter_than_its_matches() {
+    let server = Server::start(Kind::Balas, &[]);
+    let text = |len| format!("\"{}\"", "x".repeat(len));
+    server.ok(&["JSON.SET", "k", "$", &format!("[{},{}]", repeated(&text(999), 200, ","), text(1000))]);
+    assert_eq!(server.ask(&["JSON.STRLEN", "k", r#"$[?(@=~".{1000,}")]"#]), "1000");
 }
 
 #[test]

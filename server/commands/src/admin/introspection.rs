@@ -48,7 +48,7 @@ fn command_info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     }
     cx.reply.array(args.left());
-    while let Some(name) = args.next_opt() {
+    while let Some(name) = args.next_opt().filter(|_| cx.reply.overflow.is_none()) {
         match table().find_full(name) {
             Some(command) => reply_info(&mut cx.reply, command),
             None => cx.reply.null(),
@@ -287,6 +287,9 @@ fn reply_docs(reply: &mut Reply<'_>, commands: &[&Command]) {
     for command in commands {
         reply.text(&command.full_name);
         docs::reply(reply, command);
+        if reply.overflow.is_some() {
+            return;
+        }
     }
 }
 

@@ -31,9 +31,6 @@ pub trait TypeCommands: TypedValue {
         None
     }
 
-    /// Gives the key that COPY has created in database `db` memory of its own. Otherwise, it shares that of its source.
-    fn separate_copy(_: &mut Cx<'_>, _db: usize, _key: &[u8]) {}
-
     /// Logs the commands that add what stock servers do not find in the logged payload of RESTORE.
     fn log_restored(_: &mut Cx<'_>, _key: &[u8]) {}
 }

@@ -9,7 +9,6 @@ pub mod scan;
 pub mod sort;
 
 use crate::common::prelude::*;
-use crate::common::type_commands::TypeCommands;
 
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     remove_all(cx, args, cx.settings.lazyfree_user_del)
@@ -140,11 +139,10 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if from == to && from_key == to_key {
         return Err(ReplyError::SAME_OBJECT);
     }
-    let Some(mut copied) = cx.keys.get(from_key).map(|entry| entry.copied(to_key)) else {
+    let Some(copied) = cx.keys.get(from_key).map(|entry| entry.copied(to_key)) else {
         cx.reply.integer(0);
         return Ok(());
     };
-    copied.set_access(cx.keys.rules.access.created());
     let (mut old_type, new_type) = (None, copied.type_of());
     if cx.keys.exists_in(to, to_key) {
         if !replaces {
@@ -156,8 +154,9 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.remove(to_key).into_iter().for_each(node::data::lazyfree::drop_entry);
         cx.keys.db = from;
     }
+    let mut copied = payload::separate(cx, to_key, &copied).unwrap_or(copied);
+    copied.set_access(cx.keys.rules.access.created());
     cx.keys.insert_entry(to, copied);
-    keyspace::with_type!(new_type, T => T::separate_copy(cx, to, to_key));
     cx.keys.effects.dirty += 1;
     cx.keys.event_in(to, Classes::NEW, "new", to_key);
     cx.keys.event_in(to, Classes::GENERIC, "copy_to", to_key);

@@ -27,6 +27,23 @@ pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, R
     })
 }
 
+/// Returns the entry of COPY as a restart would load it, so that `maxmemory` counts it at once. Returns `None` if it can go on
+/// sharing the memory of its source, or must because there is no room.
+pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
+    let shared = copy.object_arc().filter(|_| cx.settings.maxmemory_bytes > 0)?;
+    // The COPY of a client has been admitted like any write, so it may exceed `maxmemory`.
+    match Room::of(cx).for_copies(2 * copy.memory_bytes() as u64) {
+        Ok(true) => {}
+        Err(error) if error == ReplyError::OOM => {}
+        Ok(false) | Err(_) => return None,
+    }
+    let value = rdb::restore_unverified(&rdb::dump(copy.value(), false), &cx.settings.limits).ok()?;
+    let entry = value.into_entry(key, copy.expire_at_ms());
+    // A copy has the encoding of its source, but loading makes a collection compact if it has shrunk.
+    let encoding = entry.value().object().map_or("raw", |object| object.encoding_name());
+    (encoding == shared.encoding_name()).then_some(entry)
+}
+
 /// A value in a form that both forks can read.
 pub(super) struct Portable {
     payload: Vec<u8>,

@@ -63,6 +63,9 @@ impl Lengths {
     }
 }
 
+/// For a smaller table, the check of the free memory would be a large part of the time.
+const CHECKED_BYTES_MIN: u128 = 16 << 20;
+
 /// A run of bytes that occurs in both strings: its start in each string, and its length.
 #[derive(Clone, Copy)]
 struct Run {
@@ -113,6 +116,9 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::fixed(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
+    }
+    if table_bytes >= CHECKED_BYTES_MIN && !node::os::limits::has_memory_for(table_bytes as u64) {
+        return Err(ReplyError::fixed("ERR Insufficient memory, failed allocating transient memory for LCS"));
     }
     let lengths = Lengths::of(a, b);
     let len = lengths.at(a.len(), b.len());
