@@ -1,8 +1,5 @@
 //! Simulated Sentinels. A failed test prints the seed, and the command that repeats the run.
 
-#[macro_use]
-extern crate balas_tests;
-
 use balas_sentinel::sim::{Outcome, Plan, run, run_many};
 
 fn all(outcomes: Result<Vec<Outcome>, String>) -> Vec<Outcome> {

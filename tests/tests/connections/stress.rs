@@ -8,6 +8,7 @@
 mod workloads;
 
 use balas_tests::dataset::{Dataset, assert_same, databases};
+use balas_tests::missing::takes_long;
 use balas_tests::resp::Value;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, now};
@@ -77,6 +78,7 @@ fn without_negative_zeros(dataset: &mut Dataset) {
 
 #[test]
 fn with_four_threads_no_write_is_lost_or_applied_twice() {
+    takes_long();
     let (seed, seconds) = (variable("BALAS_STRESS_SEED", 1), variable("BALAS_STRESS_SECONDS", 12));
     println!("BALAS_STRESS_SEED={seed} BALAS_STRESS_SECONDS={seconds}");
     let half = Duration::from_millis(seconds * 500);

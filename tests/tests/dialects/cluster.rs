@@ -20,6 +20,8 @@ fn formed(kinds: &[Kind], masters: usize, directives: &[&str]) -> Cluster {
 
 /// Forms a cluster of two Valkey masters and one of two Balas masters.
 fn valkey_and_balas(directives: &[&str]) -> [Cluster; 2] {
+    // Only the thread of a test can leave it out.
+    Kind::Valkey9.program();
     std::thread::scope(|scope| {
         let forming =
             [Kind::Valkey9, Kind::Balas].map(|kind| scope.spawn(move || formed(&[kind; 2], 2, directives)));

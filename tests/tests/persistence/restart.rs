@@ -4,6 +4,7 @@ use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, dataset, fill_server};
 use balas_tests::folder::TempFolder;
 use balas_tests::load::{Acknowledged, Load, LoadReport, Write, missing};
+use balas_tests::missing::takes_long;
 use balas_tests::replication::assert_replicates;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
@@ -45,6 +46,7 @@ fn a_cluster_recovers_after_all_nodes_were_killed_under_load() {
 /// The nodes.conf of the later ones says that the earlier ones have failed.
 #[test]
 fn masters_that_were_stopped_one_after_the_other_serve_soon_after_the_restart() {
+    takes_long();
     const NODE_TIMEOUT: &str = "cluster-node-timeout 10000";
     let mut cluster = Cluster::start(&[Kind::Balas; 3], &[NODE_TIMEOUT]);
     cluster.form(3);

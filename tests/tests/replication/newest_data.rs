@@ -1,6 +1,7 @@
 //! Two faults in a row, and restores: the newest data survives, in a cluster and under Sentinel.
 
 use balas_tests::cluster::Cluster;
+use balas_tests::missing::takes_long;
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -112,6 +113,7 @@ fn a_successor_does_not_wait_for_a_predecessor_that_has_lost_its_id() {
 
 #[test]
 fn a_master_takes_its_role_back_after_all_nodes_were_stopped_one_by_one() {
+    takes_long();
     let mut shard = Shard::in_cluster(2000, SAVES);
     shard.first.terminate();
     wait_until("the replica takes over", SOON, || shard.second.is_master());
@@ -174,6 +176,7 @@ fn a_restore_survives_a_crash_before_the_replica_has_copied_it() {
 
 #[test]
 fn a_successor_whose_keys_were_deleted_does_not_get_the_old_ones_back() {
+    takes_long();
     for saves in [true, false] {
         in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
             shard.first.terminate();
@@ -207,6 +210,7 @@ fn a_master_takes_its_role_back_from_a_dead_successor_which_then_keeps_its_files
 
 #[test]
 fn a_master_does_not_take_its_role_back_from_a_successor_that_has_served_for_long() {
+    takes_long();
     let mut shard = Shard::in_cluster(1000, "appendonly yes");
     shard.first.kill();
     wait_until_writable(&shard.second, "{b}old");
@@ -267,21 +271,20 @@ fn a_master_that_has_lost_its_directory_and_restarts_after_a_write_does_not_wipe
 }
 
 #[test]
-fn a_shard_that_crashes_as_a_whole_keeps_its_roles_if_the_replica_is_ahead_by_messages_only() {
-    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "appendonly yes");
-    shard.first.ok(&["CONFIG", "SET", "repl-ping-replica-period", "1"]);
+fn a_shard_that_restarts_as_a_whole_keeps_its_roles_if_the_replica_is_ahead_by_messages_only() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "appendonly yes\nrepl-ping-replica-period 3600");
     wait_until("the replica has an AOF", SOON, || shard.second.info("aof_rewrites") == "1");
     let increment = |node: &Server| {
         let files = fs::read_dir(node.folder.join("appendonlydir")).expect("the AOF").flatten();
         files.filter_map(|file| fs::read_to_string(file.path()).ok()).collect::<String>()
     };
     shard.first.ok(&["SET", "{b}old", "last"]);
-    wait_until("it has a ping after the last write", SOON, || {
-        increment(&shard.second)
-            .split_once("last")
-            .is_some_and(|(_, rest)| rest.to_lowercase().contains("ping"))
-    });
-    shard.second.kill();
+    wait_until("it has the last write", SOON, || increment(&shard.second).contains("last"));
+    let written = shard.first.info_number("master_repl_offset");
+    shard.first.ok(&["CONFIG", "SET", "repl-ping-replica-period", "1"]);
+    wait_until("it has a ping after it", SOON, || shard.second.info_number("slave_repl_offset") > written);
+    // Its last seal includes the ping.
+    shard.second.terminate();
     shard.first.kill();
     shard.first.restart();
     shard.second.restart();

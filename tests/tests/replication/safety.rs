@@ -343,11 +343,11 @@ fn pair_with_aof() -> (Server, Server) {
         std::fs::read_to_string(increment(&replica)).is_ok_and(|text| text.contains("first"))
     });
     write_to_db_3(&master, "value");
+    wait_until("the replica has written everything", SOON, || {
+        std::fs::read_to_string(increment(&replica)).is_ok_and(|text| text.contains("value"))
+    });
     assert_eq!(master.ask(&["PUBLISH", "channel", "not in the AOF"]), "0");
     replica.wait_until_in_sync(&master);
-    wait_until("the replica has written everything", SOON, || {
-        std::fs::read_to_string(increment(&replica)).is_ok_and(|text| text.contains("not in the AOF"))
-    });
     (master, replica)
 }
 

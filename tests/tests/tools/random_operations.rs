@@ -13,6 +13,7 @@
 use super::manager::command;
 use balas_tests::cluster::Cluster;
 use balas_tests::folder::TempFolder;
+use balas_tests::missing::takes_long;
 use balas_tests::resp::{Client, Value};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, now, wait_until};
@@ -399,6 +400,7 @@ impl Run {
 
 #[test]
 fn no_key_changes_outside_the_declared_losses() {
+    takes_long();
     let variable =
         |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let (begun, duration) = (now(), Duration::from_secs(variable("BALAS_TOOLS_SECONDS", 0)));
