@@ -3,7 +3,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::output::text;
 use balas_tests::sentinel::Group;
-use balas_tests::server::{Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 use serde_json::Value;
 use std::process::{Command, Stdio};
@@ -85,7 +85,7 @@ fn refused_writes_are_a_problem_with_their_cause() {
         );
     };
     std::thread::scope(|scope| {
-        for kind in [Kind::Balas, Kind::Stock] {
+        for kind in both() {
             for (code, settings, cause) in [
                 ("OOM", "maxmemory 1 maxmemory-policy volatile-lru", "no key with an expiry time"),
                 ("NOREPLICAS", "min-replicas-to-write 1", "min-replicas-to-write"),

@@ -5,6 +5,7 @@ use super::manager::{balas, command, create};
 use balas_tests::cluster::Cluster;
 use balas_tests::languages::{Language, run_script};
 use balas_tests::load::{Acknowledged, Load, Router};
+use balas_tests::missing;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, signal};
 use balas_tests::wait::{SOON, wait_until};
@@ -31,7 +32,8 @@ impl Libraries {
     fn start(cluster: &Cluster) -> Libraries {
         let start = |(key, language, name): (&'static str, Language, &'static str)| {
             let (ports, thread) = (cluster.ports(), std::thread::Builder::new().name(name.into()));
-            (key, thread.spawn(move || run_script(language, name, &ports)).unwrap())
+            // A library that is not installed is left out, and the test goes on.
+            (key, thread.spawn(move || missing::run(|| run_script(language, name, &ports))).unwrap())
         };
         let scripts = [
             ("rounds:python", Language::Python, "redis_py_resizing.py"),
