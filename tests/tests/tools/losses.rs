@@ -3,6 +3,7 @@
 use super::manager::{balas, command};
 use super::pty::Pty;
 use balas_tests::cluster::Cluster;
+use balas_tests::folder::TempFolder;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
@@ -92,7 +93,8 @@ fn a_removed_replica_stays_empty_after_a_crash() {
             let mut cluster = start(kind, 1, &[files]);
             let (seed, replica) = (cluster.nodes[0].address(), &mut cluster.nodes[3]);
             wait_until("the replica has saved", SOON, || replica.ask(&["SAVE"]) == "OK");
-            assert_output(balas(&remove.replace("SEED", &seed).replace("ID", &replica.id())), 0, "");
+            let (code, output) = balas(&remove.replace("SEED", &seed).replace("ID", &replica.id()));
+            assert!(code == Some(0) && !output.contains("delete the data files"), "{output}");
             replica.kill();
             replica.restart();
             assert_eq!(
@@ -128,6 +130,56 @@ fn an_abandoned_master_is_not_added_with_its_old_slots() {
     cluster.nodes[0].restart_with(&["cluster-secret another-secret-than-that-of-the-cluster"]);
     assert_output(balas(&format!("cluster add-node {old} {seed}")), 1, "is not empty");
     assert_eq!(cluster.nodes[0].ask(&["DBSIZE"]), "1");
+}
+
+/// Returns a cluster whose node 0 has restarted empty. Its replica, node 3, is down, and has the key `b` in its file.
+fn with_emptied_master(mode: &str) -> Cluster {
+    let mut cluster =
+        start(Kind::Balas, 1, &["cluster-replica-no-failover no", &format!("replication-mode {mode}")]);
+    wait_until("the replica counts", SOON, || {
+        mode == "async" || cluster.nodes[3].info("in_sync_status") == "member"
+    });
+    wait_until("the replica has saved", SOON, || cluster.nodes[3].ask(&["SAVE"]) == "OK");
+    [0, 3].into_iter().for_each(|node| cluster.nodes[node].pause());
+    [0, 3].into_iter().for_each(|node| cluster.nodes[node].kill());
+    cluster.nodes[0].restart();
+    cluster
+}
+
+#[test]
+fn a_master_that_has_restarted_empty_keeps_its_slots_and_its_absent_replica() {
+    let mut cluster = with_emptied_master("async");
+    let (seed, master, other) = (cluster.nodes[1].address(), cluster.nodes[0].id(), cluster.nodes[1].id());
+    let replica = cluster.nodes[0].view().into_iter().find(|line| line.has("slave")).unwrap().id;
+    let refuses = |line: String| assert_output(balas(&line), 1, &format!("CLUSTER FORGET {replica}"));
+    refuses(format!("cluster remove-node {master} {seed}"));
+    wait_until("the master serves", SOON, || cluster.nodes[0].info("cluster_state") == "ok");
+    refuses(format!("cluster remove-node {replica} {seed}"));
+    refuses(format!("cli --cluster del-node {seed} {replica}"));
+    refuses(format!(
+        "cli --cluster reshard {seed} --cluster-from {other} --cluster-to {master} --cluster-slots 1 --cluster-yes"
+    ));
+    [2, 1, 0].into_iter().for_each(|node| drop(cluster.nodes[node].ask_line("CLUSTER DELSLOTS 16383")));
+    assert_output(balas(&format!("cluster fix {seed}")), 0, "Every slot has one owner");
+    cluster.nodes[3].restart();
+    wait_until("the replica serves the key", SOON, || cluster.nodes[3].ask(&["GET", "b"]) == "kept");
+}
+
+#[test]
+fn a_master_that_has_restarted_empty_is_not_saved_as_its_shard() {
+    for mode in ["async", "sync"] {
+        let (cluster, folder) = (with_emptied_master(mode), TempFolder::new());
+        let backup = |node: usize, name, option| {
+            balas(&format!("backup {} {} {option}", cluster.nodes[node].address(), folder.file(name)))
+        };
+        assert_output(backup(1, "all", "--wait 1"), 1, "CLUSTER FORGET");
+        assert_output(backup(1, "healthy", "--only-node"), 0, "Saved");
+        assert_output(backup(0, "empty", "--only-node"), 0, "Warning");
+        wait_until("the wait has ended", SOON, || {
+            mode == "sync" || cluster.nodes[0].info("cluster_state") == "ok"
+        });
+        assert_output(backup(1, "later", "--wait 1"), 1, "CLUSTER FORGET");
+    }
 }
 
 struct Terminal {

@@ -17,5 +17,6 @@ pub mod membership;
 pub mod mover;
 pub mod repairer;
 pub mod replicas;
+pub mod restarted;
 pub mod steady;
 pub mod takeover;

@@ -12,6 +12,7 @@ use super::cluster::{Cluster, Member};
 use super::event::Event;
 use super::keys::{self, KeyMover};
 use super::mover::Mover;
+use super::restarted;
 use crate::clock::{Stopwatch, pause};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
@@ -32,6 +33,7 @@ impl Mover<'_> {
         target: usize,
         mut slots: &[u16],
     ) -> Result<(), Error> {
+        restarted::require_complete_members(cluster, &[source, target])?;
         self.wait_acquainted(cluster, source, target)?;
         let (source_id, target_id) = (cluster.node(source).id.clone(), cluster.node(target).id.clone());
         let mut key_mover = KeyMover::new(cluster, source, target, self.options);

@@ -49,6 +49,14 @@ impl Member {
         Ok(self.client.request(args)?)
     }
 
+    /// Returns INFO, which is empty if the command is renamed or forbidden.
+    pub fn info_if_allowed(&mut self) -> Result<Info, Error> {
+        match self.client.info() {
+            Err(error) if error.cause.is_unavailable() => Ok(Info::default()),
+            info => Ok(info?),
+        }
+    }
+
     /// Returns the state of synchronous replication. A node that does not tell it counts as asynchronous.
     pub fn in_sync(&mut self) -> InSync {
         let reply = self.client.call(&["INFO", "replication"]);

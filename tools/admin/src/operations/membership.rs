@@ -1,7 +1,7 @@
 //! Adds nodes to a cluster and removes them.
 
 use super::cluster::{Cluster, Member};
-use super::{losses, steady};
+use super::{losses, restarted, steady};
 use crate::approval::{Approval, Permit};
 use crate::clock::{Stopwatch, pause, wait_for};
 use crate::error::Error;
@@ -181,7 +181,7 @@ pub fn forget(
     Ok(())
 }
 
-/// Fails if a synchronous master may be waiting for the node. To forget it would accept the loss of acknowledged writes.
+/// Fails if a master may be waiting for the node. To forget it would accept the loss of acknowledged writes.
 fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
     for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
         let in_sync = master.in_sync();
@@ -194,6 +194,11 @@ fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
                  it CLUSTER FORGET {id}"
             );
             return Err(Error::refused(&master.node.address, reason));
+        }
+        let info = master.info_if_allowed()?;
+        let awaited = restarted::awaited(&mut master.client, &info, &cluster.auth)?;
+        if let Some(node) = awaited.iter().find(|node| node.id == id) {
+            return Err(Error::refused(&master.node.address, restarted::advice(node)));
         }
     }
     Ok(())
@@ -251,7 +256,15 @@ fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error
     };
     if wait_until_idle(member)?.text("aof_enabled") != "1" {
         // A full sync can leave an RDB file even without save points.
-        return member.request(&["SAVE"]).map(drop);
+        return wait_for("its snapshot to end", SAVE_TIMEOUT_MS, interrupt, || {
+            match member.request(&["SAVE"]) {
+                // The node can begin a snapshot by itself at any time.
+                Err(error) if error.is_reply() && error.to_string().contains("already in progress") => {
+                    Ok(None)
+                }
+                reply => reply.map(|_| Some(())),
+            }
+        });
     }
     member.request(&["BGREWRITEAOF"])?;
     if wait_until_idle(member)?.text("aof_last_bgrewrite_status") == "err" {

@@ -4,7 +4,7 @@
 use super::cluster::Cluster;
 use super::event::{Event, Observer};
 use super::keys::KeyOptions;
-use super::{atomic, functions};
+use super::{atomic, functions, restarted};
 use crate::approval::Approval;
 use crate::clock::wait_for;
 use crate::error::Error;
@@ -37,6 +37,9 @@ pub struct Mover<'a> {
 
 impl Mover<'_> {
     pub fn move_all(&mut self, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
+        for step in &moves {
+            restarted::require_complete_members(cluster, &[step.source, step.target])?;
+        }
         let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
         for step in moves {
             functions::copy_missing(cluster, step.source, step.target, self.observer)?;

@@ -4,6 +4,7 @@ use super::cluster::Cluster;
 use super::keys::{self, KeyMover};
 use super::losses;
 use super::mover::Mover;
+use super::restarted;
 use crate::error::Error;
 use crate::plan::repair::{Holder, Repair, State, repair};
 use crate::plan::transfers::spread;
@@ -93,6 +94,7 @@ pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Move
         require_no_other_owner(cluster, plan, slots)?;
     }
     mover.approval.require(&losses::of_repair(cluster, slots))?;
+    restarted::require_complete_members(cluster, &plan.disown)?;
     let id = cluster.node(plan.owner).id.clone();
     for &node in &plan.disown {
         // A master deletes the keys of a slot that it loses through gossip, but not of one that it imports. DELSLOTS
@@ -187,6 +189,7 @@ fn gather(
     mover: &mut Mover<'_>,
 ) -> Result<(), Error> {
     cluster.members[owner].refresh()?;
+    restarted::require_complete_members(cluster, &[owner])?;
     let id = cluster.node(owner).id.clone();
     // A node redirects MIGRATE unless the slot is open.
     cluster.members[node].set_slots(slots, &["NODE", &id])?;

@@ -1,12 +1,11 @@
 //! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
 
 use super::cluster::{Cluster, Member};
-use super::losses;
+use super::{losses, restarted};
 use crate::clock::wait_until_solved;
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::migration::Entry;
-use crate::survey::InSyncStatus;
 use client::topology::Node;
 
 /// Enough for a failover with the default `cluster-node-timeout`, and a second election.
@@ -79,9 +78,8 @@ fn reached_absent(cluster: &mut Cluster) -> Option<String> {
 /// Describes a synchronous master that serves no keys. After a restart, it can lack keys that a replica has.
 fn waiting_master(cluster: &mut Cluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0).find_map(|master| {
-        let in_sync = Some(master.in_sync()).filter(|in_sync| in_sync.status == InSyncStatus::Waiting)?;
-        let reason = in_sync.warning.map(|warning| format!(": {warning}")).unwrap_or_default();
-        Some(format!("{} serves no keys{reason}", master.node.address))
+        let reason = restarted::waiting(master.in_sync())?;
+        Some(format!("{} {reason}", master.node.address))
     })
 }
 

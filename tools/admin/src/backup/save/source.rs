@@ -6,6 +6,7 @@ use crate::backup::deployment::{Deployment, Kind, Shard, impatient, online_repli
 use crate::backup::patience::sleep;
 use crate::clock::Stopwatch;
 use crate::error::Error;
+use crate::operations::restarted;
 use client::{Address, Auth, Client, Info};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -116,6 +117,10 @@ impl Choice {
     pub fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
         let mut master = Client::open(&shard.master, &self.auth)?;
         let info = master.info()?;
+        match restarted::require_complete(&mut master, &info, &impatient(&self.auth)) {
+            Err(error) if self.accepts_stale => print_line!("Warning: {error}"),
+            result => result?,
+        }
         let needed = Position::of(&info);
         let mut replicas = online_replicas(&info);
         replicas.retain(|_| self.uses_replicas && info.text("role") == "master");
