@@ -205,3 +205,50 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
     run_all(&target, &[CREATE]);
     assert_output(restore(&without_index, &target, ""), 1, "and indexes them");
 }
+
+#[test]
+fn an_alias_stays_unless_the_plan_names_it() {
+    let (cluster, single) = (formed(Kind::Balas, 1), Server::start(Kind::Balas, &[]));
+    for server in [&cluster.nodes[0], &single] {
+        let folder = TempFolder::new();
+        run_all(server, &["FT.CREATE items SCHEMA n TAG", "FT.ALIASADD moved items", "HSET a n 1"]);
+        let directory = save(server, &folder, "b");
+        run_all(server, &["FT.ALIASADD live items", "HSET b n 1"]);
+        run_all(server, &["FT.CREATE later PREFIX 1 x SCHEMA n TAG", "FT.ALIASUPDATE moved later"]);
+        assert_output(restore(&directory, server, "--replace"), 0, "the alias 'moved'");
+        assert_eq!(["items", "live", "moved"].map(|name| found(server, name)), ["1"; 3]);
+    }
+    assert_eq!(single.ask_line("FT._LIST"), "items");
+}
+
+#[test]
+fn indexes_that_the_user_cannot_list_stay() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    run_all(&server, &["FT.CREATE items SCHEMA n TAG", "HSET a n 1"]);
+    let directory = save(&server, &folder, "b");
+    run_all(&server, &["FT.CREATE later SCHEMA n TAG"]);
+    for (rules, text) in [("-@admin", "Keeps any index"), ("-@admin -@search", "'items' is not created")] {
+        run_all(
+            &server,
+            &[&format!("ACL SETUSER plain on nopass ~* +@all {rules}"), "FT.DROPINDEX items", "HSET b n 1"],
+        );
+        assert_output(restore(&directory, &server, "--replace --user plain -a x"), 0, text);
+        assert_eq!(found(&server, "later"), "1");
+    }
+}
+
+#[test]
+fn a_dump_with_few_slots_replaces_functions_if_all_slots_are_named() {
+    let (cluster, single) = (formed(Kind::Balas, 2), Server::start(Kind::Balas, &[]));
+    write(&cluster, "old");
+    let code = "#!lua name=shop\nredis.register_function('version', function() return 'new' end)";
+    single.call(&["FUNCTION", "LOAD", code]);
+    run_all(&single, &["SET a 1", "SAVE"]);
+    let dump = single.folder.join("dump.rdb").display().to_string();
+    for (options, text, version) in
+        [("--merge", "give --slots 0-16383", "old"), ("--merge --slots 0-16383", "library 'shop'", "new")]
+    {
+        assert_output(restore(&dump, &cluster.nodes[0], options), 0, text);
+        assert_eq!(ask_all(&cluster, "FCALL version 0"), [version; 2]);
+    }
+}

@@ -55,6 +55,8 @@ pub enum Data {
     Duplicates,
     /// A function library, by its name.
     Library(Vec<u8>),
+    /// An alias of an index, by its name.
+    Alias(Vec<u8>),
     Index {
         db: u64,
         name: Vec<u8>,
@@ -71,7 +73,9 @@ impl Data {
         match (self, other) {
             (Data::Keys(all), Data::Keys(part) | Data::LastWrites(part))
             | (Data::LastWrites(all), Data::LastWrites(part)) => all.includes(part),
-            (Data::Library(name), Data::Library(other)) => name == other,
+            (Data::Library(name), Data::Library(other)) | (Data::Alias(name), Data::Alias(other)) => {
+                name == other
+            }
             (Data::Index { db, name }, Data::Index { db: other_db, name: other }) => {
                 db == other_db && name == other
             }
@@ -114,7 +118,10 @@ impl fmt::Display for Loss {
             Data::Copy => write!(f, "its copy of a master's keys"),
             Data::Duplicates => write!(f, "duplicates of keys that the owner of their slot has"),
             Data::Library(name) => write!(f, "the function library '{}'", printable(name)),
-            Data::Index { db, name } => write!(f, "the index '{}' of database {db}", printable(name)),
+            Data::Alias(name) => write!(f, "the alias '{}'", printable(name)),
+            Data::Index { db, name } => {
+                write!(f, "the index '{}' of database {db}, with all its aliases", printable(name))
+            }
         }?;
         self.keys.map_or(Ok(()), |keys| write!(f, " (up to {keys})"))
     }

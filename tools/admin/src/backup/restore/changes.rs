@@ -37,7 +37,7 @@ impl Changes {
         if let Some(effect) = job.mode.effect() {
             plan.losses = self.lost_keys(target, job, effect);
         }
-        self.libraries.declare(&mut plan);
+        self.libraries.declare(&mut plan, job);
         self.indexes.declare(&mut plan);
         plan
     }
@@ -72,7 +72,7 @@ impl Changes {
             allowed.extend(names.map(|name| (Effect::Overwrite, Data::Library(name.clone()))));
         }
         if job.mode == Mode::Replace && job.has_all_documents() {
-            allowed.extend(self.indexes.present().map(|index| (Effect::Delete, index)));
+            allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
         }
         let advice = if job.mode == Mode::Replace {
             "The files have no key in these slots, and may be of other shards. Name the slots to replace with --slots, \

@@ -10,7 +10,7 @@ pub fn describes(info: &Value, definition: &Definition) -> bool {
     search::info(definition, &Stats::default(), 1.0, &mut bytes, false);
     let limits = Limits { line_bytes: bytes.len(), bulk_bytes: bytes.len(), elements: bytes.len(), depth: 8 };
     let Ok(Some(expected)) = Decoder::new(limits).decode(&mut &bytes[..]) else { return false };
-    let parts = ["index_definition", "attributes", "stopwords_list"];
+    let parts = ["index_options", "index_definition", "attributes", "stopwords_list"];
     parts.into_iter().all(|name| field(info, name) == field(&expected, name))
 }
 

@@ -5,11 +5,11 @@ use super::{Job, Mode, index_info};
 use crate::approval::{Approval, Data, Effect, Loss, Plan};
 use crate::backup::patience::is_passing;
 use crate::error::Error;
-use client::{Value, printable};
+use client::{Value, field, printable};
 use persistence::index_catalog::Kind;
 use persistence::rdb::Recipient;
 use search::Definition;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub struct Indexes {
@@ -17,7 +17,7 @@ pub struct Indexes {
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
     pub resulting: Vec<Definition>,
-    /// FLUSHALL could drop indexes of the target that the files have, too, but in a form that cannot be restored.
+    /// FLUSHALL could drop indexes or aliases that the plan does not name.
     pub forbid_flush: bool,
     /// The target has search, and gets the definitions of the files.
     are_restored: bool,
@@ -30,31 +30,47 @@ impl Indexes {
         let (mut indexes, saved) = (Indexes::default(), &job.contents.indexes);
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
         let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
+        let mut is_listed = true;
         let names = match call(target, &[b"FT._LIST"])? {
             Ok(names) => names.items().iter().filter_map(Value::bytes).map(Vec::from).collect(),
-            Err(Error::Node(error)) if error.cause.code() == "NOPERM" => saved_names_in_use(target, job)?,
+            Err(error) if is_forbidden(&error) => {
+                is_listed = false;
+                saved_names_in_use(target, job)?
+            }
             Err(refusal) => {
                 indexes.notes = wanted.map(|(name, _)| not_created("search index", name, &refusal)).collect();
                 return Ok(indexes);
             }
         };
         indexes.are_restored = are_wanted;
-        indexes.forbid_flush = job.contents.has_stock_indexes && !names.is_empty();
+        let is_balas = target.masters[0].recipient == Recipient::Balas;
+        let flush_drops = job.replaces_all() && !(target.is_cluster() && is_balas);
+        // Files of stock servers can have the same indexes, in a form that cannot be restored.
+        let drops_others = flush_drops && !job.contents.has_stock_indexes;
+        if flush_drops && !is_listed {
+            indexes.forbid_flush = true;
+            indexes
+                .notes
+                .push("Keeps any index that the files lack, because the user may not run FT._LIST.".into());
+        }
         let mut missing: BTreeMap<&[u8], Option<Definition>> = wanted
             .map(|(name, record)| (name, Definition::parse(&with_words(&[name], &record.words)).ok()))
             .collect();
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::outline(name, info));
-            let differs = target.masters[0].recipient == Recipient::Balas
-                && matches!((missing.get(name), &info), (Some(Some(saved)), Some(info)) if !index_info::describes(info, saved));
-            if let Some(effect) = indexes.effect_on(name, differs, target, job) {
+            let is_equal = match (missing.get(name), &info) {
+                (Some(Some(saved)), Some(info)) if is_balas => Some(index_info::describes(info, saved)),
+                _ => None,
+            };
+            if let Some(effect) = Indexes::effect_on(name, is_equal, drops_others, job) {
                 let node = target.masters[0].address().clone();
                 indexes.losses.push(Loss { node, effect, data: data(name), keys: None });
             } else {
-                missing.remove(name);
-                indexes.resulting.extend(outline.clone());
-                indexes.notes.extend(differs.then(|| {
+                indexes.forbid_flush |= flush_drops;
+                let saved = missing.remove(name).flatten().filter(|_| is_equal == Some(true));
+                indexes.resulting.extend(saved.or_else(|| outline.clone()));
+                indexes.notes.extend((is_equal == Some(false)).then(|| {
                     format!(
                         "Keeps the target's index '{}', which the files define differently.",
                         printable(name)
@@ -64,27 +80,27 @@ impl Indexes {
             indexes.present.insert(name.to_vec(), outline);
         }
         indexes.resulting.extend(missing.into_values().flatten());
+        if job.mode == Mode::Replace && job.has_all_documents() {
+            indexes.losses.extend(replaced_aliases(target, job)?);
+        }
         Ok(indexes)
     }
 
-    /// Returns what happens to an index of the target. `differs`: the files have another definition with its name.
-    fn effect_on(&self, name: &[u8], differs: bool, target: &Target, job: &Job) -> Option<Effect> {
+    /// Returns what happens to an index of the target. `is_equal` compares it with the saved one, where possible.
+    fn effect_on(name: &[u8], is_equal: Option<bool>, drops_others: bool, job: &Job) -> Option<Effect> {
         let is_saved =
             [Kind::Index, Kind::Alias].iter().any(|kind| job.contents.indexes.get(*kind, name).is_some());
-        let survives_flush = target.is_cluster() && target.masters[0].recipient == Recipient::Balas;
         match job.mode {
-            _ if !job.has_all_documents() => None,
-            Mode::Refuse if differs => Some(Effect::Overwrite),
+            _ if !job.has_all_documents() || is_equal == Some(true) => None,
+            Mode::Refuse if is_equal == Some(false) => Some(Effect::Overwrite),
             Mode::Replace if is_saved => Some(Effect::Overwrite),
-            Mode::Replace if job.replaces_all() && !self.forbid_flush && !survives_flush => {
-                Some(Effect::Delete)
-            }
+            Mode::Replace if drops_others => Some(Effect::Delete),
             _ => None,
         }
     }
 
-    pub fn present(&self) -> impl Iterator<Item = Data> {
-        self.present.keys().map(|name| data(name))
+    pub fn lost(&self) -> impl Iterator<Item = Data> {
+        self.losses.iter().map(|loss| loss.data.clone())
     }
 
     /// Returns the number of the target's indexes that have the prefix of this key.
@@ -108,8 +124,10 @@ impl Indexes {
         for (name, _) in saved.iter(Kind::Index).filter(|_| replaces) {
             let _ = call(target, &[b"FT.ALIASDEL", name])?;
         }
+        let mut kept = BTreeSet::from_iter(self.present.keys().map(Vec::as_slice));
         for loss in &self.losses {
-            if let (Effect::Overwrite, Data::Index { name, .. }) = (loss.effect, &loss.data) {
+            if let Data::Index { name, .. } = &loss.data {
+                kept.remove(name.as_slice());
                 let _ = call(target, &[b"FT.DROPINDEX", name])?;
             }
         }
@@ -117,10 +135,11 @@ impl Indexes {
         for (kind, what, command) in
             [(Kind::Index, "search index", "FT.CREATE"), (Kind::Alias, "alias", alias)]
         {
-            for (name, record) in
-                saved.iter(kind).filter(|(name, _)| replaces || !self.present.contains_key(*name))
-            {
-                if let Err(refusal) = call(target, &with_words(&[command.as_bytes(), name], &record.words))? {
+            // A kept index is missing if its master has restarted meanwhile.
+            for (name, record) in saved.iter(kind) {
+                if let Err(refusal) = call(target, &with_words(&[command.as_bytes(), name], &record.words))?
+                    && !kept.contains(name)
+                {
                     print_line!("{}", not_created(what, name, &refusal));
                 }
             }
@@ -136,8 +155,11 @@ impl Indexes {
             let saved = saved.filter(|_| replaces && target.masters[0].recipient == Recipient::Balas);
             let is_there = match call(target, &[b"FT.INFO", name])? {
                 Ok(info) => saved.is_none_or(|saved| index_info::describes(&info, &saved)),
+                // For a user who may not search, the target counts as one without search.
+                Err(error) if is_forbidden(&error) => continue,
                 // FT.INFO also fails if the master cannot ask the other ones.
-                Err(_) => call(target, &[b"FT._LIST"])??.items().iter().any(|own| own.bytes() == Some(name)),
+                Err(_) => call(target, &[b"FT._LIST"])?
+                    .is_ok_and(|names| names.items().iter().any(|own| own.bytes() == Some(name))),
             };
             if !is_there {
                 let name = printable(name);
@@ -153,10 +175,35 @@ impl Indexes {
 /// Stands in for FT._LIST, which a user without `@admin` may not run.
 fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
-    for (name, _) in job.contents.indexes.iter(Kind::Index) {
-        names.extend(call(target, &[b"FT.INFO", name])?.is_ok().then(|| name.to_vec()));
+    for (name, _) in [Kind::Index, Kind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
+        names.extend(resolve(target, name)?.filter(|index| index == name));
     }
     Ok(names)
+}
+
+/// Returns the aliases of the target whose names stand for something else in the files.
+fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> {
+    let mut losses = Vec::new();
+    for kind in [Kind::Index, Kind::Alias] {
+        for (name, record) in job.contents.indexes.iter(kind) {
+            let saved = record.words.first().filter(|_| kind == Kind::Alias);
+            if resolve(target, name)?.is_some_and(|index| index != name && Some(&index) != saved) {
+                let (node, data) = (target.masters[0].address().clone(), Data::Alias(name.to_vec()));
+                losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
+            }
+        }
+    }
+    Ok(losses)
+}
+
+/// Returns the name of the index that has this name or alias.
+fn resolve(target: &mut Target, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let info = call(target, &[b"FT.INFO", name])?.ok();
+    Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
+}
+
+fn is_forbidden(error: &Error) -> bool {
+    matches!(error, Error::Node(error) if error.cause.code() == "NOPERM")
 }
 
 fn data(name: &[u8]) -> Data {

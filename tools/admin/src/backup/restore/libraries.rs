@@ -47,10 +47,15 @@ impl Libraries {
         Ok(libraries)
     }
 
-    pub fn declare(&self, plan: &mut Plan) {
+    pub fn declare(&self, plan: &mut Plan, job: &Job) {
+        let reason = if job.scope.may_be_whole {
+            "the files may be of only some shards. To replace it, give --slots 0-16383"
+        } else {
+            "only a part is restored"
+        };
         plan.losses.extend(self.losses.iter().cloned());
         plan.steps.extend(self.kept.iter().map(printable).map(|name| {
-            format!("Keeps the target's version of the function library '{name}', because only a part is restored.")
+            format!("Keeps the target's version of the function library '{name}', because {reason}.")
         }));
     }
 

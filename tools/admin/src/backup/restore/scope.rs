@@ -21,6 +21,8 @@ pub struct Scope {
     pub doubtful: SlotSet,
     /// The files stand for the whole target, and so for its functions, which all slots and databases share.
     pub is_whole: bool,
+    /// They do, or they would without the doubtful slots.
+    pub may_be_whole: bool,
 }
 
 impl Scope {
@@ -42,11 +44,10 @@ impl Scope {
         let had_only_db_0 = archive.is_of_cluster() && contents.last_db == 0 && !target.is_cluster();
         let db = selection.db.or((had_only_db_0 && has_other_db(Some(0))).then_some(0));
         let (slots, pattern) = (claimed.without(&doubtful), selection.pattern.clone());
+        let may_be_whole = claimed.is_all() && pattern.is_none() && !has_other_db(db);
         // Only a merge goes on if doubtful slots have keys. A file without keys is restored for its functions.
-        let has_all_slots =
-            claimed.is_all() && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
-        let is_whole = has_all_slots && pattern.is_none() && !has_other_db(db);
-        Scope { db, slots, pattern, doubtful, is_whole }
+        let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
+        Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
     }
 
     pub fn with_doubtful(&self) -> SlotSet {
