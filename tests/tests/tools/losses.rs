@@ -231,3 +231,16 @@ fn a_terminal_is_asked_and_a_master_that_returns_meanwhile_keeps_its_slots() {
     }
     assert_key_is_kept(&cluster);
 }
+
+#[test]
+fn a_master_that_has_restarted_from_an_old_file_keeps_its_absent_replica() {
+    let mut cluster = start(Kind::Balas, 1, &["cluster-replica-no-failover no"]);
+    let replica = cluster.nodes[3].id();
+    wait_until("the master has saved", SOON, || cluster.nodes[0].ask(&["SAVE"]) == "OK");
+    cluster.nodes[0].ok(&["SET", "b", "newer"]);
+    [3, 0].into_iter().for_each(|node| cluster.nodes[node].kill());
+    cluster.nodes[0].restart();
+    wait_until("the master serves", SOON, || cluster.nodes[0].ask(&["GET", "b"]) == "kept");
+    let output = balas(&format!("cluster remove-node {replica} {}", cluster.nodes[1].address()));
+    assert_output(output, 1, &format!("CLUSTER FORGET {replica}"));
+}

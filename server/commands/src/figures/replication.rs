@@ -17,6 +17,7 @@ figures! {
         let connected = Vec::from_iter(replication.replicas().into_iter().filter(|replica| !replica.snapshot_only));
         let needs_replicas = settings.min_replicas_to_write > 0 && settings.min_replicas_max_lag_seconds > 0;
         let (commits, in_sync) = (server.data.commits(), InSyncReport::read(replication, server.cluster.as_deref()));
+        let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
         let is_shown = |watched: &Watched<'_>| source.reader == Reader::Sentinel || watched.is_watched();
         let watch_state = |watched: Watched<'_>| match source.reader == Reader::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),
@@ -51,6 +52,7 @@ figures! {
         repl_backlog_histlen: u64 = log.held_bytes() => gauge("redis_repl_backlog_history_bytes");
         sentinel_watch: Option<String> = replication.watched().filter(is_shown).map(watch_state)
             => plain().named(::sentinel::WatchState::FIELD);
+        may_lack_data: Option<bool> = (has_old_keys && !replication.has_written()).then_some(true);
         replication_mode: &'static str = if settings.replication_mode == ReplicationMode::Sync { "sync" } else { "async" };
         in_sync_status: &'static str = in_sync.status;
         /// Whether the shard of this node replicates synchronously.

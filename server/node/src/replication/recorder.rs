@@ -192,7 +192,7 @@ impl Replication {
     }
 
     /// Whether clients have written since the start.
-    pub(crate) fn has_written(&self) -> bool {
+    pub fn has_written(&self) -> bool {
         self.data.changes() != self.recorder.notes.lock().changes
     }
 

@@ -58,7 +58,8 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
     let holds_back = (lacks_replica || view.members().any(may_be_former)) && holds_back(master, &view);
     // A replica first asks to continue. `sync_full` also counts backups.
     let has_had_replica = ["sync_partial_ok", "sync_partial_err"].iter().any(|name| info.text(name) != "0");
-    let is_doubtful = holds_back || info.keys() == 0 && !has_had_replica;
+    let is_empty_or_old = info.keys() == 0 || info.text("may_lack_data") == "1";
+    let is_doubtful = holds_back || is_empty_or_old && !has_had_replica;
     let may_have_more = |replica: &&Node| {
         let ask = || Client::open(&replica.address, auth).and_then(|mut client| client.info()).ok();
         match (!is_down(replica)).then(ask).flatten() {
