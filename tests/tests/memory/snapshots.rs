@@ -90,10 +90,11 @@ fn flushed_keys_of_different_sizes_count_with_their_real_memory() {
     begin_save(&server);
     server.ok(&["FLUSHDB"]);
     wait_until("the keys are measured", SOON, || {
+        let counted_bytes =
+            server.info_number("used_memory") - server.info_number("mem_not_counted_for_evict");
         server.info_number("mem_snapshot_buffer") > data_bytes * 9 / 10
+            && (0..4 * MB).contains(&counted_bytes)
     });
-    let counted_bytes = server.info_number("used_memory") - server.info_number("mem_not_counted_for_evict");
-    assert!((0..4 * MB).contains(&counted_bytes), "{counted_bytes} of {data_bytes} bytes still count");
     finish_save(&server, &digest);
 }
 
