@@ -7,6 +7,7 @@ use super::budget::{Allowance, TooComplex};
 use foldhash::HashMap;
 use regex_automata::nfa::thompson::{NFA, State};
 use regex_automata::util::primitives::StateID;
+use regex_syntax::hir::{Hir, HirKind};
 
 /// The limit of Redis. A pattern with a larger automaton is invalid.
 const MAX_AUTOMATON_BYTES: usize = 10 << 20;
@@ -68,7 +69,7 @@ fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<Compiled>, Too
     }
     steps.spend(STEPS_PER_PATTERN + pattern.len() * STEPS_PER_PATTERN_BYTE)?;
     steps.spend(folded_classes(pattern) * STEPS_PER_FOLDED_CLASS)?;
-    let Ok(parsed) = regex_automata::util::syntax::parse(pattern) else { return Ok(None) };
+    let Ok(parsed) = regex_syntax::parse(pattern).map(without_optional_start) else { return Ok(None) };
     let built = NFA::compiler()
         .configure(NFA::config().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)))
         .build_from_hir(&parsed);
@@ -77,6 +78,16 @@ fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<Compiled>, Too
     Ok(built
         .ok()
         .map(|automaton| Compiled { automaton, min_bytes: parsed.properties().minimum_len().unwrap_or(0) }))
+}
+
+/// A match can begin anywhere, so a start such as `.{0,200}` only keeps states active.
+fn without_optional_start(pattern: Hir) -> Hir {
+    let is_optional =
+        |part: &&Hir| matches!(part.kind(), HirKind::Repetition(repetition) if repetition.min == 0);
+    match pattern.kind() {
+        HirKind::Concat(parts) => Hir::concat(parts.iter().skip_while(is_optional).cloned().collect()),
+        _ => pattern,
+    }
 }
 
 /// Returns an upper bound of the classes for which the parser looks up the other case of up to a million characters.

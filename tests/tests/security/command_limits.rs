@@ -219,11 +219,12 @@ fn the_copies_that_maxmemory_admits_fit_after_a_restart() {
 }
 
 #[test]
-fn a_regex_costs_nothing_for_texts_that_are_shorter_than_its_matches() {
+fn ordinary_counts_in_a_regex_stay_within_the_budget() {
     let server = Server::start(Kind::Balas, &[]);
     let text = |len| format!("\"{}\"", "x".repeat(len));
     server.ok(&["JSON.SET", "k", "$", &format!("[{},{}]", repeated(&text(999), 200, ","), text(1000))]);
     assert_eq!(server.ask(&["JSON.STRLEN", "k", r#"$[?(@=~".{1000,}")]"#]), "1000");
+    assert_eq!(server.ask(&["JSON.GET", "k", r#"$[?(@=~".{0,200}refund")]"#]), "[]");
 }
 
 #[test]
