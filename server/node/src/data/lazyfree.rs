@@ -106,6 +106,11 @@ pub fn drop_keyspace(keyspace: Keyspace) {
     send(0, move || drop(keyspace));
 }
 
+/// Closes deleted files in the background, which frees their blocks.
+pub(crate) fn close_files(files: Vec<std::fs::File>) {
+    send(0, move || drop(files));
+}
+
 /// Frees a search index in the background.
 pub(super) fn drop_index(index: Arc<super::indexes::LiveIndex>) {
     let charge = QUEUED.charge(index.memory_bytes());

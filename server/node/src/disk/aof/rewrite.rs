@@ -154,7 +154,7 @@ impl Aof {
         let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
         let own =
             files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
-        let _open: Vec<_> =
+        let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
         self.sync_beside(false)?;
         let (_idle, mut core) = self.lock_idle();
@@ -180,10 +180,7 @@ impl Aof {
         for name in removed {
             log::notice(&format!("Removing the history file {name} in the background"));
         }
-        core.replaces_failed = false;
-        core.all_synced(self);
-        self.write_bell.ring();
-        self.waits_for_base.store(false, Ordering::Relaxed);
+        crate::data::lazyfree::close_files(old_files);
         let storage = storage::Disk::new(".");
         let names = names(&settings);
         let manifest = core.writer.manifest();
@@ -191,6 +188,10 @@ impl Aof {
         let size = files.filter_map(|info| storage.size(&names.path(&info.name)).ok().flatten()).sum();
         self.base_bytes.store(size, Ordering::Relaxed);
         self.current_bytes.store(size, Ordering::Relaxed);
+        core.replaces_failed = false;
+        core.all_synced(self);
+        self.write_bell.ring();
+        self.waits_for_base.store(false, Ordering::Relaxed);
         Ok(())
     }
 
