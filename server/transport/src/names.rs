@@ -177,7 +177,7 @@ mod tests {
         assert!(ciphers("AES128-SHA256").is_empty());
     }
 
-    #[test]
+    #[balas_tests::test]
     fn cipher_lists_select_what_they_select_in_openssl() {
         let words = "ALL HIGH MEDIUM COMPLEMENTOFDEFAULT COMPLEMENTOFALL RSA kRSA aRSA ECDSA aECDSA ECDH ECDHE EECDH \
             kECDHE kEECDH DHE DH AES AES128 AES256 AESGCM AESCCM CHACHA20 SHA SHA1 SHA256 SHA384 TLSv1 TLSv1.2 \
@@ -186,7 +186,7 @@ mod tests {
         let others =
             ["DEFAULT@SECLEVEL=2", "AES128;AES256", "AES128:CHACHA20:AES256:@STRENGTH", "ALL:@SECLEVEL=4"];
         for list in lists.chain(others.map(str::to_owned)) {
-            let output = std::process::Command::new("openssl").args(["ciphers", "-s", &list]).output();
+            let output = balas_tests::missing::tool("openssl").args(["ciphers", "-s", &list]).output();
             let output = String::from_utf8(output.expect("openssl is installed").stdout).expect("ASCII");
             let is_ours = |name: &&str| CIPHERS.iter().any(|cipher| cipher.name == *name);
             assert_eq!(names(&list), output.trim().split(':').filter(is_ours).collect::<Vec<_>>(), "{list}");
