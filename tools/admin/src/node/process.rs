@@ -257,8 +257,14 @@ impl StoppingNode<'_> {
         }
     }
 
+    /// A server removes its PID file before it exits, and has its ports until its last thread has ended.
     fn has_stopped(&self) -> bool {
-        pid_of(self.folder) != Some(self.pid)
+        let proc = PathBuf::from(format!("/proc/{}", self.pid));
+        let Ok(status) = fs::read_to_string(proc.join("status")) else {
+            return pid_of(self.folder) != Some(self.pid);
+        };
+        let is_another = fs::read_link(proc.join("cwd")).is_ok_and(|dir| dir != self.folder.path);
+        is_another || status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
     }
 
     /// Whether the node has ignored the last SIGTERM. Redis does this while it writes its first AOF, and logs an error.
