@@ -99,9 +99,18 @@ fn each_limit_of_a_client_ends_a_reply_but_not_a_transaction() {
     ] {
         let mut stage = with_large_values(&[directive]);
         stage.admin.ok(&["ACL", "SETUSER", "default", rule]);
-        let limit_mb = peak_megabytes(&stage.server) + GROWTH_MAX_MB;
+        // Each request is judged alone, because the allocator returns the pages of a dropped reply only after some time.
+        let mut peak_mb = peak_megabytes(&stage.server);
+        let mut assert_little_growth = || {
+            let before_mb = std::mem::replace(&mut peak_mb, peak_megabytes(&stage.server));
+            assert!(
+                peak_mb < before_mb + GROWTH_MAX_MB,
+                "{directive} {rule}: from {before_mb} to {peak_mb} MB"
+            );
+        };
         for line in [&fields, &of_script] {
             assert!(stage.server.try_call(&split_line(line)).is_err(), "{directive} {rule}: {line:.20}");
+            assert_little_growth();
         }
         let mut client = stage.server.client();
         for line in ["MULTI", &fields, "EVAL redis.call('set','own',#redis.call('get','k:s')) 0"] {
@@ -109,9 +118,11 @@ fn each_limit_of_a_client_ends_a_reply_but_not_a_transaction() {
         }
         assert!(client.try_call(&["EXEC"]).is_err());
         assert_eq!(stage.admin.ask(&["GET", "own"]), VALUE_BYTES.to_string());
+        assert_little_growth();
 
         stage.admin.send_all(&["CLIENT REPLY SKIP", &fields].map(split_line));
         assert_eq!(stage.admin.ask(&["PING"]), "PONG");
+        assert_little_growth();
 
         let mut blocked = stage.server.client();
         blocked.send(&split_line(&format!(
@@ -124,7 +135,7 @@ fn each_limit_of_a_client_ends_a_reply_but_not_a_transaction() {
         });
         stage.admin.call(&["XADD", "k:x", "*", "a", &long_string()]);
         assert!(blocked.try_receive().is_err());
-        assert!(peak_megabytes(&stage.server) < limit_mb, "{directive} {rule}");
+        assert_little_growth();
     }
 }
 
