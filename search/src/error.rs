@@ -44,6 +44,17 @@ pub enum Error {
     #[error("Bad arguments for {0}: Value is outside acceptable bounds")]
     OutOfBounds(&'static str),
 
+    #[error("Syntax error at offset {0} near '{1}': {2}")]
+    Expression(usize, Excerpt, &'static str),
+    #[error("Could not find the value for a parameter name, consider using EXISTS if applicable for {0}")]
+    NoValue(Excerpt),
+    #[error("Could not convert value '{0}' to a number")]
+    NotANumber(Excerpt),
+    #[error("Invalid type for argument {0} in function '{1}'")]
+    ArgumentType(usize, &'static str),
+    #[error("Bad format string: it can have `%%`, and `%s` once for each argument")]
+    Format,
+
     #[error("No schema found")]
     NoSchema,
     #[error("Fields arguments are missing")]

@@ -16,6 +16,7 @@ mod slab;
 mod postings;
 mod words;
 mod vector;
+pub mod expression;
 mod definition;
 mod document;
 mod query;

@@ -14,6 +14,8 @@ pub const LINKS: usize = 512;
 pub const NESTING: usize = 256;
 /// The words, tags and other conditions of a query.
 pub const CLAUSES: usize = 100_000;
+/// The values that an expression reads and makes for one row, together.
+pub const EXPRESSION_BYTES: usize = 64 << 20;
 /// The VECTOR_RANGE conditions of a query.
 pub const VECTOR_RANGES: usize = 16;
 /// The bytes that a query takes from PARAMS. A parameter counts each time that it is used.

@@ -1,5 +1,6 @@
 //! The reply of FT.SEARCH.
 
+use crate::expression::significant;
 use crate::hits::{Hit, Hits, SortValue};
 use crate::request::{Content, Request};
 use keyspace::types::number::double_text;
@@ -82,32 +83,5 @@ fn write_fields(content: &Content, hit: &Hit, reply: &mut Reply<'_>) {
     for (name, value) in &hit.fields {
         reply.bulk(name);
         reply.bulk_or_null(value.as_deref());
-    }
-}
-
-/// Formats a number like `%.{digits}g` in C.
-fn significant(number: f64, digits: usize) -> String {
-    let trimmed = |text: &str| {
-        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
-    };
-    let scientific = format!("{number:.*e}", digits - 1);
-    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
-    let exponent: i32 = exponent.parse().expect("an exponent is an integer");
-    if (-4..digits as i32).contains(&exponent) {
-        trimmed(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize))
-    } else {
-        format!("{}e{exponent:+03}", trimmed(mantissa))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::significant;
-
-    #[test]
-    fn numbers_are_formatted_as_in_c() {
-        let texts = [0.0, 100.0, 2.000_000_238_418_579, 1.192_092_895_507_812_5e-7, -1e12, f64::INFINITY]
-            .map(|number| significant(number, 12));
-        assert_eq!(texts, ["0", "100", "2.00000023842", "1.19209289551e-07", "-1e+12", "inf"]);
     }
 }

@@ -1,0 +1,182 @@
+//! The functions that need the values of all their arguments.
+
+use super::{TOO_LARGE, Value, dates};
+use crate::error::Error;
+use crate::limits;
+use chrono::{DateTime, Datelike, Utc};
+use keyspace::types::geo::Point;
+use keyspace::types::number::parse_double;
+use std::borrow::Cow;
+use std::ops::RangeInclusive;
+
+const DAY_SECONDS: i64 = 86_400;
+const MATCHED_TERMS_MAX: usize = 100;
+
+type Outcome = Result<Value, Error>;
+
+#[derive(Debug)]
+pub struct Function {
+    name: &'static str,
+    pub arity: RangeInclusive<usize>,
+    body: fn(&Call<'_>) -> Outcome,
+}
+
+const fn row(name: &'static str, arity: RangeInclusive<usize>, body: fn(&Call<'_>) -> Outcome) -> Function {
+    Function { name, arity, body }
+}
+
+static FUNCTIONS: &[Function] = &[
+    row("abs", 1..=1, |call| call.of_number(f64::abs)),
+    row("ceil", 1..=1, |call| call.of_number(f64::ceil)),
+    row("floor", 1..=1, |call| call.of_number(f64::floor)),
+    row("exp", 1..=1, |call| call.of_number(f64::exp)),
+    row("log", 1..=1, |call| call.of_number(f64::ln)),
+    row("log2", 1..=1, |call| call.of_number(f64::log2)),
+    row("sqrt", 1..=1, |call| call.of_number(f64::sqrt)),
+    row("to_number", 1..=1, |call| super::number(&call.values[0]).map(Value::Number)),
+    row("to_str", 1..=1, |call| Ok(Value::Text(call.values[0].shown().into_owned()))),
+    row("lower", 1..=1, |call| call.of_text(<[u8]>::to_ascii_lowercase)),
+    row("upper", 1..=1, |call| call.of_text(<[u8]>::to_ascii_uppercase)),
+    row("strlen", 1..=1, |call| Ok(Value::Number(call.text(0)?.len() as f64))),
+    row("startswith", 2..=2, |call| Ok(call.text(0)?.starts_with(call.text(1)?).into())),
+    row("contains", 2..=2, contains),
+    row("substr", 3..=3, substr),
+    row("format", 1..=usize::MAX, format),
+    row("split", 1..=3, split),
+    // The parser adds the list of all terms as the first argument.
+    row("matched_terms", 1..=2, matched_terms),
+    row("timefmt", 1..=2, timefmt),
+    row("parsetime", 2..=2, parsetime),
+    row("minute", 1..=1, |call| call.of_date(|date| date.timestamp() / 60 * 60)),
+    row("hour", 1..=1, |call| call.of_date(|date| date.timestamp() / 3600 * 3600)),
+    row("day", 1..=1, |call| call.of_date(midnight)),
+    row("month", 1..=1, |call| call.of_date(|date| midnight(date) - i64::from(date.day0()) * DAY_SECONDS)),
+    row("dayofweek", 1..=1, |call| call.of_date(|date| date.weekday().num_days_from_sunday().into())),
+    row("dayofmonth", 1..=1, |call| call.of_date(|date| date.day().into())),
+    row("dayofyear", 1..=1, |call| call.of_date(|date| date.ordinal0().into())),
+    row("monthofyear", 1..=1, |call| call.of_date(|date| date.month0().into())),
+    row("year", 1..=1, |call| call.of_date(|date| date.year().into())),
+    row("geodistance", 2..=4, |call| Ok(Value::Number(meters(call).unwrap_or(f64::NAN)))),
+];
+
+impl Function {
+    pub fn named(name: &[u8]) -> Option<&'static Function> {
+        FUNCTIONS.iter().find(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))
+    }
+
+    /// Requires: the values fit the arity.
+    pub fn call(&self, values: &[Cow<'_, Value>]) -> Outcome {
+        (self.body)(&Call { name: self.name, values })
+    }
+}
+
+struct Call<'a> {
+    name: &'static str,
+    values: &'a [Cow<'a, Value>],
+}
+
+impl Call<'_> {
+    fn text(&self, at: usize) -> Result<&[u8], Error> {
+        self.values[at].text().ok_or(Error::ArgumentType(at, self.name))
+    }
+
+    fn text_or(&self, at: usize, default: &'static [u8]) -> Result<&[u8], Error> {
+        if at < self.values.len() { self.text(at) } else { Ok(default) }
+    }
+
+    fn integer(&self, at: usize) -> Result<i64, Error> {
+        self.values[at].number().map(|number| number as i64).ok_or(Error::ArgumentType(at, self.name))
+    }
+
+    fn of_number(&self, convert: fn(f64) -> f64) -> Outcome {
+        Ok(Value::Number(self.values[0].number().map_or(f64::NAN, convert)))
+    }
+
+    fn of_text(&self, convert: fn(&[u8]) -> Vec<u8>) -> Outcome {
+        Ok(self.values[0].text().map(convert).map_or(Value::Null, Value::Text))
+    }
+
+    fn of_date(&self, convert: fn(DateTime<Utc>) -> i64) -> Outcome {
+        let date = self.values[0].number().filter(|&seconds| seconds >= 0.0).and_then(dates::date);
+        Ok(date.map_or(Value::Null, |date| Value::Number(convert(date) as f64)))
+    }
+}
+
+fn contains(call: &Call<'_>) -> Outcome {
+    Ok(Value::Number(memchr::memmem::find_iter(call.text(0)?, call.text(1)?).count() as f64))
+}
+
+/// A negative offset counts from the end. A negative count leaves out so many bytes at the end.
+fn substr(call: &Call<'_>) -> Outcome {
+    let (text, offset, count) = (call.text(0)?, call.integer(1)?, call.integer(2)?);
+    let place = |at: i64, text: &[u8]| usize::try_from(if at < 0 { at + text.len() as i64 } else { at }).ok();
+    let rest = place(offset, text).and_then(|start| text.get(start..)).unwrap_or_default();
+    Ok(Value::Text(rest[..place(count, rest).unwrap_or(0).min(rest.len())].to_vec()))
+}
+
+fn format(call: &Call<'_>) -> Outcome {
+    let (mut format, mut values, mut text) = (call.text(0)?.iter(), call.values[1..].iter(), Vec::new());
+    while let Some(&byte) = format.next() {
+        match (byte == b'%').then(|| format.next()) {
+            None | Some(Some(b'%')) => text.push(byte),
+            Some(Some(b's')) => text.extend_from_slice(&values.next().ok_or(Error::Format)?.shown()),
+            Some(_) => return Err(Error::Format),
+        }
+    }
+    Ok(Value::Text(text))
+}
+
+fn split(call: &Call<'_>) -> Outcome {
+    let set_of = |bytes: &[u8]| {
+        let mut set = [false; 256];
+        bytes.iter().for_each(|&byte| set[usize::from(byte)] = true);
+        move |byte: &u8| set[usize::from(*byte)]
+    };
+    let (separates, is_stripped) = (set_of(call.text_or(1, b",")?), set_of(call.text_or(2, b" ")?));
+    let is_kept = |byte: &u8| !is_stripped(byte);
+    let mut pieces = call.text(0)?.split(separates).filter_map(|piece| {
+        Some(Value::Text(piece[piece.iter().position(is_kept)?..=piece.iter().rposition(is_kept)?].to_vec()))
+    });
+    let list = pieces.by_ref().take(limits::EXPRESSION_BYTES / size_of::<Value>()).collect();
+    if pieces.next().is_some() { Err(TOO_LARGE) } else { Ok(Value::List(list)) }
+}
+
+fn matched_terms(call: &Call<'_>) -> Outcome {
+    let most = call.values.get(1).and_then(|most| most.number()).filter(|&most| most >= 1.0);
+    let most = most.map_or(MATCHED_TERMS_MAX, |most| MATCHED_TERMS_MAX.min(most as usize));
+    Ok(match call.values[0].items() {
+        [] => Value::Null,
+        terms => Value::List(terms.iter().take(most).cloned().collect()),
+    })
+}
+
+fn timefmt(call: &Call<'_>) -> Outcome {
+    let format = call.text_or(1, dates::DEFAULT_FORMAT)?;
+    let text = call.values[0].number().and_then(|seconds| dates::format(seconds, format));
+    Ok(text.map_or(Value::Null, Value::Text))
+}
+
+fn parsetime(call: &Call<'_>) -> Outcome {
+    Ok(dates::parse(call.text(0)?, call.text(1)?).map_or(Value::Null, Value::Number))
+}
+
+fn midnight(date: DateTime<Utc>) -> i64 {
+    date.timestamp() / DAY_SECONDS * DAY_SECONDS
+}
+
+/// Each of the two places is two numbers, or a text with both. The result is rounded to centimeters.
+fn meters(call: &Call<'_>) -> Option<f64> {
+    let mut degrees = Vec::new();
+    for value in call.values {
+        match value.text() {
+            Some(text) => {
+                let parts = text.split(|byte| b", ".contains(byte)).filter(|part| !part.is_empty());
+                degrees.extend(parts.take(3).map(parse_double));
+            }
+            None => degrees.push(value.number()),
+        }
+    }
+    let [longitude, latitude, other_longitude, other_latitude] = degrees[..] else { return None };
+    let meters = Point::new(longitude?, latitude?)?.distance(&Point::new(other_longitude?, other_latitude?)?);
+    Some((meters * 100.0).round() / 100.0)
+}

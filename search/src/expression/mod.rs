@@ -1,0 +1,146 @@
+//! The expressions of APPLY and FILTER.
+
+mod value;
+mod dates;
+mod functions;
+mod parser;
+
+pub use value::{Value, significant};
+
+use crate::deadline::Deadline;
+use crate::error::{Error, Excerpt};
+use crate::limits;
+use functions::Function;
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+/// Reading or making so many bytes is a unit of work for a [`Deadline`].
+pub const BYTES_PER_WORK: usize = 64;
+const TOO_LARGE: Error =
+    Error::Limit { what: "bytes in the values of an expression", limit: limits::EXPRESSION_BYTES };
+
+/// What an expression takes from outside.
+#[derive(Clone, Copy)]
+pub enum Name<'a> {
+    Property(&'a [u8]),
+    Parameter(&'a [u8]),
+    MatchedTerms,
+}
+
+/// What a [`Name`] stands for.
+pub enum Operand {
+    /// A place in the row.
+    Column(usize),
+    Constant(Value),
+}
+
+pub type Resolver<'r> = &'r mut dyn FnMut(Name<'_>) -> Result<Operand, Error>;
+
+#[derive(Clone, Copy, Debug)]
+enum Operator {
+    Or,
+    And,
+    Equal,
+    NotEqual,
+    Order(fn(Ordering) -> bool),
+    Arithmetic(fn(f64, f64) -> f64),
+}
+
+#[derive(Clone, Debug)]
+enum Node {
+    Constant(Value),
+    Column(usize, Excerpt),
+    Not(Box<Node>),
+    /// Operators that apply from left to right. So a long sum is no deep tree.
+    Chain(Box<Node>, Vec<(Operator, Node)>),
+    Exists(Box<Node>),
+    Case(Box<[Node; 3]>),
+    Call(&'static Function, Vec<Node>),
+}
+
+#[derive(Clone, Debug)]
+pub struct Expression(Node);
+
+impl Expression {
+    pub fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Expression, Error> {
+        parser::parse(text, resolve).map(Expression)
+    }
+
+    /// Requires: the row has each column that a name was resolved to.
+    pub fn evaluate(&self, row: &[Value]) -> Result<Value, Error> {
+        self.evaluate_until(row, &Deadline::new(&|| false))
+    }
+
+    pub fn evaluate_until(&self, row: &[Value], deadline: &Deadline<'_>) -> Result<Value, Error> {
+        let mut evaluation = Evaluation { row, bytes: 0 };
+        let value = evaluation.value(&self.0)?.into_owned();
+        deadline.spend(1 + evaluation.bytes / BYTES_PER_WORK).map(|()| value)
+    }
+}
+
+struct Evaluation<'a> {
+    row: &'a [Value],
+    /// The size of all values so far, which is a measure of both time and memory.
+    bytes: usize,
+}
+
+impl<'a> Evaluation<'a> {
+    fn value(&mut self, node: &'a Node) -> Result<Cow<'a, Value>, Error> {
+        let value = match node {
+            Node::Constant(value) => Cow::Borrowed(value),
+            Node::Column(column, name) => match &self.row[*column] {
+                Value::Missing => return Err(Error::NoValue(name.clone())),
+                value => Cow::Borrowed(value),
+            },
+            Node::Not(inner) => Cow::Owned((!self.value(inner)?.is_true()).into()),
+            Node::Chain(first, rest) => {
+                let mut value = self.value(first)?;
+                for (operator, right) in rest {
+                    value = Cow::Owned(self.apply(&value, *operator, right)?);
+                }
+                value
+            }
+            Node::Exists(inner) => Cow::Owned(match **inner {
+                Node::Column(column, _) => self.row[column].exists().into(),
+                _ => self.value(inner)?.exists().into(),
+            }),
+            Node::Case(parts) => {
+                let [condition, if_true, if_false] = &**parts;
+                let branch = if self.value(condition)?.is_true() { if_true } else { if_false };
+                self.value(branch)?
+            }
+            Node::Call(function, arguments) => {
+                let values = arguments.iter().map(|argument| self.value(argument));
+                Cow::Owned(function.call(&values.collect::<Result<Vec<_>, _>>()?)?)
+            }
+        };
+        self.bytes += value.memory_bytes();
+        if self.bytes > limits::EXPRESSION_BYTES { Err(TOO_LARGE) } else { Ok(value) }
+    }
+
+    fn apply(&mut self, left: &Value, operator: Operator, right: &'a Node) -> Result<Value, Error> {
+        let mut right = || self.value(right);
+        Ok(match operator {
+            Operator::Or => (left.is_true() || right()?.is_true()).into(),
+            Operator::And => (left.is_true() && right()?.is_true()).into(),
+            Operator::Equal => (compare(left, &*right()?) == Ok(Some(Ordering::Equal))).into(),
+            Operator::NotEqual => (compare(left, &*right()?) != Ok(Some(Ordering::Equal))).into(),
+            Operator::Order(holds) => compare(left, &*right()?)?.is_some_and(holds).into(),
+            Operator::Arithmetic(calculate) => Value::Number(calculate(number(left)?, number(&*right()?)?)),
+        })
+    }
+}
+
+fn number(value: &Value) -> Result<f64, Error> {
+    value.number().ok_or_else(|| Error::NotANumber((&*value.shown()).into()))
+}
+
+/// A text that is compared with a number must be one. NaN has no order.
+fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, Error> {
+    match (left, right) {
+        (Value::Number(_), Value::Number(_) | Value::Text(_)) | (Value::Text(_), Value::Number(_)) => {
+            Ok(number(left)?.partial_cmp(&number(right)?))
+        }
+        _ => Ok(Some(left.cmp(right))),
+    }
+}

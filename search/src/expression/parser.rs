@@ -1,0 +1,202 @@
+//! Parses an expression by precedence climbing.
+
+use super::functions::Function;
+use super::{Name, Node, Operand, Operator, Resolver, TOO_LARGE, Value};
+use crate::error::Error;
+use crate::limits;
+use keyspace::types::number::parse_double;
+use std::cmp::Ordering;
+
+/// `!` applies to all that binds at least as tightly.
+const COMPARISON: u8 = 3;
+/// The only operator that applies from right to left.
+const POWER: u8 = 6;
+const SIGN: u8 = 7;
+const TIMES: Operator = Operator::Arithmetic(|a, b| a * b);
+
+/// The operators with their precedence. None comes after one with which it begins.
+const OPERATORS: &[(&str, u8, Operator)] = &[
+    ("||", 1, Operator::Or),
+    ("&&", 2, Operator::And),
+    ("==", COMPARISON, Operator::Equal),
+    ("!=", COMPARISON, Operator::NotEqual),
+    ("<=", COMPARISON, Operator::Order(Ordering::is_le)),
+    (">=", COMPARISON, Operator::Order(Ordering::is_ge)),
+    ("<", COMPARISON, Operator::Order(Ordering::is_lt)),
+    (">", COMPARISON, Operator::Order(Ordering::is_gt)),
+    ("+", 4, Operator::Arithmetic(|a, b| a + b)),
+    ("-", 4, Operator::Arithmetic(|a, b| a - b)),
+    ("*", 5, TIMES),
+    ("/", 5, Operator::Arithmetic(|a, b| if b == 0.0 { f64::NAN } else { a / b })),
+    ("%", 5, Operator::Arithmetic(|a, b| a % b)),
+    ("^", POWER, Operator::Arithmetic(f64::powf)),
+];
+
+pub fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Node, Error> {
+    let mut parser = Parser { text, at: 0, resolve, depth: 0, operands: 0, parameter_bytes: 0 };
+    let node = parser.expression(0)?;
+    if parser.rest().is_empty() { Ok(node) } else { Err(parser.error_at(parser.at, "expected an operator")) }
+}
+
+struct Parser<'a, 'r> {
+    text: &'a [u8],
+    at: usize,
+    resolve: Resolver<'r>,
+    depth: usize,
+    operands: usize,
+    parameter_bytes: usize,
+}
+
+impl<'a> Parser<'a, '_> {
+    fn error_at(&self, at: usize, reason: &'static str) -> Error {
+        Error::Expression(at, (&self.text[at..]).into(), reason)
+    }
+
+    /// Skips white space, and returns what follows.
+    fn rest(&mut self) -> &'a [u8] {
+        self.take_while(|byte| byte.is_ascii_whitespace());
+        &self.text[self.at..]
+    }
+
+    fn token(&mut self, token: u8) -> bool {
+        let is_next = self.rest().first() == Some(&token);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    fn close(&mut self) -> Result<(), Error> {
+        if self.token(b')') { Ok(()) } else { Err(self.error_at(self.at, "expected `)`")) }
+    }
+
+    fn take_while(&mut self, mut belongs: impl FnMut(u8) -> bool) -> &'a [u8] {
+        let start = self.at;
+        self.at += self.text[start..].iter().take_while(|&&byte| belongs(byte)).count();
+        &self.text[start..self.at]
+    }
+
+    /// Like [`Parser::take_while`], but also takes punctuation and white space after a backslash.
+    fn unescape_while(&mut self, belongs: impl Fn(u8) -> bool) -> Vec<u8> {
+        let mut text = Vec::new();
+        loop {
+            let (byte, len) = match self.text[self.at..] {
+                [b'\\', byte, ..] if byte.is_ascii_punctuation() || byte.is_ascii_whitespace() => (byte, 2),
+                [byte, ..] if belongs(byte) => (byte, 1),
+                _ => return text,
+            };
+            text.push(byte);
+            self.at += len;
+        }
+    }
+
+    /// Parses operands with operators of at least this precedence between them.
+    fn expression(&mut self, weakest: u8) -> Result<Node, Error> {
+        if self.depth == limits::NESTING {
+            return Err(self.error_at(self.at, "the expression is nested too deeply"));
+        }
+        self.depth += 1;
+        let (first, mut chain) = (self.operand()?, Vec::new());
+        loop {
+            let rest = self.rest();
+            let next = OPERATORS.iter().find(|(token, ..)| rest.starts_with(token.as_bytes()));
+            let Some(&(token, precedence, operator)) = next.filter(|next| next.1 >= weakest) else { break };
+            self.at += token.len();
+            chain.push((operator, self.expression(POWER.min(precedence + 1))?));
+        }
+        self.depth -= 1;
+        Ok(if chain.is_empty() { first } else { Node::Chain(Box::new(first), chain) })
+    }
+
+    fn operand(&mut self) -> Result<Node, Error> {
+        let (first, start) = (self.rest().first().copied(), self.at);
+        self.operands += 1;
+        if self.operands > limits::CLAUSES {
+            return Err(self.error_at(start, "the expression has too many operands"));
+        }
+        match first {
+            Some(b'0'..=b'9' | b'.') => return self.number(),
+            Some(byte) if is_name_byte(byte) => return self.word(),
+            _ => self.at += 1,
+        }
+        match first {
+            Some(b'(') => self.expression(0).and_then(|node| self.close().map(|()| node)),
+            Some(b'!') => Ok(Node::Not(Box::new(self.expression(COMPARISON)?))),
+            Some(sign @ (b'+' | b'-')) => {
+                let factor = Node::Constant(Value::Number(if sign == b'-' { -1.0 } else { 1.0 }));
+                Ok(Node::Chain(Box::new(factor), vec![(TIMES, self.expression(SIGN)?)]))
+            }
+            Some(quote @ (b'"' | b'\'')) => {
+                let node = Node::Constant(Value::Text(self.unescape_while(|byte| byte != quote)));
+                if self.token(quote) { Ok(node) } else { Err(self.error_at(start, "the string has no end")) }
+            }
+            Some(sigil @ (b'@' | b'$')) => match &self.unescape_while(is_name_byte)[..] {
+                [] => Err(self.error_at(start, "expected a name")),
+                name if sigil == b'@' => self.named(Name::Property(name), name),
+                name => self.named(Name::Parameter(name), name),
+            },
+            _ => Err(self.error_at(start, "expected a value")),
+        }
+    }
+
+    fn named(&mut self, name: Name<'_>, text: &[u8]) -> Result<Node, Error> {
+        match (self.resolve)(name)? {
+            Operand::Column(column) => Ok(Node::Column(column, text.into())),
+            Operand::Constant(value) => {
+                self.parameter_bytes += value.memory_bytes();
+                (self.parameter_bytes <= limits::EXPRESSION_BYTES)
+                    .then_some(Node::Constant(value))
+                    .ok_or(TOO_LARGE)
+            }
+        }
+    }
+
+    fn number(&mut self) -> Result<Node, Error> {
+        let (start, mut last) = (self.at, 0);
+        let text = self.take_while(|byte| {
+            let is_in_exponent = b"eE".contains(&std::mem::replace(&mut last, byte));
+            byte.is_ascii_alphanumeric() || byte == b'.' || is_in_exponent && b"+-".contains(&byte)
+        });
+        let number = parse_double(text).ok_or_else(|| self.error_at(start, "expected a number"))?;
+        Ok(Node::Constant(Value::Number(number)))
+    }
+
+    /// Parses a constant with a name, or a call.
+    fn word(&mut self) -> Result<Node, Error> {
+        let (start, name) = (self.at, self.take_while(is_name_byte).to_ascii_lowercase());
+        if !self.token(b'(') {
+            return match &name[..] {
+                b"inf" => Ok(Node::Constant(Value::Number(f64::INFINITY))),
+                b"null" => Ok(Node::Constant(Value::Null)),
+                _ => Err(self.error_at(start, "unknown symbol; a property begins with `@`")),
+            };
+        }
+        let mut arguments = self.arguments()?;
+        if name == b"matched_terms" {
+            arguments.insert(0, self.named(Name::MatchedTerms, &name)?);
+        }
+        let call = match &name[..] {
+            b"exists" => <[Node; 1]>::try_from(arguments).ok().map(|[inner]| Node::Exists(Box::new(inner))),
+            b"case" => arguments.try_into().ok().map(Node::Case),
+            _ => {
+                let function =
+                    Function::named(&name).ok_or_else(|| self.error_at(start, "unknown function"))?;
+                function.arity.contains(&arguments.len()).then_some(Node::Call(function, arguments))
+            }
+        };
+        call.ok_or_else(|| self.error_at(start, "wrong number of arguments"))
+    }
+
+    fn arguments(&mut self) -> Result<Vec<Node>, Error> {
+        if self.token(b')') {
+            return Ok(Vec::new());
+        }
+        let mut arguments = vec![self.expression(0)?];
+        while self.token(b',') {
+            arguments.push(self.expression(0)?);
+        }
+        self.close().map(|()| arguments)
+    }
+}
+
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+}
