@@ -119,6 +119,9 @@ impl Call<'_> {
             Some(text) if text.starts_with("ERR unknown command") => {
                 Err(refused("it has no search of Balas".into()))
             }
+            Some(text) if text.starts_with("ERR syntax error") => {
+                Err(refused("its release lacks this command".into()))
+            }
             Some(text) if text.starts_with("NOAUTH") || text.contains("Protocol error: unauthenticated") => {
                 Err(refused("it needs a password: set masterauth".into()))
             }

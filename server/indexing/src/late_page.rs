@@ -2,38 +2,42 @@
 //!
 //! So a first search finds only the keys of the page. A second one, which sees only these keys, reads their content.
 
-use crate::local::{Query, REPETITIONS};
+use crate::local::REPETITIONS;
+use crate::question::{Place, Query};
 use crate::{Result, Searches, patterns};
-use search::{Hits, Request};
+use search::Hits;
 
 impl Query {
     /// Returns this query with further options, which replace its own.
     fn with(&self, options: &[&[u8]], patterns: Option<Vec<Box<[u8]>>>) -> Result<Query> {
-        let words: Vec<&[u8]> = self.args.as_argv().iter().chain(options.iter().copied()).collect();
-        let (index, deadline) = (self.index.clone(), self.deadline.clone());
-        let request = Request::parse(&index.definition, &words)?;
-        Ok(Query { index, request, args: words.into_iter().collect(), patterns, deadline })
+        Ok(Query {
+            patterns,
+            ..self.other(self.args.as_argv().iter().chain(options.iter().copied()).collect())?
+        })
     }
 }
 
 impl Searches {
-    /// Searches all shards, and returns the page. With `reads_here`, a replica answers for its master, unless
-    /// that master migrates or imports a slot key by key.
-    pub fn search_shards(&self, query: &Query, reads_here: bool) -> Result<Hits> {
+    /// Returns the page of FT.SEARCH.
+    pub fn search(&self, query: &Query, place: Place) -> Result<Hits> {
+        if let Place::Here(access) = place {
+            return self.search_here(query, None, access);
+        }
+        let gather = |query: &Query| self.ask(query, place).map(|parts| query.request.page(parts));
         if !query.request.wants_content() || !query.request.is_late_page() {
-            return self.gather(query, reads_here);
+            return gather(query);
         }
         let (for_keys, mut repetitions) =
             (query.with(&[b"NOCONTENT"], query.patterns.clone())?, 0..REPETITIONS);
         loop {
-            let page = self.gather(&for_keys, reads_here)?;
+            let page = gather(&for_keys)?;
             if page.hits.is_empty() {
                 return Ok(page);
             }
             let keys = page.hits.iter().map(|hit| patterns::of_key(hit.key())).collect();
             let for_content =
                 query.with(&[b"LIMIT", b"0", page.hits.len().to_string().as_bytes()], Some(keys))?;
-            let hits = self.gather(&for_content, reads_here)?.hits;
+            let hits = gather(&for_content)?.hits;
             let gone = (page.hits.len() - hits.len()) as u64;
             if gone == 0 || repetitions.next().is_none() {
                 return Ok(Hits { total: page.total.saturating_sub(gone), hits });

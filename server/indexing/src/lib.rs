@@ -13,6 +13,8 @@ mod error;
 mod deadline;
 mod pool;
 mod patterns;
+mod cpu;
+mod question;
 mod local;
 mod claim;
 mod messages;
@@ -21,10 +23,11 @@ mod spread;
 mod shards;
 mod late_page;
 
+pub use cpu::with_cpu_nanos;
 pub use deadline::Deadline;
 pub use error::SearchError;
-pub use local::{Part, Query};
 pub use messages::write_info;
+pub use question::{Place, Query, Question, Scope};
 
 use cluster::Cluster;
 use os::{Socket, Tls, clock};

@@ -1,12 +1,10 @@
 //! A search in the keys of this node.
 
+use crate::question::{Query, Question, Scope};
 use crate::{Deadline, Result, SearchError, Searches, patterns};
-use cluster_bus::SlotSet;
 use os::clock;
-use protocol::{ArgVec, Slot};
-use search::{Document, Hit, Hits, Index, Request, Source, Stats, Visibility};
-use std::cell::RefCell;
-use std::collections::BTreeSet;
+use protocol::Slot;
+use search::{Args, Definition, Document, Hit, Hits, Index, Request, Source, Stats, Visibility};
 use std::sync::Arc;
 use store::{Access, LiveIndex, with_source};
 
@@ -17,67 +15,48 @@ const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
 const STATS_PATIENCE_MS: u64 = 100;
 
-pub struct Query {
-    pub index: Arc<LiveIndex>,
-    pub request: Request,
-    /// The arguments of FT.SEARCH after the name of the index.
-    pub args: ArgVec,
-    /// The patterns of the keys that the user may read. `None` for all keys.
-    pub patterns: Option<Vec<Box<[u8]>>>,
-    pub deadline: Deadline,
-}
+impl Question for Request {
+    const NAME: &str = "SEARCH";
+    type Part = Hits;
 
-/// Which hits a search returns.
-#[derive(Clone, Copy)]
-pub enum Part<'s> {
-    /// The page that the client has asked for.
-    Page,
-    /// All in a scope that can be on the page.
-    Shard(&'s Scope<'s>),
-}
+    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Request, search::Error> {
+        Request::parse(definition, args)
+    }
 
-pub(crate) type KeySet = BTreeSet<Vec<u8>>;
+    fn timeout_ms(&self) -> Option<u64> {
+        self.timeout_ms()
+    }
 
-/// The keys for which a node answers.
-pub struct Scope<'s> {
-    pub slots: &'s SlotSet,
-    /// The keys that another node has counted.
-    pub excluded: &'s KeySet,
-    /// The slots whose keys are moving to another node one by one.
-    pub migrating: SlotSet,
-    /// The keys in those slots that the search has counted.
-    pub counted: RefCell<KeySet>,
-}
+    fn answer(searches: &Searches, query: &Query, scope: Option<&Scope<'_>>, access: Access) -> Result<Hits> {
+        searches.search_here(query, scope, access)
+    }
 
-impl Scope<'_> {
-    /// Whether a key that matches is in the scope.
-    fn accept(&self, key: &[u8]) -> bool {
-        let slot = Slot::of(key);
-        let is_inside = self.slots.contains(slot) && !self.excluded.contains(key);
-        if is_inside && self.migrating.contains(slot) {
-            self.counted.borrow_mut().insert(key.to_vec());
-        }
-        is_inside
+    fn encode(hits: &Hits) -> Vec<u8> {
+        hits.encode()
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Option<Hits> {
+        Hits::decode(bytes)
     }
 }
 
 impl Searches {
     /// Searches an index, and reads the content of the hits. Each hit matches the query with the content that it has.
-    pub fn search_here(&self, query: &Query, part: Part<'_>, access: Access) -> Result<Hits> {
-        let matcher = query.patterns.as_deref().map(patterns::matcher);
-        let is_visible = |key: &[u8]| {
-            matcher.as_ref().is_none_or(|matches| matches(key))
-                && !matches!(part, Part::Shard(scope) if !scope.accept(key))
-        };
-        let is_filtered = query.patterns.is_some() || matches!(part, Part::Shard(_));
+    ///
+    /// Returns all hits in the scope that can be on the page. Without a scope, it returns the page.
+    pub(crate) fn search_here(
+        &self,
+        query: &Query,
+        scope: Option<&Scope<'_>>,
+        access: Access,
+    ) -> Result<Hits> {
         let mut repetitions = 0..REPETITIONS;
         loop {
-            if let Part::Shard(scope) = part {
-                scope.counted.take();
-            }
-            let changes = self.catch_up(&query.index, access, &query.deadline)?;
-            let mut hits = self.find(query, is_filtered.then_some(&is_visible))?;
-            if let Part::Page = part {
+            let (mut hits, changes) =
+                self.read_index(query, scope, access, |index, is_visible, is_late| {
+                    index.search(&query.request, is_visible, is_late)
+                })?;
+            if scope.is_none() {
                 hits = query.request.page(vec![hits]);
             }
             if !query.request.wants_content() {
@@ -86,7 +65,7 @@ impl Searches {
             let mut matches = self.load(query, &mut hits.hits, changes, access)?.into_iter();
             let found = hits.hits.len();
             for gone in hits.hits.extract_if(.., |_| matches.next() != Some(true)) {
-                if let Part::Shard(scope) = part {
+                if let Some(scope) = scope {
                     scope.counted.borrow_mut().remove(gone.key());
                 }
             }
@@ -110,17 +89,34 @@ impl Searches {
         self.data.catch_up(index, access, &gives_up).ok_or_else(error)
     }
 
-    fn find(&self, query: &Query, is_visible: Visibility<'_>) -> Result<Hits> {
+    /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.
+    /// Also returns the number of changes that the index had at least.
+    pub(crate) fn read_index<Q, T>(
+        &self,
+        query: &Query<Q>,
+        scope: Option<&Scope<'_>>,
+        access: Access,
+        read: impl FnOnce(&Index, Visibility<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
+    ) -> Result<(T, u64)> {
+        let matcher = query.patterns.as_deref().map(patterns::matcher);
+        let is_visible = |key: &[u8]| {
+            matcher.as_ref().is_none_or(|matches| matches(key)) && scope.is_none_or(|scope| scope.accept(key))
+        };
+        let is_visible: Visibility<'_> = (matcher.is_some() || scope.is_some()).then_some(&is_visible);
+        if let Some(scope) = scope {
+            scope.counted.take();
+        }
+        let changes = self.catch_up(&query.index, access, &query.deadline)?;
         let search = |index: &Index| {
             // The index cannot free evicted keys meanwhile.
             let before_bytes = query.index.garbage_bytes();
             let holds_too_much =
                 || self.data.is_too_much_garbage(query.index.garbage_bytes().saturating_sub(before_bytes));
-            index.search(&query.request, is_visible, &|| query.deadline.has_passed() || holds_too_much())
+            read(index, is_visible, &|| query.deadline.has_passed() || holds_too_much())
         };
         match query.index.read(&|| query.deadline.has_passed(), search).ok_or(SearchError::TIMEOUT)? {
             Err(search::Error::Timeout) if !query.deadline.has_passed() => Err(SearchError::DelaysEviction),
-            result => Ok(result?),
+            result => Ok((result?, changes)),
         }
     }
 

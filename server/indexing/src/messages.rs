@@ -3,17 +3,19 @@
 //! ```text
 //! FT._SHARD DIGEST                                                              ─▶ the digest of the catalog
 //! FT._SHARD INFO index version                                                  ─▶ [figures, share that is scanned]
-//! FT._SHARD SEARCH index version timeout slots count key… count pattern… argument…
-//!                                                              ─▶ [hits, [first last …], [target slot …], [key …]]
+//! FT._SHARD question index version timeout slots count key… count pattern… argument…
+//!                                                              ─▶ [part, [first last … nanos], [target slot …], [key …]]
 //! ```
 //!
 //! `slots` is empty for those of the node. The keys are left out. The count of patterns is -1 if the user may read all keys.
+//! `nanos` is the CPU time of the answer. Earlier releases do not send it, and ignore it in that place.
 
-use crate::local::{KeySet, Query};
+use crate::cpu;
+use crate::question::{KeySet, Query, Question};
 use cluster_bus::{NodeId, SlotSet};
 use peers::command;
 use protocol::{Reply, Resp, Slot, Value};
-use search::{Hits, Stats};
+use search::Stats;
 use std::ops::RangeInclusive;
 use store::LiveIndex;
 
@@ -25,7 +27,7 @@ pub(crate) fn ask_info(index: &LiveIndex) -> Vec<u8> {
     command(&[b"FT._SHARD", b"INFO", index.definition.name(), index.version.to_string().as_bytes()])
 }
 
-pub(crate) fn ask_search(query: &Query, slots: Option<&SlotSet>, excluded: &KeySet) -> Vec<u8> {
+pub(crate) fn ask<Q: Question>(query: &Query<Q>, slots: Option<&SlotSet>, excluded: &KeySet) -> Vec<u8> {
     let texts = [
         query.index.version.to_string(),
         query.deadline.left_ms().unwrap_or(0).to_string(),
@@ -33,7 +35,7 @@ pub(crate) fn ask_search(query: &Query, slots: Option<&SlotSet>, excluded: &KeyS
         excluded.len().to_string(),
     ];
     let pattern_count = query.patterns.as_ref().map_or(-1, |patterns| patterns.len() as i64).to_string();
-    let mut words: Vec<&[u8]> = vec![b"FT._SHARD", b"SEARCH", query.index.definition.name()];
+    let mut words: Vec<&[u8]> = vec![b"FT._SHARD", Q::NAME.as_bytes(), query.index.definition.name()];
     words.extend(texts.iter().map(String::as_bytes));
     words.extend(excluded.iter().map(Vec::as_slice));
     words.push(pattern_count.as_bytes());
@@ -52,8 +54,8 @@ pub(crate) fn read_info(value: &Value) -> Option<(Stats, f64)> {
 }
 
 /// A shard's part of a result.
-pub struct Answer {
-    pub(crate) hits: Hits,
+pub(crate) struct Answer<Q: Question> {
+    pub(crate) part: Q::Part,
     /// The slots that it has searched.
     pub(crate) ranges: Vec<RangeInclusive<u16>>,
     /// Those of them whose keys are moving one by one, with their targets.
@@ -62,16 +64,17 @@ pub struct Answer {
     pub(crate) counted: KeySet,
 }
 
-impl Answer {
-    pub fn write(&self, out: &mut Vec<u8>) {
+impl<Q: Question> Answer<Q> {
+    pub(crate) fn write(&self, cpu_nanos: u64, out: &mut Vec<u8>) {
         let mut reply = Reply::new(out, Resp::V2);
         reply.array(4);
-        reply.bulk(&self.hits.encode());
-        reply.array(2 * self.ranges.len());
+        reply.bulk(&Q::encode(&self.part));
+        reply.array(2 * self.ranges.len() + 1);
         self.ranges
             .iter()
             .flat_map(|range| [range.start(), range.end()])
             .for_each(|&end| reply.integer(end.into()));
+        reply.integer(cpu_nanos as i64);
         reply.array(2 * self.migrating.len());
         for (target, slot) in &self.migrating {
             reply.bulk(target.as_bytes());
@@ -81,13 +84,16 @@ impl Answer {
         self.counted.iter().for_each(|key| reply.bulk(key));
     }
 
-    pub(crate) fn read(value: &Value) -> Option<Answer> {
-        let [hits, ranges, migrating, counted] = value.items() else { return None };
+    pub(crate) fn read(question: &Q, value: &Value) -> Option<Answer<Q>> {
+        let [part, ranges, migrating, counted] = value.items() else { return None };
+        if let [nanos] = ranges.items().chunks_exact(2).remainder() {
+            cpu::count_other_node(nanos.integer()?.try_into().ok()?);
+        }
         let slot = |value: &Value| Slot::new(value.integer()?.try_into().ok()?);
         let range = |pair: &[Value]| Some(slot(&pair[0])?.get()..=slot(&pair[1])?.get());
         let target = |pair: &[Value]| NodeId::parse(pair[0].bytes()?).zip(slot(&pair[1]));
         Some(Answer {
-            hits: Hits::decode(hits.bytes()?)?,
+            part: question.decode(part.bytes()?)?,
             ranges: ranges.items().chunks_exact(2).map(range).collect::<Option<_>>()?,
             migrating: migrating.items().chunks_exact(2).map(target).collect::<Option<_>>()?,
             counted: counted.items().iter().map(|key| key.bytes().map(Vec::from)).collect::<Option<_>>()?,

@@ -1,12 +1,12 @@
 //! Asks all shards of a cluster, and answers for this one.
 
 use crate::claim::Claim;
-use crate::local::{KeySet, Part, Query, Scope};
 use crate::messages::{self, Answer};
-use crate::{Deadline, Result, SearchError, Searches};
+use crate::question::{KeySet, Place, Query, Question, Scope};
+use crate::{Deadline, Result, SearchError, Searches, with_cpu_nanos};
 use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;
-use search::{Hits, Stats};
+use search::Stats;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +25,25 @@ impl Searches {
         if is_served { Ok(claim) } else { Err(SearchError::ClusterDown) }
     }
 
-    /// Searches some slots on this node, by default those of its shard.
-    pub fn answer(&self, query: &Query, slots: Option<&SlotSet>, excluded: &KeySet) -> Result<Answer> {
+    /// Appends the reply of FT._SHARD.
+    pub fn write_answer<Q: Question>(
+        &self,
+        query: &Query<Q>,
+        slots: Option<&SlotSet>,
+        excluded: &KeySet,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let (answer, cpu_nanos) = with_cpu_nanos(|| self.answer(query, slots, excluded));
+        answer.map(|answer| answer.write(cpu_nanos, out))
+    }
+
+    /// Answers for some slots on this node, by default those of its shard.
+    fn answer<Q: Question>(
+        &self,
+        query: &Query<Q>,
+        slots: Option<&SlotSet>,
+        excluded: &KeySet,
+    ) -> Result<Answer<Q>> {
         let before = self.claim()?;
         let routing = &before.routing;
         let scope = Scope {
@@ -35,7 +52,7 @@ impl Searches {
             migrating: routing.migrating.keys().copied().collect(),
             counted: Default::default(),
         };
-        let hits = self.search_here(query, Part::Shard(&scope), Access::Background)?;
+        let part = Q::answer(self, query, Some(&scope), Access::Background)?;
         let after = self.claim()?;
         let may_have_lost_keys = !Arc::ptr_eq(&before, &after)
             && (before.slots.iter().any(|slot| !after.slots.contains(slot))
@@ -46,19 +63,27 @@ impl Searches {
         // A slot stays MIGRATING after its target has taken it. The target then answers for it as its owner.
         let migrating = routing.migrating.iter().filter(|&(&slot, _)| before.slots.contains(slot));
         let migrating = migrating.map(|(&slot, &target)| (routing.node(target).id, slot)).collect();
-        Ok(Answer { hits, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
+        Ok(Answer { part, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
     }
 
-    /// Does one search of [`Searches::search_shards`].
-    pub(crate) fn gather(&self, query: &Query, reads_here: bool) -> Result<Hits> {
+    /// Returns the parts of the answer, in the same order on each node. Each key counts in one of them.
+    pub fn ask<Q: Question>(&self, query: &Query<Q>, place: Place) -> Result<Vec<Q::Part>> {
+        match place {
+            Place::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
+            Place::AllShards { reads_here } => self.gather(query, reads_here),
+        }
+    }
+
+    fn gather<Q: Question>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
+        let read = |value: &Value| Answer::read(&query.request, value);
         until_settled(&query.deadline, || {
             let is_moving =
                 || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
             let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
-            let command = messages::ask_search(query, None, &KeySet::new());
+            let command = messages::ask(query, None, &KeySet::new());
             let here = || self.answer(query, None, &KeySet::new());
-            let answers =
-                self.ask_owners(&claim, reads_here, (&command, &query.deadline), Answer::read, here)?;
+            let mut answers = self.ask_owners(&claim, reads_here, (&command, &query.deadline), read, here)?;
+            answers.sort_by_key(|answer| answer.ranges.first().map(|range| *range.start()));
             if reads_here && is_moving()
                 || !claim.is_covered_by(answers.iter().flat_map(|answer| answer.ranges.clone()).collect())
             {
@@ -70,7 +95,7 @@ impl Searches {
             }
             let (mut parts, mut counted) = (Vec::new(), KeySet::new());
             for answer in answers {
-                parts.push(answer.hits);
+                parts.push(answer.part);
                 counted.extend(answer.counted);
             }
             // The targets are asked after the sources, so they have each key that has left before it was counted.
@@ -80,12 +105,12 @@ impl Searches {
                 let answer = if *target == claim.routing.myself().id {
                     self.answer(query, Some(slots), &counted)?
                 } else {
-                    let command = messages::ask_search(query, Some(slots), &counted);
-                    self.send(node, &command, &query.deadline).reply(Answer::read)?
+                    let command = messages::ask(query, Some(slots), &counted);
+                    self.send(node, &command, &query.deadline).reply(read)?
                 };
-                parts.push(answer.hits);
+                parts.push(answer.part);
             }
-            Ok(query.request.page(parts))
+            Ok(parts)
         })
     }
 
@@ -108,7 +133,7 @@ impl Searches {
         claim: &Claim,
         reads_here: bool,
         (command, deadline): (&[u8], &Deadline),
-        parse: fn(&Value) -> Option<T>,
+        parse: impl Fn(&Value) -> Option<T> + Copy,
         here: impl FnOnce() -> Result<T>,
     ) -> Result<Vec<T>> {
         let routing = &claim.routing;

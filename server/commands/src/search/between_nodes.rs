@@ -4,11 +4,12 @@ use super::common::{NOT_IN_TRANSACTION, delete_documents, find, merge, refusal, 
 use super::rights::Use;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use indexing::{Deadline, Query, Reach, SearchError};
+use indexing::{Deadline, Query, Question, Reach, SearchError};
 use persistence::index_catalog::Catalog;
 use protocol::ArgVec;
 use search::Request;
-use store::Access;
+use std::sync::Arc;
+use store::{Access, LiveIndex};
 
 fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let set = cx.server.data.indexes.current();
@@ -25,19 +26,25 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.batch.role_is_replica {
         return Err(SearchError::Unsettled.into());
     }
-    let is_info = args.flag("INFO");
-    if !is_info && !args.flag("SEARCH") {
-        return Err(ReplyError::SYNTAX);
-    }
+    let answer = match &*String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase() {
+        "INFO" => answer_info,
+        Request::NAME => answer::<Request>,
+        _ => return Err(ReplyError::SYNTAX),
+    };
     let (name, version) = (args.bytes()?, args.u64()?);
     let index =
         set.get(name).filter(|index| index.version == version).ok_or(SearchError::OtherIndex)?.clone();
-    if is_info {
-        return reply_later(cx, Reach::ThisNode, Some(&index.clone()), move |searches, out| {
-            indexing::write_info(out, &searches.stats_here(&index, Access::Background));
-            Ok(())
-        });
-    }
+    answer(cx, args, index)
+}
+
+fn answer_info(cx: &mut Cx<'_>, _: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
+    reply_later(cx, Reach::ThisNode, Some(&index.clone()), move |searches, out| {
+        indexing::write_info(out, &searches.stats_here(&index, Access::Background));
+        Ok(())
+    })
+}
+
+fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
     let deadline = Deadline::of_client(cx.session, args.u64()?);
     let slots = match args.bytes()? {
         b"" => None,
@@ -49,10 +56,10 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Ok(count) => Some(args.take(count).ok_or(ReplyError::SYNTAX)?.iter().map(Box::from).collect()),
         Err(_) => None,
     };
-    let request = Request::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
+    let request = Q::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
     let query = Query { index, request, args: ArgVec::default(), patterns, deadline };
     reply_later(cx, Reach::ThisNode, Some(&query.index.clone()), move |searches, out| {
-        searches.answer(&query, slots.as_ref(), &excluded).map(|answer| answer.write(out))
+        searches.write_answer(&query, slots.as_ref(), &excluded, out)
     })
 }
 

@@ -3,13 +3,15 @@
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use acl::Work;
-use indexing::{Reach, SearchError, Searches};
-use os::limits::cpu_of_thread;
+use indexing::{Deadline, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
 use session::Wait;
 use std::sync::Arc;
-use store::LiveIndex;
+use store::{Access, LiveIndex};
+
+/// Limits `search-timeout` in a transaction or script, because all other clients wait meanwhile.
+const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
 
 pub const NOT_IN_TRANSACTION: ReplyError = ReplyError::fixed(
     "ERR In a cluster, this command asks all shards, so it cannot run in a transaction or script",
@@ -31,6 +33,48 @@ pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIn
     rights::check(cx, args, &index.definition, purpose).map(|()| index.clone())
 }
 
+/// Reads the name of an index and all other arguments.
+pub fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
+    let index = find(cx, args, Use::Search)?;
+    let (patterns, words) = (rights::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
+    let request = Q::parse(&index.definition, &words).map_err(refusal)?;
+    let deadline = deadline(cx, request.timeout_ms());
+    Ok(Query { index, request, args: words.into_iter().collect(), patterns, deadline })
+}
+
+/// `timeout_ms` is the argument of TIMEOUT.
+pub fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
+    let mut default_ms = cx.settings.search_timeout_ms;
+    if !cx.may_wait() && !(1..=EXCLUSIVE_TIMEOUT_MS).contains(&default_ms) {
+        default_ms = EXCLUSIVE_TIMEOUT_MS;
+    }
+    Deadline::of_client(cx.session, timeout_ms.unwrap_or(default_ms))
+}
+
+/// Runs a job that reads an index: on another thread, except in a transaction or script.
+pub fn run(
+    cx: &mut Cx<'_>,
+    index: &LiveIndex,
+    job: impl FnOnce(&Searches, Place, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
+) -> HandlerResult {
+    let reads_here = cx.session.is(SessionFlags::READONLY);
+    match (cx.server.cluster.is_some(), cx.may_wait()) {
+        (true, true) => reply_later(cx, Reach::OtherNodes, Some(index), move |searches, out| {
+            job(searches, Place::AllShards { reads_here }, out)
+        }),
+        (true, false) => Err(NOT_IN_TRANSACTION),
+        (false, true) => reply_later(cx, Reach::ThisNode, Some(index), |searches, out| {
+            job(searches, Place::Here(Access::Background), out)
+        }),
+        (false, false) if cx.exclusive.is_none() => Err(cx.request_exclusive()),
+        (false, false) => {
+            cx.keys.unlock();
+            let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
+            Ok(job(&cx.server.searches, Place::Here(Access::Exclusive), out)?)
+        }
+    }
+}
+
 /// Has another thread make the reply, while the client waits. Its CPU time counts for the user.
 pub fn reply_later(
     cx: &mut Cx<'_>,
@@ -40,10 +84,7 @@ pub fn reply_later(
 ) -> HandlerResult {
     let usage = cx.session.membership.as_ref().map(|membership| membership.usage.clone());
     cx.server.searches.submit(reach, index, cx.session, move |searches, out| {
-        let before = cpu_of_thread();
-        let result = job(searches, out);
-        let after = cpu_of_thread();
-        let nanos = ((after.user + after.system - before.user - before.system) * 1e9) as u64;
+        let (result, nanos) = with_cpu_nanos(|| job(searches, out));
         usage.iter().for_each(|usage| usage.spend(&Work { nanos, ..Work::default() }, os::clock::steady_ms));
         result
     })?;
