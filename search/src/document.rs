@@ -1,7 +1,8 @@
 //! The values of a key that an index needs. They are taken under the lock of a slot, and analyzed after it.
 
-use crate::definition::{Definition, Field, Kind};
+use crate::definition::{Definition, Field, Kind, Properties};
 use crate::error::Misfit;
+use crate::expression::Value;
 use crate::vector::Space;
 use keyspace::thin::SharedBytes;
 use keyspace::types::hash::HashValue;
@@ -38,8 +39,8 @@ pub struct Document {
 
 #[derive(Debug)]
 enum Content {
-    /// The values of a hash, in the order of the schema.
-    Fields(Vec<Raw>),
+    /// The values of a hash, in the order of the schema, and those for the rules of the definition.
+    Fields(Vec<Raw>, Vec<Option<SharedBytes>>),
     /// Shares its blocks with the key. Its paths are evaluated later, because they can have many matches.
     Json(json::Value),
 }
@@ -60,7 +61,12 @@ impl Document {
                     };
                     Raw::Strings(vec![value])
                 };
-                Content::Fields(definition.fields.iter().map(value_of).collect())
+                let values = definition.fields.iter().map(value_of).collect();
+                let inputs = definition.rules.inputs.iter();
+                let inputs =
+                    Vec::from_iter(inputs.map(|input| hash.live(now_ms).share(&input.location.identifier)));
+                growth_bytes += inputs.iter().flatten().map(|value| value.len()).sum::<usize>();
+                Content::Fields(values, inputs)
             }
             Source::Json(root) => {
                 growth_bytes += GROWTH_PER_BYTE * root.memory_bytes();
@@ -75,10 +81,19 @@ impl Document {
         self.growth_bytes
     }
 
+    /// Returns `None` if the FILTER of the definition leaves the key out.
+    pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<Properties> {
+        let row = definition.rules.inputs.iter().enumerate().map(|(place, input)| match &self.content {
+            Content::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
+            Content::Json(root) => input.location.select(root).first().map(|&value| operand(value)),
+        });
+        definition.properties(key, row.map(|value| value.unwrap_or(Value::Missing)).collect())
+    }
+
     /// Returns the values in the order of the schema.
     pub(crate) fn into_values(self, definition: &Definition) -> Result<Vec<Raw>, Misfit> {
         match self.content {
-            Content::Fields(values) => Ok(values),
+            Content::Fields(values, _) => Ok(values),
             Content::Json(root) => definition
                 .fields
                 .iter()
@@ -86,6 +101,19 @@ impl Document {
                 .collect(),
         }
     }
+}
+
+fn operand(value: json::View<'_>) -> Value {
+    if let Some(number) = value.as_f64().or(value.as_bool().map(f64::from)) {
+        return Value::Number(number);
+    }
+    let mut text = Vec::new();
+    match value.as_str() {
+        Some(string) => text.extend(string.bytes()),
+        None if value.is_null() => return Value::Null,
+        None => value.write(&mut text),
+    }
+    Value::Text(text)
 }
 
 fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<Raw, Misfit> {

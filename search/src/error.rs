@@ -82,8 +82,6 @@ pub enum Error {
 
     #[error("Syntax error at offset {0} near {1}")]
     Syntax(usize, Excerpt),
-    #[error("Syntax error at offset {0} near {1}: use parentheses or DIALECT 2")]
-    AmbiguousInDialect1(usize, Excerpt),
     #[error("Unknown field at offset {0} near {1}")]
     UnknownField(usize, Excerpt),
     #[error("Expected a {0} field at offset {1} near {2}")]
@@ -102,6 +100,14 @@ pub enum Error {
     NoIndexMissing(Excerpt),
     #[error("Use `INDEXEMPTY` in field creation in order to index and query for empty strings")]
     NoIndexEmpty,
+    #[error("field does not support phonetics")]
+    NoPhonetics,
+    #[error("No such scorer {0}")]
+    Scorer(Excerpt),
+    #[error("EXPLAINSCORE must be accompanied with WITHSCORES")]
+    ExplanationWithoutScores,
+    #[error("Cannot use highlight/summarize because NOOFFSETS or NOHL was specified at index level")]
+    NoHighlighting,
     #[error("Invalid GeoFilter {0}")]
     Geo(&'static str),
     #[error(

@@ -7,10 +7,11 @@ use std::cmp::Ordering;
 const VERSION: u8 = 1;
 
 /// What SORTBY compares.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Clone, Copy, Default, PartialEq, Debug)]
 pub(crate) enum SortValue<T> {
     Number(f64),
     Text(T),
+    #[default]
     Missing,
 }
 
@@ -24,7 +25,7 @@ impl<T> SortValue<T> {
     }
 }
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, Default, PartialEq, Debug)]
 pub struct Hit {
     pub(crate) key: Vec<u8>,
     /// Counts the documents that were added to the index before this one.
@@ -35,6 +36,9 @@ pub struct Hit {
     pub(crate) distances: Vec<Option<f64>>,
     /// Names and values. JSON's null is `None`.
     pub(crate) fields: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(crate) payload: Option<Vec<u8>>,
+    /// EXPLAINSCORE: a line about the document, and one for each part of the query.
+    pub(crate) explanation: Vec<Vec<u8>>,
 }
 
 impl Hit {
@@ -108,6 +112,8 @@ pub struct Hits {
     /// The number of all matches, also of those outside of LIMIT.
     pub total: u64,
     pub hits: Vec<Hit>,
+    /// The greatest score of all matches with BM25STD.NORM, and otherwise 0.
+    pub max_score: f64,
 }
 
 impl Hits {
@@ -115,12 +121,28 @@ impl Hits {
         let mut out = Writer(vec![VERSION]);
         out.number(self.total);
         out.list(&self.hits, write_hit);
+        // Only newer options need the rest, so a node of an earlier release never gets it.
+        if self.max_score > 0.0
+            || self.hits.iter().any(|hit| hit.payload.is_some() || !hit.explanation.is_empty())
+        {
+            out.double(self.max_score);
+            for hit in &self.hits {
+                out.option(&hit.payload, |out, payload| out.bytes(payload));
+                out.list(&hit.explanation, |out, line| out.bytes(line));
+            }
+        }
         out.0
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Hits> {
         let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
-        let hits = Hits { total: input.number()?, hits: input.list(read_hit)? };
+        let mut hits = Hits { total: input.number()?, hits: input.list(read_hit)?, max_score: 0.0 };
+        if !input.0.is_empty() {
+            hits.max_score = input.double()?;
+            for hit in &mut hits.hits {
+                (hit.payload, hit.explanation) = (input.option(Reader::bytes)?, input.list(Reader::bytes)?);
+            }
+        }
         input.0.is_empty().then_some(hits)
     }
 }
@@ -160,5 +182,6 @@ fn read_hit(input: &mut Reader<'_>) -> Option<Hit> {
         },
         distances: input.list(|input| input.option(Reader::double))?,
         fields: input.list(|input| Some((input.bytes()?, input.option(Reader::bytes)?)))?,
+        ..Hit::default()
     })
 }

@@ -24,6 +24,10 @@ pub const PARAMETER_BYTES: usize = 64 << 20;
 pub const EXPANSIONS: usize = 1_000_000;
 /// The characters of a fuzzy word.
 pub const FUZZY_CHARS: usize = 100;
+/// The bytes of a wildcard pattern.
+pub const WILDCARD_BYTES: usize = 1024;
+/// The parts of an AND with SLOP or INORDER.
+pub const NEAR_PARTS: usize = 1024;
 /// A prefix, suffix or infix with fewer bytes matches nothing, as in Redis.
 pub const MIN_AFFIX_BYTES: usize = 2;
 /// Each of the two numbers of LIMIT.

@@ -12,7 +12,7 @@ impl Request {
         let total = i64::try_from(page.total).unwrap_or(i64::MAX);
         let reply = &mut reply_to(out, resp3);
         let parts = 1 + usize::from(self.with_scores) + usize::from(self.with_sort_keys);
-        let parts = parts + usize::from(self.content.is_some());
+        let parts = parts + usize::from(self.with_payloads) + usize::from(self.content.is_some());
         if !resp3 {
             reply.array(1 + parts * page.hits.len());
             reply.integer(total);
@@ -47,7 +47,11 @@ impl Request {
         reply.bulk(&hit.key);
         if self.with_scores {
             label(reply, "score");
-            reply.double_text(&double_text(hit.score));
+            write_score(hit, reply);
+        }
+        if self.with_payloads {
+            label(reply, "payload");
+            reply.bulk_or_null(hit.payload.as_deref());
         }
         if self.with_sort_keys {
             label(reply, "sortkey");
@@ -71,6 +75,17 @@ impl Request {
 
 pub fn reply_to(out: &mut Vec<u8>, resp3: bool) -> Reply<'_> {
     Reply::new(out, if resp3 { Resp::V3 } else { Resp::V2 })
+}
+
+fn write_score(hit: &Hit, reply: &mut Reply<'_>) {
+    let score = double_text(hit.score);
+    let Some((formula, terms)) = hit.explanation.split_first() else { return reply.double_text(&score) };
+    reply.array(2);
+    reply.double_text(&score);
+    reply.array(2);
+    reply.bulk(formula);
+    reply.array(terms.len());
+    terms.iter().for_each(|term| reply.bulk(term));
 }
 
 fn write_fields(content: &Content, hit: &Hit, reply: &mut Reply<'_>) {

@@ -1,13 +1,17 @@
 //! The arguments of FT.SEARCH, and what follows from them for the hits.
 
-use crate::arguments::{Args, Cursor, keyword};
+use crate::arguments::{Args, Cursor};
+use crate::deadline::Deadline;
 use crate::definition::{Definition, KeyType, Location};
 use crate::document::Source;
 use crate::error::Error;
+use crate::highlight::{Markup, Sought};
 use crate::hits::{Hit, Hits, Order};
-use crate::limits;
-use crate::query::{self, Context, Query};
-use std::collections::BTreeSet;
+use crate::options::{Options, Returned};
+use crate::query::{self, Query, TextFields};
+use crate::scoring::Scorer;
+use crate::words::Language;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SortKey {
@@ -36,97 +40,21 @@ pub struct Request {
     limit: usize,
     /// `None` with NOCONTENT.
     pub(crate) content: Option<Content>,
+    pub(crate) scorer: Scorer,
     pub(crate) with_scores: bool,
+    pub(crate) explains_score: bool,
+    /// False if the total may be too low.
+    pub(crate) is_counted: bool,
+    pub(crate) with_payloads: bool,
+    payload: Option<Location>,
+    markup: Option<Markup>,
+    language: Language,
     pub(crate) with_sort_keys: bool,
     /// Redis shows the sort key as text if it has loaded it with all fields of a hash.
     pub(crate) shows_stored_sort_key: bool,
-    /// Dialect 3: a path returns the array of all its matches.
+    /// From dialect 3: a path returns the array of all its matches.
     returns_arrays: bool,
     timeout_ms: Option<u64>,
-}
-
-/// An identifier in RETURN, and its name in the reply.
-type Returned<'a> = (&'a [u8], &'a [u8]);
-
-/// The options as they are written.
-#[derive(Default)]
-struct Options<'a> {
-    context: Context<'a>,
-    dialect: Option<usize>,
-    sort_by: Option<(&'a [u8], Order)>,
-    limit: Option<(usize, usize)>,
-    returned: Option<Vec<Returned<'a>>>,
-    no_content: bool,
-    with_scores: bool,
-    with_sort_keys: bool,
-    timeout_ms: Option<u64>,
-}
-
-impl<'a> Options<'a> {
-    /// `position` is that of the option, for an error.
-    fn parse_one(&mut self, option: &[u8], cursor: &mut Cursor<'a>, position: usize) -> Result<(), Error> {
-        match keyword(option).as_str() {
-            "NOCONTENT" => self.no_content = true,
-            "WITHSCORES" => self.with_scores = true,
-            "WITHSORTKEYS" => self.with_sort_keys = true,
-            "VERBATIM" => self.context.is_verbatim = true,
-            "NOSTOPWORDS" => self.context.keeps_stop_words = true,
-            // The total is always exact.
-            "WITHCOUNT" => {}
-            "LANGUAGE" => cursor.only("LANGUAGE", "english")?,
-            "SCORER" => cursor.only("SCORER", "BM25STD")?,
-            "TIMEOUT" => self.timeout_ms = Some(cursor.count("TIMEOUT")? as u64),
-            "DIALECT" => match cursor.count_in("DIALECT", 1..=4).map_err(|_| Error::Dialect)? {
-                4 => return Err(Error::Unsupported("DIALECT 4".into())),
-                dialect => self.dialect = Some(dialect),
-            },
-            "LIMIT" => self.limit = Some(parse_limit(cursor)?),
-            "RETURN" => self.returned = Some(parse_returned(cursor)?),
-            "PARAMS" => self.parse_parameters(cursor)?,
-            "SORTBY" => {
-                let name = cursor.value("SORTBY")?;
-                let is_descending = !cursor.flag("ASC") && cursor.flag("DESC");
-                let order = if is_descending { Order::Descending } else { Order::Ascending };
-                self.sort_by = Some((name.strip_prefix(b"@").unwrap_or(name), order));
-            }
-            name @ ("FILTER" | "GEOFILTER" | "INKEYS" | "INFIELDS" | "SUMMARIZE" | "HIGHLIGHT" | "SLOP"
-            | "INORDER" | "EXPANDER" | "EXPLAINSCORE" | "PAYLOAD" | "WITHPAYLOADS"
-            | "WITHOUTCOUNT" | "FORMAT") => return Err(Error::Unsupported(name.into())),
-            _ => return Err(Error::UnknownOption(option.into(), position)),
-        }
-        Ok(())
-    }
-
-    fn parse_parameters(&mut self, cursor: &mut Cursor<'a>) -> Result<(), Error> {
-        let (pairs, []) = cursor.list("PARAMS")?.as_chunks() else { return Err(Error::ParameterPairs) };
-        for &[name, value] in pairs {
-            if self.context.parameters.insert(name, value).is_some() {
-                return Err(Error::DuplicateParameter(name.into()));
-            }
-        }
-        Ok(())
-    }
-}
-
-fn parse_limit(cursor: &mut Cursor<'_>) -> Result<(usize, usize), Error> {
-    match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
-        (1.., 0) => Err(Error::OffsetWithoutResults),
-        (_, limit) if limit > limits::RESULTS => Err(Error::Results("LIMIT")),
-        (offset, _) if offset > limits::RESULTS => Err(Error::Results("OFFSET")),
-        both => Ok(both),
-    }
-}
-
-fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Returned<'a>>, Error> {
-    let mut list = Cursor(cursor.list("RETURN")?);
-    let mut returned = Vec::new();
-    while let Some(identifier) = list.next() {
-        if returned.len() == limits::RETURNED_FIELDS {
-            return Err(Error::Limit { what: "fields in RETURN", limit: limits::RETURNED_FIELDS });
-        }
-        returned.push((identifier, if list.flag("AS") { list.value("RETURN")? } else { identifier }));
-    }
-    Ok(returned)
 }
 
 /// Returns the place of the similarity whose distance has this name.
@@ -148,6 +76,16 @@ fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
 }
 
 impl Content {
+    /// Returns the TEXT fields by their names in the reply.
+    fn text_fields<'a>(&'a self, definition: &'a Definition) -> BTreeMap<&'a Vec<u8>, TextFields> {
+        let all = definition.fields.iter().map(|field| (&field.location.identifier, &field.location));
+        let named =
+            all.filter(|_| self.has_all).chain(self.stored.iter().map(|(name, location)| (name, location)));
+        named
+            .map(|(name, location)| (name, definition.text_fields(|field| field.location == *location)))
+            .collect()
+    }
+
     fn everything(definition: &Definition, query: &Query, sort_key: Option<SortKey>) -> Content {
         let aliases =
             query.similarities().enumerate().filter_map(|(place, to)| Some((to.alias.clone()?, place)));
@@ -182,13 +120,9 @@ impl Request {
     pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Request, Error> {
         let mut cursor = Cursor(args);
         let text = cursor.value("the query")?;
-        let mut options = Options::default();
-        while let Some(option) = cursor.next() {
-            let position = args.len() - cursor.0.len() - 1;
-            options.parse_one(option, &mut cursor, position)?;
-        }
-        options.context.is_dialect_1 = matches!(options.dialect, None | Some(1));
-        let query = query::parse(text, definition, &options.context)?;
+        let mut options = Options::parse(definition, cursor.0)?;
+        let mut query = query::parse(text, definition, &options.context)?;
+        query.restrict(std::mem::take(&mut options.conditions));
         check_aliases(definition, &query)?;
         let sort_key = options.sort_by.map(|(name, _)| {
             let field = || definition.field(name).map(|(place, _)| SortKey::Field(place));
@@ -205,6 +139,10 @@ impl Request {
         let shows_stored_sort_key = definition.key_type() == KeyType::Hash
             && content.as_ref().is_some_and(|content| content.has_all)
             && matches!(sort_key, Some(SortKey::Field(place)) if !definition.fields[place].is_sortable);
+        let returns_arrays = options.dialect >= Some(3);
+        if returns_arrays && options.markup.is_some() && definition.key_type() == KeyType::Json {
+            return Err(Error::Unsupported("HIGHLIGHT or SUMMARIZE of JSON in this dialect".into()));
+        }
         let (offset, limit) = options.limit.unwrap_or((0, 10));
         Ok(Request {
             query,
@@ -213,10 +151,17 @@ impl Request {
             offset,
             limit,
             content,
+            scorer: options.scorer()?,
             with_scores: options.with_scores,
+            explains_score: options.explains_score,
+            is_counted: options.is_counted.unwrap_or(options.dialect != Some(4)),
+            with_payloads: options.with_payloads,
+            payload: definition.rules.payload.map(|place| definition.rules.inputs[place].location.clone()),
+            markup: options.markup,
+            language: options.context.language.unwrap_or(definition.language),
             with_sort_keys: options.with_sort_keys,
             shows_stored_sort_key,
-            returns_arrays: options.dialect == Some(3),
+            returns_arrays,
             timeout_ms: options.timeout_ms,
         })
     }
@@ -228,7 +173,8 @@ impl Request {
 
     /// Whether the reply has values of the keys, so that each hit needs [`Request::load`].
     pub fn wants_content(&self) -> bool {
-        self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
+        self.with_payloads
+            || self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
     }
 
     /// Whether more hits come before the page than are on it.
@@ -243,13 +189,14 @@ impl Request {
 
     /// Copies the returned fields from the value of the hit's key.
     pub fn load(&self, hit: &mut Hit, source: Source<'_>) {
-        let Some(content) = &self.content else { return };
         let value_at = |location: &Location| match source {
             Source::Hash { hash, now_ms } => {
                 Some(Some(hash.live(now_ms).get(&location.identifier)?.to_vec()))
             }
             Source::Json(document) => self.json_value(&location.select(document)),
         };
+        hit.payload = self.payload.as_ref().filter(|_| self.with_payloads).and_then(value_at).flatten();
+        let Some(content) = &self.content else { return };
         let stored =
             content.stored.iter().filter_map(|(name, location)| Some((name.clone(), value_at(location)?)));
         hit.fields = stored.collect();
@@ -258,6 +205,7 @@ impl Request {
             Source::Hash { hash, now_ms } => {
                 let is_taken = |name: &Vec<u8>| {
                     content.stored.iter().any(|(taken, _)| taken == name)
+                        || self.payload.as_ref().is_some_and(|payload| payload.identifier == *name)
                         || content.distances.iter().any(|(taken, _)| taken == name)
                 };
                 let all = hash.live(now_ms).iter().map(|(name, value)| (name.to_vec(), Some(value.to_vec())));
@@ -297,6 +245,7 @@ impl Request {
     /// Merges the results of the shards into those of the reply. A key that several have returned counts once.
     pub fn page(&self, shards: Vec<Hits>) -> Hits {
         let mut total = shards.iter().fold(0, |total: u64, shard| total.saturating_add(shard.total));
+        let max_score = shards.iter().fold(0.0, |max, shard| shard.max_score.max(max));
         let may_have_duplicates = shards.len() > 1;
         let mut hits: Vec<Hit> = shards.into_iter().flat_map(|shard| shard.hits).collect();
         if may_have_duplicates {
@@ -313,7 +262,33 @@ impl Request {
         self.sort(&mut hits);
         hits.truncate(self.page_end());
         hits.drain(..self.offset.min(hits.len()));
-        Hits { total, hits }
+        if self.scorer == Scorer::Bm25Norm && max_score > 0.0 {
+            hits.iter_mut().for_each(|hit| hit.score = (hit.score / max_score).min(1.0));
+        }
+        Hits { total, hits, max_score: 0.0 }
+    }
+
+    /// Applies HIGHLIGHT and SUMMARIZE to the TEXT fields of a loaded page.
+    pub fn mark_up(
+        &self,
+        definition: &Definition,
+        page: &mut Hits,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
+        let (Some(markup), Some(content)) = (&self.markup, &self.content) else { return Ok(()) };
+        let texts = content.text_fields(definition);
+        let (sought, deadline) = (Sought::new(&self.query.filter, self.language), Deadline::new(is_late));
+        for (name, value) in page.hits.iter_mut().flat_map(|hit| &mut hit.fields) {
+            if let (Some(&field), Some(text)) = (texts.get(name), value) {
+                markup.apply(field, text, &sought, &deadline)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the text of FT.EXPLAIN.
+    pub fn explain(&self, definition: &Definition, is_late: &dyn Fn() -> bool) -> Result<String, Error> {
+        self.query.explain(definition, &Deadline::new(is_late))
     }
 
     pub fn sort(&self, hits: &mut [Hit]) {

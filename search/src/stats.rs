@@ -3,7 +3,7 @@
 use crate::definition::{Definition, Field, KeyType, Kind};
 use crate::reply::reply_to;
 use crate::wire::{Reader, Writer};
-use crate::words::StopWords;
+use crate::words::{Language, StopWords};
 use keyspace::types::number::double_text;
 use protocol::{Reply, Resp};
 
@@ -186,6 +186,9 @@ pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &
         ("background indexing status", Item::word("OK")),
     ];
     pairs.push(("Index Errors", Item::Map(errors)));
+    pairs.extend(["number_of_uses", "cleaning"].map(|name| (name, Item::Count(0))));
+    let others = ["tag_overhead_sz_mb", "text_overhead_sz_mb", "geoshapes_sz_mb", "total_indexing_time"];
+    pairs.extend(others.map(|name| (name, Item::Double(0.0))));
     Item::Map(pairs).write(&mut reply_to(out, resp3));
 }
 
@@ -194,12 +197,20 @@ fn describe_keys(definition: &Definition) -> Item<'_> {
         [] => Item::List(vec![Item::word("")]),
         prefixes => Item::texts(prefixes),
     };
-    Item::Map(vec![
-        ("key_type", Item::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" })),
-        ("prefixes", prefixes),
-        ("default_score", Item::Double(definition.score)),
-        ("indexes_all", Item::word("false")),
-    ])
+    let (rules, language) = (&definition.rules, definition.language);
+    let input = |place: Option<usize>| Some(Item::Text(&rules.inputs[place?].name));
+    let pairs = [
+        ("key_type", Some(Item::word(if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" }))),
+        ("prefixes", Some(prefixes)),
+        ("filter", rules.filter.as_deref().map(Item::Text)),
+        ("default_language", (language != Language::default()).then(|| Item::word(language.name()))),
+        ("language_field", input(rules.language)),
+        ("default_score", Some(Item::Double(definition.score))),
+        ("score_field", input(rules.score)),
+        ("payload_field", input(rules.payload)),
+        ("indexes_all", Some(Item::word(if definition.indexes_all { "true" } else { "false" }))),
+    ];
+    Item::Map(pairs.into_iter().filter_map(|(name, item)| Some((name, item?))).collect())
 }
 
 fn describe_field(field: &Field) -> Item<'_> {
@@ -213,11 +224,22 @@ fn describe_field(field: &Field) -> Item<'_> {
         Kind::Tag { separator, .. } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
         Kind::Numeric | Kind::Geo => {}
         Kind::Vector { space, hnsw } => {
-            pairs.push(("algorithm", Item::word(if hnsw.is_some() { "HNSW" } else { "FLAT" })));
+            let graph = if field.vamana.is_some() { "SVS-VAMANA" } else { "HNSW" };
+            pairs.push(("algorithm", Item::word(if hnsw.is_some() { graph } else { "FLAT" })));
             pairs.push(("data_type", Item::word(space.element.name())));
             pairs.push(("dim", Item::Count(space.dimensions as u64)));
             pairs.push(("distance_metric", Item::word(space.metric.name())));
-            if let Some(hnsw) = hnsw {
+            if let Some((hnsw, vamana)) = hnsw.zip(field.vamana) {
+                pairs.push(("graph_max_degree", Item::Count(vamana.max_degree as u64)));
+                pairs.push(("construction_window_size", Item::Count(hnsw.ef_construction as u64)));
+                pairs.push(("compression", Item::word(vamana.compression)));
+                pairs.extend(
+                    vamana.reduced_dimensions.map(|count| ("reduced_dim", Item::Count(count as u64))),
+                );
+                pairs.extend(
+                    vamana.training_threshold.map(|count| ("training_threshold", Item::Count(count as u64))),
+                );
+            } else if let Some(hnsw) = hnsw {
                 pairs.push(("M", Item::Count(hnsw.m as u64)));
                 pairs.push(("ef_construction", Item::Count(hnsw.ef_construction as u64)));
             }

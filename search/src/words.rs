@@ -1,7 +1,10 @@
-//! Splits text into words, and finds their stems.
+//! Splits text into words, and finds their stems and sounds.
 
+use crate::arguments::unsupported;
+use crate::error::Error;
 use rust_stemmers::{Algorithm, Stemmer};
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// The stop words of an index without STOPWORDS.
 const DEFAULT_STOP_WORDS: [&str; 33] = [
@@ -12,6 +15,8 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
 
 /// A shorter word of a document is only found as it is written.
 pub const MIN_STEMMED_BYTES: usize = 4;
+/// So is a longer word.
+const MAX_ANALYZED_BYTES: usize = 256;
 
 /// The words that are neither indexed nor searched for.
 #[derive(Clone, Debug, Default)]
@@ -36,22 +41,35 @@ pub fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
-/// Returns the words of a text in lower case. A backslash makes the next byte a part of the word.
-pub fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let mut bytes = text.iter().copied();
+/// Returns where the words of a text are. A backslash makes the next byte a part of the word.
+pub fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let mut at = 0;
     std::iter::from_fn(move || {
-        let mut word = Vec::new();
-        while let Some(byte) = bytes.next() {
-            if byte == b'\\' {
-                word.extend(bytes.next());
-            } else if is_word_byte(byte) {
-                word.push(byte);
-            } else if !word.is_empty() {
-                break;
+        let mut start = at;
+        loop {
+            match text[at..] {
+                [byte, ..] if is_word_byte(byte) => at += 1,
+                [b'\\', _, ..] => at += 2,
+                [_, ..] if start == at => (start, at) = (at + 1, at + 1),
+                _ => return (start < at).then_some(start..at),
             }
         }
-        (!word.is_empty()).then(|| lower_case(word))
     })
+}
+
+/// Returns one of the [`spans`] in lower case, and without its escapes.
+pub fn normalized(span: &[u8]) -> Vec<u8> {
+    let (mut word, mut is_escape) = (span.to_vec(), false);
+    word.retain(|&byte| {
+        is_escape = !is_escape && byte == b'\\';
+        !is_escape
+    });
+    lower_case(word)
+}
+
+/// Returns the words of a text in lower case.
+pub fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    spans(text).map(|span| normalized(&text[span]))
 }
 
 /// Converts each character on its own, so that the result for a prefix is a prefix. Outside UTF-8, only ASCII changes.
@@ -65,15 +83,55 @@ pub fn lower_case(mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// Returns the English stem of a word in lower case.
-pub fn stem(word: &[u8]) -> Vec<u8> {
-    const MAX_BYTES: usize = 256;
-    match str::from_utf8(word) {
-        Ok(text) if word.len() <= MAX_BYTES => {
-            Stemmer::create(Algorithm::English).stem(text).as_bytes().to_vec()
-        }
-        _ => word.to_vec(),
+const LANGUAGES: [(&str, Algorithm); 18] = [
+    ("english", Algorithm::English),
+    ("arabic", Algorithm::Arabic),
+    ("danish", Algorithm::Danish),
+    ("dutch", Algorithm::Dutch),
+    ("finnish", Algorithm::Finnish),
+    ("french", Algorithm::French),
+    ("german", Algorithm::German),
+    ("greek", Algorithm::Greek),
+    ("hungarian", Algorithm::Hungarian),
+    ("italian", Algorithm::Italian),
+    ("norwegian", Algorithm::Norwegian),
+    ("portuguese", Algorithm::Portuguese),
+    ("romanian", Algorithm::Romanian),
+    ("russian", Algorithm::Russian),
+    ("spanish", Algorithm::Spanish),
+    ("swedish", Algorithm::Swedish),
+    ("tamil", Algorithm::Tamil),
+    ("turkish", Algorithm::Turkish),
+];
+
+/// A place in [`LANGUAGES`].
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Language(pub u8);
+
+impl Language {
+    pub fn named(name: &[u8]) -> Result<Language, Error> {
+        let place = LANGUAGES.iter().position(|(own, _)| name.eq_ignore_ascii_case(own.as_bytes()));
+        place.map(|place| Language(place as u8)).ok_or_else(|| unsupported("LANGUAGE", name))
     }
+
+    pub fn name(self) -> &'static str {
+        LANGUAGES[usize::from(self.0)].0
+    }
+
+    /// Returns the stem of a word in lower case.
+    pub fn stem(self, word: &[u8]) -> Vec<u8> {
+        match str::from_utf8(word) {
+            Ok(text) if word.len() <= MAX_ANALYZED_BYTES => {
+                Stemmer::create(LANGUAGES[usize::from(self.0)].1).stem(text).as_bytes().to_vec()
+            }
+            _ => word.to_vec(),
+        }
+    }
+}
+
+/// Returns the phonetic code of a word, if it has one.
+pub fn sound(_word: &[u8]) -> Option<Vec<u8>> {
+    None
 }
 
 /// Whether at most `edits` insertions, deletions and replacements turn `word` into `other`.

@@ -1,11 +1,15 @@
 //! A field of a schema.
 
 use super::KeyType;
-use crate::arguments::{Cursor, keyword, unsupported};
+use super::vector::{self, Vamana};
+use crate::arguments::{Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
-use crate::vector::{Element, Hnsw, Metric, Space};
+use crate::vector::{Hnsw, Space};
 use std::sync::Arc;
+
+/// A set of TEXT fields, with a bit for each.
+pub type TextFields = u128;
 
 /// Where a value is in a key.
 #[derive(Clone, Debug)]
@@ -82,6 +86,8 @@ pub struct Field {
     pub indexes_empty: bool,
     /// WITHSUFFIXTRIE, which only FT.INFO shows. Suffixes are found without it.
     pub has_suffix_trie: bool,
+    pub is_phonetic: bool,
+    pub vamana: Option<Vamana>,
 }
 
 impl Field {
@@ -93,6 +99,7 @@ impl Field {
         texts: usize,
     ) -> Result<Field, Error> {
         let name = if cursor.flag("AS") { cursor.value("AS")? } else { identifier };
+        let mut vamana = None;
         let kind = match keyword(cursor.next().ok_or_else(|| Error::NoFieldType(name.into()))?).as_str() {
             "TEXT" if texts == limits::TEXT_FIELDS => {
                 return Err(Error::Limit { what: "TEXT fields", limit: limits::TEXT_FIELDS });
@@ -103,7 +110,7 @@ impl Field {
             }
             "NUMERIC" => Kind::Numeric,
             "GEO" => Kind::Geo,
-            "VECTOR" => parse_vector(cursor)?,
+            "VECTOR" => vector::parse(cursor).inspect(|parsed| vamana = parsed.1)?.0,
             "GEOSHAPE" => return Err(Error::Unsupported("GEOSHAPE".into())),
             _ => return Err(Error::FieldType(name.into())),
         };
@@ -117,11 +124,18 @@ impl Field {
             indexes_missing: false,
             indexes_empty: false,
             has_suffix_trie: false,
+            is_phonetic: false,
+            vamana,
         };
         while field.parse_option(cursor)? {}
         field.is_unnormalized |= field.is_sortable
             && matches!(field.kind, Kind::Numeric | Kind::Tag { is_case_sensitive: true, .. });
         Ok(field)
+    }
+
+    /// Returns the set of only this field. It is empty unless the field is TEXT.
+    pub fn text_bit(&self) -> TextFields {
+        if let Kind::Text { number, .. } = self.kind { 1 << number } else { 0 }
     }
 
     /// Returns false if the next argument is not an option of this field.
@@ -151,52 +165,4 @@ impl Field {
         *cursor = rest;
         Ok(true)
     }
-}
-
-fn parse_vector(cursor: &mut Cursor<'_>) -> Result<Kind, Error> {
-    let algorithm = cursor.value("vector similarity algorithm")?;
-    let (algorithm, mut hnsw) = match keyword(algorithm).as_str() {
-        "FLAT" => ("FLAT", None),
-        "HNSW" => ("HNSW", Some(Hnsw::default())),
-        _ => return Err(unsupported("the vector algorithm", algorithm)),
-    };
-    let mut cursor = Cursor(cursor.list("vector similarity number of parameters")?);
-    let (mut element, mut dimensions, mut metric) = (None, None, None);
-    while let Some(parameter) = cursor.next() {
-        match (keyword(parameter).as_str(), &mut hnsw) {
-            ("TYPE", _) => element = Some(one_of(&mut cursor, "TYPE", &Element::ALL, Element::name)?),
-            ("DISTANCE_METRIC", _) => {
-                metric = Some(one_of(&mut cursor, "DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
-            }
-            ("DIM", _) => dimensions = Some(cursor.count_in("DIM", 1..=limits::DIMENSIONS)?),
-            // Hints for allocations.
-            ("INITIAL_CAP", _) => _ = cursor.count("INITIAL_CAP")?,
-            ("BLOCK_SIZE", _) => _ = cursor.count("BLOCK_SIZE")?,
-            ("M", Some(hnsw)) => hnsw.m = cursor.count_in("M", 2..=limits::LINKS)?,
-            ("EF_CONSTRUCTION", Some(hnsw)) => {
-                hnsw.ef_construction = cursor.count_in("EF_CONSTRUCTION", 1..=usize::MAX)?;
-            }
-            ("EF_RUNTIME", Some(hnsw)) => hnsw.ef_runtime = cursor.count_in("EF_RUNTIME", 1..=usize::MAX)?,
-            ("EPSILON", Some(hnsw)) => hnsw.epsilon = cursor.number_in("EPSILON", 0.0..=f64::MAX)?,
-            _ => return Err(Error::VectorParameter(algorithm, parameter.into())),
-        }
-    }
-    let missing = |parameter| Error::MissingVectorParameter(algorithm, parameter);
-    let space = Space {
-        element: element.ok_or(missing("TYPE"))?,
-        dimensions: dimensions.ok_or(missing("DIM"))?,
-        metric: metric.ok_or(missing("DISTANCE_METRIC"))?,
-    };
-    Ok(Kind::Vector { space, hnsw })
-}
-
-fn one_of<T: Copy>(
-    cursor: &mut Cursor<'_>,
-    option: &'static str,
-    choices: &[T],
-    name: fn(T) -> &'static str,
-) -> Result<T, Error> {
-    let value = cursor.value(option)?;
-    let choice = choices.iter().find(|&&choice| value.eq_ignore_ascii_case(name(choice).as_bytes()));
-    choice.copied().ok_or_else(|| unsupported(option, value))
 }

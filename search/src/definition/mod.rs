@@ -1,13 +1,17 @@
 //! The definition of an index: which keys it covers, and its fields.
 
+mod vector;
 mod field;
+mod rules;
 
-pub use field::{Field, Kind, Location};
+pub use field::{Field, Kind, Location, TextFields};
+pub use rules::Properties;
 
 use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
-use crate::words::{StopWords, lower_case};
+use crate::words::{Language, StopWords, lower_case};
+use rules::Rules;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyType {
@@ -22,9 +26,12 @@ pub struct Definition {
     key_type: KeyType,
     prefixes: Vec<Vec<u8>>,
     skips_initial_scan: bool,
-    /// Options that FT.INFO lists, and that have no effect.
+    /// Options that FT.INFO lists. They do not change what is stored.
     pub(crate) options: Vec<&'static str>,
-    /// The factor of all scores.
+    pub(crate) indexes_all: bool,
+    pub(crate) rules: Rules,
+    /// The language and the score of a document that has none of its own.
+    pub(crate) language: Language,
     pub(crate) score: f64,
     pub(crate) stop_words: StopWords,
     pub(crate) fields: Vec<Field>,
@@ -47,6 +54,9 @@ impl Definition {
             prefixes: Vec::new(),
             skips_initial_scan: false,
             options: Vec::new(),
+            indexes_all: false,
+            rules: Rules::default(),
+            language: Language::default(),
             score: 1.0,
             stop_words: StopWords::English,
             fields: Vec::new(),
@@ -71,7 +81,7 @@ impl Definition {
             }
             "PREFIX" => self.prefixes = cursor.list("PREFIX")?.iter().map(|prefix| prefix.to_vec()).collect(),
             "SCORE" => self.score = cursor.number_in("SCORE", 0.0..=1.0)?,
-            "LANGUAGE" => cursor.only("LANGUAGE", "english")?,
+            "LANGUAGE" => self.language = Language::named(cursor.value("LANGUAGE")?)?,
             "STOPWORDS" => {
                 let words = cursor.list("STOPWORDS")?.iter().map(|word| lower_case(word.to_vec()));
                 self.stop_words = StopWords::Custom(words.collect());
@@ -79,10 +89,19 @@ impl Definition {
             "SKIPINITIALSCAN" => self.skips_initial_scan = true,
             "MAXTEXTFIELDS" => self.options.push("MAXTEXTFIELDS"),
             "NOHL" => self.options.push("NOHL"),
-            name @ ("FILTER" | "LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY"
-            | "NOOFFSETS" | "NOFIELDS" | "NOFREQS" | "INDEXALL") => {
-                return Err(Error::Unsupported(name.into()));
+            "NOOFFSETS" => self.options.push("NOOFFSETS"),
+            "NOFIELDS" => self.options.push("NOFIELDS"),
+            "NOFREQS" => self.options.push("NOFREQS"),
+            "INDEXALL" if cursor.flag("ENABLE") => self.indexes_all = true,
+            "INDEXALL" if cursor.flag("DISABLE") => self.indexes_all = false,
+            "INDEXALL" => return Err(Error::WrongArgument("INDEXALL")),
+            "FILTER" => self.rules.filter = Some(cursor.value("FILTER")?.to_vec()),
+            "LANGUAGE_FIELD" => {
+                self.rules.language = Some(self.rules.input(cursor.value("LANGUAGE_FIELD")?)?)
             }
+            "SCORE_FIELD" => self.rules.score = Some(self.rules.input(cursor.value("SCORE_FIELD")?)?),
+            "PAYLOAD_FIELD" => self.rules.payload = Some(self.rules.input(cursor.value("PAYLOAD_FIELD")?)?),
+            "TEMPORARY" => return Err(Error::Unsupported("TEMPORARY".into())),
             _ => return Err(Error::UnknownArgument(option.into())),
         }
         Ok(())
@@ -103,7 +122,7 @@ impl Definition {
             }
             self.fields.push(field);
         }
-        Ok(())
+        self.rules.resolve(&self.fields, self.key_type)
     }
 
     /// Returns the definition with more fields. `args` follow `FT.ALTER name`.
@@ -152,6 +171,23 @@ impl Definition {
 
     pub fn skips_initial_scan(&self) -> bool {
         self.skips_initial_scan
+    }
+
+    pub(crate) fn has_option(&self, option: &str) -> bool {
+        self.options.contains(&option)
+    }
+
+    pub(crate) fn text_fields(&self, test: impl Fn(&Field) -> bool) -> TextFields {
+        self.fields.iter().filter(|field| test(field)).fold(0, |set, field| set | field.text_bit())
+    }
+
+    pub(crate) fn stemmed_fields(&self) -> TextFields {
+        self.text_fields(|field| matches!(field.kind, Kind::Text { is_stemmed: true, .. }))
+    }
+
+    /// Returns `None` for an empty list.
+    pub(crate) fn text_fields_named(&self, names: Args<'_>) -> Option<TextFields> {
+        (!names.is_empty()).then(|| self.text_fields(|field| names.contains(&&field.name[..])))
     }
 
     /// Returns the field that queries call `name`, and its place in the schema.

@@ -9,7 +9,6 @@ use crate::error::Error;
 use crate::limits;
 use crate::query::{Node, Pattern, TextFields};
 use crate::vector::Neighbor;
-use crate::words::stem;
 use keyspace::types::geo::{Area, Point, Shape};
 use roaring::RoaringBitmap;
 
@@ -46,7 +45,7 @@ impl<'a> Planner<'a, '_> {
             Node::All => Ok(Plan::All),
             Node::Nothing => Ok(Plan::any_of(Vec::new())),
             Node::Words { fields, ref pattern } => self.words(fields, pattern),
-            Node::Stemmed { fields, ref word } => self.stemmed(fields, word),
+            Node::Stemmed { fields, ref word, ref stem } => self.stemmed(fields, word, stem),
             Node::Phrase { fields, ref words } => Ok(self.phrase(fields, words)),
             Node::Tags { field, ref patterns } => self.tags(field, patterns),
             Node::Numbers { field, ref range } => {
@@ -58,7 +57,7 @@ impl<'a> Planner<'a, '_> {
                 Ok(Plan::Missing { field, docs: self.column(field)?.missing.as_ref().ok_or(Error::Altered)? })
             }
             Node::Range(place) => Ok(Plan::Neighbors(&self.ranges[place])),
-            _ => unreachable!("the node has parts"),
+            _ => Err(Error::Unsupported("this condition".into())),
         }
     }
 
@@ -86,8 +85,8 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// The word, its stem and the other words with this stem are scored separately. So the word itself ranks highest.
-    fn stemmed(&mut self, fields: TextFields, word: &[u8]) -> Result<Plan<'a>, Error> {
-        let (text, stem) = (&self.index.text, stem(word));
+    fn stemmed(&mut self, fields: TextFields, word: &[u8], stem: &[u8]) -> Result<Plan<'a>, Error> {
+        let (text, stem) = (&self.index.text, stem.to_vec());
         let mut parts = vec![self.words(fields, &Pattern::Exact(word.to_vec()))?];
         let set = self.set(&text.terms, text.inflections(&stem))?;
         if stem != word {

@@ -150,14 +150,18 @@ impl<'a> Search<'a> {
 
     fn best(&self) -> Result<Hits, Error> {
         if self.is_unfiltered() && self.request.page_end() == 0 {
-            return Ok(Hits { total: self.index.len() as u64, hits: Vec::new() });
+            return Ok(Hits { total: self.index.len() as u64, ..Hits::default() });
         }
         let (mut top, mut total) = (Top::new(self.request.order, self.request.page_end()), 0);
         self.for_each_match(|doc, record, score| {
             total += 1;
             top.offer(self.rank(doc, record, score, None), doc);
         })?;
-        Ok(Hits { total, hits: top.into_sorted().iter().map(|(rank, doc)| self.hit(rank, *doc)).collect() })
+        Ok(Hits {
+            total,
+            hits: top.into_sorted().iter().map(|(rank, doc)| self.hit(rank, *doc)).collect(),
+            max_score: 0.0,
+        })
     }
 
     fn nearest(&self, knn: &Knn) -> Result<Hits, Error> {
@@ -198,7 +202,7 @@ impl<'a> Search<'a> {
             }
         }
         let hits: Vec<Hit> = top.into_sorted().iter().map(|(rank, doc)| self.hit(rank, *doc)).collect();
-        Ok(Hits { total: hits.len() as u64, hits })
+        Ok(Hits { total: hits.len() as u64, hits, max_score: 0.0 })
     }
 
     /// Searches the graph for so many vectors. Returns `None` if it is better to measure all matching vectors.
@@ -265,7 +269,7 @@ impl<'a> Search<'a> {
             distances: self
                 .distances(doc, rank.distance.filter(|_| self.request.query.knn.is_some()))
                 .collect(),
-            fields: Vec::new(),
+            ..Hit::default()
         }
     }
 }

@@ -99,6 +99,7 @@ impl Terms {
                 let finder = memchr::memmem::Finder::new(infix);
                 self.scan(deadline, |text| finder.find(text).is_some())
             }
+            Pattern::Wildcard(_) => self.scan(deadline, |text| pattern.matches(text)),
             Pattern::Fuzzy { word, edits } => self.scan(deadline, |text| is_within_edits(word, text, *edits)),
         }
     }

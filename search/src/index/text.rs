@@ -6,7 +6,7 @@ use crate::limits;
 use crate::postings::DocId;
 use crate::query::TextFields;
 use crate::slab::Renumbering;
-use crate::words::{MIN_STEMMED_BYTES, stem};
+use crate::words::{Language, MIN_STEMMED_BYTES};
 use std::collections::BTreeSet;
 
 /// The number of a TEXT field, and the number of words before this one in it.
@@ -136,7 +136,8 @@ impl Text {
     }
 
     fn other_stem(&self, word: &[u8]) -> Option<Box<[u8]>> {
-        let stem = (self.stemmed_fields != 0 && word.len() >= MIN_STEMMED_BYTES).then(|| stem(word))?;
+        let stem = (self.stemmed_fields != 0 && word.len() >= MIN_STEMMED_BYTES)
+            .then(|| Language::default().stem(word))?;
         (stem != word).then(|| stem.into())
     }
 }

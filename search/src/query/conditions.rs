@@ -49,10 +49,7 @@ impl<'a> Parser<'a> {
         match self.value_condition(&named)? {
             Some(_) if self.scope.is_some() && !self.context.is_dialect_1 => Err(named.start.syntax_error()),
             Some(node) => Ok(Some(node)),
-            None => {
-                let fields = self.text_fields(named)?;
-                self.in_fields(fields)
-            }
+            None => self.text_condition(named),
         }
     }
 
@@ -79,21 +76,17 @@ impl<'a> Parser<'a> {
             .map(Some)
     }
 
-    /// Parses the rest of `@title|body:`.
-    fn text_fields(&mut self, mut named: Named<'a>) -> Result<TextFields, Error> {
-        let mut fields = 0;
+    /// Parses the rest of `@title|body:clause`. An error in the clause comes before one about a field.
+    fn text_condition(&mut self, mut named: Named<'a>) -> Parsed {
+        let mut fields = Ok(0);
         loop {
-            let has_more = self.input.token("|");
-            if !has_more {
+            fields = fields.and_then(|fields: TextFields| {
+                Ok(fields | self.searchable(&named, "TEXT")?.map_or(0, |(_, field)| field.text_bit()))
+            });
+            if !self.input.token("|") {
                 self.input.expect(":")?;
-            }
-            if let Some((_, Field { kind: Kind::Text { number, .. }, .. })) =
-                self.searchable(&named, "TEXT")?
-            {
-                fields |= 1 << number;
-            }
-            if !has_more {
-                return Ok(fields);
+                let node = self.in_fields(*fields.as_ref().unwrap_or(&TextFields::MAX))?;
+                return fields.map(|_| node);
             }
             self.count_clause()?;
             self.input.token("@");
@@ -120,6 +113,7 @@ impl<'a> Parser<'a> {
             patterns.push(self.tag(found.map(|(_, field)| field))?);
             if !self.input.token("|") {
                 self.input.expect("}")?;
+                while self.context.is_dialect_1 && self.input.token("}") {}
                 return Ok(found.map_or(Node::Nothing, |(field, _)| Node::Tags { field, patterns }));
             }
         }
@@ -127,24 +121,25 @@ impl<'a> Parser<'a> {
 
     fn tag(&mut self, field: Option<&Field>) -> Result<Pattern, Error> {
         self.input.skip_space();
-        self.refuse_wildcard()?;
+        let in_case = |text| match field {
+            Some(Field { kind: Kind::Tag { is_case_sensitive: false, .. }, .. }) => lower_case(text),
+            _ => text,
+        };
+        if let Some(text) = self.wildcard()? {
+            return Ok(Pattern::Wildcard(in_case(text.to_vec())));
+        }
         let is_open_before = self.input.eat("*");
-        let mut text = if let Some(text) = self.input.quoted() {
+        let text = if let Some(text) = self.input.quoted() {
             unescape(text)
         } else if let Some(value) = self.parameter()? {
             value.to_vec()
         } else {
             self.bare_tag()?
         };
-        if let Some(field) = field {
-            if text.is_empty() && !field.indexes_empty {
-                return Err(Error::NoIndexEmpty);
-            }
-            if matches!(field.kind, Kind::Tag { is_case_sensitive: false, .. }) {
-                text = lower_case(text);
-            }
+        if text.is_empty() && field.is_some_and(|field| !field.indexes_empty) {
+            return Err(Error::NoIndexEmpty);
         }
-        Ok(Pattern::affix(text, is_open_before, self.input.eat("*")))
+        Ok(Pattern::affix(in_case(text), is_open_before, self.input.eat("*")))
     }
 
     /// Reads a tag without quotes, and without the white space behind it.
@@ -197,24 +192,9 @@ impl<'a> Parser<'a> {
             return self.numbers(named, first, second);
         }
         let (radius, _) = self.bound()?;
-        let unit = keyword(self.value()?);
+        let unit = self.value()?;
         self.input.expect("]")?;
-        let meters = match unit.as_str() {
-            "M" => radius,
-            "KM" => radius * 1000.0,
-            "MI" => radius * 1609.34,
-            "FT" => radius * 0.3048,
-            _ => return Err(Error::Geo("unit")),
-        };
-        let center = Point::new(first.0, second.0).ok_or(Error::Geo("lat/lon"))?;
-        if meters <= 0.0 {
-            return Err(Error::Geo("radius"));
-        }
-        Ok(self.searchable(named, "GEO")?.map_or(Node::Nothing, |(field, _)| Node::Circle {
-            field,
-            center,
-            meters,
-        }))
+        circle(self.searchable(named, "GEO")?.map(|(field, _)| field), [first.0, second.0, radius], unit)
     }
 
     fn comparison(&mut self, named: &Named<'a>, operator: &str) -> Result<Node, Error> {
@@ -228,12 +208,33 @@ impl<'a> Parser<'a> {
     }
 
     fn numbers(&self, named: &Named<'a>, min: (f64, bool), max: (f64, bool)) -> Result<Node, Error> {
-        let range =
-            if min.1 { min.0.next_up() } else { min.0 }..=if max.1 { max.0.next_down() } else { max.0 };
-        let is_empty = range.is_empty() || min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);
-        Ok(match self.searchable(named, "NUMERIC")? {
-            Some((field, _)) if !is_empty => Node::Numbers { field, range },
-            _ => Node::Nothing,
-        })
+        Ok(numbers(self.searchable(named, "NUMERIC")?.map(|(field, _)| field), min, max))
     }
+}
+
+/// Returns the condition for two bounds, each with whether it is exclusive. Without a field, it matches nothing.
+pub fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) -> Node {
+    let range = if min.1 { min.0.next_up() } else { min.0 }..=if max.1 { max.0.next_down() } else { max.0 };
+    let is_empty = range.is_empty() || min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);
+    field.filter(|_| !is_empty).map_or(Node::Nothing, |field| Node::Numbers { field, range })
+}
+
+/// Like [`numbers`], for a GEO field.
+pub fn circle(
+    field: Option<usize>,
+    [longitude, latitude, radius]: [f64; 3],
+    unit: &[u8],
+) -> Result<Node, Error> {
+    let meters = match keyword(unit).as_str() {
+        "M" => radius,
+        "KM" => radius * 1000.0,
+        "MI" => radius * 1609.34,
+        "FT" => radius * 0.3048,
+        _ => return Err(Error::Geo("unit")),
+    };
+    let center = Point::new(longitude, latitude).ok_or(Error::Geo("lat/lon"))?;
+    if meters <= 0.0 {
+        return Err(Error::Geo("radius"));
+    }
+    Ok(field.map_or(Node::Nothing, |field| Node::Circle { field, center, meters }))
 }

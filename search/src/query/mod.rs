@@ -1,27 +1,33 @@
 //! The query language. A parsed query has its fields resolved and its parameters filled in.
 
+mod pattern;
+mod proximity;
 mod scanner;
 mod parser;
+mod dialect_1;
+mod text;
 mod conditions;
 mod similarity;
+mod attributes;
+mod explain;
 
+pub use crate::definition::TextFields;
+pub use conditions::{circle, numbers};
 pub use parser::{Context, parse};
+pub use pattern::Pattern;
+pub use proximity::Proximity;
 
+use crate::error::Error;
+use crate::limits;
 use crate::vector::{Space, Vector};
 use keyspace::types::geo::Point;
 use std::ops::RangeInclusive;
 
-/// A set of TEXT fields, with a bit for each.
-pub type TextFields = u128;
-
-/// Selects words or tags.
-#[derive(Clone, Debug)]
-pub enum Pattern {
-    Exact(Vec<u8>),
-    Prefix(Vec<u8>),
-    Suffix(Vec<u8>),
-    Infix(Vec<u8>),
-    Fuzzy { word: Vec<char>, edits: usize },
+/// The words of some TEXT fields, or the tags of a field.
+#[derive(Clone, Copy, Debug)]
+pub enum Dictionary {
+    Words(TextFields),
+    Tags(usize),
 }
 
 /// `field` is a place in the schema.
@@ -30,6 +36,11 @@ pub enum Node {
     All,
     Nothing,
     And(Vec<Node>),
+    /// An AND whose words are near each other, or in order.
+    Near {
+        parts: Vec<Node>,
+        proximity: Proximity,
+    },
     Or(Vec<Node>),
     Not(Box<Node>),
     /// Matches all documents, and adds to the score of those that match the node.
@@ -43,6 +54,12 @@ pub enum Node {
     Stemmed {
         fields: TextFields,
         word: Vec<u8>,
+        stem: Vec<u8>,
+    },
+    /// The words with a phonetic code.
+    Sounds {
+        fields: TextFields,
+        sound: Vec<u8>,
     },
     Phrase {
         fields: TextFields,
@@ -66,6 +83,54 @@ pub enum Node {
     },
     /// The place of a VECTOR_RANGE in [`Query::ranges`].
     Range(usize),
+    /// INKEYS: sorted, and without duplicates.
+    Keys(Vec<Vec<u8>>),
+}
+
+impl Node {
+    pub fn parts(&self) -> &[Node] {
+        match self {
+            Node::And(parts) | Node::Near { parts, .. } | Node::Or(parts) => parts,
+            Node::Not(node) | Node::Optional(node) | Node::Weighted(node, _) => std::slice::from_ref(node),
+            _ => &[],
+        }
+    }
+
+    /// Visits all nodes, each after its parts.
+    pub fn walk(&mut self, visit: &mut dyn FnMut(&mut Node) -> Result<(), Error>) -> Result<(), Error> {
+        match self {
+            Node::And(parts) | Node::Near { parts, .. } | Node::Or(parts) => {
+                parts.iter_mut().try_for_each(|part| part.walk(visit))?
+            }
+            Node::Not(node) | Node::Optional(node) | Node::Weighted(node, _) => node.walk(visit)?,
+            _ => {}
+        }
+        visit(self)
+    }
+
+    /// Returns the fields of a condition on words.
+    fn text_fields(&self) -> Option<TextFields> {
+        match *self {
+            Node::Words { fields, .. }
+            | Node::Stemmed { fields, .. }
+            | Node::Sounds { fields, .. }
+            | Node::Phrase { fields, .. } => Some(fields),
+            _ => None,
+        }
+    }
+
+    /// Applies SLOP and INORDER, if this is an AND.
+    fn require(&mut self, proximity: Proximity) -> Result<(), Error> {
+        if let Node::And(parts) = self
+            && proximity != Proximity::default()
+        {
+            if parts.len() > limits::NEAR_PARTS {
+                return Err(Error::Limit { what: "words with SLOP or INORDER", limit: limits::NEAR_PARTS });
+            }
+            *self = Node::Near { parts: std::mem::take(parts), proximity };
+        }
+        Ok(())
+    }
 }
 
 /// What KNN and VECTOR_RANGE have in common.
@@ -104,6 +169,21 @@ pub struct Query {
 }
 
 impl Query {
+    /// Adds the conditions of FILTER, GEOFILTER and INKEYS.
+    pub fn restrict(&mut self, mut conditions: Vec<Node>) {
+        if conditions.is_empty() {
+            return;
+        }
+        self.clauses += conditions.len();
+        match std::mem::replace(&mut self.filter, Node::Nothing) {
+            // Before KNN, the asterisk has no score.
+            Node::All if self.knn.is_some() => {}
+            Node::And(parts) => conditions.extend(parts),
+            filter => conditions.push(filter),
+        }
+        self.filter = Node::And(conditions);
+    }
+
     /// Returns everything that gives a hit a distance, in the order of a hit's distances. KNN is the first.
     pub fn similarities(&self) -> impl Iterator<Item = &Similarity> {
         self.knn.iter().map(|knn| &knn.to).chain(self.ranges.iter().map(|range| &range.to))

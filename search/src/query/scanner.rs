@@ -42,6 +42,16 @@ impl<'a> Scanner<'a> {
         self.eat(token)
     }
 
+    /// Reads the name of a function and the parenthesis behind it, or nothing.
+    pub fn call(&mut self, name: &str) -> bool {
+        let mut ahead = *self;
+        let is_next = ahead.eat(name) && ahead.token("(");
+        if is_next {
+            *self = ahead;
+        }
+        is_next
+    }
+
     pub fn expect(&mut self, token: &str) -> Result<(), Error> {
         if self.token(token) { Ok(()) } else { Err(self.syntax_error()) }
     }
@@ -104,7 +114,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the word at the position, or else the one before it.
-    pub fn near(&self) -> Excerpt {
+    fn near(&self) -> Excerpt {
         let next = { *self }.take_while(is_word_byte);
         let mut before = self.text[..self.at].rsplit(|&byte| !is_word_byte(byte));
         if next.is_empty() { before.find(|word| !word.is_empty()).unwrap_or_default() } else { next }.into()

@@ -1,16 +1,14 @@
-//! KNN, VECTOR_RANGE, and the attributes in `=>{$name: value; …}`.
+//! KNN and VECTOR_RANGE.
 
+use super::attributes::{amount, count};
 use super::conditions::Named;
-use super::parser::{Parsed, Parser};
+use super::parser::Parser;
 use super::{Knn, Node, Similarity, VectorRange};
 use crate::arguments::keyword;
 use crate::definition::Kind;
 use crate::error::Error;
 use crate::limits;
-use crate::words::is_word_byte;
 use keyspace::thin::SharedBytes;
-use keyspace::types::number::parse_double;
-use protocol::number::parse_u64;
 
 impl<'a> Parser<'a> {
     /// Parses what follows the arrow.
@@ -33,7 +31,9 @@ impl<'a> Parser<'a> {
     fn knn_option(&self, knn: &mut Knn, name: &[u8], value: &[u8]) -> Result<(), Error> {
         match keyword(name).as_str() {
             "AS" | "YIELD_DISTANCE_AS" => knn.to.alias = Some(value.to_vec()),
-            "EF_RUNTIME" if self.has_graph(&knn.to) => knn.ef_runtime = Some(count("EF_RUNTIME", value, 1)?),
+            "EF_RUNTIME" | "SEARCH_WINDOW_SIZE" if self.has_graph(&knn.to) => {
+                knn.ef_runtime = Some(count("EF_RUNTIME", value, 1)?)
+            }
             "HYBRID_POLICY" => match keyword(value).as_str() {
                 "ADHOC_BF" => knn.is_exact = true,
                 "BATCHES" => knn.is_exact = false,
@@ -41,6 +41,9 @@ impl<'a> Parser<'a> {
             },
             // The graph is searched once, with the filter.
             "BATCH_SIZE" => _ = count("BATCH_SIZE", value, 1)?,
+            // Each shard returns K hits, and no vector is compressed.
+            "SHARD_K_RATIO" => _ = amount("SHARD_K_RATIO", value)?,
+            "SEARCH_BUFFER_CAPACITY" | "USE_SEARCH_HISTORY" if self.has_graph(&knn.to) => {}
             _ => return Err(Error::VectorOption(name.into())),
         }
         Ok(())
@@ -75,58 +78,15 @@ impl<'a> Parser<'a> {
         matches!(self.definition.fields[to.field].kind, Kind::Vector { hnsw: Some(_), .. })
     }
 
-    /// Applies the attributes that follow a node, if there are any.
-    pub fn with_attributes(&mut self, node: Option<Node>) -> Parsed {
-        let mut weight = None;
-        self.attributes(|parser, name, value| {
-            match (keyword(name).as_str(), &node) {
-                ("WEIGHT", _) => weight = Some(amount("weight", value)?),
-                ("YIELD_DISTANCE_AS", &Some(Node::Range(at))) => {
-                    parser.ranges[at].to.alias = Some(value.to_vec())
-                }
-                ("EPSILON", &Some(Node::Range(at))) if parser.has_graph(&parser.ranges[at].to) => {
-                    parser.ranges[at].epsilon = Some(amount("EPSILON", value)?);
-                }
-                (_, Some(Node::Range(_))) => return Err(Error::VectorOption(name.into())),
-                ("SLOP" | "INORDER" | "PHONETIC", _) => return Err(Error::Unsupported(name.into())),
-                _ => return Err(Error::Attribute(name.into())),
+    /// Applies an attribute to the VECTOR_RANGE at a place.
+    pub fn range_option(&mut self, at: usize, name: &[u8], value: &[u8]) -> Result<(), Error> {
+        match keyword(name).as_str() {
+            "YIELD_DISTANCE_AS" => self.ranges[at].to.alias = Some(value.to_vec()),
+            "EPSILON" if self.has_graph(&self.ranges[at].to) => {
+                self.ranges[at].epsilon = Some(amount("EPSILON", value)?)
             }
-            Ok(())
-        })?;
-        Ok(match weight {
-            Some(weight) => node.map(|node| Node::Weighted(Box::new(node), weight)),
-            None => node,
-        })
-    }
-
-    fn attributes(
-        &mut self,
-        mut apply: impl FnMut(&mut Self, &[u8], &[u8]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let mut ahead = self.input;
-        if !(ahead.token("=>") && ahead.token("{")) {
-            return Ok(());
-        }
-        self.input = ahead;
-        while !self.input.token("}") {
-            self.input.expect("$")?;
-            let name = self.input.take_while(is_word_byte);
-            self.input.expect(":")?;
-            let value = self.value()?;
-            apply(self, name, value)?;
-            if !self.input.token(";") {
-                return self.input.expect("}");
-            }
+            _ => return Err(Error::VectorOption(name.into())),
         }
         Ok(())
     }
-}
-
-fn count(name: &'static str, text: &[u8], min: usize) -> Result<usize, Error> {
-    let count = parse_u64(text).and_then(|count| usize::try_from(count).ok());
-    count.filter(|&count| count >= min).ok_or_else(|| Error::Value(name, text.into()))
-}
-
-fn amount(name: &'static str, text: &[u8]) -> Result<f64, Error> {
-    parse_double(text).filter(|&number| number >= 0.0).ok_or_else(|| Error::Value(name, text.into()))
 }

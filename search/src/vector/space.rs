@@ -14,10 +14,19 @@ pub enum Element {
     Float64,
     Float16,
     BFloat16,
+    Int8,
+    UInt8,
 }
 
 impl Element {
-    pub const ALL: [Element; 4] = [Element::Float32, Element::Float64, Element::Float16, Element::BFloat16];
+    pub const ALL: [Element; 6] = [
+        Element::Float32,
+        Element::Float64,
+        Element::Float16,
+        Element::BFloat16,
+        Element::Int8,
+        Element::UInt8,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -25,6 +34,8 @@ impl Element {
             Element::Float64 => "FLOAT64",
             Element::Float16 => "FLOAT16",
             Element::BFloat16 => "BFLOAT16",
+            Element::Int8 => "INT8",
+            Element::UInt8 => "UINT8",
         }
     }
 
@@ -33,6 +44,7 @@ impl Element {
             Element::Float32 => 4,
             Element::Float64 => 8,
             Element::Float16 | Element::BFloat16 => 2,
+            Element::Int8 | Element::UInt8 => 1,
         }
     }
 
@@ -43,6 +55,8 @@ impl Element {
             Element::Float64 => out.extend(number.to_le_bytes()),
             Element::Float16 => out.extend(f16::from_f64(number).to_le_bytes()),
             Element::BFloat16 => out.extend(bf16::from_f64(number).to_le_bytes()),
+            Element::Int8 => out.extend((number.round() as i8).to_le_bytes()),
+            Element::UInt8 => out.push(number.round() as u8),
         }
     }
 
@@ -52,6 +66,7 @@ impl Element {
             Element::Float64 => bytes.as_chunks().0.iter().all(|&x| f64::from_le_bytes(x).is_finite()),
             Element::Float16 => bytes.as_chunks().0.iter().all(|&x| f16::from_le_bytes(x).is_finite()),
             Element::BFloat16 => bytes.as_chunks().0.iter().all(|&x| bf16::from_le_bytes(x).is_finite()),
+            Element::Int8 | Element::UInt8 => true,
         }
     }
 
@@ -65,7 +80,7 @@ impl Element {
         match self {
             Element::Float32 => sum(a, b, f32::from_le_bytes),
             Element::BFloat16 => sum(a, b, read_bf16),
-            Element::Float64 | Element::Float16 => self.sum::<false>(a, b, None),
+            _ => self.sum::<false>(a, b, None),
         }
     }
 
@@ -76,6 +91,8 @@ impl Element {
             Element::Float64 => sum_f64::<L2>(a, b, later),
             Element::Float16 => sum_f16::<L2>(a, b, later).into(),
             Element::BFloat16 => sum_bf16::<L2>(a, b, later).into(),
+            Element::Int8 => sum_i8::<L2>(a, b, later).into(),
+            Element::UInt8 => sum_u8::<L2>(a, b, later).into(),
         }
     }
 }
@@ -193,6 +210,8 @@ sum!(sum_f32, f32, 4, 32, f32::from_le_bytes);
 sum!(sum_f64, f64, 8, 16, f64::from_le_bytes);
 sum!(sum_f16, f32, 2, 32, read_f16);
 sum!(sum_bf16, f32, 2, 32, read_bf16);
+sum!(sum_i8, f32, 1, 32, read_i8);
+sum!(sum_u8, f32, 1, 32, read_u8);
 
 /// Adds the lanes. If this is inlined, the compiler shapes the loop before it for these additions, with narrow registers.
 #[inline(never)]
@@ -218,6 +237,16 @@ fn read_f16(bytes: [u8; 2]) -> f32 {
 #[inline(always)]
 fn read_bf16(bytes: [u8; 2]) -> f32 {
     f32::from_bits(u32::from(u16::from_le_bytes(bytes)) << 16)
+}
+
+#[inline(always)]
+fn read_i8(bytes: [u8; 1]) -> f32 {
+    i8::from_le_bytes(bytes).into()
+}
+
+#[inline(always)]
+fn read_u8([byte]: [u8; 1]) -> f32 {
+    byte.into()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod support;
 mod definitions;
+mod highlighting;
 mod queries;
 mod replies;
 mod scan;

@@ -41,6 +41,9 @@ fn each_construct_finds_its_documents() {
         (r"a\-b", "b"),
         ("ru* *ain *unni*", "a"),
         ("r*", ""),
+        ("w'r*n?'", "a b"),
+        ("w'?RGER' @tags:{w'?-*'}", "b"),
+        (r"w'r\*'", ""),
         ("%rein%", "a b"),
         ("@title:rain", "a"),
         ("@title|body:rain", "a b"),
@@ -73,7 +76,7 @@ fn each_construct_finds_its_documents() {
 }
 
 #[test]
-fn dialect_1_has_its_own_meaning_or_an_error() {
+fn dialect_1_has_its_own_meaning() {
     let shard = library();
     assert_eq!(shard.find("@title:running wet", "DIALECT 1"), "");
     assert_eq!(shard.find("(@tags:{sport}) -(@year:[0 inf])", "DIALECT 1"), "b");
@@ -81,9 +84,54 @@ fn dialect_1_has_its_own_meaning_or_an_error() {
     for query in ["(@title:'rain run')", "(@title:'rai*') (@body:'wet')"] {
         assert_eq!(shard.find(query, "DIALECT 1"), "a");
     }
-    for query in ["-rain dogs", "wet rain | he"] {
-        assert!(shard.error(query, "DIALECT 1").ends_with("use parentheses or DIALECT 2"));
+}
+
+/// Except for the last, these are the trees that RediSearch 1.2 shows.
+#[test]
+fn dialect_1_has_its_own_precedences() {
+    let shard = Shard::new("SCHEMA t TEXT u TEXT g TAG n NUMERIC");
+    for (old, new) in [
+        ("x y | z w", "(x y) | (z w)"),
+        ("x y | \"z v\" w", "((x y) | \"z v\") w"),
+        ("x y* | z", "x (y* | z)"),
+        ("x y z*", "x y z*"),
+        ("-x y* (z)", "-(x y* z)"),
+        ("-x -y ~z", "(-x) (-y) (~z)"),
+        ("-x \"y z\"", "(-x) \"y z\""),
+        ("x | -y | z", "x | -(y | z)"),
+        ("-@g:{x} @n:[1 2]", "-(@g:{x} @n:[1 2])"),
+        ("~x -y ~z", "~(x -y) ~z"),
+        ("@t:x y | z w*", "@t:((x y) | z) w*"),
+        ("@t:(x) y", "(@t:x) y"),
+        ("x y=>{$weight: 2}", "(x y)=>{$weight: 2}"),
+        ("@t:x | @u:y z", "(@t:x) | @u:(y z)"),
+    ] {
+        assert_eq!(shard.explain(old, "DIALECT 1"), shard.explain(new, ""), "{old}");
     }
+}
+
+#[test]
+fn explain_shows_the_tree_of_the_query() {
+    let tree = library().explain("@title:runs -@tags:{x|yy*} | @year:[(0 10]=>{$weight: 2}", "");
+    let expected = "\
+UNION {
+  INTERSECT {
+    @title:UNION {
+      @title:runs
+      @title:+run(expanded)
+      @title:run(expanded)
+    }
+    NOT{
+      TAG:@tags {
+        x
+        PREFIX{yy*}
+      }
+    }
+  }
+  NUMERIC {0.000000 < @year <= 10.000000} => { $weight: 2; }
+}
+";
+    assert_eq!(tree, expected);
 }
 
 #[test]
@@ -98,12 +146,14 @@ fn errors_name_their_cause() {
         ("@year:{x}", "", "Expected a TAG field at offset 0 near year"),
         ("$p", "", "No such parameter `p`"),
         ("ismissing(@tags)", "", "'ismissing' requires field 'tags' to be defined with 'INDEXMISSING'"),
-        ("w'a?'", "", "ERR the wildcard pattern w'...' is not supported"),
-        ("(a b)=>{$slop: 1}", "", "ERR slop is not supported"),
+        ("(x y)=>{$inorder: maybe}", "", "Invalid value (maybe) for `inorder`"),
+        ("rain=>{$phonetic: true}", "", "field does not support phonetics"),
         ("*=>[KNN 1 @v $v AS year]", "", "Property `year` already exists in schema"),
         ("*=>[KNN -1 @v $v]", "", "Invalid value (-1) for `K`"),
-        ("*", "HIGHLIGHT", "ERR HIGHLIGHT is not supported"),
-        ("*", "SCORER TFIDF", "ERR SCORER TFIDF is not supported"),
+        ("*", "HIGHLIGHT FIELDS 1 nope", "Property `nope` not loaded nor in schema"),
+        ("*", "FILTER tags 1 2", "Expected a NUMERIC field at offset 0 near tags"),
+        ("*", "SCORER mine", "No such scorer mine"),
+        ("*", "FORMAT EXPAND", "ERR FORMAT EXPAND is not supported"),
         ("*", "SORTBY nope", "Property `nope` not loaded nor in schema"),
         ("*", "LIMIT 0 1000001", "LIMIT exceeds maximum of 1000000"),
     ] {
@@ -118,8 +168,9 @@ fn nesting_and_clauses_are_limited() {
     let shard = library();
     let nested = |depth| format!("{}wet{}", "(rain ".repeat(depth), ")".repeat(depth));
     assert_eq!(shard.find(&nested(limits::NESTING - 1), ""), "a");
+    assert!(shard.explain(&nested(limits::NESTING - 1), "DIALECT 1").contains("wet"));
     for query in
-        [nested(limits::NESTING), "-".repeat(1 << 20), "@title:".repeat(1 << 16), "a ".repeat(100_001)]
+        [nested(limits::NESTING), "-".repeat(1 << 20), "@title:(".repeat(1 << 16), "a ".repeat(100_001)]
     {
         assert!(matches!(shard.request(&query, "", b""), Err(Error::Limit { .. })));
     }

@@ -117,6 +117,12 @@ impl Shard {
         keys_of(&self.page(query, options, b"")).join(" ")
     }
 
+    pub fn explain(&self, query: &str, options: &str) -> String {
+        self.request(query, options, b"")
+            .and_then(|request| request.explain(&self.definition, &|| false))
+            .expect(query)
+    }
+
     pub fn error(&self, query: &str, options: &str) -> String {
         self.request(query, options, &blob(&[0.0; 2])).expect_err(query).to_string()
     }
@@ -128,6 +134,7 @@ impl Shard {
             request.load(hit, self.keys[hit.key()].source());
         }
         assert_eq!(Hits::decode(&page.encode()).as_ref(), Some(&page));
+        request.mark_up(&self.definition, &mut page, &|| false).expect("no timeout");
         let mut out = Vec::new();
         request.reply(&page, &mut out, resp3);
         show(&out)

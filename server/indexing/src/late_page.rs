@@ -40,7 +40,7 @@ impl Searches {
             let hits = gather(&for_content)?.hits;
             let gone = (page.hits.len() - hits.len()) as u64;
             if gone == 0 || repetitions.next().is_none() {
-                return Ok(Hits { total: page.total.saturating_sub(gone), hits });
+                return Ok(Hits { total: page.total.saturating_sub(gone), hits, ..page });
             }
         }
     }

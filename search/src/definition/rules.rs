@@ -1,0 +1,104 @@
+//! What a key's own values decide: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
+
+use super::{Definition, Field, KeyType, Kind, Location};
+use crate::error::Error;
+use crate::expression::{Expression, Name, Operand, Value};
+use crate::limits;
+use crate::words::Language;
+use keyspace::types::number::parse_double;
+
+/// A value that the rules read.
+#[derive(Clone, Debug)]
+pub struct Input {
+    /// That of a field of the schema, or else an identifier.
+    pub name: Vec<u8>,
+    pub location: Location,
+    is_numeric: bool,
+}
+
+/// The numbers are places among the inputs.
+#[derive(Clone, Default, Debug)]
+pub struct Rules {
+    pub inputs: Vec<Input>,
+    pub filter: Option<Vec<u8>>,
+    condition: Option<Expression>,
+    pub language: Option<usize>,
+    pub score: Option<usize>,
+    pub payload: Option<usize>,
+}
+
+pub struct Properties {
+    pub language: Language,
+    pub score: f64,
+    pub payload: Option<Vec<u8>>,
+}
+
+impl Rules {
+    /// Returns the place of an input, which it adds if that is new.
+    pub(super) fn input(&mut self, name: &[u8]) -> Result<usize, Error> {
+        if let Some(place) = self.inputs.iter().position(|input| input.name == name) {
+            return Ok(place);
+        }
+        if self.inputs.len() == limits::FIELDS {
+            return Err(Error::Limit { what: "fields in FILTER", limit: limits::FIELDS });
+        }
+        let location = Location::parse(name, KeyType::Hash)?;
+        self.inputs.push(Input { name: name.to_vec(), location, is_numeric: false });
+        Ok(self.inputs.len() - 1)
+    }
+
+    /// Parses the filter, and looks the inputs up in the schema.
+    pub(super) fn resolve(&mut self, fields: &[Field], key_type: KeyType) -> Result<(), Error> {
+        if let Some(text) = self.filter.clone() {
+            self.condition = Some(Expression::parse(&text, &mut |name| match name {
+                Name::Property(name) => self.input(name).map(Operand::Column),
+                Name::Parameter(name) => Err(Error::NoParameter(name.into())),
+                Name::MatchedTerms => Ok(Operand::Constant(Value::Null)),
+            })?);
+        }
+        for input in &mut self.inputs {
+            let field = fields.iter().find(|field| field.name == input.name);
+            input.location =
+                Location::parse(field.map_or(&input.name, |field| &field.location.identifier), key_type)?;
+            input.is_numeric = field.is_some_and(|field| field.kind == Kind::Numeric);
+        }
+        Ok(())
+    }
+}
+
+impl Definition {
+    /// Applies the rules to the values of their inputs. Returns `None` if the filter is false, or fails.
+    pub(crate) fn properties(&self, key: &[u8], mut row: Vec<Value>) -> Option<Properties> {
+        let rules = &self.rules;
+        let text = |place: Option<usize>| match row.get(place?)? {
+            Value::Text(text) => Some(text),
+            _ => None,
+        };
+        let number = |value: &Value| match value {
+            Value::Number(number) => Some(*number),
+            Value::Text(text) => parse_double(text),
+            _ => None,
+        };
+        let properties = Properties {
+            language: text(rules.language)
+                .and_then(|name| Language::named(name).ok())
+                .unwrap_or(self.language),
+            score: rules
+                .score
+                .and_then(|place| number(row.get(place)?))
+                .map_or(self.score, |score| score.clamp(0.0, f32::MAX.into())),
+            payload: text(rules.payload).cloned(),
+        };
+        let Some(condition) = &rules.condition else { return Some(properties) };
+        for (input, value) in rules.inputs.iter().zip(&mut row) {
+            if input.name == b"__key" {
+                *value = Value::Text(key.to_vec());
+            } else if input.is_numeric
+                && let Some(number) = number(value)
+            {
+                *value = Value::Number(number);
+            }
+        }
+        condition.evaluate(&row).is_ok_and(|verdict| verdict.is_true()).then_some(properties)
+    }
+}

@@ -1,0 +1,85 @@
+//! The parameters of a VECTOR field.
+
+use super::Kind;
+use crate::arguments::{Cursor, keyword, unsupported};
+use crate::error::Error;
+use crate::limits;
+use crate::vector::{Element, Hnsw, Metric, Space};
+
+const COMPRESSIONS: [&str; 7] =
+    ["NO_COMPRESSION", "LVQ8", "LVQ4", "LVQ4x4", "LVQ4x8", "LeanVec4x8", "LeanVec8x8"];
+
+/// What FT.INFO shows of SVS-VAMANA. Such a field has an HNSW graph of the whole vectors.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Vamana {
+    pub max_degree: usize,
+    pub compression: &'static str,
+    pub training_threshold: Option<usize>,
+    pub reduced_dimensions: Option<usize>,
+}
+
+pub fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
+    let algorithm = one_of(cursor, "the vector algorithm", &["FLAT", "HNSW", "SVS-VAMANA"], |name| name)?;
+    let mut hnsw = Hnsw::default();
+    let mut vamana = Vamana {
+        max_degree: 2 * hnsw.m,
+        compression: COMPRESSIONS[0],
+        training_threshold: None,
+        reduced_dimensions: None,
+    };
+    let mut cursor = Cursor(cursor.list("vector similarity number of parameters")?);
+    let (mut element, mut dimensions, mut metric) = (None, None, None);
+    while let Some(parameter) = cursor.next() {
+        match (keyword(parameter).as_str(), algorithm) {
+            ("TYPE", _) => element = Some(one_of(&mut cursor, "TYPE", &Element::ALL, Element::name)?),
+            ("DISTANCE_METRIC", _) => {
+                metric = Some(one_of(&mut cursor, "DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
+            }
+            ("DIM", _) => dimensions = Some(cursor.count_in("DIM", 1..=limits::DIMENSIONS)?),
+            // Hints for allocations.
+            ("INITIAL_CAP", _) => _ = cursor.count("INITIAL_CAP")?,
+            ("BLOCK_SIZE", _) => _ = cursor.count("BLOCK_SIZE")?,
+            ("M", "HNSW") => hnsw.m = cursor.count_in("M", 2..=limits::LINKS)?,
+            ("EF_CONSTRUCTION", "HNSW") | ("CONSTRUCTION_WINDOW_SIZE", "SVS-VAMANA") => {
+                hnsw.ef_construction = cursor.count_in("EF_CONSTRUCTION", 1..=usize::MAX)?;
+            }
+            ("EF_RUNTIME", "HNSW") | ("SEARCH_WINDOW_SIZE", "SVS-VAMANA") => {
+                hnsw.ef_runtime = cursor.count_in("EF_RUNTIME", 1..=usize::MAX)?
+            }
+            ("EPSILON", "HNSW" | "SVS-VAMANA") => {
+                hnsw.epsilon = cursor.number_in("EPSILON", 0.0..=f64::MAX)?
+            }
+            ("GRAPH_MAX_DEGREE", "SVS-VAMANA") => {
+                vamana.max_degree = cursor.count_in("GRAPH_MAX_DEGREE", 1..=2 * limits::LINKS)?;
+                hnsw.m = (vamana.max_degree / 2).max(2);
+            }
+            ("COMPRESSION", "SVS-VAMANA") => {
+                vamana.compression = one_of(&mut cursor, "COMPRESSION", &COMPRESSIONS, |name| name)?
+            }
+            ("TRAINING_THRESHOLD", "SVS-VAMANA") => {
+                vamana.training_threshold = Some(cursor.count("TRAINING_THRESHOLD")?)
+            }
+            ("REDUCE", "SVS-VAMANA") => vamana.reduced_dimensions = Some(cursor.count("REDUCE")?),
+            _ => return Err(Error::VectorParameter(algorithm, parameter.into())),
+        }
+    }
+    let missing = |parameter| Error::MissingVectorParameter(algorithm, parameter);
+    let space = Space {
+        element: element.ok_or(missing("TYPE"))?,
+        dimensions: dimensions.ok_or(missing("DIM"))?,
+        metric: metric.ok_or(missing("DISTANCE_METRIC"))?,
+    };
+    let hnsw = (algorithm != "FLAT").then_some(hnsw);
+    Ok((Kind::Vector { space, hnsw }, (algorithm == "SVS-VAMANA").then_some(vamana)))
+}
+
+fn one_of<T: Copy>(
+    cursor: &mut Cursor<'_>,
+    option: &'static str,
+    choices: &[T],
+    name: fn(T) -> &'static str,
+) -> Result<T, Error> {
+    let value = cursor.value(option)?;
+    let choice = choices.iter().find(|&&choice| value.eq_ignore_ascii_case(name(choice).as_bytes()));
+    choice.copied().ok_or_else(|| unsupported(option, value))
+}

@@ -1,0 +1,254 @@
+//! HIGHLIGHT and SUMMARIZE. They split the returned texts again, so an index stores nothing for them.
+
+use crate::arguments::{Args, Cursor};
+use crate::deadline::Deadline;
+use crate::definition::Definition;
+use crate::error::Error;
+use crate::query::{Node, Pattern, TextFields};
+use crate::words::{self, Language, MIN_STEMMED_BYTES, StopWords, is_word_byte};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// As in Redis, LEN counts words of this size.
+const WORD_BYTES: usize = 6;
+/// Matches at most so many words apart are in one fragment.
+const FRAGMENT_GAP: usize = 8;
+
+#[derive(Clone, Debug)]
+pub struct Markup {
+    highlighted: TextFields,
+    tags: [Vec<u8>; 2],
+    summarized: TextFields,
+    fragments: usize,
+    context_words: usize,
+    separator: Vec<u8>,
+    stop_words: StopWords,
+    stemmed: TextFields,
+}
+
+/// The words of a query that are not negated, each with the number of its clause.
+#[derive(Default)]
+pub struct Sought<'a> {
+    language: Language,
+    words: BTreeMap<&'a [u8], usize>,
+    stems: BTreeMap<&'a [u8], usize>,
+    sounds: BTreeMap<&'a [u8], usize>,
+    phonetic: TextFields,
+    patterns: Vec<(&'a Pattern, usize)>,
+    clauses: usize,
+}
+
+/// A word of a text that matches a clause.
+struct Mark {
+    bytes: Range<usize>,
+    position: usize,
+    clause: usize,
+}
+
+impl<'a> Sought<'a> {
+    pub fn new(root: &'a Node, language: Language) -> Sought<'a> {
+        let mut sought = Sought { language, ..Sought::default() };
+        sought.add(root);
+        sought
+    }
+
+    fn add(&mut self, node: &'a Node) {
+        self.clauses += 1;
+        let clause = self.clauses;
+        match node {
+            Node::Not(_) => {}
+            Node::Words { pattern: Pattern::Exact(word), .. } => _ = self.words.insert(word, clause),
+            Node::Words { pattern, .. } => self.patterns.push((pattern, clause)),
+            Node::Stemmed { word, stem, .. } => {
+                self.words.extend([(&word[..], clause), (stem, clause)]);
+                self.stems.insert(stem, clause);
+            }
+            Node::Sounds { fields, sound } => {
+                self.sounds.insert(sound, clause);
+                self.phonetic |= fields;
+            }
+            Node::Phrase { words, .. } => {
+                self.words.extend(words.iter().map(Vec::as_slice).zip(clause..));
+                self.clauses += words.len();
+            }
+            _ => node.parts().iter().for_each(|part| self.add(part)),
+        }
+    }
+
+    fn clause_of(&self, word: &[u8], is_stemmed: bool, is_phonetic: bool) -> Option<usize> {
+        let is_stemmed = is_stemmed && !self.stems.is_empty() && word.len() >= MIN_STEMMED_BYTES;
+        (self.words.get(word))
+            .or_else(|| self.stems.get(&is_stemmed.then(|| self.language.stem(word))?[..]))
+            .or_else(|| self.sounds.get(&is_phonetic.then(|| words::sound(word))??[..]))
+            .or_else(|| {
+                self.patterns.iter().find_map(|(pattern, clause)| pattern.matches(word).then_some(clause))
+            })
+            .copied()
+    }
+}
+
+fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<TextFields, Error> {
+    if definition.has_option("NOHL") || definition.has_option("NOOFFSETS") {
+        return Err(Error::NoHighlighting);
+    }
+    let names: Args<'_> = if cursor.flag("FIELDS") { cursor.list("FIELDS")? } else { &[] };
+    match names.iter().find(|name| definition.field(name).is_none()) {
+        Some(name) => Err(Error::UnknownProperty(name.into())),
+        None => Ok(definition.text_fields_named(names).unwrap_or(TextFields::MAX)),
+    }
+}
+
+impl Markup {
+    pub fn new(definition: &Definition) -> Markup {
+        Markup {
+            highlighted: 0,
+            tags: [b"<b>".to_vec(), b"</b>".to_vec()],
+            summarized: 0,
+            fragments: 3,
+            context_words: 20,
+            separator: b"... ".to_vec(),
+            stop_words: definition.stop_words.clone(),
+            stemmed: definition.stemmed_fields(),
+        }
+    }
+
+    pub fn parse_highlight(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+        self.highlighted |= parse_fields(definition, cursor)?;
+        if cursor.flag("TAGS") {
+            self.tags = [cursor.value("TAGS")?.to_vec(), cursor.value("TAGS")?.to_vec()];
+        }
+        Ok(())
+    }
+
+    pub fn parse_summarize(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+        self.summarized |= parse_fields(definition, cursor)?;
+        loop {
+            if cursor.flag("FRAGS") {
+                self.fragments = cursor.count_in("FRAGS", 0..=u16::MAX.into())?;
+            } else if cursor.flag("LEN") {
+                self.context_words = cursor.count_in("LEN", 0..=u32::MAX as usize)?;
+            } else if cursor.flag("SEPARATOR") {
+                self.separator = cursor.value("SEPARATOR")?.to_vec();
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Changes the text of a field.
+    pub fn apply(
+        &self,
+        field: TextFields,
+        text: &mut Vec<u8>,
+        sought: &Sought<'_>,
+        deadline: &Deadline<'_>,
+    ) -> Result<(), Error> {
+        if field & (self.highlighted | self.summarized) == 0 {
+            return Ok(());
+        }
+        let (marks, mut out) = (self.find(field, text, sought, deadline)?, Vec::new());
+        let tagged = |bytes, marks| {
+            self.tagged(text, bytes, if field & self.highlighted == 0 { &[] } else { marks }, deadline)
+        };
+        if field & self.summarized == 0 {
+            out = tagged(0..text.len(), &marks[..])?;
+        } else if marks.is_empty() {
+            let len = (self.context_words * self.fragments + 1) * WORD_BYTES;
+            append_line(
+                &mut out,
+                if len < text.len() { &text[..end_of_context(text, 0..len + 1)] } else { text },
+            );
+        } else {
+            for (bytes, marks) in self.best_fragments(text, &marks) {
+                deadline.spend(self.separator.len())?;
+                append_line(&mut out, &tagged(bytes, marks)?);
+                out.extend(&self.separator);
+            }
+        }
+        *text = out;
+        Ok(())
+    }
+
+    fn find(
+        &self,
+        field: TextFields,
+        text: &[u8],
+        sought: &Sought<'_>,
+        deadline: &Deadline<'_>,
+    ) -> Result<Vec<Mark>, Error> {
+        let (mut marks, mut position) = (Vec::new(), 0);
+        for bytes in words::spans(text) {
+            deadline.spend(1 + sought.patterns.len() * bytes.len())?;
+            let word = words::normalized(&text[bytes.clone()]);
+            if !self.stop_words.contains(&word) {
+                let clause = sought.clause_of(&word, field & self.stemmed != 0, field & sought.phonetic != 0);
+                marks.extend(clause.map(|clause| Mark { bytes, position, clause }));
+                position += 1;
+            }
+        }
+        Ok(marks)
+    }
+
+    fn tagged(
+        &self,
+        text: &[u8],
+        bytes: Range<usize>,
+        marks: &[Mark],
+        deadline: &Deadline<'_>,
+    ) -> Result<Vec<u8>, Error> {
+        let (mut out, mut at, [open, close]) = (Vec::new(), bytes.start, &self.tags);
+        for mark in marks {
+            deadline.spend(open.len() + close.len())?;
+            for piece in [&text[at..mark.bytes.start], open, &text[mark.bytes.clone()], close] {
+                out.extend(piece);
+            }
+            at = mark.bytes.end;
+        }
+        out.extend(&text[at..bytes.end]);
+        Ok(out)
+    }
+
+    /// Returns the fragments with the most different clauses, in the order of the text, and each with its context.
+    fn best_fragments<'m>(&self, text: &[u8], marks: &'m [Mark]) -> Vec<(Range<usize>, &'m [Mark])> {
+        let mut best = Vec::from_iter(marks.chunk_by(|a, b| b.position - a.position <= FRAGMENT_GAP));
+        best.sort_by_cached_key(|marks| {
+            Reverse(BTreeSet::from_iter(marks.iter().map(|mark| mark.clause)).len())
+        });
+        best.truncate(self.fragments);
+        best.sort_by_key(|marks| marks[0].position);
+        let with_context = |(at, &marks): (usize, &&'m [Mark])| {
+            let (first, last) = (&marks[0], &marks[marks.len() - 1]);
+            let others = last.position + 1 - first.position - marks.len();
+            let reach = self.context_words.saturating_sub(others) / 2 * WORD_BYTES;
+            let floor = best[..at].last().and_then(|marks| marks.last()).map_or(0, |mark| mark.bytes.end);
+            let ceiling = best.get(at + 1).map_or(text.len(), |marks| marks[0].bytes.start);
+            let before = first.bytes.start.saturating_sub(reach).max(floor)..first.bytes.start;
+            let behind = last.bytes.end..(last.bytes.end + reach + 1).min(ceiling);
+            let end = if reach == 0 { behind.start } else { end_of_context(text, behind) };
+            (start_of_context(text, before)..end, marks)
+        };
+        best.iter().enumerate().map(with_context).collect()
+    }
+}
+
+/// Skips a word at the start of the range, which may be cut, and the separators behind it.
+fn start_of_context(text: &[u8], range: Range<usize>) -> usize {
+    range
+        .clone()
+        .skip_while(|&at| is_word_byte(text[at]))
+        .find(|&at| is_word_byte(text[at]))
+        .unwrap_or(range.end)
+}
+
+/// Like [`start_of_context`], from the end. As in Redis, one separator stays if no word does.
+fn end_of_context(text: &[u8], range: Range<usize>) -> usize {
+    let mut rest = range.clone().rev().skip_while(|&at| is_word_byte(text[at]));
+    rest.find(|&at| is_word_byte(text[at]) || at == range.start).map_or(range.start, |at| at + 1)
+}
+
+/// Appends a text with one space for each run of white space.
+fn append_line(out: &mut Vec<u8>, text: &[u8]) {
+    let runs = text.chunk_by(|a, b| a.is_ascii_whitespace() && b.is_ascii_whitespace());
+    out.extend(runs.map(|run| if run[0].is_ascii_whitespace() { b' ' } else { run[0] }));
+}

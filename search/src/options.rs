@@ -1,0 +1,182 @@
+//! The options of FT.SEARCH.
+
+use crate::arguments::{Args, Cursor, keyword};
+use crate::definition::Definition;
+use crate::error::Error;
+use crate::highlight::Markup;
+use crate::hits::Order;
+use crate::limits;
+use crate::query::{self, Context, Node};
+use crate::scoring::Scorer;
+use crate::words::Language;
+use keyspace::types::number::parse_double;
+use std::collections::BTreeSet;
+
+/// An identifier in RETURN, and its name in the reply.
+pub type Returned<'a> = (&'a [u8], &'a [u8]);
+
+/// The options as they are written.
+#[derive(Default)]
+pub struct Options<'a> {
+    pub context: Context<'a>,
+    pub dialect: Option<usize>,
+    pub sort_by: Option<(&'a [u8], Order)>,
+    pub limit: Option<(usize, usize)>,
+    pub returned: Option<Vec<Returned<'a>>>,
+    pub no_content: bool,
+    pub with_scores: bool,
+    pub with_sort_keys: bool,
+    pub with_payloads: bool,
+    pub explains_score: bool,
+    pub is_counted: Option<bool>,
+    /// FILTER, GEOFILTER and INKEYS.
+    pub conditions: Vec<Node>,
+    pub markup: Option<Markup>,
+    scorer: Option<&'a [u8]>,
+    tanh_factor: Option<usize>,
+    payload: &'a [u8],
+    pub timeout_ms: Option<u64>,
+}
+
+impl<'a> Options<'a> {
+    /// Parses the arguments after the query.
+    pub fn parse(definition: &Definition, args: Args<'a>) -> Result<Options<'a>, Error> {
+        let (mut cursor, mut options) = (Cursor(args), Options::default());
+        while let Some(option) = cursor.next() {
+            let position = args.len() - cursor.0.len();
+            options.parse_one(definition, option, &mut cursor, position)?;
+        }
+        if options.explains_score && !options.with_scores {
+            return Err(Error::ExplanationWithoutScores);
+        }
+        options.context.is_dialect_1 = matches!(options.dialect, None | Some(1));
+        Ok(options)
+    }
+
+    pub fn scorer(&self) -> Result<Scorer, Error> {
+        let factor = self.tanh_factor.unwrap_or(4) as f64;
+        self.scorer.map_or(Ok(Scorer::Bm25Std), |name| Scorer::named(name, factor, self.payload))
+    }
+
+    fn markup(&mut self, definition: &Definition) -> &mut Markup {
+        self.markup.get_or_insert_with(|| Markup::new(definition))
+    }
+
+    /// `position` is that of the option, for an error.
+    fn parse_one(
+        &mut self,
+        definition: &Definition,
+        option: &[u8],
+        cursor: &mut Cursor<'a>,
+        position: usize,
+    ) -> Result<(), Error> {
+        match keyword(option).as_str() {
+            "NOCONTENT" => self.no_content = true,
+            "WITHSCORES" => self.with_scores = true,
+            "WITHSORTKEYS" => self.with_sort_keys = true,
+            "VERBATIM" => self.context.is_verbatim = true,
+            "NOSTOPWORDS" => self.context.keeps_stop_words = true,
+            "WITHPAYLOADS" => self.with_payloads = true,
+            "EXPLAINSCORE" => self.explains_score = true,
+            "WITHCOUNT" => self.is_counted = Some(true),
+            "WITHOUTCOUNT" => self.is_counted = Some(false),
+            "INORDER" => self.context.proximity.is_in_order = true,
+            "SLOP" if cursor.flag("-1") => self.context.proximity.slop = None,
+            "SLOP" => self.context.proximity.slop = Some(cursor.count("SLOP")?),
+            "INFIELDS" => self.context.fields = definition.text_fields_named(cursor.list("INFIELDS")?),
+            "LANGUAGE" => self.context.language = Some(Language::named(cursor.value("LANGUAGE")?)?),
+            "SCORER" => self.scorer = Some(cursor.value("SCORER")?),
+            "BM25STD_TANH_FACTOR" => {
+                self.tanh_factor = Some(cursor.count_in("BM25STD_TANH_FACTOR", 1..=10_000)?)
+            }
+            "PAYLOAD" => self.payload = cursor.value("PAYLOAD")?,
+            // The built-in expanders always work together.
+            "EXPANDER" if ["SBSTEM", "SYNONYM", "PHONETIC"].iter().any(|name| cursor.flag(name)) => {}
+            "EXPANDER" => cursor.only("EXPANDER", "DEFAULT")?,
+            "FORMAT" => cursor.only("FORMAT", "STRING")?,
+            "TIMEOUT" => self.timeout_ms = Some(cursor.count("TIMEOUT")? as u64),
+            "DIALECT" => self.dialect = Some(cursor.count_in("DIALECT", 1..=4).map_err(|_| Error::Dialect)?),
+            "LIMIT" => self.limit = Some(parse_limit(cursor)?),
+            "RETURN" => self.returned = Some(parse_returned(cursor)?),
+            "PARAMS" => self.parse_parameters(cursor)?,
+            "SORTBY" => {
+                let name = cursor.value("SORTBY")?;
+                let is_descending = !cursor.flag("ASC") && cursor.flag("DESC");
+                let order = if is_descending { Order::Descending } else { Order::Ascending };
+                self.sort_by = Some((name.strip_prefix(b"@").unwrap_or(name), order));
+            }
+            "FILTER" => self.conditions.push(parse_filter(definition, cursor)?),
+            "GEOFILTER" => self.conditions.push(parse_geo_filter(definition, cursor)?),
+            "INKEYS" => {
+                let keys = BTreeSet::from_iter(cursor.list("INKEYS")?);
+                self.conditions.push(Node::Keys(keys.into_iter().map(|key| key.to_vec()).collect()));
+            }
+            "HIGHLIGHT" => self.markup(definition).parse_highlight(definition, cursor)?,
+            "SUMMARIZE" => self.markup(definition).parse_summarize(definition, cursor)?,
+            _ => return Err(Error::UnknownOption(option.into(), position)),
+        }
+        Ok(())
+    }
+
+    fn parse_parameters(&mut self, cursor: &mut Cursor<'a>) -> Result<(), Error> {
+        let (pairs, []) = cursor.list("PARAMS")?.as_chunks() else { return Err(Error::ParameterPairs) };
+        for &[name, value] in pairs {
+            if self.context.parameters.insert(name, value).is_some() {
+                return Err(Error::DuplicateParameter(name.into()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn parse_limit(cursor: &mut Cursor<'_>) -> Result<(usize, usize), Error> {
+    match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
+        (1.., 0) => Err(Error::OffsetWithoutResults),
+        (_, limit) if limit > limits::RESULTS => Err(Error::Results("LIMIT")),
+        (offset, _) if offset > limits::RESULTS => Err(Error::Results("OFFSET")),
+        both => Ok(both),
+    }
+}
+
+fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Returned<'a>>, Error> {
+    let mut list = Cursor(cursor.list("RETURN")?);
+    let mut returned = Vec::new();
+    while let Some(identifier) = list.next() {
+        if returned.len() == limits::RETURNED_FIELDS {
+            return Err(Error::Limit { what: "fields in RETURN", limit: limits::RETURNED_FIELDS });
+        }
+        returned.push((identifier, if list.flag("AS") { list.value("RETURN")? } else { identifier }));
+    }
+    Ok(returned)
+}
+
+/// Reads the name of a field of a kind. Returns its place, unless it is NOINDEX.
+fn parse_field(
+    definition: &Definition,
+    cursor: &mut Cursor<'_>,
+    kind: &'static str,
+) -> Result<Option<usize>, Error> {
+    let name = cursor.value("FILTER")?;
+    match definition.field(name) {
+        Some((place, field)) if field.kind.name() == kind => Ok(field.is_indexed.then_some(place)),
+        Some(_) => Err(Error::ExpectedField(kind, 0, name.into())),
+        None => Err(Error::UnknownField(0, name.into())),
+    }
+}
+
+fn parse_filter(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Node, Error> {
+    let field = parse_field(definition, cursor, "NUMERIC")?;
+    let mut bound = || {
+        let text = cursor.value("FILTER")?;
+        let excluded = text.strip_prefix(b"(");
+        let number = parse_double(excluded.unwrap_or(text)).ok_or(Error::WrongArgument("FILTER"));
+        number.map(|number| (number, excluded.is_some()))
+    };
+    Ok(query::numbers(field, bound()?, bound()?))
+}
+
+fn parse_geo_filter(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Node, Error> {
+    let field = parse_field(definition, cursor, "GEO")?;
+    let mut number = || cursor.number_in("GEOFILTER", f64::MIN..=f64::MAX);
+    query::circle(field, [number()?, number()?, number()?], cursor.value("GEOFILTER")?)
+}

@@ -1,0 +1,59 @@
+//! The precedences of dialect 1, from the weakest to the strongest:
+//!
+//! ```text
+//!  ~ …        reaches to the next ~            ~a -b ~c      ~(a -b) ~c
+//!  - …        reaches to the next ~, - or "    -a b* -c      -(a b*) -c
+//!  AND
+//!  @field: …                                   @f:a | b c*   @f:(a | b) c*
+//!  |                                           a* b | c      a* (b | c)
+//!  AND of plain words                          a b | c       (a b) | c
+//! ```
+
+use super::Node;
+use super::parser::{Parsed, Parser, combine};
+
+impl Parser<'_> {
+    /// Parses clauses up to the end of the group, or to one that begins with any of `ends`.
+    pub fn intersection(&mut self, ends: &[u8]) -> Parsed {
+        let mut parts = Vec::new();
+        loop {
+            let is_list = self.is_at_plain_word();
+            match self.alternatives(false)? {
+                Some(Node::And(words)) if is_list => parts.extend(words),
+                part => parts.extend(part),
+            }
+            if self.is_at_end_of_group() || self.input.peek().is_some_and(|byte| ends.contains(&byte)) {
+                return Ok(combine(parts, Node::And));
+            }
+        }
+    }
+
+    /// The alternatives of a field end before the next field, because no word is in both.
+    pub fn alternatives(&mut self, are_of_field: bool) -> Parsed {
+        let mut parts = Vec::new();
+        loop {
+            parts.extend(self.unary()?);
+            self.input.skip_separators();
+            let mut ahead = self.input;
+            if !ahead.eat("|") || are_of_field && { ahead }.token("@") {
+                return Ok(combine(parts, Node::Or));
+            }
+            self.input = ahead;
+        }
+    }
+
+    pub fn plain_words(&mut self) -> Parsed {
+        let mut words = Vec::from_iter(self.words()?);
+        while self.is_at_plain_word() {
+            self.count_clause()?;
+            words.extend(self.words()?);
+        }
+        Ok(combine(words, Node::And))
+    }
+
+    pub fn is_at_plain_word(&mut self) -> bool {
+        self.input.skip_separators();
+        let mut ahead = self.input;
+        !ahead.word().is_empty() && ahead.peek() != Some(b'*') && !{ self.input }.call("ismissing")
+    }
+}

@@ -1,0 +1,156 @@
+//! The text of FT.EXPLAIN.
+
+use super::{Node, Pattern, Query, Similarity, TextFields};
+use crate::deadline::Deadline;
+use crate::definition::Definition;
+use crate::error::Error;
+use std::borrow::Cow;
+
+struct Printer<'a> {
+    definition: &'a Definition,
+    query: &'a Query,
+    deadline: &'a Deadline<'a>,
+    depth: usize,
+    out: String,
+}
+
+type Printed = Result<(), Error>;
+
+impl Query {
+    pub fn explain(&self, definition: &Definition, deadline: &Deadline<'_>) -> Result<String, Error> {
+        let mut printer = Printer { definition, query: self, deadline, depth: 0, out: String::new() };
+        let Some(knn) = &self.knn else { return printer.node(&self.filter).map(|()| printer.out) };
+        let nearest = format!("{{K={} nearest vectors {}}}", knn.k, printer.similarity(&knn.to));
+        match &self.filter {
+            Node::All => printer.line(&format!("VECTOR {nearest}"))?,
+            filter => printer.block("VECTOR ", &format!(" => {nearest}"), [filter], Printer::node)?,
+        }
+        Ok(printer.out)
+    }
+}
+
+fn text(bytes: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(bytes)
+}
+
+impl Pattern {
+    fn describe(&self) -> String {
+        match self {
+            Pattern::Exact(word) if word.is_empty() => "\"\"".into(),
+            Pattern::Exact(word) => text(word).into(),
+            Pattern::Prefix(word) => format!("PREFIX{{{}*}}", text(word)),
+            Pattern::Suffix(word) => format!("SUFFIX{{*{}}}", text(word)),
+            Pattern::Infix(word) => format!("INFIX{{*{}*}}", text(word)),
+            Pattern::Fuzzy { word, .. } => format!("FUZZY{{{}}}", String::from_iter(word)),
+            Pattern::Wildcard(word) => format!("WILDCARD{{{}}}", text(word)),
+        }
+    }
+}
+
+impl Printer<'_> {
+    fn line(&mut self, line: &str) -> Printed {
+        self.out.extend(std::iter::repeat_n("  ", self.depth).chain([line, "\n"]));
+        self.deadline.spend(self.depth + line.len())
+    }
+
+    fn block<T>(
+        &mut self,
+        head: &str,
+        tail: &str,
+        items: impl IntoIterator<Item = T>,
+        print: impl Fn(&mut Self, T) -> Printed,
+    ) -> Printed {
+        self.line(&format!("{head}{{"))?;
+        self.depth += 1;
+        items.into_iter().try_for_each(|item| print(self, item))?;
+        self.depth -= 1;
+        self.line(&format!("}}{tail}"))
+    }
+
+    fn node(&mut self, node: &Node) -> Printed {
+        let (head, tail) = match node {
+            Node::And(_) => ("INTERSECT ", String::new()),
+            Node::Or(_) => ("UNION ", String::new()),
+            Node::Not(_) => ("NOT", String::new()),
+            Node::Optional(_) => ("OPTIONAL", String::new()),
+            Node::Near { proximity, .. } => {
+                let slop = proximity.slop.map(|slop| format!(" $slop: {slop};")).unwrap_or_default();
+                ("INTERSECT ", format!(" => {{{slop} $inorder: {}; }}", proximity.is_in_order))
+            }
+            Node::Weighted(node, weight) => {
+                self.node(node)?;
+                self.out.insert_str(self.out.len() - 1, &format!(" => {{ $weight: {weight}; }}"));
+                return Ok(());
+            }
+            _ => return self.leaf(node),
+        };
+        self.block(head, &tail, node.parts(), Self::node)
+    }
+
+    fn leaf(&mut self, node: &Node) -> Printed {
+        let scope = node.text_fields().map(|fields| self.scope(fields)).unwrap_or_default();
+        let line = |printer: &mut Self, line: Cow<'_, str>| printer.line(&format!("{scope}{line}"));
+        let single = match node {
+            Node::Stemmed { word, stem, .. } => {
+                let expanded = |sign| format!("{sign}{}(expanded)", text(stem)).into();
+                let words =
+                    [text(word), expanded("+")].into_iter().chain((stem != word).then(|| expanded("")));
+                return self.block(&format!("{scope}UNION "), "", words, line);
+            }
+            Node::Phrase { words, .. } => {
+                return self.block(&format!("{scope}EXACT "), "", words.iter().map(|word| text(word)), line);
+            }
+            Node::Tags { field, patterns } => {
+                let tags = patterns.iter().map(|pattern| pattern.describe().into());
+                return self.block(&format!("TAG:@{} ", self.name(*field)), "", tags, line);
+            }
+            Node::Keys(keys) => return self.block("IDS ", "", keys.iter().map(|key| text(key)), line),
+            Node::Words { pattern, .. } => pattern.describe(),
+            Node::Sounds { sound, .. } => format!("<{}(expanded)", text(sound)),
+            Node::Numbers { field, range } => {
+                let (min, max) = (*range.start(), *range.end());
+                let ((min, above), (max, below)) = (bound(min, min.next_down()), bound(max, max.next_up()));
+                format!("NUMERIC {{{min:.6} {above} @{} {below} {max:.6}}}", self.name(*field))
+            }
+            Node::Circle { field, center, meters } => {
+                let (name, longitude, latitude) = (self.name(*field), center.longitude, center.latitude);
+                format!("GEO {name}:{{{longitude:.6},{latitude:.6} --> {meters:.6} m}}")
+            }
+            Node::Missing { field } => format!("ISMISSING{{{}}}", self.name(*field)),
+            Node::Range(place) => {
+                let range = &self.query.ranges[*place];
+                format!(
+                    "VECTOR {{Vectors within the distance {} {}}}",
+                    range.radius,
+                    self.similarity(&range.to)
+                )
+            }
+            Node::All => "<WILDCARD>".into(),
+            _ => "<empty>".into(),
+        };
+        line(self, single.into())
+    }
+
+    fn name(&self, field: usize) -> Cow<'_, str> {
+        text(&self.definition.fields[field].name)
+    }
+
+    fn scope(&self, fields: TextFields) -> String {
+        let names = self.definition.fields.iter().filter(|field| field.text_bit() & fields != 0);
+        match fields {
+            TextFields::MAX => String::new(),
+            0 => "@NULL:".into(),
+            _ => format!("@{}:", Vec::from_iter(names.map(|field| text(&field.name))).join("|")),
+        }
+    }
+
+    fn similarity(&self, to: &Similarity) -> String {
+        let alias = to.alias.as_ref().map(|alias| format!(", yields distance as `{}`", text(alias)));
+        format!("in vector index associated with field @{}{}", self.name(to.field), alias.unwrap_or_default())
+    }
+}
+
+/// Returns the shorter way to write a bound: with the last number inside of the range, or with the first one outside.
+fn bound(inside: f64, outside: f64) -> (f64, &'static str) {
+    if outside.to_string().len() < inside.to_string().len() { (outside + 0.0, "<") } else { (inside, "<=") }
+}

@@ -1,0 +1,86 @@
+//! Patterns for words and tags.
+
+use crate::error::Error;
+use crate::limits;
+use crate::words::is_within_edits;
+
+#[derive(Clone, Debug)]
+pub enum Pattern {
+    Exact(Vec<u8>),
+    Prefix(Vec<u8>),
+    Suffix(Vec<u8>),
+    Infix(Vec<u8>),
+    Fuzzy {
+        word: Vec<char>,
+        edits: usize,
+    },
+    /// The text of `w'…'`, with its escapes.
+    Wildcard(Vec<u8>),
+}
+
+impl Pattern {
+    /// Returns the pattern for a text with an asterisk before it, behind it, both or neither.
+    pub(super) fn affix(text: Vec<u8>, is_open_before: bool, is_open_behind: bool) -> Pattern {
+        match (is_open_before, is_open_behind) {
+            (false, false) => Pattern::Exact(text),
+            (false, true) => Pattern::Prefix(text),
+            (true, false) => Pattern::Suffix(text),
+            (true, true) => Pattern::Infix(text),
+        }
+    }
+
+    pub fn fuzzy(word: &[u8], edits: usize) -> Result<Pattern, Error> {
+        let word: Vec<char> = String::from_utf8_lossy(word).chars().take(limits::FUZZY_CHARS + 1).collect();
+        if word.len() > limits::FUZZY_CHARS {
+            return Err(Error::Limit { what: "characters in a fuzzy word", limit: limits::FUZZY_CHARS });
+        }
+        Ok(Pattern::Fuzzy { word, edits })
+    }
+
+    /// Returns the bytes with which each match begins.
+    pub fn prefix(&self) -> &[u8] {
+        match self {
+            Pattern::Exact(text) | Pattern::Prefix(text) => text,
+            Pattern::Wildcard(text) => text.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default(),
+            _ => b"",
+        }
+    }
+
+    /// Whether the pattern matches nothing, because of [`limits::MIN_AFFIX_BYTES`].
+    pub fn is_too_short(&self) -> bool {
+        matches!(self, Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text)
+            if text.len() < limits::MIN_AFFIX_BYTES)
+    }
+
+    pub fn matches(&self, term: &[u8]) -> bool {
+        match self {
+            _ if self.is_too_short() => false,
+            Pattern::Exact(text) => term == text,
+            Pattern::Prefix(text) => term.starts_with(text),
+            Pattern::Suffix(text) => term.ends_with(text),
+            Pattern::Infix(text) => term.len() >= text.len() && memchr::memmem::find(term, text).is_some(),
+            Pattern::Fuzzy { word, edits } => is_within_edits(word, term, *edits),
+            Pattern::Wildcard(text) => matches_wildcard(text, term),
+        }
+    }
+}
+
+/// Unlike in the patterns of KEYS, `?` is a character of UTF-8, and brackets mean nothing.
+fn matches_wildcard(mut pattern: &[u8], mut term: &[u8]) -> bool {
+    fn after_char(text: &[u8]) -> &[u8] {
+        &text[1 + text[1..].iter().take_while(|&&byte| byte & 0xc0 == 0x80).count()..]
+    }
+    // Both rests behind the last asterisk. After a mismatch, it takes one more character.
+    let mut retry = None;
+    while let Some(byte) = term.first() {
+        (pattern, term) = match (pattern, retry) {
+            ([b'*', rest @ ..], _) => *retry.insert((rest, term)),
+            ([b'?', rest @ ..], _) => (rest, after_char(term)),
+            ([b'\\', own, rest @ ..], _) if own == byte => (rest, &term[1..]),
+            ([own, rest @ ..], _) if own == byte && *own != b'\\' => (rest, &term[1..]),
+            (_, Some((rest, from))) => *retry.insert((rest, after_char(from))),
+            (_, None) => return false,
+        };
+    }
+    pattern.iter().all(|&byte| byte == b'*')
+}

@@ -1,0 +1,56 @@
+//! SLOP and INORDER.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+/// The default asks for nothing.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Proximity {
+    /// The most other words between the first and the last part.
+    pub slop: Option<usize>,
+    pub is_in_order: bool,
+}
+
+impl Proximity {
+    /// Tests the sorted positions of each part of an AND. A part without positions does not count.
+    pub fn holds(&self, parts: &[impl AsRef<[u32]>]) -> bool {
+        let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));
+        if parts.len() < 2 {
+            return true;
+        }
+        let width = self.slop.map_or(usize::MAX, |slop| slop.saturating_add(parts.len() - 1));
+        if self.is_in_order { fit_in_order(parts, width) } else { fit(parts, width) }
+    }
+}
+
+/// Whether the parts have rising positions, of which the last is at most `width` behind the first.
+fn fit_in_order(mut parts: Vec<&[u32]>, width: usize) -> bool {
+    for &first in parts[0] {
+        let mut last = first;
+        for part in &mut parts[1..] {
+            *part = &part[part.partition_point(|&position| position < last)..];
+            let Some(&next) = part.first() else { return false };
+            last = next;
+        }
+        if (last - first) as usize <= width {
+            return true;
+        }
+    }
+    false
+}
+
+/// Like [`fit_in_order`], in any order. One word cannot stand for all parts.
+fn fit(mut parts: Vec<&[u32]>, width: usize) -> bool {
+    let mut last = parts.iter().fold(0, |last, part| part[0].max(last));
+    let mut heads = BinaryHeap::from_iter(parts.iter().enumerate().map(|(at, part)| Reverse((part[0], at))));
+    while let Some(Reverse((first, at))) = heads.pop() {
+        if (1..=width).contains(&((last - first) as usize)) {
+            return true;
+        }
+        parts[at] = &parts[at][1..];
+        let Some(&next) = parts[at].first() else { break };
+        last = last.max(next);
+        heads.push(Reverse((next, at)));
+    }
+    false
+}

@@ -1,0 +1,135 @@
+//! The formulas of SCORER. Each word or tag gets a score, AND and OR combine them, and the document adds its factors.
+
+use crate::arguments::keyword;
+use crate::error::Error;
+
+const K1: f64 = 1.2;
+const B: f64 = 0.75;
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum Scorer {
+    Bm25Std,
+    /// The merge of the shards divides by the greatest score.
+    Bm25Norm,
+    Bm25Tanh {
+        factor: f64,
+    },
+    /// The older formula of Redis, without the length of the document.
+    Bm25,
+    TfIdf,
+    TfIdfDocNorm,
+    DisMax,
+    DocScore,
+    Hamming {
+        payload: Vec<u8>,
+    },
+}
+
+/// What scorers need of a document. Each word counts with the weight of its field.
+pub struct Figures<'a> {
+    /// The value of SCORE_FIELD, or SCORE.
+    pub score: f64,
+    pub length: f64,
+    /// That of its most frequent word.
+    pub max_frequency: f64,
+    pub payload: Option<&'a [u8]>,
+    /// The result of [`spread`], if the scorer needs it.
+    pub spread: f64,
+}
+
+impl Scorer {
+    pub fn named(name: &[u8], tanh_factor: f64, payload: &[u8]) -> Result<Scorer, Error> {
+        Ok(match keyword(name).as_str() {
+            "BM25STD" => Scorer::Bm25Std,
+            "BM25STD.NORM" => Scorer::Bm25Norm,
+            "BM25STD.TANH" => Scorer::Bm25Tanh { factor: tanh_factor },
+            "BM25" => Scorer::Bm25,
+            "TFIDF" => Scorer::TfIdf,
+            "TFIDF.DOCNORM" => Scorer::TfIdfDocNorm,
+            "DISMAX" => Scorer::DisMax,
+            "DOCSCORE" => Scorer::DocScore,
+            "HAMMING" => Scorer::Hamming { payload: payload.to_vec() },
+            _ => return Err(Error::Scorer(name.into())),
+        })
+    }
+
+    /// Whether the scores of words are those of BM25STD.
+    #[inline]
+    pub fn is_bm25std(&self) -> bool {
+        matches!(self, Scorer::Bm25Std | Scorer::Bm25Norm | Scorer::Bm25Tanh { .. })
+    }
+
+    pub fn needs_spread(&self) -> bool {
+        matches!(self, Scorer::Bm25 | Scorer::TfIdf | Scorer::TfIdfDocNorm)
+    }
+
+    pub fn idf(&self, documents: usize, with_term: usize) -> f64 {
+        if self.is_bm25std() {
+            (1.0 + (documents.saturating_sub(with_term) as f64 + 0.5) / (with_term as f64 + 0.5)).ln()
+        } else {
+            (1 + (documents + 1) / with_term.max(1)).ilog2().into()
+        }
+    }
+
+    /// Returns the score of a word or tag. Without text in the index, that of BM25STD is 0.
+    #[inline]
+    pub fn term(&self, idf: f64, frequency: f64, length: f64, mean_length: f64) -> f64 {
+        match self {
+            Scorer::Bm25Std | Scorer::Bm25Norm | Scorer::Bm25Tanh { .. } if mean_length > 0.0 => {
+                idf * frequency * (K1 + 1.0) / (frequency + K1 * (1.0 - B + B * length / mean_length))
+            }
+            // The scores of Redis show that its constant has single precision.
+            Scorer::Bm25 => idf * frequency / (frequency + f64::from(K1 as f32) * (0.5 + 0.5 * mean_length)),
+            Scorer::TfIdf | Scorer::TfIdfDocNorm => idf * frequency,
+            Scorer::DisMax => frequency,
+            _ => 0.0,
+        }
+    }
+
+    /// Combines the scores of two parts of an OR.
+    #[inline]
+    pub fn either(&self, a: f64, b: f64) -> f64 {
+        if matches!(self, Scorer::DisMax) { a.max(b) } else { a + b }
+    }
+
+    /// Returns the score of a document from that of the query's root. It is never NaN.
+    #[inline]
+    pub fn total(&self, sum: f64, document: &Figures<'_>) -> f64 {
+        let weighted = sum * document.score;
+        let per = |norm: f64| if norm > 0.0 { weighted / norm / document.spread } else { 0.0 };
+        let total = match self {
+            Scorer::Bm25Std | Scorer::Bm25Norm => weighted,
+            Scorer::Bm25Tanh { factor } => (weighted / factor).tanh(),
+            Scorer::Bm25 => per(1.0),
+            Scorer::TfIdf => per(document.max_frequency),
+            Scorer::TfIdfDocNorm => per(document.length),
+            Scorer::DisMax => sum,
+            Scorer::DocScore => document.score,
+            Scorer::Hamming { payload } => hamming(payload, document.payload.unwrap_or_default()),
+        };
+        total.max(0.0)
+    }
+}
+
+fn hamming(a: &[u8], b: &[u8]) -> f64 {
+    if a.is_empty() || a.len() != b.len() {
+        return 0.0;
+    }
+    1.0 / (1.0 + a.iter().zip(b).map(|(a, b)| f64::from((a ^ b).count_ones())).sum::<f64>())
+}
+
+/// Returns the divisor for words that are far from each other. `parts` are the sorted positions of each part of the query.
+pub fn spread(parts: &[impl AsRef<[u32]>]) -> f64 {
+    let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));
+    let squares = parts.windows(2).map(|pair| f64::from(least_distance(pair[0], pair[1])).powi(2));
+    squares.sum::<f64>().sqrt().floor().max(1.0)
+}
+
+fn least_distance(mut a: &[u32], mut b: &[u32]) -> u32 {
+    let mut least = u32::MAX;
+    while let ([x, after_x @ ..], [y, after_y @ ..]) = (a, b) {
+        least = least.min(x.abs_diff(*y));
+        (a, b) = if x < y { (after_x, b) } else { (a, after_y) };
+    }
+    least
+}
