@@ -23,7 +23,7 @@ pub enum Source<'a> {
 }
 
 /// The value of a field.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Raw {
     Missing,
     /// The value in a hash, or the strings or vectors in JSON. JSON's null has none.
@@ -31,13 +31,13 @@ pub(crate) enum Raw {
     Numbers(Vec<f64>),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Document {
     content: Content,
     growth_bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Content {
     /// The values of a hash, in the order of the schema, and those for the rules of the definition.
     Fields(Vec<Raw>, Vec<Option<SharedBytes>>),

@@ -4,8 +4,9 @@
 pub const FIELDS: usize = 1024;
 /// The TEXT fields of an index.
 pub const TEXT_FIELDS: usize = 128;
-/// The words in one TEXT field of a document.
+/// The words or tags in one field of a document, and their bytes.
 pub const WORDS: u32 = 1 << 24;
+pub const FIELD_BYTES: usize = 1 << 30;
 /// The components of a vector.
 pub const DIMENSIONS: usize = 32_768;
 /// M of an HNSW field.

@@ -1,29 +1,19 @@
-//! The documents that have a word, a tag or a vector.
+//! The documents that have a vector.
 
-use crate::slab::Renumbering;
 use roaring::RoaringBitmap;
 
 /// The number of a document in its index.
 pub type DocId = u32;
 
-/// Most tags and vectors and half of all words are in one document, which needs no allocation.
-#[derive(Default)]
+/// Most vectors are in one document, which needs no allocation.
+#[derive(Clone)]
 pub enum Postings {
-    #[default]
     Empty,
     One(DocId),
     Many(Box<RoaringBitmap>),
 }
 
 impl Postings {
-    pub fn len(&self) -> usize {
-        match self {
-            Postings::Empty => 0,
-            Postings::One(_) => 1,
-            Postings::Many(docs) => docs.len() as usize,
-        }
-    }
-
     pub fn is_empty(&self) -> bool {
         matches!(self, Postings::Empty)
     }
@@ -59,22 +49,6 @@ impl Postings {
                 BITMAP_BYTES
             }
             _ => ENTRY_BYTES,
-        }
-    }
-
-    pub fn renumber(&mut self, new: &Renumbering) {
-        match self {
-            Postings::Empty => {}
-            Postings::One(doc) => new.apply(doc),
-            Postings::Many(docs) => **docs = new.of_all(docs),
-        }
-    }
-
-    pub fn add_to(&self, union: &mut RoaringBitmap) {
-        match self {
-            Postings::Empty => {}
-            Postings::One(doc) => _ = union.insert(*doc),
-            Postings::Many(docs) => *union |= &**docs,
         }
     }
 

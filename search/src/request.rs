@@ -177,6 +177,14 @@ impl Request {
             || self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
     }
 
+    /// Whether it finds and sorts its hits by the first `count` fields of the schema alone.
+    pub fn needs_only(&self, definition: &Definition, count: usize) -> bool {
+        let texts = definition.fields[count..].iter().fold(0, |texts, field| texts | field.text_bit());
+        !self.query.filter.reads_from(count, texts)
+            && self.query.similarities().all(|to| to.field < count)
+            && !matches!(self.sort_key, Some(SortKey::Field(field)) if field >= count)
+    }
+
     /// Whether more hits come before the page than are on it.
     pub fn is_late_page(&self) -> bool {
         self.offset > self.limit

@@ -147,6 +147,17 @@ impl Definition {
         Ok(altered)
     }
 
+    pub fn field_count(&self) -> usize {
+        self.fields.len()
+    }
+
+    /// Whether this is `earlier` with further fields.
+    pub fn extends(&self, earlier: &Definition) -> bool {
+        self.fields.len() > earlier.fields.len()
+            && self.fields.starts_with(&earlier.fields)
+            && self.arguments.starts_with(&earlier.arguments)
+    }
+
     /// Returns arguments from which [`Definition::parse`] makes an equal definition.
     pub fn arguments(&self) -> Vec<Vec<u8>> {
         self.arguments.clone()

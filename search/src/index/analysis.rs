@@ -1,126 +1,210 @@
-//! Turns the values of a document into words, tags, numbers and vectors. It changes nothing, so it may fail.
+//! Turns the values of a document into segments, numbers and vectors. It changes nothing, so it may fail and needs no lock.
 
-use super::text::Place;
-use crate::definition::{Definition, Field, Kind};
+use super::Index;
+use crate::definition::{Field, Kind};
 use crate::document::{Document, Raw};
 use crate::error::Misfit;
+use crate::inverted::{Form, Segment, SegmentWriter, Term};
 use crate::limits;
+use crate::postings::DocId;
+use crate::shared::{SmallBytes, Transient};
 use crate::vector::{Space, Vector};
-use crate::words::{self, lower_case};
+use crate::words::{self, Language, MIN_STEMMED_BYTES, lower_case};
 use keyspace::thin::SharedBytes;
 use keyspace::types::geo::Point;
 use keyspace::types::number::parse_double;
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 
-/// The unused positions between the strings of a JSON array, so that a phrase is within one of them.
-const GAP: u32 = 1;
+/// The unused positions between the strings of a JSON array, as in Redis.
+const GAP: u32 = 100;
+/// The index has so many bytes of a string that is not SORTABLE.
+pub const START_BYTES: usize = 7;
+/// The analysis of a text takes about so many times its size.
+const MEMORY_FACTOR: usize = 12;
+
+/// What the index knows about the value of a TEXT or TAG field, besides its terms.
+#[derive(Clone, Copy, Default)]
+pub struct Summary {
+    /// Tells whether a change has left the value as it is.
+    hash: u64,
+    start: [u8; START_BYTES],
+    start_len: u8,
+    pub words: u32,
+    pub distinct_terms: u32,
+    pub segment_bytes: u32,
+    pub max_frequency: u16,
+    gaps: u16,
+}
+
+impl Summary {
+    pub fn start(&self) -> &[u8] {
+        &self.start[..self.start_len.into()]
+    }
+
+    /// Returns the position behind the last word.
+    pub fn end(&self) -> u32 {
+        self.words + u32::from(self.gaps) * GAP
+    }
+}
 
 pub enum Value {
     Missing,
     /// JSON's null, or an empty array.
     Null,
-    /// Tags without duplicates; none for a TEXT field.
+    /// The strings that the index has already.
+    Unchanged,
     Strings {
-        tags: Vec<Vec<u8>>,
-        sort_text: Vec<u8>,
+        summary: Summary,
+        segment: Segment,
+        sort_text: Option<SmallBytes>,
     },
     Numbers(Vec<f64>),
-    Vector(Vector),
-    /// Several different ones.
+    /// Without duplicates.
     Vectors(Vec<Vector>),
 }
 
-pub struct Analysis {
+pub struct Content {
     /// In the order of the schema.
     pub values: Vec<Value>,
-    /// `None` if the index has these words already.
-    pub words: Option<Vec<(Vec<u8>, Place)>>,
-    /// A hash of all TEXT fields.
-    pub text_hash: u64,
+    pub score: f64,
+    pub payload: Option<SmallBytes>,
 }
 
-impl Analysis {
-    /// `known_hash` is the `text_hash` that the document has in the index. It was made with an equal `hasher`.
-    pub fn of(
-        definition: &Definition,
-        document: Document,
-        hasher: impl Hasher,
-        known_hash: Option<u64>,
-    ) -> Result<Analysis, Misfit> {
-        let raws = document.into_values(definition)?;
-        let text_hash = hash_texts(definition, &raws, hasher);
-        let words = (known_hash != Some(text_hash)).then(Vec::new);
-        let (mut analysis, mut raws) = (Analysis { values: Vec::new(), words, text_hash }, raws.into_iter());
-        for field in &definition.fields {
-            let value = match raws.next().unwrap_or(Raw::Missing) {
-                Raw::Missing => Value::Missing,
-                Raw::Numbers(numbers) if field.kind == Kind::Numeric => Value::Numbers(numbers),
-                Raw::Numbers(_) => return Err(Misfit::JsonType((&field.name).into())),
-                Raw::Strings(strings) if strings.is_empty() => Value::Null,
-                Raw::Strings(strings) => analysis.analyze(definition, field, strings)?,
-            };
-            analysis.values.push(value);
-        }
-        Ok(analysis)
-    }
+/// A document that is ready for [`Index::apply`].
+pub struct Analysis {
+    /// The number that the document has, or will get.
+    pub(super) doc: DocId,
+    /// `None` if the definition's FILTER rejects the document.
+    pub(super) content: Result<Option<Content>, Misfit>,
+}
 
-    /// Requires: there is a string.
-    fn analyze(
-        &mut self,
-        definition: &Definition,
-        field: &Field,
-        strings: Vec<SharedBytes>,
-    ) -> Result<Value, Misfit> {
+impl Index {
+    /// Does the slow part of [`Index::put`].
+    pub fn analyze(&self, key: &[u8], document: Document) -> Analysis {
+        let doc = self.records.find(key).unwrap_or_else(|| self.records.next_number());
+        let content = document.properties(&self.definition, key).map(|properties| {
+            let analyzer = Analyzer { index: self, doc, language: properties.language };
+            let raws = document.into_values(&self.definition)?.into_iter().enumerate();
+            Ok(Content {
+                values: raws.map(|(place, raw)| analyzer.value(place, raw)).collect::<Result<_, _>>()?,
+                score: properties.score,
+                payload: properties.payload.as_deref().map(SmallBytes::new),
+            })
+        });
+        Analysis { doc, content: content.transpose() }
+    }
+}
+
+struct Analyzer<'a> {
+    index: &'a Index,
+    doc: DocId,
+    language: Language,
+}
+
+impl Analyzer<'_> {
+    fn value(&self, place: usize, raw: Raw) -> Result<Value, Misfit> {
+        let field = &self.index.definition.fields[place];
+        let strings = match raw {
+            Raw::Missing => return Ok(Value::Missing),
+            Raw::Numbers(numbers) if field.kind == Kind::Numeric => return Ok(Value::Numbers(numbers)),
+            Raw::Numbers(_) => return Err(Misfit::JsonType((&field.name).into())),
+            Raw::Strings(strings) if strings.is_empty() => return Ok(Value::Null),
+            Raw::Strings(strings) => strings,
+        };
         let numbers = |parse: fn(&[u8]) -> Result<f64, Misfit>| {
             strings.iter().map(|text| parse(text)).collect::<Result<_, _>>().map(Value::Numbers)
         };
-        let tags = match field.kind {
-            Kind::Numeric => {
-                return numbers(|text| parse_double(text).ok_or_else(|| Misfit::Number(text.into())));
+        match field.kind {
+            Kind::Numeric => numbers(|text| parse_double(text).ok_or_else(|| Misfit::Number(text.into()))),
+            Kind::Geo => numbers(|text| geo_score(text).ok_or_else(|| Misfit::Geo(text.into()))),
+            Kind::Vector { space, .. } => vectors(&space, strings),
+            Kind::Tag { .. } | Kind::Text { .. } => {
+                self.strings(place, &strings).ok_or_else(|| Misfit::Words((&field.name).into()))
             }
-            Kind::Geo => return numbers(|text| geo_score(text).ok_or_else(|| Misfit::Geo(text.into()))),
-            Kind::Vector { space, .. } => return vectors(&space, strings),
-            _ if !field.is_indexed => Vec::new(),
-            Kind::Tag { separator, is_case_sensitive } => tags(field, &strings, separator, is_case_sensitive),
-            Kind::Text { number, .. } => {
-                self.add_words(definition, field, number, &strings)?;
-                Vec::new()
+        }
+    }
+
+    /// Returns `None` if the value exceeds a limit. Requires: there is a string.
+    fn strings(&self, place: usize, strings: &[SharedBytes]) -> Option<Value> {
+        let (field, mut hasher) = (&self.index.definition.fields[place], self.index.hasher.build_hasher());
+        strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
+        let mut summary = Summary { hash: hasher.finish(), ..Summary::default() };
+        if self.index.columns[place].summaries.get(self.doc).is_some_and(|known| known.hash == summary.hash) {
+            return Some(Value::Unchanged);
+        }
+        let bytes = Some(strings.iter().map(|text| text.len()).sum::<usize>())
+            .filter(|&bytes| bytes <= limits::FIELD_BYTES)?;
+        let _memory = Transient::new(bytes * MEMORY_FACTOR);
+        let segment = match field.kind {
+            _ if !field.is_indexed => Segment::default(),
+            Kind::Tag { separator, is_case_sensitive } => {
+                self.invert_tags(&tags(field, strings, separator, is_case_sensitive))?
             }
+            _ => self.invert_words(field, self.words(field, strings)?, &mut summary),
         };
-        Ok(Value::Strings { tags, sort_text: sort_text(field, &strings[0]) })
-    }
-
-    fn add_words(
-        &mut self,
-        definition: &Definition,
-        field: &Field,
-        number: u8,
-        strings: &[SharedBytes],
-    ) -> Result<(), Misfit> {
-        let Some(all) = &mut self.words else { return Ok(()) };
-        let mut position: u32 = 0;
-        for text in strings {
-            let empty = (text.is_empty() && field.indexes_empty).then(Vec::new);
-            for word in words::split(text).filter(|word| !definition.stop_words.contains(word)).chain(empty) {
-                if position >= limits::WORDS {
-                    return Err(Misfit::Words((&field.name).into()));
-                }
-                all.push((word, Place::new(number, position)));
-                position += 1;
+        let first = &strings[0];
+        let start_len = first.len().min(START_BYTES);
+        summary.start[..start_len].copy_from_slice(&first[..start_len]);
+        summary.start_len = start_len as u8;
+        summary.gaps = u16::try_from(strings.len() - 1).unwrap_or(u16::MAX);
+        summary.distinct_terms = segment.len() as u32;
+        summary.segment_bytes = u32::try_from(segment.memory_bytes()).ok()?;
+        let sort_text = field.is_sortable.then(|| {
+            if field.is_unnormalized {
+                SmallBytes::new(first)
+            } else {
+                SmallBytes::new(&lower_case(first.to_vec()))
             }
-            position = position.saturating_add(GAP);
-        }
-        Ok(())
+        });
+        Some(Value::Strings { summary, segment, sort_text })
     }
-}
 
-fn hash_texts(definition: &Definition, raws: &[Raw], mut hasher: impl Hasher) -> u64 {
-    for (field, raw) in definition.fields.iter().zip(raws) {
-        if let (Kind::Text { number, .. }, Raw::Strings(strings)) = (field.kind, raw) {
-            strings.iter().for_each(|text| (number, &**text).hash(&mut hasher));
+    /// Returns the words with their positions, or `None` if there are too many.
+    fn words(&self, field: &Field, strings: &[SharedBytes]) -> Option<Vec<(Vec<u8>, u32)>> {
+        let (stop_words, mut all) = (&self.index.definition.stop_words, Vec::new());
+        for (gaps, text) in strings.iter().enumerate() {
+            let empty = (text.is_empty() && field.indexes_empty).then(Vec::new);
+            for word in words::split(text).filter(|word| !stop_words.contains(word)).chain(empty) {
+                if all.len() + gaps >= limits::WORDS as usize {
+                    return None;
+                }
+                all.push((word, all.len() as u32 + gaps as u32 * GAP));
+            }
         }
+        Some(all)
     }
-    hasher.finish()
+
+    fn invert_words(&self, field: &Field, mut words: Vec<(Vec<u8>, u32)>, summary: &mut Summary) -> Segment {
+        words.sort_unstable_by(|a, b| a.0.iter().cmp(&b.0).then(a.1.cmp(&b.1)));
+        summary.words = words.len() as u32;
+        let is_stemmed = matches!(field.kind, Kind::Text { is_stemmed: true, .. });
+        let mut writer = SegmentWriter::default();
+        for equal in words.chunk_by(|a, b| a.0 == b.0) {
+            let text = &equal[0].0;
+            summary.max_frequency = summary.max_frequency.max(u16::try_from(equal.len()).unwrap_or(u16::MAX));
+            writer.list.push(self.doc, equal.iter().map(|&(_, position)| position));
+            let term = writer.add_term(Term { text, language: self.language.0 });
+            let stem = (is_stemmed && text.len() >= MIN_STEMMED_BYTES).then(|| self.language.stem(text));
+            if let Some(stem) = stem.filter(|stem| stem != text) {
+                writer.add_form(Form::Stem(&stem).key(), term);
+            }
+            if field.is_phonetic
+                && let Some(sound) = words::sound(text)
+            {
+                writer.add_form(Form::Sound(&sound).key(), term);
+            }
+        }
+        writer.finish()
+    }
+
+    fn invert_tags(&self, tags: &[Vec<u8>]) -> Option<Segment> {
+        let mut writer = (tags.len() <= limits::WORDS as usize).then(SegmentWriter::default)?;
+        for text in tags {
+            writer.list.push(self.doc, std::iter::once(0));
+            writer.add_term(Term { text, language: 0 });
+        }
+        Some(writer.finish())
+    }
 }
 
 fn tags(
@@ -140,14 +224,6 @@ fn tags(
     tags
 }
 
-fn sort_text(field: &Field, text: &[u8]) -> Vec<u8> {
-    match (field.is_sortable, field.is_unnormalized) {
-        (false, _) => text[..text.len().min(limits::SORT_BYTES)].to_vec(),
-        (true, false) => lower_case(text.to_vec()),
-        (true, true) => text.to_vec(),
-    }
-}
-
 /// Parses `longitude,latitude` or `longitude latitude`.
 fn geo_score(text: &[u8]) -> Option<f64> {
     let text = text.trim_ascii();
@@ -156,10 +232,7 @@ fn geo_score(text: &[u8]) -> Option<f64> {
     Some(Point::new(degrees(&text[..at])?, degrees(&text[at + 1..])?)?.score())
 }
 
-fn vectors(space: &Space, mut all: Vec<SharedBytes>) -> Result<Value, Misfit> {
-    if all.len() == 1 {
-        return vector(space, all.swap_remove(0)).map(Value::Vector);
-    }
+fn vectors(space: &Space, all: Vec<SharedBytes>) -> Result<Value, Misfit> {
     let mut all = all.into_iter().map(|bytes| vector(space, bytes)).collect::<Result<Vec<_>, _>>()?;
     all.sort_unstable_by(|a, b| a.bytes[..].cmp(&b.bytes[..]));
     all.dedup_by(|a, b| *a.bytes == *b.bytes);

@@ -1,179 +1,221 @@
-//! The index of one field, and what a document has in it.
+//! The index of one field.
 
-use super::analysis::Value;
-use super::numbers::Numbers;
-use super::terms::{TermId, Terms};
+use super::analysis::{Summary, Value};
+use super::records::Records;
 use crate::definition::{Field, Kind};
+use crate::doc_set::DocSet;
 use crate::hits::SortValue;
-use crate::postings::{DocId, Postings};
-use crate::slab::Renumbering;
-use crate::vector::{VectorId, Vectors};
+use crate::inverted::{Inverted, leading_bytes};
+use crate::postings::DocId;
+use crate::shared::{Shared, SmallBytes};
+use crate::slab::Slab;
+use crate::sorted::{Keyed, Sorted};
+use crate::vector::{Vector, VectorId, Vectors};
 use keyspace::types::allocated;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-/// What a document has in a field. With it, a condition is tested for one document, and a document is removed.
-#[derive(Default)]
-pub enum Cell {
-    #[default]
-    Missing,
-    Null,
-    /// One tag, which is also what SORTBY compares.
-    Tag(TermId),
-    Strings(Box<Strings>),
-    Number(f64),
-    Numbers(Box<[f64]>),
-    Vector(VectorId),
-    Vectors(Box<[VectorId]>),
+/// Any number of values for each document. Most have one.
+#[derive(Clone, Default)]
+pub struct Values<T> {
+    single: Slab<T>,
+    several: Slab<Arc<[T]>>,
+    heap_bytes: usize,
 }
 
-pub struct Strings {
-    tags: Box<[TermId]>,
-    sort_text: Box<[u8]>,
-}
-
-impl Cell {
-    pub fn tags(&self) -> &[TermId] {
-        match self {
-            Cell::Tag(tag) => std::slice::from_ref(tag),
-            Cell::Strings(strings) => &strings.tags,
-            _ => &[],
-        }
+impl<T: Copy> Values<T> {
+    #[inline]
+    pub fn of(&self, doc: DocId) -> &[T] {
+        let several = || self.several.get(doc).map_or(&[][..], |values| values);
+        self.single.get(doc).map_or_else(several, std::slice::from_ref)
     }
 
-    pub fn numbers(&self) -> &[f64] {
-        match self {
-            Cell::Number(number) => std::slice::from_ref(number),
-            Cell::Numbers(numbers) => numbers,
-            _ => &[],
-        }
+    /// Whether no document has more than one value.
+    pub fn are_single(&self) -> bool {
+        self.several.len() == 0
     }
 
-    pub fn vectors(&self) -> &[VectorId] {
-        match self {
-            Cell::Vector(id) => std::slice::from_ref(id),
-            Cell::Vectors(ids) => ids,
-            _ => &[],
-        }
+    fn memory_bytes(&self) -> usize {
+        self.single.memory_bytes() + self.several.memory_bytes() + self.heap_bytes
     }
 
-    fn only_vector(&self) -> Option<VectorId> {
-        if let Cell::Vector(id) = self { Some(*id) } else { None }
-    }
-
-    /// Returns the memory that the cell points to.
-    fn heap_bytes(&self) -> usize {
-        match self {
-            Cell::Strings(strings) => {
-                size_of::<Strings>()
-                    + allocated(size_of_val(&*strings.tags))
-                    + allocated(strings.sort_text.len())
-            }
-            Cell::Numbers(numbers) => allocated(size_of_val(&**numbers)),
-            Cell::Vectors(ids) => allocated(size_of_val(&**ids)),
-            _ => 0,
-        }
+    fn set(&mut self, doc: DocId, values: &[T]) {
+        let bytes = |values: &[T]| {
+            usize::from(values.len() > 1) * allocated(size_of::<[usize; 2]>() + size_of_val(values))
+        };
+        self.heap_bytes = self.heap_bytes + bytes(values) - bytes(self.of(doc));
+        self.single.set(doc, (values.len() == 1).then(|| values[0]));
+        self.several.set(doc, (values.len() > 1).then(|| values.into()));
     }
 }
 
-/// Only the part for the kind of the field is used.
+/// Only the parts for the kind of the field are used.
+#[derive(Clone, Default)]
 pub struct Column {
-    pub tags: Terms,
-    pub numbers: Numbers,
-    pub vectors: Option<Vectors>,
+    pub terms: Inverted,
+    pub summaries: Slab<Summary>,
+    /// The sums of all summaries.
+    pub words: u64,
+    distinct_terms: usize,
+    sort_texts: Slab<SmallBytes>,
+    sort_text_bytes: usize,
+    /// A place is its score in GEOADD.
+    pub numbers: Values<f64>,
+    /// The documents by each of their numbers or by their sort text, and then by age.
+    order: Sorted<Keyed>,
+    pub vectors: Option<Box<Vectors>>,
+    pub vector_ids: Values<VectorId>,
     /// The documents without the field, if it has INDEXMISSING.
-    pub missing: Option<Postings>,
-    /// The memory of `missing`, and what the cells point to.
-    bytes: usize,
+    pub missing: Option<Shared<DocSet>>,
+}
+
+/// Returns a number with the same order. Both zeros are equal.
+fn ordered(number: f64) -> u64 {
+    let bits = (number + 0.0).to_bits();
+    if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }
+}
+
+fn distinct_keys(numbers: &[f64]) -> Vec<u64> {
+    let mut keys = Vec::from_iter(numbers.iter().copied().map(ordered));
+    keys.sort_unstable();
+    keys.dedup();
+    keys
 }
 
 impl Column {
     pub fn new(field: &Field, seed: u64) -> Column {
         let vectors = match field.kind {
-            Kind::Vector { space, hnsw } => Some(Vectors::new(space, hnsw, seed)),
+            Kind::Vector { space, hnsw } => Some(Box::new(Vectors::new(space, hnsw, seed))),
             _ => None,
         };
-        let missing = field.indexes_missing.then(Postings::default);
-        Column { tags: Terms::default(), numbers: Numbers::default(), vectors, missing, bytes: 0 }
+        let missing = field.indexes_missing.then(|| Shared::new(DocSet::Bitmap(Vec::new())));
+        Column { vectors, missing, ..Column::default() }
     }
 
-    /// Returns the memory without that for vectors.
+    /// Returns the memory that finds documents by their values, without that for vectors.
     pub fn inverted_bytes(&self) -> usize {
-        self.tags.memory_bytes() + self.numbers.memory_bytes() + self.bytes
+        let missing = self.missing.as_deref().map_or(0, DocSet::memory_bytes);
+        self.terms.memory_bytes() + self.order.memory_bytes() + missing
     }
 
-    /// Gives a document a value, in place of its `old` one if it is not new.
-    pub fn put(&mut self, doc: DocId, value: Value, old: Option<Cell>) -> Cell {
-        let old_vector =
-            old.as_ref().and_then(Cell::only_vector).filter(|_| matches!(value, Value::Vector(_)));
-        if let (Some(old), None) = (&old, old_vector) {
-            self.remove(doc, old);
+    /// Returns the memory that finds values by their documents.
+    pub fn document_bytes(&self) -> usize {
+        let strings = self.summaries.memory_bytes() + self.sort_texts.memory_bytes() + self.sort_text_bytes;
+        strings + self.numbers.memory_bytes() + self.vector_ids.memory_bytes()
+    }
+
+    /// Returns the memory of a document's values that is outside of pages and segments.
+    pub fn block_bytes(&self, doc: DocId) -> usize {
+        let vector_bytes = self.vectors.as_ref().map_or(0, |vectors| vectors.space().vector_bytes());
+        self.vector_ids.of(doc).len() * vector_bytes
+            + self.sort_texts.get(doc).map_or(0, SmallBytes::heap_bytes)
+    }
+
+    /// Returns the number of pairs of a document and one of its terms or numbers.
+    pub fn records(&self) -> usize {
+        self.distinct_terms + self.order.len() - self.sort_texts.len()
+    }
+
+    /// Whether [`Column::put`] would change nothing.
+    pub fn has(&self, doc: DocId, value: &Value) -> bool {
+        match value {
+            Value::Unchanged => true,
+            Value::Numbers(numbers) => !numbers.is_empty() && self.numbers.of(doc) == numbers,
+            _ => false,
         }
-        let cell = match value {
-            Value::Missing => {
-                self.bytes += self.missing.as_mut().map_or(0, |missing| missing.insert(doc));
-                Cell::Missing
+    }
+
+    /// Replaces the value of a document. [`Value::Null`] leaves nothing of it. Requires: the column does not have the value.
+    pub fn put(&mut self, doc: DocId, value: Value, records: &Records) {
+        if let Some(missing) = &mut self.missing {
+            missing.edit(DocSet::memory_bytes).set(doc, matches!(value, Value::Missing));
+        }
+        if let Some(old) = self.summaries.get(doc) {
+            self.terms.remove(doc, old.segment_bytes as usize);
+            self.words -= u64::from(old.words);
+            self.distinct_terms -= old.distinct_terms as usize;
+        }
+        match value {
+            Value::Strings { summary, segment, sort_text } => {
+                self.terms.insert(doc, segment);
+                self.words += u64::from(summary.words);
+                self.distinct_terms += summary.distinct_terms as usize;
+                self.summaries.put(doc, summary);
+                self.set_ordered(doc, &[], sort_text, records);
             }
-            Value::Null => Cell::Null,
-            Value::Strings { tags, sort_text } => match &tags[..] {
-                [only] if *only == sort_text => Cell::Tag(self.tags.insert(only, doc)),
-                _ => {
-                    let tags = tags.iter().map(|tag| self.tags.insert(tag, doc)).collect();
-                    Cell::Strings(Box::new(Strings { tags, sort_text: sort_text.into() }))
-                }
-            },
-            Value::Numbers(numbers) => {
-                numbers.iter().for_each(|&number| self.numbers.insert(number, doc));
-                if let [only] = numbers[..] { Cell::Number(only) } else { Cell::Numbers(numbers.into()) }
+            Value::Numbers(numbers) => self.set_ordered(doc, &numbers, None, records),
+            Value::Vectors(vectors) => self.set_vectors(doc, vectors),
+            _ => {
+                self.summaries.remove(doc);
+                self.set_ordered(doc, &[], None, records);
+                self.set_vectors(doc, Vec::new());
             }
-            Value::Vector(vector) => Cell::Vector(self.vectors_mut().put(doc, vector, old_vector)),
-            Value::Vectors(all) => Cell::Vectors(
-                all.into_iter().map(|vector| self.vectors_mut().put(doc, vector, None)).collect(),
-            ),
+        }
+    }
+
+    /// Returns the keys of a document in `order`.
+    fn keys(&self, doc: DocId) -> Vec<u64> {
+        self.sort_texts
+            .get(doc)
+            .map_or_else(|| distinct_keys(self.numbers.of(doc)), |text| vec![leading_bytes(text)])
+    }
+
+    fn set_ordered(&mut self, id: DocId, numbers: &[f64], text: Option<SmallBytes>, records: &Records) {
+        let is_before = |texts: &Slab<SmallBytes>, other: Keyed, key: u64| {
+            let rest = |doc| (texts.get(doc).map(|text| &**text), records.slab[doc].sequence);
+            other.key < key || other.key == key && rest(other.id) < rest(id)
         };
-        self.bytes += cell.heap_bytes();
-        cell
-    }
-
-    pub fn remove(&mut self, doc: DocId, cell: &Cell) {
-        self.bytes -= cell.heap_bytes();
-        cell.tags().iter().for_each(|&tag| _ = self.tags.remove(tag, doc));
-        cell.numbers().iter().for_each(|&number| self.numbers.remove(number, doc));
-        match cell {
-            Cell::Missing => self.bytes -= self.missing.as_mut().map_or(0, |missing| missing.remove(doc)),
-            _ => cell.vectors().iter().for_each(|&id| self.vectors_mut().remove(doc, id)),
+        for key in self.keys(id) {
+            self.order.remove(|other| is_before(&self.sort_texts, other, key));
+        }
+        self.sort_text_bytes += text.as_ref().map_or(0, SmallBytes::heap_bytes);
+        self.sort_text_bytes -= self.sort_texts.get(id).map_or(0, SmallBytes::heap_bytes);
+        self.sort_texts.set(id, text);
+        self.numbers.set(id, numbers);
+        for key in self.keys(id) {
+            self.order.insert(Keyed { key, id }, |other| is_before(&self.sort_texts, other, key));
         }
     }
 
-    pub fn unused_bytes(&self) -> usize {
-        self.tags.slab.unused_bytes() + self.vectors.as_ref().map_or(0, Vectors::unused_bytes)
+    /// A vector that is removed and added again keeps its node in the graph.
+    fn set_vectors(&mut self, doc: DocId, new: Vec<Vector>) {
+        let Some(vectors) = &mut self.vectors else { return };
+        self.vector_ids.of(doc).iter().for_each(|&id| vectors.remove(doc, id));
+        let ids = Vec::from_iter(new.into_iter().map(|vector| vectors.put(doc, vector)));
+        self.vector_ids.set(doc, &ids);
     }
 
-    /// Gives the documents their new numbers, and all `cells` those of their tags and vectors.
-    pub fn compact<'c>(&mut self, docs: &Renumbering, cells: impl Iterator<Item = &'c mut Cell>) {
-        self.numbers.renumber(docs);
-        self.missing.iter_mut().for_each(|missing| missing.renumber(docs));
-        let new = match &mut self.vectors {
-            Some(vectors) => vectors.compact(docs),
-            None => self.tags.compact(docs),
-        };
-        for cell in cells {
-            match cell {
-                Cell::Tag(id) | Cell::Vector(id) => new.apply(id),
-                Cell::Vectors(ids) => ids.iter_mut().for_each(|id| new.apply(id)),
-                Cell::Strings(strings) => strings.tags.iter_mut().for_each(|id| new.apply(id)),
-                _ => {}
-            }
-        }
+    /// Returns a document once for each of its numbers in the range, in pieces.
+    pub fn in_range<'a>(
+        &'a self,
+        range: &RangeInclusive<f64>,
+    ) -> impl DoubleEndedIterator<Item = &'a [Keyed]> + use<'a> {
+        self.with_keys(ordered(*range.start()), ordered(*range.end()))
     }
 
-    fn vectors_mut(&mut self) -> &mut Vectors {
-        self.vectors.as_mut().expect("only a VECTOR field has vectors")
+    fn with_keys(&self, first: u64, last: u64) -> impl DoubleEndedIterator<Item = &[Keyed]> {
+        self.order.between(move |item| item.key < first, move |item| item.key <= last)
     }
 
-    pub fn sort_value<'a>(&'a self, cell: &'a Cell) -> SortValue<&'a [u8]> {
-        match cell {
-            Cell::Tag(tag) => SortValue::Text(&self.tags.slab[*tag].text),
-            Cell::Strings(strings) => SortValue::Text(&strings.sort_text),
-            _ => cell.numbers().first().map_or(SortValue::Missing, |number| SortValue::Number(number + 0.0)),
+    /// Returns the documents that have a value for SORTBY, in its order. It may skip those without a number in `range`.
+    pub fn sorted(&self, range: Option<RangeInclusive<f64>>) -> impl DoubleEndedIterator<Item = DocId> {
+        let are_single = self.numbers.are_single();
+        let (first, last) = range
+            .filter(|_| are_single)
+            .map_or((0, u64::MAX), |range| (ordered(*range.start()), ordered(*range.end())));
+        let is_first = move |item: &&Keyed| are_single || ordered(self.numbers.of(item.id)[0]) == item.key;
+        self.with_keys(first, last).flatten().filter(is_first).map(|item| item.id)
+    }
+
+    /// Of a string that is not SORTABLE, this is only the start.
+    #[inline]
+    pub fn sort_value(&self, doc: DocId) -> SortValue<&[u8]> {
+        if let Some(text) = self.sort_texts.get(doc) {
+            SortValue::Text(text)
+        } else if let Some(number) = self.numbers.of(doc).first() {
+            SortValue::Number(number + 0.0)
+        } else {
+            self.summaries.get(doc).map_or(SortValue::Missing, |summary| SortValue::Text(summary.start()))
         }
     }
 }

@@ -1,171 +1,207 @@
 //! The documents of one index on one node.
 
-mod terms;
-mod text;
-mod numbers;
+mod records;
 mod analysis;
 mod column;
-mod compaction;
-mod shortlist;
+mod merges;
+mod batch;
+mod ranges;
+mod term;
 mod plan;
+mod scores;
+mod dictionary;
 mod planner;
+mod matches;
+mod top;
+mod nearest;
 mod search;
 
-pub use search::Visibility;
+pub use analysis::Analysis;
+pub use matches::Match;
+pub use merges::Merges;
+pub use search::Stored;
 
-use crate::definition::Definition;
+use crate::definition::{Definition, Kind};
 use crate::document::Document;
+use crate::inverted::count_terms;
 use crate::postings::DocId;
-use crate::slab::Slab;
 use crate::stats::Stats;
 use crate::vector::Vectors;
-use analysis::Analysis;
-use column::{Cell, Column};
-use foldhash::fast::FixedState;
-use keyspace::types::allocated;
-use std::collections::HashMap;
-use std::hash::BuildHasher;
+use analysis::{Content, Value};
+use column::Column;
+use foldhash::quality::FixedState;
+use protocol::Slot;
+use records::Records;
 use std::sync::Arc;
-use text::{Occurrence, Text};
 
-/// A document in the index.
-struct Record {
-    key: Arc<[u8]>,
-    /// Counts the documents that were added before this one. An update keeps it.
-    sequence: u64,
-    /// The weighted number of words.
-    length: f64,
-    /// Sorted.
-    words: Box<[Occurrence]>,
-    /// Tells whether a change has left the words as they are.
-    text_hash: u64,
-    /// In the order of the schema.
-    cells: Box<[Cell]>,
-}
+/// Decides by its key whether a client may find a document.
+pub type Visibility<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
 
-impl Record {
-    fn heap_bytes(&self) -> usize {
-        terms::shared_bytes(&self.key)
-            + allocated(size_of_val(&*self.words))
-            + allocated(size_of_val(&*self.cells))
-    }
-}
-
+/// A clone is a snapshot. It shares the memory that neither side changes.
+#[derive(Clone)]
 pub struct Index {
     definition: Arc<Definition>,
-    ids: HashMap<Arc<[u8]>, DocId, FixedState>,
-    records: Slab<Record>,
-    /// The memory that the records point to.
-    record_bytes: usize,
-    text: Text,
+    seed: u64,
+    hasher: FixedState,
+    records: Records,
     /// In the order of the schema.
-    columns: Vec<Column>,
+    columns: Vec<Arc<Column>>,
     /// The figures that outlast the documents: additions and failures.
     history: Stats,
+    released_bytes: u64,
+}
+
+struct TextField<'a> {
+    column: &'a Column,
+    number: u8,
+    weight: f64,
 }
 
 impl Index {
     pub fn new(definition: Arc<Definition>, seed: u64) -> Index {
         Index {
-            ids: HashMap::with_hasher(FixedState::with_seed(seed)),
-            records: Slab::default(),
-            record_bytes: 0,
-            text: Text::new(&definition),
-            columns: definition.fields.iter().map(|field| Column::new(field, seed)).collect(),
+            seed,
+            hasher: FixedState::with_seed(seed),
+            records: Records::new(),
+            columns: definition.fields.iter().map(|field| Arc::new(Column::new(field, seed))).collect(),
             history: Stats::default(),
+            released_bytes: 0,
             definition,
         }
     }
 
-    /// Inserts or replaces a document. If a value does not fit its field, the whole document is left out and counted.
-    pub fn put(&mut self, key: &[u8], document: Document) {
-        let known = self.ids.get(key).copied();
-        let (hasher, known_hash) =
-            (self.ids.hasher().build_hasher(), known.map(|doc| self.records[doc].text_hash));
-        let Analysis { values, words, text_hash } =
-            match Analysis::of(&self.definition, document, hasher, known_hash) {
-                Ok(analysis) => analysis,
-                Err(misfit) => {
-                    self.history.failures += 1;
-                    self.history.last_failure = Some((misfit.to_string().into_bytes(), key.to_vec()));
-                    return self.remove(key);
-                }
-            };
-        let doc = known.unwrap_or_else(|| self.add_record(key));
-        let record = &mut self.records[doc];
-        self.record_bytes -= record.heap_bytes();
-        if let Some(words) = words {
-            self.text.remove(doc, &record.words);
-            (record.words, record.text_hash) = (self.text.insert(doc, words), text_hash);
-            record.length = self.text.weigh(&record.words);
-        }
-        let mut old = std::mem::take(&mut record.cells).into_iter();
-        record.cells = self
-            .columns
-            .iter_mut()
-            .zip(values)
-            .map(|(column, value)| column.put(doc, value, old.next()))
-            .collect();
-        self.record_bytes += record.heap_bytes();
+    /// Adds empty fields. Each document must then be put again. Requires: the definition [extends](Definition::extends) this one.
+    pub fn alter(&mut self, definition: Arc<Definition>) {
+        let added = &definition.fields[self.columns.len()..];
+        self.columns.extend(added.iter().map(|field| Arc::new(Column::new(field, self.seed))));
+        (self.definition, self.history.failures) = (definition, 0);
     }
 
-    fn add_record(&mut self, key: &[u8]) -> DocId {
-        let key: Arc<[u8]> = key.into();
-        let sequence = self.history.additions;
-        let record = Record {
-            key: key.clone(),
-            sequence,
-            length: 0.0,
-            words: Box::default(),
-            text_hash: 0,
-            cells: Box::default(),
-        };
-        self.history.additions += 1;
-        self.record_bytes += record.heap_bytes();
-        let doc = self.records.insert(record);
-        self.ids.insert(key, doc);
-        doc
+    /// Inserts or replaces a document, and does the merges that are due. If a value does not fit its field, the whole
+    /// document is left out and counted.
+    pub fn put(&mut self, key: &[u8], document: Document) {
+        self.apply(key, self.analyze(key, document));
+        self.merge();
+    }
+
+    /// Does the quick part of [`Index::put`]. Requires: no document has changed since the analysis.
+    pub fn apply(&mut self, key: &[u8], Analysis { doc, content }: Analysis) {
+        if let Err(misfit) = &content {
+            self.history.failures += 1;
+            self.history.last_failure = Some((misfit.to_string().into_bytes(), key.to_vec()));
+        }
+        let Ok(Some(Content { values, score, payload })) = content else { return self.remove(key) };
+        if !self.records.all.contains(doc) {
+            self.records.insert(doc, key, self.history.additions);
+            self.history.additions += 1;
+        }
+        self.set_values(doc, values);
+        self.records.set_properties(
+            doc,
+            Some(score).filter(|&score| score != self.definition.score),
+            payload,
+        );
+        let length = self.weigh(|column| column.summaries.get(doc).map_or(0, |summary| summary.words.into()));
+        self.records.set_length(doc, length);
     }
 
     pub fn remove(&mut self, key: &[u8]) {
-        let Some(doc) = self.ids.remove(key) else { return };
-        let record = self.records.remove(doc);
-        self.record_bytes -= record.heap_bytes();
-        self.text.remove(doc, &record.words);
-        self.columns.iter_mut().zip(&record.cells).for_each(|(column, cell)| column.remove(doc, cell));
+        let Some(doc) = self.records.find(key) else { return };
+        self.set_values(doc, std::iter::repeat_with(|| Value::Null));
+        let heap_bytes = self.records.heap_bytes;
+        self.records.remove(doc);
+        self.released_bytes += (heap_bytes - self.records.heap_bytes) as u64;
+    }
+
+    fn set_values(&mut self, doc: DocId, values: impl IntoIterator<Item = Value>) {
+        for (column, value) in self.columns.iter_mut().zip(values) {
+            if !column.has(doc, &value) {
+                self.released_bytes += column.block_bytes(doc) as u64;
+                Arc::make_mut(column).put(doc, value, &self.records);
+            }
+        }
+    }
+
+    fn text_fields(&self) -> impl Iterator<Item = TextField<'_>> {
+        self.definition.fields.iter().zip(&self.columns).filter_map(|(field, column)| match field.kind {
+            Kind::Text { number, weight, .. } => Some(TextField { column, number, weight }),
+            _ => None,
+        })
+    }
+
+    /// Adds a count for each TEXT field, with its weight.
+    fn weigh(&self, count: impl Fn(&Column) -> u64) -> f64 {
+        self.text_fields().fold(0.0, |sum, field| sum + count(field.column) as f64 * field.weight)
+    }
+
+    fn all_vectors(&self) -> impl Iterator<Item = &Vectors> {
+        self.columns.iter().filter_map(|column| column.vectors.as_deref())
+    }
+
+    fn all_vectors_mut(&mut self) -> impl Iterator<Item = &mut Vectors> {
+        let columns = self.columns.iter_mut().filter(|column| column.vectors.is_some());
+        columns.filter_map(|column| Arc::make_mut(column).vectors.as_deref_mut())
     }
 
     /// Adds one vector to its graph or removes one, which takes far longer than [`Index::put`]. Searches are right without it.
     /// Returns false if there was none.
     pub fn update_graph(&mut self) -> bool {
-        self.columns.iter_mut().flat_map(|column| &mut column.vectors).any(Vectors::update_graph)
+        self.all_vectors_mut().any(Vectors::update_graph)
     }
 
     /// Returns the memory that [`Index::update_graph`] will free, including what was shared with hashes.
     pub fn orphan_bytes(&self) -> usize {
-        self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::orphan_bytes).sum()
+        self.all_vectors().map(Vectors::orphan_bytes).sum()
+    }
+
+    /// Returns the memory that removed documents still take in segments.
+    pub fn dead_bytes(&self) -> usize {
+        self.columns.iter().map(|column| column.terms.dead_bytes()).sum()
+    }
+
+    /// Returns the part of [`Index::dead_bytes`] that [`Index::merge`] will free.
+    pub fn wasted_bytes(&self) -> usize {
+        self.columns.iter().map(|column| column.terms.wasted_bytes()).sum()
+    }
+
+    /// Returns the memory of all vectors and long strings that the index has ever replaced or removed. A snapshot keeps
+    /// those that are released after it was taken.
+    pub fn released_bytes(&self) -> u64 {
+        self.released_bytes
     }
 
     /// Returns the number of vectors that [`Index::update_graph`] will add. Until then, each search measures them.
     pub fn unlinked_vectors(&self) -> usize {
-        self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::unlinked).sum()
+        self.all_vectors().map(Vectors::unlinked).sum()
     }
 
     /// Returns the memory of the vectors that are shared with their hashes.
     pub fn shared_bytes(&self) -> usize {
-        self.columns.iter().flat_map(|column| &column.vectors).map(Vectors::shared_bytes).sum()
+        self.all_vectors().map(Vectors::shared_bytes).sum()
     }
 
     pub fn len(&self) -> usize {
-        self.ids.len()
+        self.records.slab.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.ids.is_empty()
+        self.len() == 0
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.records.iter().map(|(_, record)| &*record.key)
+        self.records.slab.iter().map(|(_, record)| &*record.key)
+    }
+
+    /// Whether all documents are in slots that pass the test. The time does not depend on their number.
+    pub fn is_within(&self, has_slot: impl Fn(Slot) -> bool) -> bool {
+        let mut from = 0;
+        loop {
+            let outside = (from..).map_while(Slot::new).find(|&slot| !has_slot(slot));
+            match outside.and_then(|slot| self.records.next_slot(slot)) {
+                Some(used) if has_slot(used) => from = used.get(),
+                used => return used.is_none(),
+            }
+        }
     }
 
     /// Returns an estimate. Vectors that are shared with their hashes are not included.
@@ -174,25 +210,22 @@ impl Index {
     }
 
     fn document_bytes(&self) -> usize {
-        let table = self.ids.capacity() * (size_of::<(Arc<[u8]>, DocId)>() + 4);
-        table + self.records.memory_bytes() + self.record_bytes
+        self.records.memory_bytes() + self.columns.iter().map(|column| column.document_bytes()).sum::<usize>()
     }
 
     fn inverted_bytes(&self) -> usize {
-        self.text.memory_bytes() + self.columns.iter().map(Column::inverted_bytes).sum::<usize>()
+        self.columns.iter().map(|column| column.inverted_bytes()).sum()
     }
 
     fn vector_bytes(&self) -> usize {
-        self.columns.iter().flat_map(|column| &column.vectors).map(|vectors| vectors.memory_bytes()).sum()
+        self.all_vectors().map(Vectors::memory_bytes).sum()
     }
 
     pub fn stats(&self) -> Stats {
-        let values: usize =
-            self.columns.iter().map(|column| column.tags.records + column.numbers.len()).sum();
         Stats {
             documents: self.len() as u64,
-            words: self.text.terms.slab.len() as u64,
-            records: (self.text.terms.records + values) as u64,
+            words: count_terms(self.text_fields().map(|field| &field.column.terms)) as u64,
+            records: self.columns.iter().map(|column| column.records() as u64).sum(),
             document_bytes: self.document_bytes() as u64,
             inverted_bytes: self.inverted_bytes() as u64,
             vector_bytes: self.vector_bytes() as u64,

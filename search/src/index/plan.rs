@@ -1,278 +1,249 @@
-//! A query with its words and tags looked up.
+//! A query with its words and tags looked up, and how it finds its matches.
 //!
-//! A plan answers two questions: which documents *may* match, and whether one document *does*, with which score. An AND
-//! takes its candidates from its smallest part, and tests the others on each. So a wide condition next to a narrow one
-//! costs little, and a search of the graph tests only the documents that it meets.
+//! Each part finds its matches *within* a set. An AND begins with its smallest part, and gives each further part what is
+//! left. So a wide condition next to a narrow one costs little.
 
-use super::Record;
-use super::column::Cell;
-use super::numbers::Numbers;
-use super::shortlist::{self, Shortlist};
-use super::terms::{TermId, Terms};
-use super::text::{Occurrence, Text, occurrences_of};
-use crate::postings::{DocId, Postings};
-use crate::query::TextFields;
-use crate::vector::Neighbor;
-use keyspace::types::geo::Point;
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use super::batch::{Batch, Context};
+use super::ranges::Ranges;
+use super::term::{Term, find_phrase};
+use crate::doc_set::DocSet;
+use crate::error::Error;
+use crate::query::Proximity;
+use std::borrow::Cow;
 
-const K1: f64 = 1.2;
-const B: f64 = 0.75;
-/// A shortlist looks up each word of a document. With more than so many words for each part of the OR, the parts are tested instead.
-const WORDS_PER_PART: usize = 8;
-
-/// A sorted set of terms.
-pub struct TermSet<'a> {
-    pub terms: &'a Terms,
-    pub ids: Vec<TermId>,
-}
-
-impl TermSet<'_> {
-    pub fn postings(&self) -> impl Iterator<Item = &Postings> {
-        self.ids.iter().map(|&id| &self.terms.slab[id].docs)
-    }
-
-    fn contains(&self, id: TermId) -> bool {
-        self.ids.binary_search(&id).is_ok()
-    }
-
-    /// Returns the occurrences of each of the terms that a document has.
-    fn find_in<'w>(&self, words: &'w [Occurrence]) -> impl Iterator<Item = &'w [Occurrence]> {
-        // The shorter list is walked, and the longer one is searched.
-        let (ids, walked) =
-            if self.ids.len() < words.len() { (&self.ids[..], &[][..]) } else { (&[][..], words) };
-        let searched = ids.iter().map(move |&id| occurrences_of(words, id)).filter(|found| !found.is_empty());
-        searched.chain(walked.chunk_by(|a, b| a.term == b.term).filter(|equal| self.contains(equal[0].term)))
-    }
-}
-
-pub enum Plan<'a> {
+pub enum Step<'a> {
     All,
-    And(Vec<Plan<'a>>),
+    And,
+    /// An AND of terms that follow each other.
+    Phrase,
+    /// An AND whose words are near each other.
+    Near(&'a Proximity),
     /// Without parts, it matches nothing.
-    Or(Vec<Plan<'a>>, Option<Shortlist>),
-    Not(Box<Plan<'a>>),
-    Optional(Box<Plan<'a>>),
-    Weighted(Box<Plan<'a>>, f64),
-    /// Any of the words. The best one gives the score.
-    Words {
-        set: TermSet<'a>,
-        fields: TextFields,
-    },
-    /// The words with one stem, which are scored as one word that `doc_count` documents have.
-    Inflections {
-        set: TermSet<'a>,
-        fields: TextFields,
-        doc_count: usize,
-    },
-    /// `all` is the AND of the words.
-    Phrase {
-        all: Box<Plan<'a>>,
-        words: Vec<TermId>,
-        fields: TextFields,
-    },
-    /// The scores of exact tags add up. Of the tags of a pattern, the best one counts.
-    Tags {
-        field: usize,
-        set: TermSet<'a>,
-        are_exact: bool,
-    },
-    /// With a circle, the numbers are the scores of places. Without one, the ranges are sorted and disjoint.
-    Numbers {
-        field: usize,
-        numbers: &'a Numbers,
-        ranges: Vec<RangeInclusive<f64>>,
-        circle: Option<(Point, f64)>,
-    },
-    Missing {
-        field: usize,
-        docs: &'a Postings,
-    },
-    /// Sorted by document.
-    Neighbors(&'a [Neighbor]),
+    Or,
+    /// An OR of the terms of a pattern. The best one gives the score.
+    Expansions,
+    Not,
+    Optional,
+    Weighted(f64),
+    Term(Term<'a>),
+    Ranges(Ranges<'a>),
+    Docs(Cow<'a, DocSet>),
 }
 
-/// The figures of the index that BM25 needs.
-pub struct Scorer<'a> {
-    pub text: &'a Text,
-    pub doc_count: usize,
-    pub mean_length: f64,
+/// What will be asked about the matches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Detail {
+    None,
+    Positions,
+    Scores,
 }
 
-impl Scorer<'_> {
-    fn idf(&self, doc_count: usize) -> f64 {
-        (1.0 + ((self.doc_count - doc_count) as f64 + 0.5) / (doc_count as f64 + 0.5)).ln()
-    }
-
-    /// Without text in the index, all scores are 0.
-    fn bm25(&self, idf: impl FnOnce() -> f64, frequency: f64, record: &Record) -> f64 {
-        if self.mean_length == 0.0 {
-            return 0.0;
-        }
-        idf() * frequency * (K1 + 1.0) / (frequency + K1 * (1.0 - B + B * record.length / self.mean_length))
-    }
-
-    fn term(&self, terms: &Terms, id: TermId, frequency: f64, record: &Record) -> f64 {
-        self.bm25(|| self.idf(terms.slab[id].docs.len()), frequency, record)
-    }
-}
-
-pub fn distance_of(neighbors: &[Neighbor], doc: DocId) -> Option<f64> {
-    neighbors.binary_search_by_key(&doc, |neighbor| neighbor.doc).ok().map(|at| neighbors[at].distance)
-}
-
-/// Adds the sizes, and stops at `cap`.
-fn capped_sum<T>(items: impl IntoIterator<Item = T>, cap: usize, size: impl Fn(T, usize) -> usize) -> usize {
-    let mut sum = 0;
-    for item in items {
-        sum += size(item, cap - sum);
-        if sum >= cap {
-            return cap;
-        }
-    }
-    sum
-}
-
-/// Makes one part of all ranges that an OR has for a NUMERIC field.
-fn with_joined_ranges(mut parts: Vec<Plan<'_>>) -> Vec<Plan<'_>> {
-    let mut by_field = BTreeMap::new();
-    parts.retain_mut(|part| {
-        let Plan::Numbers { field, numbers, ranges, circle: None } = part else { return true };
-        by_field.entry(*field).or_insert((*numbers, Vec::new())).1.append(ranges);
-        false
-    });
-    for (field, (numbers, mut ranges)) in by_field {
-        ranges.sort_unstable_by(|a, b| a.start().total_cmp(b.start()));
-        ranges.dedup_by(|next, kept| {
-            let overlaps = next.start() <= kept.end();
-            if overlaps {
-                *kept = *kept.start()..=kept.end().max(*next.end());
-            }
-            overlaps
-        });
-        parts.push(Plan::Numbers { field, numbers, ranges, circle: None });
-    }
-    parts
+pub struct Plan<'a> {
+    pub step: Step<'a>,
+    pub parts: Vec<Plan<'a>>,
+    /// It has at most so many matches.
+    pub size: usize,
+    /// The number of its posting lists.
+    pub lists: usize,
+    /// Its matches, if details will be asked, and its lists have documents that match the query but not this part.
+    pub matches: Option<DocSet>,
 }
 
 impl<'a> Plan<'a> {
-    pub fn any_of(parts: Vec<Plan<'a>>) -> Plan<'a> {
-        let parts = with_joined_ranges(parts);
-        let shortlist = (parts.len() >= shortlist::MIN_PARTS).then(|| Shortlist::new(&parts));
-        Plan::Or(parts, shortlist)
+    pub fn new(step: Step<'a>, parts: Vec<Plan<'a>>) -> Plan<'a> {
+        let sizes = parts.iter().map(|part| part.size);
+        let size = match &step {
+            Step::All | Step::Not | Step::Optional => usize::MAX,
+            Step::And | Step::Phrase | Step::Near(_) | Step::Weighted(_) => sizes.min().unwrap_or(usize::MAX),
+            Step::Or | Step::Expansions => sizes.fold(0, usize::saturating_add),
+            Step::Term(term) => term.asked().map(|own| own.list.len).sum(),
+            Step::Ranges(ranges) => ranges.size,
+            Step::Docs(docs) => docs.len(),
+        };
+        let own = if let Step::Term(term) = &step { term.lists.len() } else { 0 };
+        let lists = own + parts.iter().map(|part| part.lists).sum::<usize>();
+        Plan { step, parts, size, lists, matches: None }
     }
 
-    /// Returns the number of candidates, or `cap` if there are more or they cannot be listed. Takes up to `cap` steps a part.
-    pub fn size(&self, cap: usize) -> usize {
-        match self {
-            Plan::All | Plan::Not(_) | Plan::Optional(_) => cap,
-            Plan::And(parts) => parts.iter().fold(cap, |cap, part| part.size(cap)),
-            Plan::Or(parts, _) => capped_sum(parts, cap, Plan::size),
-            Plan::Weighted(plan, _) | Plan::Phrase { all: plan, .. } => plan.size(cap),
-            Plan::Words { set, .. } | Plan::Inflections { set, .. } | Plan::Tags { set, .. } => {
-                capped_sum(set.postings(), cap, |docs, _| docs.len())
-            }
-            Plan::Numbers { numbers, ranges, .. } => {
-                capped_sum(ranges, cap, |range, cap| numbers.docs(range).take(cap).count())
-            }
-            Plan::Missing { docs, .. } => docs.len().min(cap),
-            Plan::Neighbors(neighbors) => neighbors.len().min(cap),
+    pub fn leaf(step: Step<'a>) -> Plan<'a> {
+        Plan::new(step, Vec::new())
+    }
+
+    /// Returns the conditions for numbers that each match meets.
+    pub fn required_ranges(&self) -> Vec<&Ranges<'a>> {
+        match &self.step {
+            Step::Ranges(ranges) => vec![ranges],
+            Step::And => self.parts.iter().flat_map(Plan::required_ranges).collect(),
+            _ => Vec::new(),
         }
     }
 
-    /// Appends the candidates, possibly more than once. Requires: `size(cap)` is below `cap`.
-    pub fn collect(&self, cap: usize, out: &mut Vec<DocId>) {
-        match self {
-            Plan::All | Plan::Not(_) | Plan::Optional(_) => unreachable!("the size is the cap"),
-            Plan::And(parts) => {
-                let smallest = parts.iter().min_by_key(|part| part.size(cap));
-                smallest.expect("an AND has parts").collect(cap, out);
+    /// Removes the required ranges with at least `size` values, for a caller that tests few documents.
+    pub fn take_ranges(&mut self, size: usize) -> Vec<Ranges<'a>> {
+        match std::mem::replace(&mut self.step, Step::And) {
+            Step::Ranges(ranges) if ranges.size >= size => return vec![ranges],
+            Step::And => return self.parts.iter_mut().flat_map(|part| part.take_ranges(size)).collect(),
+            other => self.step = other,
+        }
+        Vec::new()
+    }
+
+    /// Returns the matches among `within`.
+    pub fn find<'w>(
+        &mut self,
+        within: &'w DocSet,
+        detail: Detail,
+        cx: Context<'_>,
+    ) -> Result<Cow<'w, DocSet>, Error> {
+        let docs = match &mut self.step {
+            Step::All => return Ok(Cow::Borrowed(within)),
+            Step::Weighted(_) => return self.parts[0].find(within, detail, cx),
+            Step::And => return self.find_all(within, detail, cx),
+            Step::Optional => {
+                if detail > Detail::None {
+                    self.find_any(within, detail, cx)?;
+                }
+                return Ok(Cow::Borrowed(within));
             }
-            Plan::Or(parts, _) => parts.iter().for_each(|part| part.collect(cap, out)),
-            Plan::Weighted(plan, _) | Plan::Phrase { all: plan, .. } => plan.collect(cap, out),
-            Plan::Words { set, .. } | Plan::Inflections { set, .. } | Plan::Tags { set, .. } => {
-                set.postings().for_each(|docs| docs.for_each(|doc| out.push(doc)));
+            Step::Phrase | Step::Near(_) => self.find_by_positions(within, detail, cx)?,
+            Step::Or | Step::Expansions => self.find_any(within, detail, cx)?,
+            Step::Not => within.clone().difference(&*self.parts[0].find(within, Detail::None, cx)?),
+            Step::Term(term) => term.find(within, detail == Detail::Scores, cx)?,
+            Step::Ranges(ranges) => ranges.find(within, cx)?,
+            Step::Docs(docs) => DocSet::clone(docs).intersection(within),
+        };
+        cx.deadline.spend(1 + docs.work())?;
+        Ok(Cow::Owned(docs))
+    }
+
+    fn find_all<'w>(
+        &mut self,
+        within: &'w DocSet,
+        detail: Detail,
+        cx: Context<'_>,
+    ) -> Result<Cow<'w, DocSet>, Error> {
+        let mut parts = Vec::from_iter(&mut self.parts);
+        parts.sort_by_key(|part| part.size);
+        let mut docs = Cow::Borrowed(within);
+        for part in parts {
+            if docs.work() > 0
+                && let Cow::Owned(fewer) = part.find(&docs, detail, cx)?
+            {
+                docs = Cow::Owned(fewer.compact());
             }
-            Plan::Numbers { numbers, ranges, .. } => {
-                out.extend(ranges.iter().flat_map(|range| numbers.docs(range)))
+        }
+        Ok(docs)
+    }
+
+    fn find_any(&mut self, within: &DocSet, detail: Detail, cx: Context<'_>) -> Result<DocSet, Error> {
+        let mut union = cx.union();
+        for part in &mut self.parts {
+            let docs = part.find(within, detail, cx)?;
+            cx.deadline.spend(docs.work())?;
+            union.add_set(&docs);
+            if detail > Detail::None && part.is_narrower_than_its_lists() {
+                part.matches = Some(docs.into_owned().compact());
             }
-            Plan::Missing { docs, .. } => docs.for_each(|doc| out.push(doc)),
-            Plan::Neighbors(neighbors) => out.extend(neighbors.iter().map(|neighbor| neighbor.doc)),
+        }
+        Ok(union.finish())
+    }
+
+    fn is_narrower_than_its_lists(&self) -> bool {
+        match &self.step {
+            Step::And | Step::Phrase | Step::Near(_) => true,
+            Step::Weighted(_) => self.parts[0].is_narrower_than_its_lists(),
+            Step::Term(term) => term.is_restricted(),
+            _ => false,
         }
     }
 
-    /// Returns the score of a document, if it matches.
-    pub fn score(&self, doc: DocId, record: &Record, scorer: &Scorer<'_>) -> Option<f64> {
-        let score = |plan: &Plan<'_>| plan.score(doc, record, scorer);
-        match self {
-            Plan::And(parts) => parts.iter().try_fold(0.0, |sum, part| Some(sum + score(part)?)),
-            Plan::Or(parts, Some(shortlist)) if record.words.len() < WORDS_PER_PART * parts.len() => {
-                shortlist
-                    .parts_for(record)
-                    .into_iter()
-                    .filter_map(|at| score(&parts[at]))
-                    .reduce(|a, b| a + b)
-            }
-            Plan::Or(parts, _) => parts.iter().filter_map(score).reduce(|a, b| a + b),
-            Plan::Not(plan) => score(plan).is_none().then_some(0.0),
-            Plan::Optional(plan) => Some(score(plan).unwrap_or(0.0)),
-            Plan::Weighted(plan, weight) => Some((score(plan)? * weight).max(0.0)),
-            Plan::Phrase { all, words, fields } => {
-                score(all).filter(|_| has_phrase(&record.words, words, *fields))
-            }
-            _ => self.score_leaf(doc, record, scorer),
-        }
+    fn find_by_positions(
+        &mut self,
+        within: &DocSet,
+        detail: Detail,
+        cx: Context<'_>,
+    ) -> Result<DocSet, Error> {
+        let candidates = self.find_all(within, detail.max(Detail::Positions), cx)?;
+        let words = self
+            .parts
+            .iter()
+            .filter_map(|part| if let Step::Term(term) = &part.step { Some(term) } else { None });
+        let (words, mut found) = (Vec::from_iter(words), cx.union());
+        cx.for_each_batch(&candidates, self.lists, |batch| {
+            let mut add = |place: usize| found.extend(std::iter::once(batch.docs[place]));
+            let Step::Near(proximity) = self.step else { return find_phrase(&words, batch, add) };
+            self.for_each_arrangement(batch, cx, |place, positions| {
+                if proximity.holds(positions) {
+                    add(place);
+                }
+            })
+        })?;
+        Ok(found.finish())
     }
 
-    fn score_leaf(&self, doc: DocId, record: &Record, scorer: &Scorer<'_>) -> Option<f64> {
-        let is_in = |words: &[Occurrence], fields| words.iter().any(|word| word.place.is_in(fields));
-        match self {
-            Plan::All => Some(scorer.bm25(|| 1.0, 1.0, record)),
-            // The fields decide whether a word matches. Its frequency is that in the whole document.
-            Plan::Words { set, fields } => {
-                let found = set.find_in(&record.words).filter(|words| is_in(words, *fields));
-                found
-                    .map(|words| scorer.term(set.terms, words[0].term, scorer.text.weigh(words), record))
-                    .reduce(f64::max)
-            }
-            Plan::Inflections { set, fields, doc_count } => {
-                set.find_in(&record.words).find(|words| is_in(words, *fields))?;
-                let all = set.find_in(&record.words).flatten();
-                let frequency =
-                    scorer.text.weigh(all.filter(|word| word.place.is_in(scorer.text.stemmed_fields)));
-                Some(scorer.bm25(|| scorer.idf(*doc_count), frequency, record))
-            }
-            Plan::Tags { field, set, are_exact } => {
-                let found = record.cells[*field].tags().iter().filter(|&&tag| set.contains(tag));
-                let scores = found.map(|&tag| scorer.term(set.terms, tag, 1.0, record));
-                scores.reduce(|a, b| if *are_exact { a + b } else { a.max(b) })
-            }
-            Plan::Numbers { field, ranges, circle, .. } => {
-                let matches = |number: &f64| match circle {
-                    Some((center, meters)) => center.distance(&Point::from_score(*number)) <= *meters,
-                    None => {
-                        let next = ranges.get(ranges.partition_point(|range| range.end() < number));
-                        next.is_some_and(|range| range.contains(number))
-                    }
-                };
-                record.cells[*field].numbers().iter().any(matches).then_some(0.0)
-            }
-            Plan::Missing { field, .. } => matches!(record.cells[*field], Cell::Missing).then_some(0.0),
-            Plan::Neighbors(neighbors) => distance_of(neighbors, doc).map(|_| 0.0),
-            _ => unreachable!("the plan has parts"),
+    /// Visits the place of each document, with the sorted positions of each part. They run on through all TEXT fields.
+    pub fn for_each_arrangement(
+        &self,
+        batch: &Batch<'_>,
+        cx: Context<'_>,
+        mut visit: impl FnMut(usize, &[Vec<u32>]),
+    ) -> Result<(), Error> {
+        let mut of_parts = Vec::with_capacity(self.parts.len());
+        for part in &self.parts {
+            let mut words = Vec::new();
+            part.add_occurrences(batch, &mut words)?;
+            words.sort();
+            words.dedup();
+            of_parts.push(words.into_iter().peekable());
         }
+        let (mut positions, mut starts) = (vec![Vec::new(); self.parts.len()], Vec::new());
+        for (place, &doc) in batch.docs.iter().enumerate() {
+            starts.clear();
+            starts.extend(cx.index.text_fields().scan(0_u32, |next, field| {
+                let len = field.column.summaries.get(doc).map_or(0, |summary| summary.end() + 1);
+                Some(std::mem::replace(next, next.saturating_add(len)))
+            }));
+            for (own, words) in positions.iter_mut().zip(&mut of_parts) {
+                own.clear();
+                while let Some(word) = words.next_if(|word| usize::from(word.place) == place) {
+                    own.push(starts[usize::from(word.field)].saturating_add(word.position));
+                }
+                cx.deadline.spend(1 + own.len())?;
+            }
+            visit(place, &positions);
+        }
+        Ok(())
+    }
+
+    fn add_occurrences(&self, batch: &Batch<'_>, out: &mut Vec<Occurrence>) -> Result<(), Error> {
+        let start = out.len();
+        match &self.step {
+            Step::Not => {}
+            Step::Term(term) => {
+                for (own, field) in term.asked().filter_map(|own| Some((own, own.field?))) {
+                    batch.join(&own.list, |place, cursor| {
+                        out.extend(cursor.positions().map(|position| Occurrence {
+                            place: place as u16,
+                            field,
+                            position,
+                        }));
+                    })?;
+                }
+            }
+            _ => self.parts.iter().try_for_each(|part| part.add_occurrences(batch, out))?,
+        }
+        if let Some(matches) = &self.matches {
+            out.extract_if(start.., |word| !matches.contains(batch.docs[usize::from(word.place)]))
+                .for_each(drop);
+        }
+        Ok(())
     }
 }
 
-fn has_phrase(all: &[Occurrence], phrase: &[TermId], fields: TextFields) -> bool {
-    let continues = |first: &Occurrence| {
-        phrase.iter().enumerate().skip(1).all(|(offset, &term)| {
-            first
-                .place
-                .after(offset)
-                .is_some_and(|place| all.binary_search(&Occurrence { term, place }).is_ok())
-        })
-    };
-    occurrences_of(all, phrase[0]).iter().any(|first| first.place.is_in(fields) && continues(first))
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Occurrence {
+    /// That of the document in its batch.
+    place: u16,
+    field: u8,
+    position: u32,
 }

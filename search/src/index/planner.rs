@@ -1,145 +1,158 @@
-//! Turns a query into a plan: looks up its words and tags, and expands its patterns and stems.
+//! Turns a query into a plan: looks up its words, tags and keys, and expands its patterns and stems.
 
-use super::Index;
-use super::column::Column;
-use super::plan::{Plan, TermSet};
-use super::terms::{TermId, Terms};
-use crate::deadline::Deadline;
+use super::batch::Context;
+use super::dictionary::Fields;
+use super::plan::{Plan, Step};
+use super::ranges::Ranges;
+use super::term::Term;
 use crate::error::Error;
+use crate::inverted::Form;
 use crate::limits;
-use crate::query::{Node, Pattern, TextFields};
+use crate::query::{Dictionary, Node, Pattern};
 use crate::vector::Neighbor;
-use keyspace::types::geo::{Area, Point, Shape};
-use roaring::RoaringBitmap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
-pub struct Planner<'a, 'd> {
-    pub index: &'a Index,
+/// The work of a lookup, in the units of a deadline.
+const LOOKUP_WORK: usize = 32;
+
+pub struct Planner<'a, 'r> {
+    pub cx: Context<'a>,
     /// The documents in each VECTOR_RANGE.
-    pub ranges: &'a [Vec<Neighbor>],
-    pub deadline: &'d Deadline<'d>,
+    pub ranges: &'r [Vec<Neighbor>],
+    pub is_scored: bool,
     pub expansions: usize,
 }
 
+fn term(term: Term<'_>) -> Plan<'_> {
+    Plan::leaf(Step::Term(term))
+}
+
+/// Requires: the step is a kind of OR.
+fn any_of<'a>(step: Step<'a>, mut parts: Vec<Plan<'a>>) -> Plan<'a> {
+    parts.retain(|part| part.size > 0);
+    if parts.len() == 1 && parts[0].parts.is_empty() { parts.swap_remove(0) } else { Plan::new(step, parts) }
+}
+
 impl<'a> Planner<'a, '_> {
-    pub fn plan(&mut self, node: &Node) -> Result<Plan<'a>, Error> {
-        Ok(match node {
-            Node::And(parts) => Plan::And(self.plan_all(parts)?),
-            Node::Or(parts) => Plan::any_of(self.plan_all(parts)?),
-            Node::Not(node) => Plan::Not(Box::new(self.plan(node)?)),
-            Node::Optional(node) => Plan::Optional(Box::new(self.plan(node)?)),
-            Node::Weighted(node, weight) => Plan::Weighted(Box::new(self.plan(node)?), *weight),
+    pub fn plan(&mut self, node: &'a Node) -> Result<Plan<'a>, Error> {
+        let step = match node {
+            Node::And(_) => Step::And,
+            Node::Near { proximity, .. } => Step::Near(proximity),
+            Node::Or(parts) => return self.plan_or(parts),
+            Node::Not(_) => Step::Not,
+            Node::Optional(_) => Step::Optional,
+            Node::Weighted(_, weight) => Step::Weighted(*weight),
             _ => return self.plan_leaf(node),
-        })
+        };
+        let mut parts = Vec::with_capacity(node.parts().len());
+        for node in node.parts() {
+            parts.push(self.plan(node)?);
+        }
+        Ok(Plan::new(step, parts))
     }
 
-    fn plan_all(&mut self, nodes: &[Node]) -> Result<Vec<Plan<'a>>, Error> {
-        let mut plans = Vec::with_capacity(nodes.len());
+    /// Makes one part of all ranges for a NUMERIC field.
+    fn plan_or(&mut self, nodes: &'a [Node]) -> Result<Plan<'a>, Error> {
+        let (mut parts, mut by_field) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for node in nodes {
-            plans.push(self.plan(node)?);
+            match node {
+                Node::Numbers { field, range } => by_field.entry(*field).or_default().push(range.clone()),
+                _ => parts.push(self.plan(node)?),
+            }
         }
-        Ok(plans)
+        for (field, ranges) in by_field {
+            parts.push(Plan::leaf(Step::Ranges(Ranges::new(self.cx.index.column(field)?, ranges))));
+        }
+        Ok(any_of(Step::Or, parts))
     }
 
     fn plan_leaf(&mut self, node: &Node) -> Result<Plan<'a>, Error> {
-        match *node {
-            Node::All => Ok(Plan::All),
-            Node::Nothing => Ok(Plan::any_of(Vec::new())),
-            Node::Words { fields, ref pattern } => self.words(fields, pattern),
-            Node::Stemmed { fields, ref word, ref stem } => self.stemmed(fields, word, stem),
-            Node::Phrase { fields, ref words } => Ok(self.phrase(fields, words)),
-            Node::Tags { field, ref patterns } => self.tags(field, patterns),
+        self.cx.deadline.spend(LOOKUP_WORK)?;
+        let (index, is_scored) = (self.cx.index, self.is_scored);
+        let words_of = |fields| Fields::new(index, Dictionary::Words(fields), is_scored);
+        Ok(Plan::leaf(match *node {
+            Node::All => Step::All,
+            Node::Nothing => Step::Or,
+            Node::Words { fields, ref pattern } => return self.pattern(&words_of(fields)?, pattern),
+            Node::Stemmed { fields, ref word, ref stem } => {
+                return Ok(stemmed(&words_of(fields)?, word, stem));
+            }
+            Node::Sounds { fields, ref sound } => {
+                Step::Term(words_of(fields)?.with_form(&Form::Sound(sound)))
+            }
+            Node::Phrase { fields, ref words } => {
+                let fields = words_of(fields)?;
+                let parts = words.iter().map(|word| self.exact(&fields, word));
+                return Ok(Plan::new(Step::Phrase, parts.collect::<Result<_, _>>()?));
+            }
+            Node::Tags { field, ref patterns } => return self.tags(field, patterns),
             Node::Numbers { field, ref range } => {
-                let numbers = &self.column(field)?.numbers;
-                Ok(Plan::Numbers { field, numbers, ranges: vec![range.clone()], circle: None })
+                Step::Ranges(Ranges::new(index.column(field)?, vec![range.clone()]))
             }
-            Node::Circle { field, center, meters } => self.circle(field, center, meters),
+            Node::Circle { field, center, meters } => {
+                Step::Ranges(Ranges::circle(index.column(field)?, center, meters))
+            }
             Node::Missing { field } => {
-                Ok(Plan::Missing { field, docs: self.column(field)?.missing.as_ref().ok_or(Error::Altered)? })
+                Step::Docs(Cow::Borrowed(index.column(field)?.missing.as_deref().ok_or(Error::Altered)?))
             }
-            Node::Range(place) => Ok(Plan::Neighbors(&self.ranges[place])),
-            _ => Err(Error::Unsupported("this condition".into())),
+            Node::Keys(ref keys) => {
+                Step::Docs(Cow::Owned(keys.iter().filter_map(|key| index.records.find(key)).collect()))
+            }
+            Node::Range(place) => {
+                Step::Docs(Cow::Owned(self.ranges[place].iter().map(|near| near.doc).collect()))
+            }
+            _ => unreachable!("the node has parts"),
+        }))
+    }
+
+    fn exact(&self, fields: &Fields<'a>, text: &[u8]) -> Result<Plan<'a>, Error> {
+        self.cx.deadline.spend(LOOKUP_WORK).map(|()| term(fields.exact(text)))
+    }
+
+    fn pattern(&mut self, fields: &Fields<'a>, pattern: &Pattern) -> Result<Plan<'a>, Error> {
+        if let Pattern::Exact(text) = pattern {
+            return self.exact(fields, text);
         }
-    }
-
-    fn column(&self, field: usize) -> Result<&'a Column, Error> {
-        self.index.columns.get(field).ok_or(Error::Altered)
-    }
-
-    fn set(&mut self, terms: &'a Terms, mut ids: Vec<TermId>) -> Result<TermSet<'a>, Error> {
-        self.deadline.spend(1 + ids.len())?;
-        self.expansions += ids.len();
-        if self.expansions > limits::EXPANSIONS {
-            return Err(Error::Limit {
-                what: "words and tags match the patterns",
-                limit: limits::EXPANSIONS,
-            });
-        }
-        ids.sort_unstable();
-        ids.dedup();
-        Ok(TermSet { terms, ids })
-    }
-
-    fn words(&mut self, fields: TextFields, pattern: &Pattern) -> Result<Plan<'a>, Error> {
-        let terms = &self.index.text.terms;
-        Ok(Plan::Words { set: self.set(terms, terms.expand(pattern, self.deadline)?)?, fields })
-    }
-
-    /// The word, its stem and the other words with this stem are scored separately. So the word itself ranks highest.
-    fn stemmed(&mut self, fields: TextFields, word: &[u8], stem: &[u8]) -> Result<Plan<'a>, Error> {
-        let (text, stem) = (&self.index.text, stem.to_vec());
-        let mut parts = vec![self.words(fields, &Pattern::Exact(word.to_vec()))?];
-        let set = self.set(&text.terms, text.inflections(&stem))?;
-        if stem != word {
-            parts.push(self.words(fields, &Pattern::Exact(stem))?);
-        }
-        let mut docs = RoaringBitmap::new();
-        set.postings().for_each(|postings| postings.add_to(&mut docs));
-        parts.push(Plan::Inflections {
-            set,
-            fields: fields & text.stemmed_fields,
-            doc_count: docs.len() as usize,
-        });
-        Ok(Plan::any_of(parts))
-    }
-
-    fn phrase(&self, fields: TextFields, words: &[Vec<u8>]) -> Plan<'a> {
-        let terms = &self.index.text.terms;
-        let Some(words) = words.iter().map(|word| terms.find(word)).collect::<Option<Vec<_>>>() else {
-            return Plan::any_of(Vec::new());
-        };
-        let each = words.iter().map(|&id| Plan::Words { set: TermSet { terms, ids: vec![id] }, fields });
-        Plan::Phrase { all: Box::new(Plan::And(each.collect())), words, fields }
+        // Without scores, all terms act as one.
+        let (mut parts, mut lists) = (Vec::new(), Vec::new());
+        fields.expand(Some(pattern), self.cx.deadline, |_, found| {
+            self.expansions += 1;
+            if self.expansions > limits::EXPANSIONS {
+                return Err(Error::Limit {
+                    what: "words and tags match the patterns",
+                    limit: limits::EXPANSIONS,
+                });
+            }
+            if self.is_scored {
+                parts.push(term(found))
+            } else {
+                lists.extend(found.lists)
+            }
+            self.cx.deadline.spend(1)
+        })?;
+        parts.push(term(Term { is_disjoint: false, ..Term::new(lists) }));
+        Ok(any_of(Step::Expansions, parts))
     }
 
     fn tags(&mut self, field: usize, patterns: &[Pattern]) -> Result<Plan<'a>, Error> {
-        let terms = &self.column(field)?.tags;
-        let (mut parts, mut exact) = (Vec::new(), Vec::new());
-        for pattern in patterns {
-            let ids = terms.expand(pattern, self.deadline)?;
-            match pattern {
-                Pattern::Exact(_) => exact.extend(ids),
-                _ => parts.push(Plan::Tags { field, set: self.set(terms, ids)?, are_exact: false }),
-            }
-        }
-        parts.push(Plan::Tags { field, set: self.set(terms, exact)?, are_exact: true });
-        Ok(Plan::any_of(parts))
+        let (fields, mut seen) =
+            (Fields::new(self.cx.index, Dictionary::Tags(field), false)?, BTreeSet::new());
+        let distinct =
+            patterns.iter().filter(|&pattern| !matches!(pattern, Pattern::Exact(tag) if !seen.insert(tag)));
+        Ok(any_of(
+            Step::Or,
+            distinct.map(|pattern| self.pattern(&fields, pattern)).collect::<Result<_, _>>()?,
+        ))
     }
+}
 
-    fn circle(&self, field: usize, center: Point, meters: f64) -> Result<Plan<'a>, Error> {
-        /// The boxes around a larger circle do not cover it everywhere.
-        const MAX_BOXED_METERS: f64 = 500_000.0;
-        const MAX_BOXED_LATITUDE: f64 = 75.0;
-        let ranges = if meters <= MAX_BOXED_METERS && center.latitude.abs() <= MAX_BOXED_LATITUDE {
-            let shape = Shape::Circle { radius: meters, unit_meters: 1.0 };
-            Area::new(center, &shape).ranges().map(|range| range.min..=range.max).collect()
-        } else {
-            vec![0.0..=f64::INFINITY]
-        };
-        Ok(Plan::Numbers {
-            field,
-            numbers: &self.column(field)?.numbers,
-            ranges,
-            circle: Some((center, meters)),
-        })
-    }
+/// The word, its stem and the other words with this stem are scored separately. So the word itself ranks highest.
+fn stemmed<'a>(fields: &Fields<'a>, word: &[u8], stem: &[u8]) -> Plan<'a> {
+    let terms = [
+        Some(fields.exact(word)),
+        (stem != word).then(|| fields.exact(stem)),
+        Some(fields.with_form(&Form::Stem(stem))),
+    ];
+    any_of(Step::Or, terms.into_iter().flatten().map(term).collect())
 }

@@ -1,20 +1,31 @@
 //! Runs a request on an index.
 
-use super::plan::{Plan, Scorer, distance_of};
-use super::planner::Planner;
-use super::{Index, Record};
+use super::analysis::START_BYTES;
+use super::batch::Context;
+use super::matches::{Candidates, Match, Search};
+use super::plan::Step;
+use super::top::Top;
+use super::{Index, Visibility};
 use crate::deadline::Deadline;
+use crate::definition::Kind;
+use crate::doc_set::DocSet;
+use crate::document::{Document, Raw};
 use crate::error::Error;
 use crate::hits::{Hit, Hits, Order, Rank, SortValue};
+use crate::limits;
 use crate::postings::DocId;
-use crate::query::{Knn, Node, Similarity, VectorRange};
 use crate::request::{Request, SortKey};
-use crate::vector::{Neighbor, VectorId, Vectors};
-use roaring::RoaringBitmap;
-use std::cell::Cell;
+use crate::scoring::Scorer;
+use std::borrow::Cow;
+use std::ops::{ControlFlow, RangeInclusive};
 
-/// Decides by its key whether a client may find a document.
-pub type Visibility<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
+/// To rank a match takes as long as to pass so many documents in a sorted list.
+const RANK_COST: usize = 4;
+/// The work of reading a key, in the units of a deadline.
+const READ_WORK: usize = 64;
+
+/// Reads a key. SORTBY needs that for strings that are not SORTABLE.
+pub type Stored<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
 
 impl Index {
     /// Returns the hits that [`Request::page`] needs: the best ones up to the end of the page, or those of KNN.
@@ -24,251 +35,206 @@ impl Index {
         &self,
         request: &Request,
         is_visible: Visibility<'_>,
+        stored: Stored<'_>,
         is_late: &dyn Fn() -> bool,
     ) -> Result<Hits, Error> {
-        let deadline = &Deadline::new(is_late);
-        if matches!(request.sort_key, Some(SortKey::Field(field)) if field >= self.columns.len()) {
-            return Err(Error::Altered);
+        let cx = Context { index: self, deadline: &Deadline::new(is_late) };
+        if let Some(SortKey::Field(field)) = request.sort_key {
+            self.column(field)?;
         }
-        let ranges = request.query.ranges.iter().map(|range| self.within(range, deadline));
-        let ranges = &ranges.collect::<Result<Vec<_>, _>>()?;
-        let plan = Planner { index: self, ranges, deadline, expansions: 0 }.plan(&request.query.filter)?;
-        let mean_length = self.text.total_length() / self.len().max(1) as f64;
-        let scorer = Scorer { text: &self.text, doc_count: self.len(), mean_length };
-        let search = Search { index: self, request, plan, scorer, ranges, is_visible, deadline };
-        match &request.query.knn {
-            Some(knn) => search.nearest(knn),
-            None => search.best(),
-        }
+        let wants_scores = request.page_end() > 0 && (request.order == Order::Score || request.with_scores);
+        let mut search = Search::new(cx, request, wants_scores, is_visible)?;
+        let Some(knn) = &request.query.knn else { return search.best(stored) };
+        let docs = search.nearest(knn)?;
+        Ok(Hits { total: docs.len() as u64, ..search.first(&docs, docs.len(), stored)? })
     }
 
-    fn vectors(&self, to: &Similarity) -> Result<&Vectors, Error> {
-        let vectors = self.columns.get(to.field).and_then(|column| column.vectors.as_ref());
-        vectors.filter(|vectors| vectors.space() == to.space).ok_or(Error::Altered)
-    }
-
-    fn within(&self, range: &VectorRange, deadline: &Deadline<'_>) -> Result<Vec<Neighbor>, Error> {
-        let mut neighbors =
-            self.vectors(&range.to)?.within(&range.to.vector, range.radius, range.epsilon, deadline)?;
-        neighbors.sort_unstable_by(|a, b| a.doc.cmp(&b.doc).then(a.distance.total_cmp(&b.distance)));
-        neighbors.dedup_by_key(|neighbor| neighbor.doc);
-        Ok(neighbors)
-    }
-}
-
-/// Keeps the first `len` of any number of documents.
-struct Top<'a> {
-    order: Order,
-    len: usize,
-    ranks: Vec<(Rank<'a>, DocId)>,
-    /// A rank that `len` others are not behind.
-    bar: Option<Rank<'a>>,
-}
-
-impl<'a> Top<'a> {
-    fn new(order: Order, len: usize) -> Top<'a> {
-        Top { order, len, ranks: Vec::new(), bar: None }
-    }
-
-    fn offer(&mut self, rank: Rank<'a>, doc: DocId) {
-        if self.len == 0 || self.bar.is_some_and(|bar| self.order.compare(&rank, &bar).is_gt()) {
-            return;
-        }
-        self.ranks.push((rank, doc));
-        if self.ranks.len() / 2 > self.len {
-            let (_, last, _) =
-                self.ranks.select_nth_unstable_by(self.len - 1, |a, b| self.order.compare(&a.0, &b.0));
-            self.bar = Some(last.0);
-            self.ranks.truncate(self.len);
-        }
-    }
-
-    fn into_sorted(mut self) -> Vec<(Rank<'a>, DocId)> {
-        self.ranks.sort_unstable_by(|a, b| self.order.compare(&a.0, &b.0));
-        self.ranks.truncate(self.len);
-        self.ranks
-    }
-}
-
-struct Search<'a> {
-    index: &'a Index,
-    request: &'a Request,
-    plan: Plan<'a>,
-    scorer: Scorer<'a>,
-    ranges: &'a [Vec<Neighbor>],
-    is_visible: Visibility<'a>,
-    deadline: &'a Deadline<'a>,
-}
-
-impl<'a> Search<'a> {
-    /// Returns the score of a document, if it matches and is visible.
-    fn score(&self, doc: DocId, record: &Record) -> Result<Option<f64>, Error> {
-        self.deadline.spend(self.request.query.clauses)?;
-        let score = match (&self.plan, &self.request.query.knn) {
-            // Without a filter, the neighbors are in the order of their distance.
-            (Plan::All, Some(_)) => Some(0.0),
-            (plan, _) => plan.score(doc, record, &self.scorer),
-        };
-        let score = score.filter(|_| self.is_visible.is_none_or(|is_visible| is_visible(&record.key)));
-        Ok(score.map(|score| (score * self.index.definition.score).max(0.0)))
-    }
-
-    /// Returns the candidates in order, or `None` if there are more than `most`. The time depends on their number.
-    fn candidates(&self, most: usize) -> Result<Option<Vec<DocId>>, Error> {
-        let mut cap = 16;
-        while self.plan.size(cap) == cap {
-            self.deadline.spend(cap.saturating_mul(self.request.query.clauses))?;
-            if cap > most {
-                return Ok(None);
-            }
-            cap = (cap * 4).min(most + 1);
-        }
-        let mut docs = Vec::new();
-        self.plan.collect(cap, &mut docs);
-        docs.sort_unstable();
-        docs.dedup();
-        Ok(Some(docs))
-    }
-
-    fn for_each_match(&self, mut visit: impl FnMut(DocId, &'a Record, f64)) -> Result<(), Error> {
-        let records = &self.index.records;
-        let mut test = |(doc, record)| {
-            if let Some(score) = self.score(doc, record)? {
-                visit(doc, record, score);
-            }
-            Ok(())
-        };
-        match self.candidates(records.len())? {
-            Some(docs) => docs.into_iter().try_for_each(|doc| test((doc, &records[doc]))),
-            None => records.iter().try_for_each(test),
-        }
-    }
-
-    fn is_unfiltered(&self) -> bool {
-        matches!(self.request.query.filter, Node::All) && self.is_visible.is_none()
-    }
-
-    fn best(&self) -> Result<Hits, Error> {
-        if self.is_unfiltered() && self.request.page_end() == 0 {
-            return Ok(Hits { total: self.index.len() as u64, ..Hits::default() });
-        }
-        let (mut top, mut total) = (Top::new(self.request.order, self.request.page_end()), 0);
-        self.for_each_match(|doc, record, score| {
-            total += 1;
-            top.offer(self.rank(doc, record, score, None), doc);
-        })?;
-        Ok(Hits {
-            total,
-            hits: top.into_sorted().iter().map(|(rank, doc)| self.hit(rank, *doc)).collect(),
-            max_score: 0.0,
-        })
-    }
-
-    fn nearest(&self, knn: &Knn) -> Result<Hits, Error> {
-        let vectors = self.index.vectors(&knn.to)?;
-        let mut wanted = knn.k;
-        while let Some(ids) = self.approximate(vectors, knn, wanted)? {
-            let found = self.nearest_of(vectors, knn, &ids)?;
-            if found.hits.len() == knn.k {
-                return Ok(found);
-            }
-            // Some of the vectors belong to the same documents.
-            wanted = wanted.saturating_mul(4);
-        }
-        self.nearest_of(vectors, knn, &self.matching_vectors(vectors, knn)?)
-    }
-
-    /// A document counts with its nearest vector.
-    fn nearest_of(&self, vectors: &Vectors, knn: &Knn, ids: &[VectorId]) -> Result<Hits, Error> {
-        let mut neighbors = Vec::with_capacity(ids.len());
-        vectors.measure(&knn.to.vector, ids, self.deadline, |docs, distance| {
-            docs.for_each(|doc| neighbors.push(Neighbor { doc, distance }));
-        })?;
-        neighbors.sort_unstable_by(|a, b| a.distance.total_cmp(&b.distance));
-        // A document that does not match can have the same vector as one that does.
-        let (mut top, mut matches) = (Top::new(Order::Distance, knn.k), 0);
-        let mut seen = RoaringBitmap::new();
-        for equal in neighbors.chunk_by(|a, b| a.distance == b.distance) {
-            if matches >= knn.k {
-                break;
-            }
-            for &Neighbor { doc, distance } in equal {
-                let record = &self.index.records[doc];
-                let is_new = record.cells[knn.to.field].vectors().len() == 1 || seen.insert(doc);
-                if is_new && let Some(score) = self.score(doc, record)? {
-                    matches += 1;
-                    top.offer(self.rank(doc, record, score, Some(distance)), doc);
-                }
-            }
-        }
-        let hits: Vec<Hit> = top.into_sorted().iter().map(|(rank, doc)| self.hit(rank, *doc)).collect();
-        Ok(Hits { total: hits.len() as u64, hits, max_score: 0.0 })
-    }
-
-    /// Searches the graph for so many vectors. Returns `None` if it is better to measure all matching vectors.
-    fn approximate(
+    /// Visits all matches, or those of KNN. Without `wants_scores`, their scores are 0.
+    pub(crate) fn for_each_match(
         &self,
-        vectors: &Vectors,
-        knn: &Knn,
-        wanted: usize,
-    ) -> Result<Option<Vec<VectorId>>, Error> {
-        let Some((width, few)) = vectors.graph_plan(wanted, knn.ef_runtime).filter(|_| !knn.is_exact) else {
-            return Ok(None);
+        request: &Request,
+        wants_scores: bool,
+        is_visible: Visibility<'_>,
+        is_late: &dyn Fn() -> bool,
+        visit: &mut dyn FnMut(&Match<'_>) -> Result<ControlFlow<()>, Error>,
+    ) -> Result<(), Error> {
+        let cx = Context { index: self, deadline: &Deadline::new(is_late) };
+        let mut search = Search::new(cx, request, wants_scores, is_visible)?;
+        // The error `None` stands for a break.
+        let mut visit = |found: Match<'_>| {
+            cx.deadline.spend(1)?;
+            visit(&found)?.continue_value().ok_or(None)
         };
-        if self.is_unfiltered() {
-            return vectors.approximate(&knn.to.vector, width, None, self.deadline);
-        }
-        if self.plan.size(few) < few {
-            return Ok(None);
-        }
-        let is_late = Cell::new(false);
-        let accepts = |doc| {
-            let score =
-                if is_late.get() { Err(Error::Timeout) } else { self.score(doc, &self.index.records[doc]) };
-            is_late.set(score.is_err());
-            matches!(score, Ok(Some(_)))
+        let result = if let Some(knn) = &request.query.knn {
+            let docs = search.nearest(knn)?;
+            let (nearest, _) = search.top(&docs, docs.len(), Order::Distance)?;
+            nearest.into_iter().try_for_each(|(_, found)| visit(found))
+        } else {
+            let docs = search.candidates(usize::MAX)?.docs;
+            search.visit(&docs, |found| if search.can_see(found.doc) { visit(found) } else { Ok(()) })
         };
-        // The filter may match far less than it has candidates, or nothing near the query.
-        let found = vectors.approximate(&knn.to.vector, width, Some((&accepts, 2 * few)), self.deadline);
-        if is_late.get() { Err(Error::Timeout) } else { found }
+        result.err().flatten().map_or(Ok(()), Err)
     }
+}
 
-    fn matching_vectors(&self, vectors: &Vectors, knn: &Knn) -> Result<Vec<VectorId>, Error> {
-        if self.is_unfiltered() {
-            return Ok(vectors.all());
+type Ranked<'a> = (Rank<'a>, Match<'a>);
+
+impl Search<'_> {
+    fn best(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
+        let (index, len) = (self.cx.index, self.request.page_end());
+        let sort_range = self.sort_field().and_then(|field| {
+            self.plan.required_ranges().iter().find_map(|ranges| ranges.hull_in(&index.columns[field]))
+        });
+        let known_total = match &self.plan.step {
+            _ if self.is_visible.is_some() => None,
+            Step::All => Some(index.len()),
+            Step::Ranges(ranges) => ranges.count(),
+            _ => None,
+        };
+        let mut matches = self.candidates(if known_total.is_some() { 0 } else { usize::MAX })?;
+        if self.is_visible.is_some() {
+            matches.docs = Cow::Owned(self.confirm(&matches)?.into_owned());
+            self.is_visible = None;
         }
-        let mut ids = Vec::new();
-        self.for_each_match(|_, record, _| ids.extend(record.cells[knn.to.field].vectors()))?;
-        ids.sort_unstable();
-        ids.dedup();
-        Ok(ids)
+        let total = known_total.unwrap_or_else(|| matches.docs.len());
+        let docs = match self.first_in_order(&matches, total, sort_range) {
+            Some(first) => Cow::Owned(first),
+            None => self.confirm(&matches)?,
+        };
+        Ok(Hits { total: total as u64, ..self.first(&docs, len, stored)? })
     }
 
-    /// Returns a distance for each similarity of the query.
-    fn distances(&self, doc: DocId, knn_distance: Option<f64>) -> impl Iterator<Item = Option<f64>> {
-        let ranges = self.ranges.iter().map(move |neighbors| distance_of(neighbors, doc));
-        knn_distance.map(Some).into_iter().chain(ranges)
+    fn sort_field(&self) -> Option<usize> {
+        if let Some(SortKey::Field(field)) = self.request.sort_key { Some(field) } else { None }
     }
 
-    fn rank(&self, doc: DocId, record: &'a Record, score: f64, knn_distance: Option<f64>) -> Rank<'a> {
-        let distance = |place| self.distances(doc, knn_distance).nth(place).flatten();
-        let sort_value = match self.request.sort_key {
-            Some(SortKey::Field(field)) => self.index.columns[field].sort_value(&record.cells[field]),
-            Some(SortKey::Distance(place)) => distance(place).map_or(SortValue::Missing, SortValue::Number),
+    /// Returns the matches up to the end of the page, if a list has them in their order, and early enough.
+    fn first_in_order(
+        &self,
+        matches: &Candidates<'_>,
+        total: usize,
+        sort_range: Option<RangeInclusive<f64>>,
+    ) -> Option<DocSet> {
+        let (index, request, len) = (self.cx.index, self.request, self.request.page_end());
+        let first_of = |sorted: &mut dyn Iterator<Item = DocId>| {
+            let early = sorted.take(total * RANK_COST).filter(|&doc| matches.contains(doc));
+            Some(DocSet::from_iter(early.take(len))).filter(|first| first.len() == len)
+        };
+        if len == 0 {
+            return Some(DocSet::default());
+        }
+        if total <= len || self.is_scored && request.scorer == Scorer::Bm25Norm {
+            return None;
+        }
+        if let Some(field) = self.sort_field() {
+            let mut sorted = index.columns[field].sorted(sort_range);
+            return if request.order == Order::Descending {
+                first_of(&mut sorted.rev())
+            } else {
+                first_of(&mut sorted)
+            };
+        }
+        // If no document has text, all have the same length and score.
+        let prefers_short = !self.is_scored
+            || matches!((&self.plan.step, &request.scorer), (Step::All, Scorer::Bm25Std))
+                && index.records.scores.len() == 0
+                && index.definition.score > 0.0;
+        (prefers_short && self.neighbors.is_empty()).then(|| first_of(&mut index.records.by_length.iter()))?
+    }
+
+    /// Returns the first `len` matches, and the greatest score of all.
+    fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Ranked<'_>>, f64), Error> {
+        let mut top = Top::new(len, |a: &Ranked<'_>, b: &Ranked<'_>| order.compare(&a.0, &b.0));
+        let (mut min_score, mut max_score) = (0.0, 0.0);
+        self.visit(docs, |found| {
+            if found.score() >= min_score {
+                top.offer((found.rank(), found));
+                max_score = found.score().max(max_score);
+                min_score = top.bar().filter(|_| order == Order::Score).map_or(0.0, |(rank, _)| rank.score);
+            }
+            Ok::<_, Error>(())
+        })?;
+        Ok((top.into_sorted(), max_score))
+    }
+
+    /// Returns the hits of the first `len` matches.
+    fn first(&self, docs: &DocSet, len: usize, stored: Stored<'_>) -> Result<Hits, Error> {
+        let (top, max_score) = self.top(docs, len, self.request.order)?;
+        let has_starts = |&field: &usize| {
+            let field = &self.cx.index.definition.fields[field];
+            matches!(field.kind, Kind::Text { .. } | Kind::Tag { .. }) && !field.is_sortable
+        };
+        let hits = match self.sort_field().filter(has_starts) {
+            Some(field) => self.by_stored_text(docs, &top, field, stored)?,
+            None => top
+                .iter()
+                .map(|(_, found)| self.cx.deadline.spend(1).map(|()| found.hit()))
+                .collect::<Result<_, _>>()?,
+        };
+        let max_score = if self.request.scorer == Scorer::Bm25Norm { max_score } else { 0.0 };
+        Ok(Hits { hits, max_score, ..Hits::default() })
+    }
+
+    /// Corrects an order by the starts of strings. It reads the keys of `first`, and of the matches that start like its last.
+    fn by_stored_text(
+        &self,
+        docs: &DocSet,
+        first: &[Ranked<'_>],
+        field: usize,
+        stored: Stored<'_>,
+    ) -> Result<Vec<Hit>, Error> {
+        let (Some((last, _)), order) = (first.last(), self.request.order) else { return Ok(Vec::new()) };
+        let read = |key: &[u8]| {
+            let values = stored(key)?.into_values(&self.cx.index.definition).ok()?;
+            let Raw::Strings(strings) = values.get(field)? else { return None };
+            strings.first().map(|text| text[..text.len().min(limits::SORT_BYTES)].to_vec())
+        };
+        let mut top = Top::new(first.len(), |a: &Hit, b: &Hit| order.compare(&a.rank(), &b.rank()));
+        self.visit(docs, |found| {
+            let rank = found.rank();
+            let is_cut = matches!(rank.sort_value, SortValue::Text(start) if start.len() == START_BYTES);
+            if order.compare(&rank, last).is_le() || is_cut && rank.sort_value == last.sort_value {
+                let mut hit = found.hit();
+                if is_cut && let Some(text) = read(rank.key) {
+                    hit.sort_value = SortValue::Text(text);
+                }
+                top.offer(hit);
+                self.cx.deadline.spend(READ_WORK)?;
+            }
+            Ok::<_, Error>(())
+        })?;
+        // A key may have stayed unread because it was too late.
+        self.cx.deadline.spend(usize::MAX).map(|()| top.into_sorted())
+    }
+}
+
+impl<'a> Match<'a> {
+    fn rank(&self) -> Rank<'a> {
+        let sort_value = match self.search.request.sort_key {
+            Some(SortKey::Field(field)) => self.sort_value(field),
+            Some(SortKey::Distance(place)) => {
+                self.distance(place).map_or(SortValue::Missing, SortValue::Number)
+            }
             None => SortValue::Missing,
         };
-        Rank { sort_value, score, distance: distance(0), sequence: record.sequence, key: &record.key }
+        let record = &self.search.cx.index.records.slab[self.doc];
+        Rank {
+            sort_value,
+            score: self.score(),
+            distance: self.distance(0),
+            sequence: record.sequence,
+            key: &record.key,
+        }
     }
 
-    fn hit(&self, rank: &Rank<'_>, doc: DocId) -> Hit {
+    fn hit(&self) -> Hit {
+        let rank = self.rank();
         Hit {
             key: rank.key.to_vec(),
             sequence: rank.sequence,
             score: rank.score,
             sort_value: rank.sort_value.map(|text| text.to_vec()),
-            distances: self
-                .distances(doc, rank.distance.filter(|_| self.request.query.knn.is_some()))
-                .collect(),
+            distances: (0..self.search.neighbors.len()).map(|place| self.distance(place)).collect(),
             ..Hit::default()
         }
     }

@@ -119,6 +119,20 @@ impl Node {
         }
     }
 
+    /// Whether a condition is on a field from the place `first` on. `texts` are the TEXT fields among those.
+    pub fn reads_from(&self, first: usize, texts: TextFields) -> bool {
+        match *self {
+            Node::Tags { field, .. }
+            | Node::Numbers { field, .. }
+            | Node::Circle { field, .. }
+            | Node::Missing { field } => field >= first,
+            _ => {
+                self.text_fields().is_some_and(|own| own & texts != 0)
+                    || self.parts().iter().any(|part| part.reads_from(first, texts))
+            }
+        }
+    }
+
     /// Applies SLOP and INORDER, if this is an AND.
     fn require(&mut self, proximity: Proximity) -> Result<(), Error> {
         if let Node::And(parts) = self

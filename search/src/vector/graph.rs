@@ -8,23 +8,28 @@ use super::space::{Space, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::Postings;
-use crate::slab::{Renumbering, Slab};
+use crate::slab::Slab;
+use crate::sorted::Sorted;
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::BinaryHeap;
 
 const MAX_LEVEL: usize = 16;
 /// While a distance is computed, the vector this many places later is prefetched.
 const LOOKAHEAD: usize = 2;
+/// The number of vectors that are looked up and prefetched at once.
+pub const BATCH: usize = 32;
 /// So many bytes of the first vectors are prefetched at once.
 const PREFETCH_BYTES: usize = 2048;
 
 /// A vector, and all documents that have it. Equal vectors as separate nodes would use all links for each other.
+#[derive(Clone)]
 pub struct Point {
     pub vector: Vector,
     pub docs: Postings,
 }
 
 /// The nodes of a graph.
+#[derive(Clone)]
 pub struct Points {
     pub space: Space,
     pub slab: Slab<Point>,
@@ -39,16 +44,26 @@ impl Points {
     /// Visits the nodes with their distances. Waiting for memory takes longer than computing, so it prefetches.
     #[inline]
     pub fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
-        let (len, bytes_of) = (self.space.vector_bytes(), |node: &u32| &self.slab[*node].vector.bytes);
-        for bytes in nodes.iter().map(bytes_of) {
-            bytes.prefetch_header();
-            // The end can be in another page, whose address must be translated too.
-            bytes.prefetch(len - 1, 1);
-        }
-        nodes.iter().take(LOOKAHEAD).for_each(|node| bytes_of(node).prefetch(0, len.min(PREFETCH_BYTES)));
-        for (at, &node) in nodes.iter().enumerate() {
-            let later = nodes.get(at + LOOKAHEAD).map(bytes_of);
-            visit(node, self.space.distance(query, &self.slab[node].vector, later));
+        let len = self.space.vector_bytes();
+        for nodes in nodes.chunks(BATCH) {
+            let mut vectors = [query; BATCH];
+            for (vector, &node) in vectors.iter_mut().zip(nodes) {
+                *vector = &self.slab[node].vector;
+            }
+            let vectors = &vectors[..nodes.len()];
+            for vector in vectors {
+                vector.bytes.prefetch_header();
+                // The end can be in another page, whose address must be translated too.
+                vector.bytes.prefetch(len - 1, 1);
+            }
+            vectors
+                .iter()
+                .take(LOOKAHEAD)
+                .for_each(|vector| vector.bytes.prefetch(0, len.min(PREFETCH_BYTES)));
+            for (at, &node) in nodes.iter().enumerate() {
+                let later = vectors.get(at + LOOKAHEAD).map(|vector| &vector.bytes);
+                visit(node, self.space.distance(query, vectors[at], later));
+            }
         }
     }
 
@@ -113,10 +128,11 @@ pub struct Beam<'a> {
     pub deadline: &'a Deadline<'a>,
 }
 
+#[derive(Clone)]
 pub struct Graph {
     links: Links,
     /// The nodes by their top level, without those of level 0.
-    tall: BTreeSet<(usize, u32)>,
+    tall: Sorted<(usize, u32)>,
     /// Where searches begin: a node of the highest level.
     entry: Option<u32>,
     ef_construction: usize,
@@ -127,7 +143,7 @@ impl Graph {
     pub fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
         Graph {
             links: Links::new(m),
-            tall: BTreeSet::new(),
+            tall: Sorted::default(),
             entry: None,
             ef_construction: ef_construction.max(m),
             rng: fastrand::Rng::with_seed(seed),
@@ -135,7 +151,7 @@ impl Graph {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.links.memory_bytes() + self.tall.len() * 2 * size_of::<(usize, u32)>()
+        self.links.memory_bytes() + self.tall.memory_bytes()
     }
 
     pub fn node_bytes(&self) -> usize {
@@ -150,12 +166,6 @@ impl Graph {
     /// Frees a node that was reserved, but not inserted.
     pub fn release(&mut self, node: u32) {
         self.links.remove_node(node);
-    }
-
-    pub fn renumber(&mut self, new: &Renumbering) {
-        self.links.renumber(new);
-        self.tall = self.tall.iter().map(|&(level, node)| (level, new.of(node))).collect();
-        self.entry = self.entry.map(|node| new.of(node));
     }
 
     /// Returns the nodes that were found, or `None` if the budget was too small.
@@ -217,7 +227,7 @@ impl Graph {
         let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
         self.links.raise_node(node, top_level);
         if top_level > 0 {
-            self.tall.insert((top_level, node));
+            self.tall.insert((top_level, node), |other| other < (top_level, node));
         }
         let entry = *self.entry.get_or_insert(node);
         if entry == node {
@@ -292,11 +302,13 @@ impl Graph {
             self.repair(points, &sources, &targets, level);
         }
         self.links.remove_node(node);
-        self.tall.remove(&(top_level, node));
+        if top_level > 0 {
+            self.tall.remove(|other| other < (top_level, node));
+        }
         if self.entry == Some(node) {
             let any =
                 || points.slab.iter().map(|(other, _)| other).find(|&other| other != node && is_node(other));
-            self.entry = self.tall.last().map(|&(_, tallest)| tallest).or_else(any);
+            self.entry = self.tall.iter().next_back().map(|(_, tallest)| tallest).or_else(any);
         }
     }
 

@@ -1,15 +1,15 @@
 //! The vectors of one field, with a graph if the field is HNSW.
 
-use super::graph::{Beam, Graph, Point, Points};
+use super::graph::{BATCH, Beam, Graph, Point, Points};
 use super::space::{Space, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
 use crate::postings::{DocId, Postings};
-use crate::slab::{Renumbering, Slab};
+use crate::slab::Slab;
+use crate::sorted::{Keyed, Sorted};
 use foldhash::fast::FixedState;
 use keyspace::types::allocated;
 use roaring::RoaringBitmap;
-use std::collections::HashMap;
 use std::hash::BuildHasher;
 
 /// The number of a distinct vector in its field.
@@ -17,8 +17,6 @@ pub type VectorId = u32;
 
 /// The width of the search that finds the way into a range.
 const RANGE_WIDTH: usize = 64;
-/// The number of vectors that an exact search prefetches at once.
-const BATCH: usize = 32;
 
 /// The parameters of an HNSW field.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -42,6 +40,7 @@ pub struct Neighbor {
     pub distance: f64,
 }
 
+#[derive(Clone)]
 pub struct Vectors {
     points: Points,
     graph: Option<(Graph, Hnsw)>,
@@ -49,8 +48,9 @@ pub struct Vectors {
     unlinked: RoaringBitmap,
     /// The vectors without documents that are still in the graph. Searches pass through them.
     orphans: RoaringBitmap,
-    /// Finds an equal vector. After a collision, the second vector is not in here.
-    by_hash: HashMap<u64, VectorId, FixedState>,
+    /// Finds an equal vector.
+    by_hash: Sorted<Keyed>,
+    hasher: FixedState,
     /// The memory of lists of documents, and of the vectors that are not shared with a hash.
     owned_bytes: usize,
     /// The number of vectors that are shared with a hash.
@@ -62,7 +62,8 @@ impl Vectors {
         Vectors {
             points: Points { space, slab: Slab::default() },
             graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
-            by_hash: HashMap::with_hasher(FixedState::with_seed(seed)),
+            by_hash: Sorted::default(),
+            hasher: FixedState::with_seed(seed),
             unlinked: RoaringBitmap::new(),
             orphans: RoaringBitmap::new(),
             owned_bytes: 0,
@@ -76,8 +77,7 @@ impl Vectors {
 
     pub fn memory_bytes(&self) -> usize {
         let graph = self.graph.as_ref().map_or(0, |(graph, _)| graph.memory_bytes());
-        let table = self.by_hash.capacity() * (size_of::<(u64, VectorId)>() + 3);
-        self.points.slab.memory_bytes() + graph + table + self.owned_bytes
+        self.points.slab.memory_bytes() + graph + self.by_hash.memory_bytes() + self.owned_bytes
     }
 
     pub fn shared_bytes(&self) -> usize {
@@ -96,21 +96,6 @@ impl Vectors {
         self.orphans.len() as usize * (self.points.space.vector_bytes() + self.node_bytes())
     }
 
-    pub fn unused_bytes(&self) -> usize {
-        self.points.slab.unused_bytes() + self.points.slab.unused() * self.node_bytes()
-    }
-
-    /// Gives the documents their new numbers, and returns those of the vectors.
-    pub fn compact(&mut self, docs: &Renumbering) -> Renumbering {
-        let new = self.points.slab.compact();
-        self.points.slab.values_mut().for_each(|point| point.docs.renumber(docs));
-        self.graph.iter_mut().for_each(|(graph, _)| graph.renumber(&new));
-        (self.unlinked, self.orphans) = (new.of_all(&self.unlinked), new.of_all(&self.orphans));
-        self.by_hash.values_mut().for_each(|id| new.apply(id));
-        self.by_hash.shrink_to_fit();
-        new
-    }
-
     /// Removes one orphan from the graph, or else adds one vector. Returns false if there is nothing to do.
     pub fn update_graph(&mut self) -> bool {
         let Some((graph, _)) = &mut self.graph else { return false };
@@ -124,14 +109,16 @@ impl Vectors {
         self.unlinked.remove(id)
     }
 
-    /// Gives a document a vector in place of `old`. The graph changes only if a vector is new or no longer used.
-    pub fn put(&mut self, doc: DocId, vector: Vector, old: Option<VectorId>) -> VectorId {
+    /// Gives a document a vector. The graph changes only if it has no equal vector, not even as an orphan.
+    pub fn put(&mut self, doc: DocId, vector: Vector) -> VectorId {
         let is_equal = |id: &VectorId| *self.points.slab[*id].vector.bytes == *vector.bytes;
-        let hash = self.hash(&vector);
-        let equal = old.filter(is_equal).or_else(|| self.by_hash.get(&hash).copied().filter(is_equal));
-        if let Some(old) = old.filter(|&old| Some(old) != equal) {
-            self.remove(doc, old);
-        }
+        let key = self.hash(&vector);
+        let equal = self
+            .by_hash
+            .at(|other| other.key < key)
+            .filter(|other| other.key == key)
+            .map(|other| other.id)
+            .filter(is_equal);
         self.owned_bytes += copied_bytes(&vector);
         self.shared += usize::from(!vector.bytes.is_copy());
         if let Some(id) = equal {
@@ -140,14 +127,12 @@ impl Vectors {
             let replaced = std::mem::replace(&mut point.vector, vector);
             self.owned_bytes -= copied_bytes(&replaced);
             self.shared -= usize::from(!replaced.bytes.is_copy());
-            if old != equal {
-                self.owned_bytes += point.docs.insert(doc);
-                self.orphans.remove(id);
-            }
+            self.owned_bytes += point.docs.insert(doc);
+            self.orphans.remove(id);
             return id;
         }
         let id = self.points.slab.insert(Point { vector, docs: Postings::One(doc) });
-        self.by_hash.entry(hash).or_insert(id);
+        self.by_hash.insert(Keyed { key, id }, |other| other < Keyed { key, id });
         if let Some((graph, _)) = &mut self.graph {
             graph.reserve(id);
             self.unlinked.insert(id);
@@ -170,17 +155,15 @@ impl Vectors {
     }
 
     fn free(&mut self, id: VectorId) {
-        let vector = self.points.slab.remove(id).vector;
+        let vector = self.points.slab.remove(id).expect("the number is in use").vector;
         self.owned_bytes -= copied_bytes(&vector);
         self.shared -= usize::from(!vector.bytes.is_copy());
-        let hash = self.hash(&vector);
-        if self.by_hash.get(&hash) == Some(&id) {
-            self.by_hash.remove(&hash);
-        }
+        let key = self.hash(&vector);
+        self.by_hash.remove(|other| other < Keyed { key, id });
     }
 
     fn hash(&self, vector: &Vector) -> u64 {
-        self.by_hash.hasher().hash_one(&*vector.bytes)
+        self.hasher.hash_one(&*vector.bytes)
     }
 
     /// Returns the width of a search for `k` neighbors, and the number of candidates up to which it is cheaper to

@@ -43,7 +43,7 @@ fn an_altered_definition_is_parsed_from_its_arguments() {
     assert!(matches!(new.altered(&words("SCHEMA ADD noindex TEXT")), Err(Error::AmbiguousField(_))));
     for query in ["@n:[1,2]", "* SORTBY n"] {
         let request = Request::parse(&new, &words(query)).expect("a request");
-        assert_eq!(old.index.search(&request, None, &|| false), Err(Error::Altered));
+        assert_eq!(old.index.search(&request, None, &|_| None, &|| false), Err(Error::Altered));
     }
 }
 

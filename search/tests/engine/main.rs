@@ -6,4 +6,5 @@ mod highlighting;
 mod queries;
 mod replies;
 mod scan;
+mod segments;
 mod vectors;

@@ -185,16 +185,17 @@ fn the_work_depends_on_the_result_and_can_be_interrupted() {
     // The deadline is polled once for about a thousand steps.
     let polls = |query| {
         let (request, polls) = (shard.request(query, "", b"").expect("a request"), Cell::new(0));
-        let hits = shard.index.search(&request, None, &|| polls.replace(polls.get() + 1) == usize::MAX);
+        let hits =
+            shard.index.search(&request, None, &|_| None, &|| polls.replace(polls.get() + 1) == usize::MAX);
         (hits.expect("hits").total, polls.get())
     };
     for query in ["@t:{t7}", "@n:[70 79]", "@n:[-inf inf] @t:{t7}", "@t:{all} @n:[70 79] -@t:{t8}"] {
         assert_eq!(polls(query), (10, 1), "{query}");
     }
-    assert!(polls("@t:{all}").1 > 10);
-    let (request, polls) = (shard.request("*", "", b"").expect("a request"), Cell::new(0));
+    assert!(polls("-@n:[1 9000]").1 > 5);
+    let (request, polls) = (shard.request("*", "LIMIT 0 10000", b"").expect("a request"), Cell::new(0));
     assert_eq!(
-        shard.index.search(&request, None, &|| polls.replace(polls.get() + 1) > 3),
+        shard.index.search(&request, None, &|_| None, &|| polls.replace(polls.get() + 1) > 3),
         Err(Error::Timeout)
     );
 }

@@ -44,7 +44,7 @@ pub enum Stored {
 }
 
 impl Stored {
-    fn source(&self) -> Source<'_> {
+    pub fn source(&self) -> Source<'_> {
         match self {
             Stored::Hash(hash) => Source::Hash { hash, now_ms: 1000 },
             Stored::Json(value) => Source::Json(value),
@@ -72,7 +72,6 @@ impl Shard {
             while self.index.update_graph() {}
         }
         self.keys.insert(key.into(), stored);
-        self.compact_if_sparse();
     }
 
     pub fn hash<V: AsRef<[u8]>>(&mut self, key: &str, fields: &[(&str, V)]) {
@@ -88,13 +87,7 @@ impl Shard {
     pub fn remove(&mut self, key: &str) {
         self.index.remove(key.as_bytes());
         self.keys.remove(key.as_bytes());
-        self.compact_if_sparse();
-    }
-
-    pub fn compact_if_sparse(&mut self) {
-        if self.index.is_sparse() {
-            self.index.compact();
-        }
+        self.index.merge();
     }
 
     /// The dialect is 2 unless the options name another. `$v` is the vector.
@@ -104,7 +97,8 @@ impl Shard {
     }
 
     pub fn search(&self, request: &Request) -> Hits {
-        self.index.search(request, None, &|| false).expect("hits")
+        let stored = |key: &[u8]| Some(Document::extract(&self.definition, self.keys.get(key)?.source()));
+        self.index.search(request, None, &stored, &|| false).expect("hits")
     }
 
     pub fn page(&self, query: &str, options: &str, vector: &[u8]) -> Hits {

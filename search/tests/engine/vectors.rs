@@ -56,11 +56,9 @@ fn recall_and_memory_stay_when_all_vectors_are_replaced() {
     });
     assert!(all > 10 && graph == all, "{graph} {all}");
     (2 * COUNT..3 * COUNT).filter(|key| key % 4 > 0).for_each(|key| shard.remove(&key.to_string()));
-    // Searches are right while the removed vectors are in the graph, and when it has new numbers.
+    // Searches are right while the removed vectors are in the graph, and afterwards.
     assert!(shard.index.orphan_bytes() > 0 && recall(&shard, "*") > 0.95);
-    while shard.index.update_graph() {
-        shard.compact_if_sparse();
-    }
+    while shard.index.update_graph() {}
     assert!(shard.index.orphan_bytes() == 0 && recall(&shard, "*") > 0.95);
     assert!(shard.index.memory_bytes() < memory * 2 / 5, "{memory} {}", shard.index.memory_bytes());
 }

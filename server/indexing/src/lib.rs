@@ -130,8 +130,7 @@ impl Searches {
 
     /// Returns false if the index has nothing to do.
     fn work_on(&self, index: &LiveIndex) -> bool {
-        index.compact_if_sparse()
-            || index.apply_some(u64::MAX)
+        index.merge_some() | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
                 && self.data.feed_index(index, Access::Background, clock::now_ms())
             || index.update_graph()

@@ -5,8 +5,7 @@ use crate::{Deadline, Result, SearchError, Searches, patterns};
 use os::clock;
 use protocol::Slot;
 use search::{Args, Definition, Document, Hit, Hits, Index, Request, Source, Stats, Visibility};
-use std::sync::Arc;
-use store::{Access, LiveIndex, with_source};
+use store::{Access, Fields, LiveIndex, with_source};
 
 /// A search is repeated this often if one of its hits changes before it is read.
 pub(crate) const REPETITIONS: usize = 2;
@@ -25,6 +24,10 @@ impl Question for Request {
 
     fn timeout_ms(&self) -> Option<u64> {
         self.timeout_ms()
+    }
+
+    fn needs_only(&self, definition: &Definition, count: usize) -> bool {
+        self.needs_only(definition, count)
     }
 
     fn answer(searches: &Searches, query: &Query, scope: Option<&Scope<'_>>, access: Access) -> Result<Hits> {
@@ -54,7 +57,7 @@ impl Searches {
         loop {
             let (mut hits, changes) =
                 self.read_index(query, scope, access, |index, is_visible, is_late| {
-                    index.search(&query.request, is_visible, is_late)
+                    index.search(&query.request, is_visible, &|key| self.stored(query, key, access), is_late)
                 })?;
             if scope.is_none() {
                 hits = query.request.page(vec![hits]);
@@ -70,7 +73,7 @@ impl Searches {
                 }
             }
             if hits.hits.len() < found
-                && !self.data.indexes.current().iter().any(|index| Arc::ptr_eq(index, &query.index))
+                && !self.data.indexes.current().iter().any(|index| index.shares_contents(&query.index))
             {
                 return Err(search::Error::Altered.into());
             }
@@ -82,16 +85,37 @@ impl Searches {
         }
     }
 
+    /// Reads the fields of a key. Returns `None` if it is gone, or if it is too late.
+    fn stored(&self, query: &Query, key: &[u8], access: Access) -> Option<Document> {
+        let definition = &query.index.definition;
+        let extract = |entry: &_| {
+            with_source(definition, entry, clock::now_ms(), |source| Document::extract(definition, source))
+        };
+        let read = || self.data.lock_indexed(Slot::of(key)).map(|slot| slot.get(key).and_then(extract));
+        loop {
+            match self.data.beside_commands(access, read).flatten() {
+                None if !query.deadline.has_passed() => {}
+                result => return result?,
+            }
+        }
+    }
+
     /// Like [`Dataset::catch_up`](store::Dataset::catch_up), but it does not build a new index beyond `maxmemory`.
-    fn catch_up(&self, index: &LiveIndex, access: Access, deadline: &Deadline) -> Result<u64> {
-        let gives_up = || deadline.has_passed() || self.data.lacks_memory_for(index);
+    fn catch_up(
+        &self,
+        index: &LiveIndex,
+        fields: Fields,
+        access: Access,
+        deadline: &Deadline,
+    ) -> Result<u64> {
+        let gives_up = || deadline.has_passed() || fields == Fields::All && self.data.lacks_memory_for(index);
         let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
-        self.data.catch_up(index, access, &gives_up).ok_or_else(error)
+        self.data.catch_up(index, fields, access, &gives_up).ok_or_else(error)
     }
 
     /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.
     /// Also returns the number of changes that the index had at least.
-    pub(crate) fn read_index<Q, T>(
+    pub(crate) fn read_index<Q: Question, T>(
         &self,
         query: &Query<Q>,
         scope: Option<&Scope<'_>>,
@@ -102,16 +126,16 @@ impl Searches {
         let is_visible = |key: &[u8]| {
             matcher.as_ref().is_none_or(|matches| matches(key)) && scope.is_none_or(|scope| scope.accept(key))
         };
-        let is_visible: Visibility<'_> = (matcher.is_some() || scope.is_some()).then_some(&is_visible);
         if let Some(scope) = scope {
             scope.counted.take();
         }
-        let changes = self.catch_up(&query.index, access, &query.deadline)?;
+        let is_enough = |count| query.request.needs_only(&query.index.definition, count);
+        let fields = if query.index.old_fields.is_some_and(is_enough) { Fields::Old } else { Fields::All };
+        let changes = self.catch_up(&query.index, fields, access, &query.deadline)?;
         let search = |index: &Index| {
-            // The index cannot free evicted keys meanwhile.
-            let before_bytes = query.index.garbage_bytes();
-            let holds_too_much =
-                || self.data.is_too_much_garbage(query.index.garbage_bytes().saturating_sub(before_bytes));
+            let is_filtered = matcher.is_some() || scope.is_some_and(|scope| !scope.covers(index));
+            let is_visible: Visibility<'_> = is_filtered.then_some(&is_visible);
+            let holds_too_much = || self.data.is_too_much_garbage(query.index.kept_bytes(index));
             read(index, is_visible, &|| query.deadline.has_passed() || holds_too_much())
         };
         match query.index.read(&|| query.deadline.has_passed(), search).ok_or(SearchError::TIMEOUT)? {
@@ -146,8 +170,8 @@ impl Searches {
             });
             for (at, document) in changed {
                 let mut alone = Index::new(definition.clone(), 0);
-                alone.put(hits[at].key(), document);
-                match alone.search(&query.request, None, &|| false)?.hits.pop() {
+                alone.put(hits[at].key(), document.clone());
+                match alone.search(&query.request, None, &|_| Some(document.clone()), &|| false)?.hits.pop() {
                     Some(later) => hits[at].update(later),
                     None => matches[at] = false,
                 }
@@ -159,7 +183,7 @@ impl Searches {
     /// Returns the figures of an index, and the share of the existing keys that it has.
     pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
         // The figures show how far the index is.
-        let _ = self.catch_up(live, access, &Deadline::after(STATS_PATIENCE_MS));
+        let _ = self.catch_up(live, Fields::All, access, &Deadline::after(STATS_PATIENCE_MS));
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned())
     }
 
@@ -167,7 +191,7 @@ impl Searches {
     ///
     /// Requires: exclusive access, and no slot is locked.
     pub fn indexed_keys(&self, live: &LiveIndex) -> Vec<Box<[u8]>> {
-        self.data.catch_up(live, Access::Exclusive, &|| false);
+        self.data.catch_up(live, Fields::All, Access::Exclusive, &|| false);
         live.read(&|| false, |index| index.keys().map(Box::from).collect()).unwrap_or_default()
     }
 }

@@ -3,7 +3,7 @@
 use crate::{Deadline, Result, Searches};
 use cluster_bus::SlotSet;
 use protocol::{ArgVec, Slot};
-use search::{Args, Definition, Request};
+use search::{Args, Definition, Index, Request};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,11 @@ pub trait Question: Sized + Send + 'static {
     /// Returns the argument of TIMEOUT.
     fn timeout_ms(&self) -> Option<u64> {
         None
+    }
+
+    /// Whether the first `count` fields of the schema are enough for the answer.
+    fn needs_only(&self, _definition: &Definition, _count: usize) -> bool {
+        false
     }
 
     /// Answers for the keys in a scope, or else for all keys of this node.
@@ -79,6 +84,12 @@ pub struct Scope<'s> {
 }
 
 impl Scope<'_> {
+    /// Whether [`Scope::accept`] would accept all documents of an index, and note none.
+    pub(crate) fn covers(&self, index: &Index) -> bool {
+        self.excluded.is_empty()
+            && index.is_within(|slot| self.slots.contains(slot) && !self.migrating.contains(slot))
+    }
+
     /// Whether a key that matches is in the scope.
     pub(crate) fn accept(&self, key: &[u8]) -> bool {
         let slot = Slot::of(key);

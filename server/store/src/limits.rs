@@ -88,7 +88,12 @@ impl Dataset {
     pub fn work_bytes(&self) -> u64 {
         let log_bytes =
             if self.log.is_active() { self.log.excess_bytes() + self.log.offered_bytes() } else { 0 };
-        log_bytes + SNAPSHOT.bytes() + BUS.bytes() + QUEUED.bytes() + LUA.bytes()
+        log_bytes
+            + SNAPSHOT.bytes()
+            + BUS.bytes()
+            + QUEUED.bytes()
+            + search::transient_bytes() as u64
+            + LUA.bytes()
     }
 
     /// Returns the memory that counts for the container's ceiling.

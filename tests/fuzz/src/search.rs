@@ -44,7 +44,7 @@ pub fn matches(input: &[u8]) -> Option<u64> {
     let request = Request::parse(definition, &args)
         .inspect_err(|error| assert!(!error.to_string().contains(['\r', '\n'])))
         .ok()?;
-    let hits = index.search(&request, None, &|| false).expect("hits");
+    let hits = index.search(&request, None, &|_| None, &|| false).expect("hits");
     assert!(hits.hits.len() as u64 <= hits.total && hits.total <= index.len() as u64);
     assert_eq!(Hits::decode(&hits.encode()).as_ref(), Some(&hits));
     let page = request.page(vec![hits]);

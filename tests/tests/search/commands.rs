@@ -178,6 +178,18 @@ fn slow_searches_do_not_take_the_threads_of_other_indexes() {
 }
 
 #[test]
+fn a_slow_search_delays_neither_writes_nor_searches_of_its_index() {
+    let (server, mut client) = start(&[]);
+    let (query, mut slow) = (slow_query(&mut client, 50_000), server.client());
+    slow.send(&["FT.SEARCH", "words", &query, "TIMEOUT", "0"]);
+    wait_until("the search has begun", SOON, || server.ask_line("CLIENT LIST").contains("cmd=ft.search"));
+    for n in 0..50 {
+        run(&mut client, &format!("HSET text{n} text new{n}"));
+        assert_eq!(found(&mut client, "words", &format!("new{n}")), format!("1 text{n}"));
+    }
+}
+
+#[test]
 fn the_cpu_limit_of_a_user_includes_its_searches() {
     let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=10%"]);
     let query = slow_query(&mut client, 10);

@@ -6,7 +6,7 @@ use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
-/// Writes hashes of 1 KB to slot 0 in one pipeline. Each takes about 12 KB in the index. Returns how many were accepted.
+/// Writes hashes of 1 KB to slot 0 in one pipeline. Each takes about 2 KB in the index. Returns how many were accepted.
 fn write_unique_tags(client: &mut Client, count: usize) -> usize {
     let tags = |n| Vec::from_iter((0..100).map(|tag| format!("{n:06}{tag:02}"))).join(",");
     let command = |n| ["HSET".to_owned(), format!("doc:{{06S}}{n}"), "tag".to_owned(), tags(n)];
@@ -17,8 +17,8 @@ fn write_unique_tags(client: &mut Client, count: usize) -> usize {
 #[test]
 fn writes_that_are_faster_than_the_index_stop_near_maxmemory() {
     let (server, mut client) = start(&["maxmemory 10mb"]);
-    let accepted = write_unique_tags(&mut client, 4000);
-    assert!(accepted > 500, "{accepted}");
+    let accepted = write_unique_tags(&mut client, 8000);
+    assert!(accepted > 2000, "{accepted}");
     assert!(found(&mut client, "idx", "*").starts_with(&format!("{accepted} ")));
     let used_bytes = server.info_number("used_memory");
     assert!(used_bytes < 16 << 20, "{used_bytes}");
@@ -27,9 +27,9 @@ fn writes_that_are_faster_than_the_index_stop_near_maxmemory() {
 #[test]
 fn large_documents_stop_near_maxmemory_also_if_they_replace_others() {
     let tags = |n, step| Vec::from_iter((0..20_000).map(|tag| format!("{n:03}{:05}", tag * step))).join(",");
-    for old_keys in [0, 40] {
+    for old_keys in [0, 70] {
         let (server, mut client) = start(&["maxmemory 20mb"]);
-        for (keys, step) in [(old_keys, 0), (40, 1)] {
+        for (keys, step) in [(old_keys, 0), (70, 1)] {
             let command = |n| ["HSET".to_owned(), format!("doc:{n}"), "tag".to_owned(), tags(n, step)];
             client.send_all(&Vec::from_iter((0..keys).map(command)));
             let accepted = (0..keys).filter(|_| !client.receive().is_error()).count();
@@ -45,7 +45,7 @@ fn many_indexes_together_stay_near_maxmemory() {
     let server = Server::start(Kind::Balas, &["maxmemory 10mb"]);
     let client = &mut server.client();
     (0..20).for_each(|n| run(client, &format!("FT.CREATE idx{n} SCHEMA tag TAG")));
-    let accepted = write_unique_tags(client, 400);
+    let accepted = write_unique_tags(client, 800);
     for n in 0..20 {
         assert!(found(client, &format!("idx{n}"), "*").starts_with(&format!("{accepted} ")));
     }
@@ -59,7 +59,7 @@ fn a_migration_fails_if_the_target_has_room_for_the_keys_but_not_for_their_index
     cluster.form(2);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     run(&mut target.client(), &format!("{CREATE}\n SET a own"));
-    assert_eq!(write_unique_tags(&mut source.client(), 1000), 1000);
+    assert_eq!(write_unique_tags(&mut source.client(), 4000), 4000);
     for (room_bytes, state) in [(8 << 20, "failed"), (20 << 20, "success")] {
         let limit = target.info_number("used_memory") + room_bytes;
         target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
@@ -67,7 +67,7 @@ fn a_migration_fails_if_the_target_has_room_for_the_keys_but_not_for_their_index
         let has_state =
             |node: &Server| node.ask_line("CLUSTER GETSLOTMIGRATIONS").contains(&format!("state\n{state}"));
         wait_until(state, SOON, || has_state(source) && has_state(target));
-        assert!(found(&mut target.client(), "idx", "*").starts_with("1000 "));
+        assert!(found(&mut target.client(), "idx", "*").starts_with("4000 "));
         target.ok(&["SET", "a", "own"]);
         assert_eq!(target.info_number("evicted_keys"), 0);
     }
@@ -90,13 +90,38 @@ fn a_new_index_waits_for_memory_if_no_key_may_be_evicted() {
 }
 
 #[test]
+fn the_old_fields_are_searched_while_a_new_one_is_incomplete() {
+    let (server, mut client) = start(&[]);
+    let value = "x".repeat(2000);
+    (0..2000).for_each(|n| run(&mut client, &format!("HSET doc:{n} n {n} more {n}{value}")));
+    assert_eq!(found(&mut client, "idx", "@n:[7 7]"), "1 doc:7");
+    let limit = server.info_number("used_memory") + 1_000_000;
+    run(&mut client, &format!("CONFIG SET maxmemory {limit}\n FT.ALTER idx SCHEMA ADD more TAG\n DEL doc:8"));
+    assert!(found(&mut client, "idx", "@more:{7x*}").starts_with("-OOM The index is not complete"));
+    assert_eq!(found(&mut client, "idx", "@n:[7 8]"), "1 doc:7");
+    run(&mut client, "CONFIG SET maxmemory 0");
+    assert_eq!(found(&mut client, "idx", "@more:{7x*}"), "1 doc:7");
+}
+
+#[test]
+fn a_full_cache_evicts_no_keys_for_deleted_documents_and_merges() {
+    let (server, mut client) = start(&["maxmemory-policy allkeys-random"]);
+    write_unique_tags(&mut client, 1500);
+    assert!(found(&mut client, "idx", "*").starts_with("1500 "));
+    run(&mut client, &format!("CONFIG SET maxmemory {}", server.info_number("used_memory")));
+    write_unique_tags(&mut client, 4500);
+    let documents: usize = found(&mut client, "idx", "*").split(' ').next().unwrap().parse().unwrap();
+    assert!((1100..3000).contains(&documents), "{documents}");
+}
+
+#[test]
 fn an_index_returns_the_memory_of_deleted_keys() {
     let (server, mut client) = start(&[]);
-    (0..1000).for_each(|n| run(&mut client, &format!("HSET doc:{n} tag t{n} n {n}")));
-    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
+    (0..2000).for_each(|n| run(&mut client, &format!("HSET doc:{n} tag t{n} n {n}")));
+    assert!(found(&mut client, "idx", "*").starts_with("2000 "));
     let index_bytes = || server.info_number("search_used_memory_indexes");
     let full_bytes = index_bytes();
-    (0..999).for_each(|n| run(&mut client, &format!("DEL doc:{n}")));
+    (0..999).chain(1000..2000).for_each(|n| run(&mut client, &format!("DEL doc:{n}")));
     wait_until("the index has shrunk", SOON, || index_bytes() < full_bytes / 50);
     assert_eq!(found(&mut client, "idx", "@tag:{t999} @n:[999 999]"), "1 doc:999");
 }

@@ -111,7 +111,10 @@ impl MemoryMonitor<'_> {
             buffer_bytes: log_bytes - lag_bytes - offered_bytes
                 + client_memory.total()
                 + scripts.cache.bytes(),
-            queued_bytes: QUEUED.bytes() + LUA.bytes() + offered_bytes,
+            queued_bytes: QUEUED.bytes()
+                + store::transient_index_bytes() as u64
+                + LUA.bytes()
+                + offered_bytes,
             bus_bytes: BUS.bytes(),
             lag_bytes,
             snapshot_bytes: disk.snapshots.is_running().then(|| SNAPSHOT.bytes()),

@@ -34,6 +34,14 @@ pub enum Access {
     Exclusive,
 }
 
+/// The fields that a search needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fields {
+    All,
+    /// See [`LiveIndex::old_fields`].
+    Old,
+}
+
 /// Calls `read` with the value of an entry, if it has not expired, and has the type of the index.
 pub fn with_source<R>(
     definition: &Definition,
@@ -99,12 +107,11 @@ impl Dataset {
             let before_bytes = GROWTH.bytes();
             self.queue_key(index, key, slot.get(key), clock::now_ms());
             // Writes that are faster than the indexer would take ever more memory. So they do a part of its work.
-            let garbage_bytes = if index.is_busy() { index.garbage_bytes() } else { GARBAGE.bytes() };
+            let garbage_bytes = GARBAGE.bytes();
             if self.is_too_much_garbage(garbage_bytes) {
                 index.free_some();
             }
-            let must_help =
-                || GROWTH.bytes() > before_bytes && self.will_outgrow_memory() && !index.is_busy();
+            let must_help = || GROWTH.bytes() > before_bytes && self.will_outgrow_memory();
             if must_help() {
                 let count = index.changes();
                 while index.apply_some(count) && must_help() {}
@@ -129,7 +136,7 @@ impl Dataset {
     }
 
     fn queue_key(&self, index: &LiveIndex, key: &[u8], entry: Option<&Entry>, now_ms: i64) {
-        let definition = &index.definition;
+        let definition = &index.schema.load();
         let extract =
             |entry| with_source(definition, entry, now_ms, |source| Document::extract(definition, source));
         let document = entry.and_then(extract);
@@ -161,6 +168,10 @@ impl Dataset {
             self.beside_commands(access, || self.scan_step(index, now_ms));
             return true;
         }
+        self.feed_expired(index, access, now_ms)
+    }
+
+    fn feed_expired(&self, index: &LiveIndex, access: Access, now_ms: i64) -> bool {
         let expired = index.queue.lock().first_expiry().filter(|(at_ms, _)| *at_ms <= now_ms);
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
@@ -205,9 +216,16 @@ impl Dataset {
 
     /// Makes an index show all keys as they are now. Returns the number of [changes](LiveIndex::changes) that it has applied then,
     /// or `None` if it has become too late.
-    pub fn catch_up(&self, index: &LiveIndex, access: Access, is_late: &dyn Fn() -> bool) -> Option<u64> {
+    pub fn catch_up(
+        &self,
+        index: &LiveIndex,
+        fields: Fields,
+        access: Access,
+        is_late: &dyn Fn() -> bool,
+    ) -> Option<u64> {
         let now_ms = clock::now_ms();
-        while self.feed_index(index, access, now_ms) {
+        let feed = if fields == Fields::All { Dataset::feed_index } else { Dataset::feed_expired };
+        while feed(self, index, access, now_ms) {
             let count = index.changes();
             while index.apply_some(count) && !is_late() {}
             if is_late() {

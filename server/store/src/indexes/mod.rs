@@ -8,11 +8,13 @@
 //!
 //! **Invariant:** a thread that holds the lock of an index waits neither for the gate nor for a slot.
 
+mod contents;
 mod feed;
 mod live;
 mod queue;
 
-pub use feed::{Access, with_source};
+pub use contents::Contents;
+pub use feed::{Access, Fields, with_source};
 pub use live::LiveIndex;
 
 use crate::lazyfree;
@@ -115,7 +117,7 @@ impl Indexes {
         let taken = catalog.merge(other);
         self.install(catalog, |name, record| match old.get(name) {
             Some(index) if old.catalog.get(Kind::Index, name) == Some(record) => Some(index.clone()),
-            earlier => build(name, record, |definition| scan(definition, earlier.is_some())),
+            earlier => build(name, record, earlier, |definition| scan(definition, earlier.is_some())),
         });
         taken
     }
@@ -132,7 +134,7 @@ impl Indexes {
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn replace(&self, catalog: Catalog) {
         let _changing = self.changing.lock();
-        self.install(catalog, |name, record| build(name, record, |_| Some(Scan::Again)));
+        self.install(catalog, |name, record| build(name, record, None, |_| Some(Scan::Again)));
     }
 
     /// Drops all indexes, and forgets the dropped ones.
@@ -162,7 +164,7 @@ impl Indexes {
         let old = self.set.swap(Arc::new(IndexSet::new(catalog, live)));
         let set = self.set.load();
         let is_gone = |(name, index): &(&Vec<u8>, &Arc<LiveIndex>)| {
-            !set.get(name).is_some_and(|new| Arc::ptr_eq(new, index))
+            !set.get(name).is_some_and(|new| new.shares_contents(index))
         };
         let gone: Vec<_> = old.live.iter().filter(is_gone).map(|(_, index)| index.clone()).collect();
         drop(old);
@@ -180,8 +182,13 @@ impl Indexes {
     }
 }
 
-/// Creates an empty index. A definition of a later release can have options that this one lacks: it stays in the catalog.
-fn build(name: &[u8], record: &Record, scan: impl Fn(&Definition) -> Option<Scan>) -> Option<Arc<LiveIndex>> {
+/// Creates an index. A definition of a later release can have options that this one lacks: it stays in the catalog.
+fn build(
+    name: &[u8],
+    record: &Record,
+    earlier: Option<&Arc<LiveIndex>>,
+    scan: impl Fn(&Definition) -> Option<Scan>,
+) -> Option<Arc<LiveIndex>> {
     let args: Vec<&[u8]> = std::iter::once(name).chain(record.words.iter().map(Vec::as_slice)).collect();
     let definition = Definition::parse(&args).inspect_err(|error| {
         let (name, error) = (String::from_utf8_lossy(name), error.to_string());
@@ -193,5 +200,9 @@ fn build(name: &[u8], record: &Record, scan: impl Fn(&Definition) -> Option<Scan
     });
     let definition = definition.ok()?;
     let scan = scan(&definition);
-    Some(Arc::new(LiveIndex::new(definition, record.version, scan)))
+    let mut index = LiveIndex::new(definition, record.version, scan);
+    if let Some(earlier) = earlier {
+        index.inherit(earlier);
+    }
+    Some(Arc::new(index))
 }

@@ -16,26 +16,42 @@ const RECENT: usize = 4;
 
 /// A high estimate of the memory that the pending changes of all indexes will need.
 pub(super) static GROWTH: Account = Account::new();
-/// The memory that they will free. It is a part of [`QUEUED`].
+/// The memory that they and the indexer will free. It is a part of [`QUEUED`].
 pub(super) static GARBAGE: Account = Account::new();
 
 pub(super) type Key = Arc<[u8]>;
+
+/// The figures of an index from which its garbage is estimated.
+#[derive(Default)]
+pub(super) struct Size {
+    pub documents: usize,
+    pub bytes: usize,
+    /// The part of `bytes` that belongs to removed documents.
+    pub removed_bytes: usize,
+    /// The part of `removed_bytes` that the indexer frees without further removals.
+    pub due_bytes: usize,
+}
 
 /// Has one change for each key, so it is never longer than the index is or will be.
 pub(super) struct Queue {
     /// `None` removes the key. The number is the change's part of `growth`.
     pending: HashMap<Key, (Option<Document>, usize)>,
-    /// The keys in the order of their first pending change, with its number. A key that is not pending has been applied.
+    /// The keys in the order of their first pending change, with its number.
     order: VecDeque<(u64, Key)>,
+    /// The number of the first change that has been taken and is being applied.
+    taken: Option<u64>,
     /// The number of changes so far.
     pushed: u64,
     stamps: Box<[u64; STAMPS]>,
     expiries: BTreeSet<(i64, Key)>,
     expiry_of: HashMap<Key, i64>,
-    /// The number of pending removals, and the memory that they will free. Evicting more keys would not free it sooner.
+    /// The number of pending removals, and of those that were taken since `size` was measured.
     removals: usize,
-    /// The same bytes in [`QUEUED`] and in [`GARBAGE`].
-    garbage: [Charge; 2],
+    taken_removals: usize,
+    size: Size,
+    /// The memory of deleted keys in [`QUEUED`], and the part of it in [`GARBAGE`]. Evicting more keys would not free it sooner.
+    deleted: Charge,
+    garbage: Charge,
     growth: Charge,
     /// The large documents that were applied last, with their [`Document::growth_bytes`].
     recent: VecDeque<(Key, usize)>,
@@ -46,12 +62,16 @@ impl Default for Queue {
         Queue {
             pending: HashMap::default(),
             order: VecDeque::new(),
+            taken: None,
             pushed: 0,
             stamps: Box::new([0; STAMPS]),
             expiries: BTreeSet::new(),
             expiry_of: HashMap::default(),
             removals: 0,
-            garbage: [QUEUED.charge(0), GARBAGE.charge(0)],
+            taken_removals: 0,
+            size: Size::default(),
+            deleted: QUEUED.charge(0),
+            garbage: GARBAGE.charge(0),
             growth: GROWTH.charge(0),
             recent: VecDeque::new(),
         }
@@ -84,6 +104,7 @@ impl Queue {
             None => self.order.push_back((self.pushed, key)),
             Some((replaced, growth_bytes)) => self.uncount(replaced.as_ref(), growth_bytes),
         }
+        self.estimate_garbage();
     }
 
     fn uncount(&mut self, change: Option<&Document>, growth_bytes: usize) {
@@ -94,9 +115,11 @@ impl Queue {
     /// Takes the oldest change, if it is one of the first `count`.
     pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>)> {
         self.order.front().filter(|(number, _)| *number <= count)?;
-        let (_, key) = self.order.pop_front()?;
+        let (number, key) = self.order.pop_front()?;
+        self.taken.get_or_insert(number);
         let (document, growth_bytes) = self.pending.remove(&key)?;
         self.uncount(document.as_ref(), growth_bytes);
+        self.taken_removals += usize::from(document.is_none());
         self.recent.retain(|(other, _)| *other != key);
         if let Some(bytes @ LARGE_BYTES..) = document.as_ref().map(Document::growth_bytes) {
             self.recent.truncate(RECENT - 1);
@@ -108,9 +131,14 @@ impl Queue {
         Some((key, document))
     }
 
+    /// Notes that the index has all changes that were taken.
+    pub(super) fn mark_applied(&mut self) {
+        self.taken = None;
+    }
+
     /// Whether one of the first `count` changes is pending.
     pub(crate) fn has_pending(&self, count: u64) -> bool {
-        self.order.front().is_some_and(|(number, _)| *number <= count)
+        self.taken.or(self.order.front().map(|(number, _)| *number)).is_some_and(|number| number <= count)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -131,16 +159,21 @@ impl Queue {
         self.expiries.first().cloned()
     }
 
-    /// Estimates the memory that the pending removals will free, from the size of the index. `orphan_bytes` of it belong to
-    /// documents that it has removed already.
-    pub(crate) fn estimate_garbage(&mut self, documents: usize, bytes: usize, orphan_bytes: usize) {
-        let each = bytes.saturating_sub(orphan_bytes) / documents.max(1);
-        let garbage_bytes = orphan_bytes + self.removals.min(documents) * each;
-        self.garbage.iter_mut().for_each(|charge| charge.set(garbage_bytes));
+    pub(super) fn set_size(&mut self, size: Size) {
+        (self.size, self.taken_removals) = (size, 0);
+        self.estimate_garbage();
+    }
+
+    fn estimate_garbage(&mut self) {
+        let Size { documents, bytes, removed_bytes, due_bytes } = self.size;
+        let each = bytes.saturating_sub(removed_bytes) / documents.max(1);
+        let pending_bytes = (self.removals + self.taken_removals).min(documents) * each;
+        self.deleted.set(removed_bytes + pending_bytes);
+        self.garbage.set(due_bytes + pending_bytes);
     }
 
     pub(super) fn garbage_bytes(&self) -> usize {
-        self.garbage[0].bytes()
+        self.garbage.bytes()
     }
 }
 

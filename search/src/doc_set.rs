@@ -1,0 +1,211 @@
+//! Sets of documents, as a query combines them.
+
+use crate::postings::DocId;
+use crate::slab::ones;
+
+/// A set with more than one of so many documents is a bitmap. Sorting a list of them would take longer.
+const SPARSENESS: usize = 512;
+
+#[derive(Clone)]
+pub enum DocSet {
+    /// Sorted and distinct.
+    List(Vec<DocId>),
+    Bitmap(Vec<u64>),
+}
+
+impl Default for DocSet {
+    fn default() -> DocSet {
+        DocSet::List(Vec::new())
+    }
+}
+
+impl FromIterator<DocId> for DocSet {
+    fn from_iter<I: IntoIterator<Item = DocId>>(docs: I) -> DocSet {
+        let mut docs = Vec::from_iter(docs);
+        docs.sort();
+        docs.dedup();
+        DocSet::List(docs)
+    }
+}
+
+#[inline]
+pub fn set_bit(words: &mut [u64], doc: DocId) {
+    words[doc as usize / 64] |= 1 << (doc % 64);
+}
+
+#[multiversion::multiversion(targets("x86_64+avx2+popcnt"))]
+fn count_ones(words: &[u64]) -> usize {
+    words.iter().map(|word| word.count_ones() as usize).sum()
+}
+
+impl DocSet {
+    pub fn len(&self) -> usize {
+        match self {
+            DocSet::List(docs) => docs.len(),
+            DocSet::Bitmap(words) => count_ones(words),
+        }
+    }
+
+    /// Returns the number of steps that an operation on the whole set takes.
+    pub fn work(&self) -> usize {
+        match self {
+            DocSet::List(docs) => docs.len(),
+            DocSet::Bitmap(words) => words.len(),
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            DocSet::List(docs) => docs.capacity() * size_of::<DocId>(),
+            DocSet::Bitmap(words) => words.capacity() * size_of::<u64>(),
+        }
+    }
+
+    #[inline]
+    pub fn contains(&self, doc: DocId) -> bool {
+        match self {
+            DocSet::List(docs) => docs.binary_search(&doc).is_ok(),
+            DocSet::Bitmap(words) => {
+                words.get(doc as usize / 64).is_some_and(|word| word >> (doc % 64) & 1 == 1)
+            }
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = DocId> {
+        let (docs, words): (&[DocId], &[u64]) = match self {
+            DocSet::List(docs) => (docs, &[]),
+            DocSet::Bitmap(words) => (&[], words),
+        };
+        let bits =
+            words.iter().zip(0..).flat_map(|(&word, at): (_, u32)| ones(word).map(move |bit| at * 64 + bit));
+        docs.iter().copied().chain(bits)
+    }
+
+    /// Visits the documents in order, about `len` at a time.
+    pub fn try_chunks<E>(
+        &self,
+        len: usize,
+        mut visit: impl FnMut(&[DocId]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let words = match self {
+            DocSet::List(docs) => return docs.chunks(len).try_for_each(visit),
+            DocSet::Bitmap(words) => words,
+        };
+        let mut docs = Vec::with_capacity(len + 64);
+        for (at, &word) in words.iter().enumerate() {
+            ones(word).for_each(|bit| docs.push(at as u32 * 64 + bit));
+            if docs.len() >= len {
+                visit(&docs)?;
+                docs.clear();
+            }
+        }
+        if docs.is_empty() { Ok(()) } else { visit(&docs) }
+    }
+
+    /// Adds or removes a document.
+    pub fn set(&mut self, doc: DocId, is_member: bool) {
+        if self.contains(doc) == is_member {
+            return;
+        }
+        match self {
+            DocSet::List(docs) => match docs.binary_search(&doc) {
+                Ok(at) => _ = docs.remove(at),
+                Err(at) => docs.insert(at, doc),
+            },
+            DocSet::Bitmap(words) => {
+                words.resize(words.len().max(doc as usize / 64 + 1), 0);
+                words[doc as usize / 64] ^= 1 << (doc % 64);
+            }
+        }
+    }
+
+    pub fn intersection(self, other: &DocSet) -> DocSet {
+        match (self, other) {
+            (DocSet::List(mut docs), _) => {
+                docs.retain(|&doc| other.contains(doc));
+                DocSet::List(docs)
+            }
+            (bitmap, DocSet::List(_)) => other.clone().intersection(&bitmap),
+            (DocSet::Bitmap(mut words), DocSet::Bitmap(others)) => {
+                words.truncate(others.len());
+                words.iter_mut().zip(others).for_each(|(word, other)| *word &= other);
+                DocSet::Bitmap(words)
+            }
+        }
+    }
+
+    pub fn difference(mut self, other: &DocSet) -> DocSet {
+        match (&mut self, other) {
+            (DocSet::List(docs), _) => docs.retain(|&doc| !other.contains(doc)),
+            (DocSet::Bitmap(words), DocSet::Bitmap(others)) => {
+                words.iter_mut().zip(others).for_each(|(word, other)| *word &= !other);
+            }
+            (bitmap, DocSet::List(docs)) => docs.iter().for_each(|&doc| bitmap.set(doc, false)),
+        }
+        self
+    }
+
+    /// Turns a bitmap with few documents into a list.
+    pub fn compact(self) -> DocSet {
+        match &self {
+            DocSet::Bitmap(words) if self.len() * SPARSENESS < words.len() * 64 => {
+                DocSet::List(self.iter().collect())
+            }
+            _ => self,
+        }
+    }
+}
+
+/// Collects documents in any order.
+pub struct Union {
+    /// All documents are below this number.
+    end: usize,
+    list: Vec<DocId>,
+    /// Empty while the documents are in the list.
+    words: Vec<u64>,
+}
+
+impl Union {
+    pub fn new(end: usize) -> Union {
+        Union { end, list: Vec::new(), words: Vec::new() }
+    }
+
+    /// Prepares for so many further documents.
+    pub fn reserve(&mut self, count: usize) {
+        if (self.list.len() + count).saturating_sub(16) * SPARSENESS > self.end {
+            self.bitmap();
+        }
+    }
+
+    pub fn bitmap(&mut self) -> &mut [u64] {
+        if self.words.is_empty() {
+            self.words = vec![0; self.end.div_ceil(64)];
+            self.list.drain(..).for_each(|doc| set_bit(&mut self.words, doc));
+        }
+        &mut self.words
+    }
+
+    #[inline]
+    pub fn add(&mut self, doc: DocId) {
+        match self.words.get_mut(doc as usize / 64) {
+            Some(word) => *word |= 1 << (doc % 64),
+            None => self.list.push(doc),
+        }
+    }
+
+    pub fn add_set(&mut self, set: &DocSet) {
+        match set {
+            DocSet::List(docs) => self.extend(docs.iter().copied()),
+            DocSet::Bitmap(words) => self.bitmap().iter_mut().zip(words).for_each(|(own, word)| *own |= word),
+        }
+    }
+
+    pub fn extend(&mut self, docs: impl Iterator<Item = DocId>) {
+        docs.for_each(|doc| self.add(doc));
+        self.reserve(0);
+    }
+
+    pub fn finish(self) -> DocSet {
+        if self.words.is_empty() { DocSet::from_iter(self.list) } else { DocSet::Bitmap(self.words) }
+    }
+}

@@ -1,0 +1,116 @@
+//! Some matches, for which posting lists are read together.
+
+use super::Index;
+use crate::deadline::Deadline;
+use crate::doc_set::{DocSet, Union};
+use crate::error::Error;
+use crate::inverted::{Cursor, List, gallop};
+use crate::postings::DocId;
+use std::cell::OnceCell;
+
+/// The usual and the greatest number of documents.
+const BATCH_LEN: usize = 4096;
+const MAX_BATCH_LEN: usize = 60_000;
+/// A batch gets a table of its documents if that has at most so many entries for each.
+const TABLE_FACTOR: usize = 256;
+/// A list with more entries for each document of the batch is searched instead of read.
+const SKIP_FACTOR: usize = 32;
+/// So many documents are tested between two looks at the deadline.
+const FILTER_STEP: usize = 256;
+
+pub struct Batch<'a> {
+    /// Sorted, and not empty. The *place* of a document is its index in here.
+    pub docs: &'a [DocId],
+    /// The number of all documents that would be in a batch as dense as this one.
+    density: usize,
+    /// For each number from the first document on: 1 + its place, or 0.
+    table: OnceCell<Vec<u16>>,
+    pub deadline: &'a Deadline<'a>,
+}
+
+fn span(docs: &[DocId]) -> usize {
+    (docs[docs.len() - 1] - docs[0]) as usize + 1
+}
+
+impl<'a> Batch<'a> {
+    /// All documents of the index are below `end`.
+    fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> Batch<'a> {
+        Batch { docs, density: docs.len() * end / span(docs), table: OnceCell::new(), deadline }
+    }
+
+    fn table(&self) -> &[u16] {
+        self.table.get_or_init(|| {
+            let mut table = vec![0; span(self.docs)];
+            self.docs.iter().zip(1..).for_each(|(doc, place)| table[(doc - self.docs[0]) as usize] = place);
+            table
+        })
+    }
+
+    /// Visits the documents that are also in a list, by their places.
+    #[inline]
+    pub fn join<'l>(
+        &self,
+        list: &List<'l>,
+        mut visit: impl FnMut(usize, &mut Cursor<'l>),
+    ) -> Result<(), Error> {
+        let (docs, mut cursor) = (self.docs, list.cursor());
+        self.deadline.spend(list.len.min(docs.len()))?;
+        if span(docs) <= docs.len() * TABLE_FACTOR && list.len <= self.density * SKIP_FACTOR {
+            let (table, first) = (self.table(), docs[0]);
+            cursor.seek(first);
+            cursor.for_each_below(first + table.len() as DocId, |doc, cursor| {
+                let place = usize::from(table[(doc - first) as usize]);
+                if place > 0 && list.is_live(doc) {
+                    visit(place - 1, cursor);
+                }
+            });
+            return Ok(());
+        }
+        let mut place = 0;
+        while let Some(&doc) = docs.get(place) {
+            cursor.seek(doc);
+            if cursor.doc > doc {
+                place += gallop(&docs[place..], |&other| other < cursor.doc);
+                continue;
+            }
+            if list.is_live(doc) {
+                visit(place, &mut cursor);
+            }
+            place += 1;
+        }
+        Ok(())
+    }
+}
+
+/// What the evaluation of a plan needs besides the plan.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    pub index: &'a Index,
+    pub deadline: &'a Deadline<'a>,
+}
+
+impl Context<'_> {
+    pub fn union(&self) -> Union {
+        Union::new(self.index.records.slab.end())
+    }
+
+    pub fn filter(&self, docs: &DocSet, test: impl Fn(DocId) -> bool) -> Result<DocSet, Error> {
+        let mut kept = self.union();
+        docs.try_chunks(FILTER_STEP, |docs| {
+            kept.extend(docs.iter().copied().filter(|&doc| test(doc)));
+            self.deadline.spend(docs.len())
+        })?;
+        Ok(kept.finish())
+    }
+
+    /// Visits a set in batches. Each batch seeks in each of the `lists`, so many lists make the batches longer.
+    pub fn for_each_batch<E>(
+        &self,
+        docs: &DocSet,
+        lists: usize,
+        mut visit: impl FnMut(&Batch<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let (len, end) = ((lists * 16).clamp(BATCH_LEN, MAX_BATCH_LEN), self.index.records.slab.end());
+        docs.try_chunks(len, |docs| visit(&Batch::new(docs, end, self.deadline)))
+    }
+}

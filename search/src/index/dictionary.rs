@@ -1,0 +1,118 @@
+//! Looks up words and tags in all segments of their fields.
+
+use super::batch::Context;
+use super::column::Column;
+use super::term::{FieldList, Term};
+use super::{Index, Visibility};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::inverted::{Form, List};
+use crate::query::{Dictionary, Pattern};
+
+/// The fields in which a term is looked up.
+pub struct Fields<'a>(Vec<Field<'a>>);
+
+struct Field<'a> {
+    column: &'a Column,
+    number: Option<u8>,
+    weight: f64,
+    is_asked: bool,
+}
+
+impl<'a> Field<'a> {
+    fn own(&self, list: List<'a>) -> FieldList<'a> {
+        FieldList { list, field: self.number, weight: self.weight, is_asked: self.is_asked }
+    }
+}
+
+impl<'a> Fields<'a> {
+    /// The score of a word needs all TEXT fields.
+    pub fn new(index: &'a Index, of: Dictionary, is_scored: bool) -> Result<Fields<'a>, Error> {
+        Ok(Fields(match of {
+            Dictionary::Tags(field) => {
+                vec![Field { column: index.column(field)?, number: None, weight: 1.0, is_asked: true }]
+            }
+            Dictionary::Words(asked) => {
+                let all = index.text_fields().map(|text| Field {
+                    column: text.column,
+                    number: Some(text.number),
+                    weight: text.weight,
+                    is_asked: asked >> text.number & 1 == 1,
+                });
+                all.filter(|field| field.is_asked || is_scored).collect()
+            }
+        }))
+    }
+
+    fn lists<I: Iterator<Item = List<'a>>>(&self, find: impl Fn(&'a Column) -> I) -> Vec<FieldList<'a>> {
+        self.0.iter().flat_map(|field| find(field.column).map(|list| field.own(list))).collect()
+    }
+
+    pub fn exact(&self, text: &[u8]) -> Term<'a> {
+        Term::new(self.lists(|column| column.terms.lists(text)))
+    }
+
+    pub fn with_form(&self, form: &Form<'_>) -> Term<'a> {
+        let key = form.key();
+        Term { is_disjoint: false, ..Term::new(self.lists(|column| column.terms.with_form(key))) }
+    }
+
+    /// Visits the terms that match, in their order. It reads all that have the prefix of the pattern.
+    pub fn expand(
+        &self,
+        pattern: Option<&Pattern>,
+        deadline: &Deadline<'_>,
+        mut visit: impl FnMut(&[u8], Term<'a>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if pattern.is_some_and(Pattern::is_too_short) {
+            return Ok(());
+        }
+        let mut found = Vec::new();
+        for field in &self.0 {
+            for (text, list) in field.column.terms.with_prefix(pattern.map_or(&[], Pattern::prefix)) {
+                deadline.spend(1)?;
+                if pattern.is_none_or(|pattern| pattern.matches(text)) {
+                    found.push((text, field, list));
+                }
+            }
+        }
+        found.sort_by_key(|(text, ..)| *text);
+        found.chunk_by(|a, b| a.0 == b.0).try_for_each(|equal| {
+            visit(equal[0].0, Term::new(equal.iter().map(|&(_, field, list)| field.own(list)).collect()))
+        })
+    }
+}
+
+impl Index {
+    pub(super) fn column(&self, field: usize) -> Result<&Column, Error> {
+        self.columns.get(field).map(|column| &**column).ok_or(Error::Altered)
+    }
+
+    /// Visits the words or tags that visible documents have, each with the number of those, up to `most`.
+    pub(crate) fn for_each_term(
+        &self,
+        of: Dictionary,
+        pattern: Option<&Pattern>,
+        most: u64,
+        is_visible: Visibility<'_>,
+        deadline: &Deadline<'_>,
+        visit: &mut dyn FnMut(&[u8], u64),
+    ) -> Result<(), Error> {
+        Fields::new(self, of, false)?.expand(pattern, deadline, |text, mut term| {
+            let (docs, mut count) =
+                (term.find(&self.records.all, false, Context { index: self, deadline })?, 0);
+            for doc in docs.iter() {
+                deadline.spend(1)?;
+                count +=
+                    u64::from(is_visible.is_none_or(|is_visible| is_visible(&self.records.slab[doc].key)));
+                if count == most {
+                    break;
+                }
+            }
+            if count > 0 {
+                visit(text, count);
+            }
+            Ok(())
+        })
+    }
+}

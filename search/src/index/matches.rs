@@ -1,0 +1,148 @@
+//! A running search, and the documents that match it.
+
+use super::batch::Context;
+use super::plan::{Detail, Plan};
+use super::planner::Planner;
+use super::ranges::Ranges;
+use super::scores::Scores;
+use super::{Index, Visibility};
+use crate::doc_set::DocSet;
+use crate::error::Error;
+use crate::hits::SortValue;
+use crate::postings::DocId;
+use crate::query::{Node, Similarity, VectorRange};
+use crate::request::Request;
+use crate::vector::{Neighbor, Vectors};
+use std::borrow::Cow;
+
+pub struct Search<'a> {
+    pub cx: Context<'a>,
+    pub request: &'a Request,
+    pub plan: Plan<'a>,
+    /// Otherwise, all scores are 0.
+    pub is_scored: bool,
+    /// For each similarity of the query, sorted by document.
+    pub neighbors: Vec<Vec<Neighbor>>,
+    pub is_visible: Visibility<'a>,
+}
+
+/// The matches, as a set and the tests that its members must still pass.
+pub struct Candidates<'a> {
+    pub docs: Cow<'a, DocSet>,
+    pub ranges: Vec<Ranges<'a>>,
+}
+
+impl Candidates<'_> {
+    pub fn contains(&self, doc: DocId) -> bool {
+        self.docs.contains(doc) && self.ranges.iter().all(|ranges| ranges.contains(doc))
+    }
+}
+
+impl Index {
+    pub(super) fn vectors(&self, to: &Similarity) -> Result<&Vectors, Error> {
+        let vectors = self.column(to.field)?.vectors.as_deref();
+        vectors.filter(|vectors| vectors.space() == to.space).ok_or(Error::Altered)
+    }
+}
+
+fn within(range: &VectorRange, cx: Context<'_>) -> Result<Vec<Neighbor>, Error> {
+    let mut neighbors =
+        cx.index.vectors(&range.to)?.within(&range.to.vector, range.radius, range.epsilon, cx.deadline)?;
+    neighbors.sort_unstable_by(|a, b| a.doc.cmp(&b.doc).then(a.distance.total_cmp(&b.distance)));
+    neighbors.dedup_by_key(|neighbor| neighbor.doc);
+    Ok(neighbors)
+}
+
+impl<'a> Search<'a> {
+    pub fn new(
+        cx: Context<'a>,
+        request: &'a Request,
+        wants_scores: bool,
+        is_visible: Visibility<'a>,
+    ) -> Result<Search<'a>, Error> {
+        let query = &request.query;
+        let lacks_text = request.scorer.is_bm25std() && cx.index.weigh(|column| column.words) == 0.0;
+        // Without a filter, the nearest neighbors are in the order of their distance.
+        let is_scored =
+            wants_scores && !lacks_text && !matches!((&query.filter, &query.knn), (Node::All, Some(_)));
+        let neighbors = query.ranges.iter().map(|range| within(range, cx)).collect::<Result<Vec<_>, _>>()?;
+        let plan = Planner { cx, ranges: &neighbors, is_scored, expansions: 0 }.plan(&query.filter)?;
+        Ok(Search { cx, request, plan, is_scored, neighbors, is_visible })
+    }
+
+    /// Runs the plan, except for the required ranges with at least `wide` values.
+    pub fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
+        let ranges = self.plan.take_ranges(wide);
+        let detail = if self.is_scored { Detail::Scores } else { Detail::None };
+        Ok(Candidates { docs: self.plan.find(&self.cx.index.records.all, detail, self.cx)?, ranges })
+    }
+
+    pub fn can_see(&self, doc: DocId) -> bool {
+        self.is_visible.is_none_or(|is_visible| is_visible(&self.cx.index.records.slab[doc].key))
+    }
+
+    /// Returns the candidates that match and are visible.
+    pub fn confirm<'c>(&self, candidates: &'c Candidates<'_>) -> Result<Cow<'c, DocSet>, Error> {
+        let mut docs = Cow::Borrowed(&*candidates.docs);
+        for ranges in &candidates.ranges {
+            docs = Cow::Owned(ranges.find(&docs, self.cx)?);
+        }
+        if self.is_visible.is_some() {
+            docs = Cow::Owned(self.cx.filter(&docs, |doc| self.can_see(doc))?);
+        }
+        Ok(docs)
+    }
+
+    /// Visits matches with their scores.
+    #[inline]
+    pub fn visit<'s, E: From<Error>>(
+        &'s self,
+        docs: &DocSet,
+        mut visit: impl FnMut(Match<'s>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut scores = self.is_scored.then(|| Scores::new(self.cx, &self.request.scorer));
+        self.cx.for_each_batch(docs, self.plan.lists, |batch| {
+            self.cx.deadline.spend(batch.docs.len())?;
+            let scores = scores.as_mut().map_or(Ok(&[][..]), |scores| scores.of(&self.plan, batch))?;
+            batch.docs.iter().enumerate().try_for_each(|(place, &doc)| {
+                visit(Match { search: self, doc, score: scores.get(place).copied().unwrap_or(0.0) })
+            })
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Match<'a> {
+    pub(super) search: &'a Search<'a>,
+    pub(super) doc: DocId,
+    score: f64,
+}
+
+impl<'a> Match<'a> {
+    pub fn key(&self) -> &'a [u8] {
+        &self.search.cx.index.records.slab[self.doc].key
+    }
+
+    pub fn score(&self) -> f64 {
+        self.score
+    }
+
+    pub fn distance(&self, similarity: usize) -> Option<f64> {
+        let neighbors = self.search.neighbors.get(similarity)?;
+        neighbors
+            .binary_search_by_key(&self.doc, |neighbor| neighbor.doc)
+            .ok()
+            .map(|at| neighbors[at].distance)
+    }
+
+    /// Of a string that is not SORTABLE, this is only the start.
+    #[inline]
+    pub fn sort_value(&self, field: usize) -> SortValue<&'a [u8]> {
+        self.search
+            .cx
+            .index
+            .columns
+            .get(field)
+            .map_or(SortValue::Missing, |column| column.sort_value(self.doc))
+    }
+}

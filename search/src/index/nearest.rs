@@ -1,0 +1,111 @@
+//! KNN: the matches with the nearest vectors.
+
+use super::matches::{Candidates, Search};
+use crate::doc_set::DocSet;
+use crate::error::Error;
+use crate::query::{Knn, Node};
+use crate::vector::{Neighbor, VectorId, Vectors};
+use roaring::RoaringBitmap;
+
+impl Search<'_> {
+    /// Returns the nearest matches, and keeps their distances.
+    pub fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
+        let vectors = self.cx.index.vectors(&knn.to)?;
+        // A search of the graph tests only the documents that it meets.
+        let wide = vectors.graph_plan(knn.k, knn.ef_runtime).map_or(usize::MAX, |(_, few)| few);
+        let candidates = self.candidates(wide)?;
+        let mut found = Nearest { search: self, knn, vectors, candidates }.find()?;
+        found.sort_unstable_by_key(|neighbor| neighbor.doc);
+        let docs = found.iter().map(|neighbor| neighbor.doc).collect();
+        self.neighbors.insert(0, found);
+        Ok(docs)
+    }
+}
+
+struct Nearest<'a> {
+    search: &'a Search<'a>,
+    knn: &'a Knn,
+    vectors: &'a Vectors,
+    candidates: Candidates<'a>,
+}
+
+impl Nearest<'_> {
+    fn find(&self) -> Result<Vec<Neighbor>, Error> {
+        let mut wanted = self.knn.k;
+        while let Some(ids) = self.approximate(wanted)? {
+            let found = self.among(&ids)?;
+            if found.len() == self.knn.k {
+                return Ok(found);
+            }
+            // Some of the vectors belong to the same documents.
+            wanted = wanted.saturating_mul(4);
+        }
+        self.among(&self.matching_vectors()?)
+    }
+
+    fn is_unfiltered(&self) -> bool {
+        matches!(self.search.request.query.filter, Node::All) && self.search.is_visible.is_none()
+    }
+
+    fn accepts(&self, doc: u32) -> bool {
+        self.candidates.contains(doc) && self.search.can_see(doc)
+    }
+
+    /// A document counts with its nearest vector. Among equally near ones, the older comes first.
+    fn among(&self, ids: &[VectorId]) -> Result<Vec<Neighbor>, Error> {
+        let (cx, mut all) = (self.search.cx, Vec::with_capacity(ids.len()));
+        self.vectors.measure(&self.knn.to.vector, ids, cx.deadline, |docs, distance| {
+            docs.for_each(|doc| all.push(Neighbor { doc, distance }));
+        })?;
+        let age = |neighbor: &Neighbor| cx.index.records.slab[neighbor.doc].sequence;
+        let compare =
+            |a: &Neighbor, b: &Neighbor| a.distance.total_cmp(&b.distance).then_with(|| age(a).cmp(&age(b)));
+        let (mut found, mut seen, mut sorted) = (Vec::new(), RoaringBitmap::new(), 0);
+        for at in 0..all.len() {
+            if found.len() == self.knn.k {
+                break;
+            }
+            if at == sorted {
+                sorted = (4 * sorted).max(self.knn.k).min(all.len());
+                all[at..].select_nth_unstable_by(sorted - at - 1, compare).0.sort_unstable_by(compare);
+            }
+            cx.deadline.spend(1 + self.candidates.ranges.len())?;
+            // A document that does not match can have the same vector as one that does.
+            if seen.insert(all[at].doc) && self.accepts(all[at].doc) {
+                found.push(all[at]);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Searches the graph for so many vectors. Returns `None` if it is better to measure all matching vectors.
+    fn approximate(&self, wanted: usize) -> Result<Option<Vec<VectorId>>, Error> {
+        let (Nearest { knn, vectors, candidates, .. }, deadline) = (self, self.search.cx.deadline);
+        let Some((width, few)) = vectors.graph_plan(wanted, knn.ef_runtime).filter(|_| !knn.is_exact) else {
+            return Ok(None);
+        };
+        if self.is_unfiltered() {
+            return vectors.approximate(&knn.to.vector, width, None, deadline);
+        }
+        if candidates.docs.len() < few {
+            return Ok(None);
+        }
+        // A deadline that has passed also ends the search of the graph, soon after.
+        let accepts = |doc| deadline.spend(1 + candidates.ranges.len()).is_ok() && self.accepts(doc);
+        // The filter may match far less than it has candidates, or nothing near the query.
+        let found = vectors.approximate(&knn.to.vector, width, Some((&accepts, 2 * few)), deadline)?;
+        deadline.spend(usize::MAX).map(|()| found)
+    }
+
+    fn matching_vectors(&self) -> Result<Vec<VectorId>, Error> {
+        if self.is_unfiltered() {
+            return Ok(self.vectors.all());
+        }
+        let (column, docs) =
+            (self.search.cx.index.column(self.knn.to.field)?, self.search.confirm(&self.candidates)?);
+        let mut ids = Vec::from_iter(docs.iter().flat_map(|doc| column.vector_ids.of(doc)).copied());
+        ids.sort_unstable();
+        ids.dedup();
+        Ok(ids)
+    }
+}

@@ -1,0 +1,87 @@
+//! A condition for a NUMERIC or GEO field.
+
+use super::batch::Context;
+use super::column::Column;
+use crate::doc_set::DocSet;
+use crate::error::Error;
+use crate::postings::DocId;
+use crate::sorted::Keyed;
+use keyspace::types::geo::{Area, Point, Shape};
+use std::ops::RangeInclusive;
+
+/// To test a document takes as long as to list so many.
+const TEST_COST: usize = 4;
+/// The boxes around a larger circle do not cover it everywhere.
+const MAX_BOXED_METERS: f64 = 500_000.0;
+const MAX_BOXED_LATITUDE: f64 = 75.0;
+
+pub struct Ranges<'a> {
+    column: &'a Column,
+    /// Sorted and disjoint. With a circle, the numbers are the scores of places.
+    ranges: Vec<RangeInclusive<f64>>,
+    circle: Option<(Point, f64)>,
+    /// The number of values in the ranges.
+    pub size: usize,
+}
+
+impl<'a> Ranges<'a> {
+    pub fn new(column: &'a Column, mut ranges: Vec<RangeInclusive<f64>>) -> Ranges<'a> {
+        ranges.sort_unstable_by(|a, b| a.start().total_cmp(b.start()));
+        ranges.dedup_by(|next, kept| {
+            let overlaps = next.start() <= kept.end();
+            if overlaps {
+                *kept = *kept.start()..=kept.end().max(*next.end());
+            }
+            overlaps
+        });
+        let size = ranges.iter().flat_map(|range| column.in_range(range)).map(<[Keyed]>::len).sum();
+        Ranges { column, ranges, circle: None, size }
+    }
+
+    pub fn circle(column: &'a Column, center: Point, meters: f64) -> Ranges<'a> {
+        let ranges = if meters <= MAX_BOXED_METERS && center.latitude.abs() <= MAX_BOXED_LATITUDE {
+            let shape = Shape::Circle { radius: meters, unit_meters: 1.0 };
+            Area::new(center, &shape).ranges().map(|range| range.min..=range.max).collect()
+        } else {
+            vec![0.0..=f64::INFINITY]
+        };
+        Ranges { circle: Some((center, meters)), ..Ranges::new(column, ranges) }
+    }
+
+    /// Returns the number of matches, if that is known without a look at them.
+    pub fn count(&self) -> Option<usize> {
+        (self.circle.is_none() && self.column.numbers.are_single()).then_some(self.size)
+    }
+
+    /// Returns a range around all ranges, if they are for this column.
+    pub fn hull_in(&self, column: &Column) -> Option<RangeInclusive<f64>> {
+        std::ptr::eq(self.column, column)
+            .then_some(*self.ranges.first()?.start()..=*self.ranges.last()?.end())
+    }
+
+    pub fn contains(&self, doc: DocId) -> bool {
+        self.column.numbers.of(doc).iter().any(|number| {
+            let next = self.ranges.get(self.ranges.partition_point(|range| range.end() < number));
+            next.is_some_and(|range| range.contains(number))
+                && self
+                    .circle
+                    .is_none_or(|(center, meters)| center.distance(&Point::from_score(*number)) <= meters)
+        })
+    }
+
+    pub fn find(&self, within: &DocSet, cx: Context<'_>) -> Result<DocSet, Error> {
+        if self.count() == Some(cx.index.len()) {
+            return Ok(within.clone());
+        }
+        if within.work() < self.size && within.len() * TEST_COST < self.size {
+            return cx.filter(within, |doc| self.contains(doc));
+        }
+        let mut union = cx.union();
+        for piece in self.ranges.iter().flat_map(|range| self.column.in_range(range)) {
+            cx.deadline.spend(piece.len())?;
+            union.extend(piece.iter().map(|item| item.id));
+        }
+        let docs = union.finish().intersection(within);
+        if self.circle.is_some() { cx.filter(&docs, |doc| self.contains(doc)) } else { Ok(docs) }
+    }
+}

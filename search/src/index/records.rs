@@ -1,0 +1,130 @@
+//! The documents of an index: their keys, and what belongs to no single field.
+
+use crate::doc_set::DocSet;
+use crate::postings::DocId;
+use crate::shared::{Shared, SmallBytes};
+use crate::slab::Slab;
+use crate::sorted::Sorted;
+use protocol::{SLOT_COUNT, Slot};
+use std::hash::BuildHasher;
+
+/// The code of a key is its slot, followed by so many bits of a hash.
+const HASH_BITS: u32 = u32::BITS - SLOT_COUNT.ilog2();
+
+#[derive(Clone)]
+pub struct Record {
+    pub key: SmallBytes,
+    /// Counts the documents that were added before this one. An update keeps it.
+    pub sequence: u64,
+}
+
+#[derive(Clone)]
+pub struct Records {
+    pub slab: Slab<Record>,
+    pub all: Shared<DocSet>,
+    /// By the code of the key, and then by the key.
+    by_key: Sorted<(u32, DocId)>,
+    /// The weighted numbers of words, except 0.
+    lengths: Slab<f64>,
+    /// By length, and then by age. That is the order of the hits of `*`.
+    pub by_length: Sorted<DocId>,
+    /// Those that differ from the definition's.
+    pub scores: Slab<f64>,
+    pub payloads: Slab<SmallBytes>,
+    /// The memory of long keys and payloads.
+    pub heap_bytes: usize,
+}
+
+fn code_of(key: &[u8]) -> u32 {
+    let hash = foldhash::fast::FixedState::default().hash_one(key) as u32;
+    u32::from(Slot::of(key).get()) << HASH_BITS | hash >> (u32::BITS - HASH_BITS)
+}
+
+fn before_key(slab: &Slab<Record>, key: &[u8], code: u32) -> impl Fn((u32, DocId)) -> bool {
+    move |(other, doc)| other < code || other == code && *slab[doc].key < *key
+}
+
+fn before_length(slab: &Slab<Record>, lengths: &Slab<f64>, doc: DocId) -> impl Fn(DocId) -> bool {
+    let (length, sequence) = (lengths.get(doc), slab[doc].sequence);
+    move |other| {
+        let other_length = lengths.get(other);
+        other_length < length || other_length == length && slab[other].sequence < sequence
+    }
+}
+
+impl Records {
+    pub fn new() -> Records {
+        Records {
+            slab: Slab::default(),
+            all: Shared::new(DocSet::Bitmap(Vec::new())),
+            by_key: Sorted::default(),
+            lengths: Slab::default(),
+            by_length: Sorted::default(),
+            scores: Slab::default(),
+            payloads: Slab::default(),
+            heap_bytes: 0,
+        }
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        let orders = self.by_key.memory_bytes() + self.by_length.memory_bytes();
+        let figures = self.lengths.memory_bytes() + self.scores.memory_bytes() + self.payloads.memory_bytes();
+        self.slab.memory_bytes() + self.all.memory_bytes() + orders + figures + self.heap_bytes
+    }
+
+    pub fn find(&self, key: &[u8]) -> Option<DocId> {
+        let code = code_of(key);
+        let (other, doc) = self.by_key.at(before_key(&self.slab, key, code))?;
+        (other == code && *self.slab[doc].key == *key).then_some(doc)
+    }
+
+    /// Returns the first slot from this one on that has a document.
+    pub fn next_slot(&self, from: Slot) -> Option<Slot> {
+        let (code, _) = self.by_key.at(|(code, _)| code >> HASH_BITS < from.get().into())?;
+        Slot::new((code >> HASH_BITS) as u16)
+    }
+
+    pub fn next_number(&self) -> DocId {
+        self.slab.first_unused()
+    }
+
+    #[inline]
+    pub fn length(&self, doc: DocId) -> f64 {
+        self.lengths.get(doc).copied().unwrap_or(0.0)
+    }
+
+    pub fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64) {
+        let (code, record) = (code_of(key), Record { key: SmallBytes::new(key), sequence });
+        self.heap_bytes += record.key.heap_bytes();
+        self.slab.put(doc, record);
+        self.all.edit(DocSet::memory_bytes).set(doc, true);
+        self.by_key.insert((code, doc), before_key(&self.slab, key, code));
+        self.by_length.insert(doc, before_length(&self.slab, &self.lengths, doc));
+    }
+
+    pub fn set_length(&mut self, doc: DocId, length: f64) {
+        if length != self.length(doc) {
+            self.by_length.remove(before_length(&self.slab, &self.lengths, doc));
+            self.lengths.set(doc, Some(length).filter(|&length| length != 0.0));
+            self.by_length.insert(doc, before_length(&self.slab, &self.lengths, doc));
+        }
+    }
+
+    pub fn set_properties(&mut self, doc: DocId, score: Option<f64>, payload: Option<SmallBytes>) {
+        self.heap_bytes += payload.as_ref().map_or(0, SmallBytes::heap_bytes);
+        self.heap_bytes -= self.payloads.get(doc).map_or(0, SmallBytes::heap_bytes);
+        self.scores.set(doc, score);
+        self.payloads.set(doc, payload);
+    }
+
+    pub fn remove(&mut self, doc: DocId) {
+        self.set_properties(doc, None, None);
+        let key = &self.slab[doc].key;
+        self.heap_bytes -= key.heap_bytes();
+        self.by_key.remove(before_key(&self.slab, key, code_of(key)));
+        self.by_length.remove(before_length(&self.slab, &self.lengths, doc));
+        self.all.edit(DocSet::memory_bytes).set(doc, false);
+        self.lengths.remove(doc);
+        self.slab.remove(doc);
+    }
+}

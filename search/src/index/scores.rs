@@ -1,0 +1,155 @@
+//! Computes the scores of a batch of matches, one posting list at a time.
+
+use super::batch::{Batch, Context};
+use super::plan::{Plan, Step};
+use super::term::Term;
+use crate::error::Error;
+use crate::postings::DocId;
+use crate::scoring::{Figures, Scorer, spread};
+
+pub struct Scores<'a> {
+    cx: Context<'a>,
+    scorer: &'a Scorer,
+    mean_length: f64,
+    /// These three have an entry for each document of the batch.
+    lengths: Vec<f64>,
+    totals: Vec<f64>,
+    /// Where [`Scores::combine`] has last seen the document.
+    seen_at: Vec<u32>,
+    /// Places in the batch, each with a summand of its score. Each part of the plan appends its own.
+    summands: Vec<(u32, f64)>,
+}
+
+impl<'a> Scores<'a> {
+    pub fn new(cx: Context<'a>, scorer: &'a Scorer) -> Scores<'a> {
+        let mean_length = cx.index.weigh(|column| column.words) / cx.index.len().max(1) as f64;
+        let (lengths, totals, seen_at, summands) = Default::default();
+        Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
+    }
+
+    /// Requires: the plan has found the documents with the details for scores.
+    pub fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
+        let (index, len) = (self.cx.index, batch.docs.len());
+        self.lengths.clear();
+        self.lengths.extend(batch.docs.iter().map(|&doc| index.records.length(doc)));
+        self.seen_at.resize(len, 0);
+        self.summands.reserve(2 * len);
+        self.add(plan, batch)?;
+        let mut totals = std::mem::take(&mut self.totals);
+        totals.clear();
+        totals.resize(len, 0.0);
+        self.summands.drain(..).for_each(|(place, summand)| totals[place as usize] += summand);
+        let mut finish = |place: usize, spread| {
+            totals[place] = self.scorer.total(totals[place], &self.figures(batch.docs[place], spread));
+        };
+        if self.scorer.needs_spread() && plan.parts.len() > 1 {
+            plan.for_each_arrangement(batch, self.cx, |place, positions| finish(place, spread(positions)))?;
+        } else if *self.scorer == Scorer::Bm25Std && index.records.scores.len() == 0 {
+            let same = self.figures(batch.docs[0], 1.0);
+            totals.iter_mut().for_each(|total| *total = Scorer::Bm25Std.total(*total, &same));
+        } else {
+            (0..len).for_each(|place| finish(place, 1.0));
+        }
+        self.totals = totals;
+        Ok(&self.totals)
+    }
+
+    fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
+        let (index, records) = (self.cx.index, &self.cx.index.records);
+        let frequencies = index.text_fields().filter_map(|field| {
+            Some(field.weight * f64::from(field.column.summaries.get(doc)?.max_frequency))
+        });
+        Figures {
+            score: records.scores.get(doc).copied().unwrap_or(index.definition.score),
+            length: records.length(doc),
+            max_frequency: frequencies.fold(0.0, f64::max),
+            payload: records.payloads.get(doc).map(|payload| &**payload),
+            spread,
+        }
+    }
+
+    fn add(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<(), Error> {
+        let (start, scorer) = (self.summands.len(), self.scorer);
+        match &plan.step {
+            Step::Not | Step::Ranges(_) | Step::Docs(_) => {}
+            Step::All => {
+                self.summands.extend((0..batch.docs.len() as u32).map(|place| (place, 1.0)));
+                self.score_frequencies(start, 1.0);
+            }
+            Step::Term(term) => self.add_term(term, batch)?,
+            Step::Expansions => self.add_parts(plan, batch, f64::max)?,
+            Step::Or => self.add_parts(plan, batch, |a, b| scorer.either(a, b))?,
+            Step::And | Step::Phrase | Step::Near(_) | Step::Optional => {
+                self.add_parts(plan, batch, |a, b| a + b)?
+            }
+            Step::Weighted(weight) => {
+                self.add(&plan.parts[0], batch)?;
+                self.summands[start..].iter_mut().for_each(|(_, score)| *score = (*score * weight).max(0.0));
+            }
+        }
+        if let Some(matches) = &plan.matches {
+            self.summands
+                .extract_if(start.., |(place, _)| !matches.contains(batch.docs[*place as usize]))
+                .for_each(drop);
+        }
+        self.cx.deadline.spend(1 + self.summands.len() - start)
+    }
+
+    fn add_parts(
+        &mut self,
+        plan: &Plan<'_>,
+        batch: &Batch<'_>,
+        both: impl Fn(f64, f64) -> f64,
+    ) -> Result<(), Error> {
+        let start = self.summands.len();
+        for part in &plan.parts {
+            self.add(part, batch)?;
+            if self.summands.len() - start > 4 * batch.docs.len() {
+                self.combine(start, &both);
+            }
+        }
+        // Sums can wait for the end, unless a maximum is taken of them.
+        if matches!(plan.step, Step::Expansions) || *self.scorer == Scorer::DisMax {
+            self.combine(start, both);
+        }
+        Ok(())
+    }
+
+    fn add_term(&mut self, term: &Term<'_>, batch: &Batch<'_>) -> Result<(), Error> {
+        let start = self.summands.len();
+        for own in &term.lists {
+            batch.join(&own.list, |place, cursor| {
+                self.summands.push((place as u32, own.weight * f64::from(cursor.frequency())))
+            })?;
+        }
+        if !term.is_disjoint {
+            self.combine(start, |a, b| a + b);
+        }
+        self.score_frequencies(start, self.scorer.idf(self.cx.index.len(), term.doc_count));
+        Ok(())
+    }
+
+    /// Turns the summands from `start` on, which are frequencies, into scores.
+    fn score_frequencies(&mut self, start: usize, idf: f64) {
+        for (place, value) in &mut self.summands[start..] {
+            *value = self.scorer.term(idf, *value, self.lengths[*place as usize], self.mean_length);
+        }
+    }
+
+    /// Leaves one summand for each document from `start` on.
+    fn combine(&mut self, start: usize, both: impl Fn(f64, f64) -> f64) {
+        let (summands, mut kept) = (&mut self.summands[start..], 0);
+        summands.iter().for_each(|&(place, _)| self.seen_at[place as usize] = u32::MAX);
+        for at in 0..summands.len() {
+            let (place, value) = summands[at];
+            let seen_at = &mut self.seen_at[place as usize];
+            if let Some((_, earlier)) = summands.get_mut(*seen_at as usize) {
+                *earlier = both(*earlier, value);
+            } else {
+                (summands[kept], *seen_at) = ((place, value), kept as u32);
+                kept += 1;
+            }
+        }
+        self.summands.truncate(start + kept);
+    }
+}

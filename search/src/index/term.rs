@@ -1,0 +1,131 @@
+//! A word or tag of a query with its posting lists, and phrases of such words.
+
+use super::batch::{Batch, Context};
+use crate::doc_set::DocSet;
+use crate::error::Error;
+use crate::inverted::List;
+
+/// To seek a document in a list takes as long as to read so many.
+const SEEK_COST: usize = 32;
+
+#[derive(Clone, Copy)]
+pub struct FieldList<'a> {
+    pub list: List<'a>,
+    /// The number of the TEXT field. `None` for a tag.
+    pub field: Option<u8>,
+    pub weight: f64,
+    /// The asked fields decide whether a word matches. Its frequencies are those in all fields.
+    pub is_asked: bool,
+}
+
+/// What is scored as one term. That can also be all words with one stem or sound.
+pub struct Term<'a> {
+    /// In the order of their fields.
+    pub lists: Vec<FieldList<'a>>,
+    /// No document is live in two of the lists.
+    pub is_disjoint: bool,
+    /// The documents of the whole index that have the term. It is set when the term is found for a score.
+    pub doc_count: usize,
+}
+
+fn union_of<'a>(lists: impl Iterator<Item = &'a FieldList<'a>>, cx: Context<'_>) -> Result<DocSet, Error> {
+    let mut union = cx.union();
+    for FieldList { list, .. } in lists {
+        cx.deadline.spend(list.work())?;
+        list.add_to(&mut union);
+    }
+    Ok(union.finish())
+}
+
+impl<'a> Term<'a> {
+    /// Creates the term of one word or tag.
+    pub fn new(lists: Vec<FieldList<'a>>) -> Term<'a> {
+        Term { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
+    }
+
+    pub fn asked(&self) -> impl Iterator<Item = &FieldList<'a>> {
+        self.lists.iter().filter(|list| list.is_asked)
+    }
+
+    pub fn is_restricted(&self) -> bool {
+        self.lists.iter().any(|list| !list.is_asked)
+    }
+
+    pub fn find(&mut self, within: &DocSet, is_scored: bool, cx: Context<'_>) -> Result<DocSet, Error> {
+        if is_scored {
+            if self.is_disjoint && self.lists.iter().all(|own| own.list.is_whole()) {
+                self.doc_count = self.lists.iter().map(|own| own.list.len).sum();
+            } else {
+                let docs = union_of(self.lists.iter(), cx)?;
+                self.doc_count = docs.len();
+                if !self.is_restricted() {
+                    return Ok(docs.intersection(within));
+                }
+            }
+        }
+        let work = || self.asked().map(|own| own.list.work()).sum();
+        if !matches!(within, DocSet::List(few) if few.len() * SEEK_COST < work()) {
+            return Ok(union_of(self.asked(), cx)?.intersection(within));
+        }
+        let mut found = cx.union();
+        cx.for_each_batch(within, self.lists.len(), |batch| {
+            self.asked().try_for_each(|own| batch.join(&own.list, |place, _| found.add(batch.docs[place])))
+        })?;
+        Ok(found.finish())
+    }
+}
+
+/// Visits the places of the documents that have the words in a row, in one field.
+pub fn find_phrase(
+    words: &[&Term<'_>],
+    batch: &Batch<'_>,
+    mut visit: impl FnMut(usize),
+) -> Result<(), Error> {
+    let Some(first) = words.first() else { return Ok(()) };
+    for lists in first.lists.chunk_by(|a, b| a.field == b.field).filter(|lists| lists[0].is_asked) {
+        // For each document: how many words it has in a row, and the range of `starts` at which they begin.
+        let (mut rows, mut starts) = (vec![(0, 0..0); batch.docs.len()], Vec::new());
+        for own in lists {
+            batch.join(&own.list, |place, cursor| {
+                let from = starts.len();
+                starts.extend(cursor.positions());
+                rows[place] = (1, from..starts.len());
+            })?;
+        }
+        for (word, offset) in words.iter().zip(0..).skip(1) {
+            if !rows.iter().any(|(len, _)| *len == offset) {
+                break;
+            }
+            for own in word.lists.iter().filter(|own| own.field == lists[0].field) {
+                batch.deadline.spend(starts.len())?;
+                batch.join(&own.list, |place, cursor| {
+                    let (len, range) = &mut rows[place];
+                    if *len == offset {
+                        let kept = keep_continued(&mut starts[range.clone()], offset, cursor.positions());
+                        range.end = range.start + kept;
+                        *len += u32::from(kept > 0);
+                    }
+                })?;
+            }
+        }
+        (0..rows.len()).filter(|&place| rows[place].0 as usize == words.len()).for_each(&mut visit);
+    }
+    Ok(())
+}
+
+/// Moves the starts that are `offset` before one of the positions to the front, and returns their number.
+#[inline]
+fn keep_continued(starts: &mut [u32], offset: u32, positions: impl Iterator<Item = u32>) -> usize {
+    let (mut at, mut kept) = (0, 0);
+    for position in positions {
+        while starts.get(at).is_some_and(|start| start + offset < position) {
+            at += 1;
+        }
+        let Some(&start) = starts.get(at) else { break };
+        if start + offset == position {
+            starts[kept] = start;
+            kept += 1;
+        }
+    }
+    kept
+}

@@ -1,0 +1,41 @@
+//! Keeps the first few of any number of items.
+
+use std::cmp::Ordering;
+
+pub struct Top<T, C> {
+    len: usize,
+    compare: C,
+    items: Vec<T>,
+    /// The item at `len - 1` is behind all before it.
+    has_bar: bool,
+}
+
+impl<T, C: Fn(&T, &T) -> Ordering> Top<T, C> {
+    pub fn new(len: usize, compare: C) -> Self {
+        Top { len, compare, items: Vec::new(), has_bar: false }
+    }
+
+    /// Returns an item behind which none is kept.
+    #[inline]
+    pub fn bar(&self) -> Option<&T> {
+        self.has_bar.then(|| &self.items[self.len - 1])
+    }
+
+    pub fn offer(&mut self, item: T) {
+        if self.len == 0 || self.bar().is_some_and(|bar| (self.compare)(&item, bar).is_gt()) {
+            return;
+        }
+        self.items.push(item);
+        if self.items.len() / 2 >= self.len {
+            self.items.select_nth_unstable_by(self.len - 1, &self.compare);
+            self.items.truncate(self.len);
+            self.has_bar = true;
+        }
+    }
+
+    pub fn into_sorted(mut self) -> Vec<T> {
+        self.items.sort_unstable_by(&self.compare);
+        self.items.truncate(self.len);
+        self.items
+    }
+}

@@ -1,0 +1,323 @@
+//! A posting list: the documents of a term, each with the positions at which it has the term.
+//!
+//! ```text
+//!  list     count, [bitmap, skips]¹, blocks              ¹ if there are several blocks
+//!  bitmap   first word, number of words, words           empty unless the documents are dense
+//!  skips    for each block: first document, offset
+//!  block    first document, three widths, gaps - 1, frequencies - 1, positions
+//! ```
+//!
+//! The three arrays of a block are bit-packed, so each value can be read without the others.
+
+use crate::doc_set::{DocSet, Union, set_bit};
+use crate::postings::DocId;
+use tantivy_bitpacker::{BitPacker, BitUnpacker};
+
+const BLOCK_LEN: usize = 64;
+/// A list also has a bitmap if that takes at most so many bits for each document.
+const BITMAP_BITS: usize = 24;
+/// The document of a cursor behind the last one.
+pub const END: DocId = DocId::MAX;
+
+pub fn write_varint(out: &mut Vec<u8>, mut number: usize) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+#[inline]
+pub fn read_varint(bytes: &mut &[u8]) -> usize {
+    let (mut number, mut shift) = (0, 0);
+    while let Some(&byte) = bytes.split_off_first() {
+        number |= usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            break;
+        }
+        shift += 7;
+    }
+    number
+}
+
+/// Appends values, and returns the number of bits that each takes.
+fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u8 {
+    let width = (u32::BITS - values.clone().fold(0, |all, value| all | value).leading_zeros()) as u8;
+    if width > 0 {
+        let mut packer = BitPacker::new();
+        values.for_each(|value| packer.write(value.into(), width, out).expect("a Vec grows"));
+        packer.flush(out).expect("a Vec grows");
+    }
+    width
+}
+
+#[derive(Default)]
+pub struct ListWriter {
+    docs: Vec<DocId>,
+    /// Those of the open block.
+    frequencies: Vec<u32>,
+    positions: Vec<u32>,
+    skips: Vec<u8>,
+    blocks: Vec<u8>,
+}
+
+impl ListWriter {
+    pub fn is_empty(&self) -> bool {
+        self.docs.is_empty()
+    }
+
+    /// Requires: the documents ascend, and each has a position.
+    #[inline]
+    pub fn push(&mut self, doc: DocId, positions: impl ExactSizeIterator<Item = u32>) {
+        if self.frequencies.len() == BLOCK_LEN {
+            self.close_block();
+        }
+        self.docs.push(doc);
+        self.frequencies.push(positions.len() as u32);
+        self.positions.extend(positions);
+    }
+
+    fn close_block(&mut self) {
+        let (docs, out) = (&self.docs[self.docs.len() - self.frequencies.len()..], &mut self.blocks);
+        self.skips.extend((u64::from(docs[0]) << 32 | out.len() as u64).to_le_bytes());
+        write_varint(out, docs[0] as usize);
+        let at = out.len();
+        out.extend([0; 3]);
+        out[at] = pack(docs.windows(2).map(|pair| pair[1] - pair[0] - 1), out);
+        out[at + 1] = pack(self.frequencies.iter().map(|frequency| frequency - 1), out);
+        out[at + 2] = pack(self.positions.iter().copied(), out);
+        self.frequencies.clear();
+        self.positions.clear();
+    }
+
+    /// Appends the list, and begins the next one. Requires: it is not empty.
+    pub fn finish(&mut self, out: &mut Vec<u8>) {
+        self.close_block();
+        let len = self.docs.len();
+        write_varint(out, len);
+        if len > BLOCK_LEN {
+            let (first, last) = (self.docs[0] / 64, self.docs[len - 1] / 64);
+            let (mut words, span) = (Vec::new(), (last - first) as usize + 1);
+            if span * 64 <= len * BITMAP_BITS {
+                words.resize(span, 0);
+                self.docs.iter().for_each(|doc| set_bit(&mut words, doc - first * 64));
+            }
+            write_varint(out, first as usize);
+            write_varint(out, words.len());
+            out.extend(words.iter().flat_map(|word| word.to_le_bytes()));
+            out.extend(&self.skips);
+        }
+        out.append(&mut self.blocks);
+        self.docs.clear();
+        self.skips.clear();
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct List<'a> {
+    /// What follows the count. It goes on beyond the list, so that values are read as whole words.
+    bytes: &'a [u8],
+    /// Includes the removed documents.
+    pub len: usize,
+    /// The documents that the segment still has. `None` if it has lost none.
+    live: Option<&'a DocSet>,
+}
+
+#[derive(Default)]
+struct Layout<'a> {
+    first_word: usize,
+    bitmap: &'a [[u8; 8]],
+    skips: &'a [[u8; 8]],
+    blocks: &'a [u8],
+}
+
+impl<'a> List<'a> {
+    pub fn new(mut bytes: &'a [u8], live: Option<&'a DocSet>) -> List<'a> {
+        List { len: read_varint(&mut bytes), bytes, live }
+    }
+
+    #[inline]
+    fn layout(&self) -> Layout<'a> {
+        let mut bytes = self.bytes;
+        if self.len <= BLOCK_LEN {
+            return Layout { blocks: bytes, ..Layout::default() };
+        }
+        let (first_word, words) = (read_varint(&mut bytes), read_varint(&mut bytes));
+        let (tables, blocks) = bytes.split_at(8 * (words + self.len.div_ceil(BLOCK_LEN)));
+        let (bitmap, skips) = tables.as_chunks().0.split_at(words);
+        Layout { first_word, bitmap, skips, blocks }
+    }
+
+    /// Whether all of its documents are known to be live.
+    pub fn is_whole(&self) -> bool {
+        self.live.is_none()
+    }
+
+    #[inline]
+    pub fn is_live(&self, doc: DocId) -> bool {
+        self.live.is_none_or(|live| live.contains(doc))
+    }
+
+    /// Returns the number of steps that [`List::add_to`] takes.
+    pub fn work(&self) -> usize {
+        let words = self.layout().bitmap.len();
+        if words == 0 { self.len } else { words }
+    }
+
+    /// The cursor also stops at removed documents.
+    #[inline]
+    pub fn cursor(&self) -> Cursor<'a> {
+        let Layout { skips, blocks, .. } = self.layout();
+        let mut cursor = Cursor { skips, blocks, list_len: self.len, ..Cursor::default() };
+        cursor.open(0);
+        cursor
+    }
+
+    pub fn docs(self) -> impl Iterator<Item = DocId> {
+        let mut cursor = self.cursor();
+        let all = std::iter::from_fn(move || {
+            Some(cursor.doc).filter(|&doc| doc != END).inspect(|_| cursor.advance())
+        });
+        all.filter(move |&doc| self.is_live(doc))
+    }
+
+    pub fn add_to(&self, union: &mut Union) {
+        let Layout { first_word, bitmap, .. } = self.layout();
+        union.reserve(self.len);
+        if bitmap.is_empty() || matches!(self.live, Some(DocSet::List(_))) {
+            return self.cursor().for_each_below(END, |doc, _| {
+                if self.is_live(doc) {
+                    union.add(doc);
+                }
+            });
+        }
+        let words = bitmap.iter().map(|&word| u64::from_le_bytes(word));
+        let pairs = union.bitmap().get_mut(first_word..).unwrap_or_default().iter_mut().zip(words);
+        if let Some(DocSet::Bitmap(live)) = self.live {
+            let live = live.get(first_word..).unwrap_or_default();
+            pairs.zip(live).for_each(|((own, word), live)| *own |= word & live);
+        } else {
+            pairs.for_each(|(own, word)| *own |= word);
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Packed<'a>(BitUnpacker, &'a [u8]);
+
+impl Packed<'_> {
+    #[inline]
+    fn get(&self, at: u32) -> u32 {
+        self.0.get(at, self.1) as u32
+    }
+}
+
+#[derive(Default)]
+pub struct Cursor<'a> {
+    pub doc: DocId,
+    skips: &'a [[u8; 8]],
+    blocks: &'a [u8],
+    list_len: usize,
+    block: usize,
+    block_len: u32,
+    /// The place of the document in its block.
+    at: u32,
+    gaps: Packed<'a>,
+    frequencies: Packed<'a>,
+    positions: Packed<'a>,
+    /// A place in the block, and the number of positions before it.
+    counted: (u32, u32),
+}
+
+#[inline]
+fn first_doc(skip: &[u8; 8]) -> DocId {
+    (u64::from_le_bytes(*skip) >> 32) as DocId
+}
+
+impl<'a> Cursor<'a> {
+    fn open(&mut self, block: usize) {
+        let len = self.list_len.saturating_sub(block * BLOCK_LEN).min(BLOCK_LEN);
+        if len == 0 {
+            self.doc = END;
+            return;
+        }
+        let offset = self.skips.get(block).map_or(0, |&skip| u64::from_le_bytes(skip) as u32);
+        let mut bytes = &self.blocks[offset as usize..];
+        self.doc = read_varint(&mut bytes) as DocId;
+        let (widths, mut bytes) = bytes.split_at(3);
+        let mut take = |width: u8, count: usize| {
+            let packed = Packed(BitUnpacker::new(width), bytes);
+            bytes = &bytes[(count * usize::from(width)).div_ceil(8)..];
+            packed
+        };
+        self.gaps = take(widths[0], len - 1);
+        self.frequencies = take(widths[1], len);
+        self.positions = take(widths[2], 0);
+        (self.block, self.block_len, self.at, self.counted) = (block, len as u32, 0, (0, 0));
+    }
+
+    #[inline]
+    pub fn advance(&mut self) {
+        if self.at + 1 == self.block_len {
+            return self.open(self.block + 1);
+        }
+        self.doc += self.gaps.get(self.at) + 1;
+        self.at += 1;
+    }
+
+    /// Visits the documents below `end`. `visit` gets the cursor to read their frequencies and positions.
+    #[inline]
+    pub fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
+        while self.doc < end {
+            // These stay in registers.
+            let (gaps, last, mut doc, mut at) = (self.gaps, self.block_len - 1, self.doc, self.at);
+            loop {
+                visit(doc, self);
+                if at == last {
+                    break self.open(self.block + 1);
+                }
+                doc += gaps.get(at) + 1;
+                at += 1;
+                self.at = at;
+                if doc >= end {
+                    self.doc = doc;
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Goes on to the first document that is not below `target`.
+    #[inline]
+    pub fn seek(&mut self, target: DocId) {
+        let later = self.skips.get(self.block + 1..).unwrap_or_default();
+        if later.first().is_some_and(|next| first_doc(next) <= target) {
+            self.open(self.block + gallop(later, |skip| first_doc(skip) <= target));
+        }
+        self.for_each_below(target, |_, _| {});
+    }
+
+    #[inline]
+    pub fn frequency(&self) -> u32 {
+        self.frequencies.get(self.at) + 1
+    }
+
+    #[inline]
+    pub fn positions(&mut self) -> impl ExactSizeIterator<Item = u32> + use<'a> {
+        let (from, before) = self.counted;
+        let start = (from..self.at).fold(before, |sum, at| sum + self.frequencies.get(at) + 1);
+        self.counted = (self.at, start);
+        let positions = self.positions;
+        (start..start + self.frequency()).map(move |at| positions.get(at))
+    }
+}
+
+/// Like `partition_point`, but faster if the point is near the start.
+#[inline]
+pub fn gallop<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+    let mut end = 4;
+    while items.get(end).is_some_and(&is_before) {
+        end *= 4;
+    }
+    items[..end.min(items.len())].partition_point(is_before)
+}

@@ -1,0 +1,127 @@
+//! Makes one segment of several, without their removed documents. It works in steps, and needs no access to the index.
+
+use super::list::{Cursor, END, List, ListWriter};
+use super::part::Part;
+use super::segment::{Segment, SegmentWriter};
+use crate::shared::Transient;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+/// The new number of a term that has no document left.
+const DROPPED: u32 = u32::MAX;
+
+pub struct Merge {
+    pub(super) inputs: Vec<Part>,
+    /// For each input, the new numbers of the terms that have been merged.
+    numbers: Vec<Vec<u32>>,
+    writer: SegmentWriter,
+    memory: Transient,
+}
+
+pub struct Merged {
+    pub(super) inputs: Vec<Part>,
+    pub(super) segment: Segment,
+    _memory: Transient,
+}
+
+/// Returns a number whose order does not contradict that of the texts.
+pub fn leading_bytes(text: &[u8]) -> u64 {
+    text.iter().take(8).enumerate().fold(0, |all, (at, &byte)| all | u64::from(byte) << (56 - 8 * at))
+}
+
+fn bytes_of(parts: &[Part]) -> usize {
+    parts.iter().map(|part| part.segment.memory_bytes()).sum()
+}
+
+impl Merge {
+    pub(super) fn new(inputs: Vec<Part>) -> Merge {
+        let (bytes, terms) = (bytes_of(&inputs), inputs.iter().map(|part| part.segment.len()).sum());
+        Merge {
+            memory: Transient::new(bytes + 2 * terms * size_of::<u32>()),
+            numbers: inputs.iter().map(|part| Vec::with_capacity(part.segment.len())).collect(),
+            writer: SegmentWriter::with_capacity(bytes, terms),
+            inputs,
+        }
+    }
+
+    pub fn input_bytes(&self) -> usize {
+        bytes_of(&self.inputs)
+    }
+
+    /// Reads about `budget` bytes, and subtracts them. Returns whether all terms have been merged.
+    pub fn advance(&mut self, budget: &mut usize) -> bool {
+        let Merge { inputs, numbers, writer, .. } = self;
+        let head = |input: usize, number: usize| {
+            let segment = &inputs[input].segment;
+            let (term, _) = (number < segment.len()).then(|| segment.entry(number))?;
+            Some(Reverse((leading_bytes(term.text), term, input)))
+        };
+        let mut heads: BinaryHeap<_> =
+            (0..inputs.len()).filter_map(|input| head(input, numbers[input].len())).collect();
+        let (mut equal, mut cursors) = (Vec::new(), Vec::new());
+        while *budget > 0
+            && let Some(Reverse((start, term, first))) = heads.pop()
+        {
+            equal.push(first);
+            while heads.peek().is_some_and(|Reverse(next)| (next.0, next.1) == (start, term)) {
+                equal.extend(heads.pop().map(|Reverse((.., input))| input));
+            }
+            let (part, at) = (&inputs[first], numbers[first].len());
+            let number = if equal.len() == 1 && part.live_weight == part.weight {
+                writer.add_entry(part.segment.entry_bytes(at))
+            } else {
+                let lists = equal.iter().map(|&input| inputs[input].entry(numbers[input].len()).1);
+                cursors.clear();
+                cursors.extend(lists.map(|list| (list, list.cursor())));
+                interleave(&mut cursors, &mut writer.list);
+                if writer.list.is_empty() { DROPPED } else { writer.add_term(term) }
+            };
+            for input in equal.drain(..) {
+                *budget =
+                    budget.saturating_sub(inputs[input].segment.entry_bytes(numbers[input].len()).len());
+                numbers[input].push(number);
+                if let Some(next) = head(input, numbers[input].len()) {
+                    heads.push(next);
+                }
+            }
+        }
+        heads.is_empty()
+    }
+
+    /// Requires: all terms have been merged.
+    pub fn finish(mut self) -> Merged {
+        // The result is copied to blocks of its size.
+        let _copy = Transient::new(self.input_bytes());
+        for (part, numbers) in self.inputs.iter().zip(self.numbers) {
+            for form in part.segment.forms.iter().filter(|form| numbers[form.id as usize] != DROPPED) {
+                self.writer.add_form(form.key, numbers[form.id as usize]);
+            }
+        }
+        let segment = self.writer.finish();
+        self.memory.set(segment.memory_bytes());
+        Merged { inputs: self.inputs, segment, _memory: self.memory }
+    }
+}
+
+/// Copies the live documents of all lists in their order.
+fn interleave(cursors: &mut [(List<'_>, Cursor<'_>)], out: &mut ListWriter) {
+    loop {
+        let (mut first, mut lowest, mut second) = (0, END, END);
+        for (at, (_, cursor)) in cursors.iter().enumerate() {
+            second = second.min(cursor.doc.max(lowest));
+            if cursor.doc < lowest {
+                (first, lowest) = (at, cursor.doc);
+            }
+        }
+        if lowest == END {
+            return;
+        }
+        // If several lists have a document, it is live in at most one.
+        let (list, cursor) = &mut cursors[first];
+        cursor.for_each_below(second.max(lowest + 1), |doc, cursor| {
+            if list.is_live(doc) {
+                out.push(doc, cursor.positions());
+            }
+        });
+    }
+}

@@ -1,0 +1,159 @@
+//! The inverted index of a TEXT or TAG field.
+//!
+//! A new value is a segment of its own, and segments of similar size are merged. A removal only clears a bit.
+//!
+//! **Invariant:** a document is live in at most one segment.
+
+mod list;
+mod segment;
+mod part;
+mod merge;
+
+pub use list::{Cursor, List, gallop};
+pub use merge::{Merge, Merged, leading_bytes};
+pub use segment::{Form, Segment, SegmentWriter, Term};
+
+use crate::doc_set::{DocSet, Union};
+use crate::postings::DocId;
+use crate::shared::Shared;
+use part::Part;
+
+/// Segments are merged when together they have so many times the size of the largest.
+const GROWTH: usize = 3;
+/// The limits of the inputs of one merge. They bound its memory.
+const MERGE_BYTES: usize = 64 << 20;
+const MERGE_PARTS: usize = 64;
+/// The number of entries that [`count_terms`] looks at.
+const SAMPLE_LEN: usize = 4096;
+
+#[derive(Clone, Default)]
+pub struct Inverted {
+    /// The smallest segment comes first.
+    parts: Vec<Part>,
+}
+
+impl Inverted {
+    pub fn memory_bytes(&self) -> usize {
+        self.parts.iter().map(Part::memory_bytes).sum()
+    }
+
+    /// Returns an estimate of the memory of removed documents.
+    pub fn dead_bytes(&self) -> usize {
+        self.parts.iter().map(Part::dead_bytes).sum()
+    }
+
+    /// Returns the part of [`Inverted::dead_bytes`] for which merges are due.
+    pub fn wasted_bytes(&self) -> usize {
+        self.parts.iter().filter(|part| part.is_wasteful()).map(Part::dead_bytes).sum()
+    }
+
+    /// Returns the lists of a term.
+    pub fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
+        let of = move |part: &'a Part| part.entries_from(text).take_while(move |(own, _)| *own == text);
+        self.parts.iter().flat_map(of).map(|(_, list)| list)
+    }
+
+    /// Returns a term once for each of its lists.
+    pub fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> {
+        let of = move |part: &'a Part| {
+            part.entries_from(prefix).take_while(move |(own, _)| own.starts_with(prefix))
+        };
+        self.parts.iter().flat_map(of)
+    }
+
+    /// Returns the lists of the words that have the form with this key.
+    pub fn with_form(&self, key: u64) -> impl Iterator<Item = List<'_>> {
+        self.parts.iter().flat_map(move |part| part.segment.with_form(key).map(|number| part.entry(number).1))
+    }
+
+    fn add_part(&mut self, segment: Segment, live: DocSet, weight: usize, live_weight: usize) {
+        let at = self.parts.partition_point(|part| part.segment.memory_bytes() < segment.memory_bytes());
+        if live_weight > 0 {
+            let (segment, live) = (Shared::new(segment), Shared::new(live));
+            self.parts.insert(at, Part { segment, live, weight, live_weight });
+        }
+    }
+
+    fn remove_part(&mut self, at: usize) -> Part {
+        let part = self.parts.remove(at);
+        part.segment.retire(part.memory_bytes());
+        part
+    }
+
+    /// Adds the segment of one document.
+    pub fn insert(&mut self, doc: DocId, segment: Segment) {
+        let weight = segment.memory_bytes();
+        self.add_part(segment, DocSet::List(vec![doc]), weight, weight);
+    }
+
+    /// `weight` is the memory of the segment with which the document was inserted.
+    pub fn remove(&mut self, doc: DocId, weight: usize) {
+        let Some(at) = self.parts.iter().rposition(|part| part.live.contains(doc)) else { return };
+        let part = &mut self.parts[at];
+        part.live.edit(DocSet::memory_bytes).set(doc, false);
+        part.live_weight -= weight;
+        if part.live_weight == 0 {
+            self.remove_part(at);
+        }
+    }
+
+    /// Returns a merge of at most `max_bytes` that is due, without the inputs of those that run.
+    pub fn next_merge<'m>(
+        &self,
+        max_bytes: usize,
+        running: impl Iterator<Item = &'m Merge> + Clone,
+    ) -> Option<Merge> {
+        let is_input = |part: &Part| {
+            running.clone().flat_map(|merge| &merge.inputs).any(|input| input.segment.is(&part.segment))
+        };
+        let small = self.parts.iter().take_while(|part| part.segment.memory_bytes() <= max_bytes);
+        let mut free = small.filter(|part| !is_input(part));
+        let (mut sum, mut count) = (0, 0);
+        for (at, part) in free.clone().take(MERGE_PARTS).enumerate() {
+            let bytes = part.segment.memory_bytes();
+            sum += bytes;
+            if (GROWTH * bytes..=max_bytes.min(MERGE_BYTES)).contains(&sum) {
+                count = at + 1;
+            }
+        }
+        if count > 0 {
+            return Some(Merge::new(free.take(count).cloned().collect()));
+        }
+        free.find(|part| part.is_wasteful()).map(|part| Merge::new(vec![part.clone()]))
+    }
+
+    /// Replaces the inputs of a merge, which may have lost documents meanwhile. All documents are below `end`.
+    pub fn install(&mut self, merged: Merged, end: usize) {
+        let (mut live, mut weight, mut live_weight) = (Union::new(end), 0, 0);
+        for input in &merged.inputs {
+            weight += input.live_weight;
+            if let Some(at) = self.parts.iter().position(|part| part.segment.is(&input.segment)) {
+                let part = self.remove_part(at);
+                live.add_set(&part.live);
+                live_weight += part.live_weight;
+            }
+        }
+        self.add_part(merged.segment, live.finish().compact(), weight, live_weight);
+    }
+}
+
+/// Returns the number of distinct terms that have a document. Beyond [`SAMPLE_LEN`] entries, it is an estimate.
+pub fn count_terms<'a>(fields: impl Iterator<Item = &'a Inverted>) -> usize {
+    let mut parts: Vec<&Part> = fields.flat_map(|field| &field.parts).collect();
+    parts.sort_by_key(|part| std::cmp::Reverse(part.segment.len()));
+    let step = parts.iter().map(|part| part.segment.len()).sum::<usize>().div_ceil(SAMPLE_LEN).max(1);
+    let is_used = |list: List<'_>| list.docs().next().is_some();
+    let mut count = 0;
+    for (at, part) in parts.iter().enumerate() {
+        for number in (0..part.segment.len()).step_by(step) {
+            let (text, list) = part.entry(number);
+            let has = |other: &&Part| {
+                other.entries_from(text).next().is_some_and(|(own, list)| own == text && is_used(list))
+            };
+            if is_used(list) && !parts[..at].iter().any(has) {
+                count += step.min(part.segment.len() - number);
+            }
+        }
+    }
+    count
+}

@@ -1,0 +1,48 @@
+//! A segment with the documents that it still has.
+
+use super::list::List;
+use super::segment::Segment;
+use crate::doc_set::DocSet;
+use crate::shared::Shared;
+
+/// A segment is rewritten when more than 1/8 of it belongs to removed documents.
+const WASTE_DIVISOR: usize = 8;
+/// The memory of a part and of the headers of its blocks.
+const PART_BYTES: usize = 176;
+
+/// The *weight* of a document is the size of a segment with only this document.
+#[derive(Clone)]
+pub struct Part {
+    pub segment: Shared<Segment>,
+    pub live: Shared<DocSet>,
+    /// That of all documents in the segment.
+    pub weight: usize,
+    pub live_weight: usize,
+}
+
+impl Part {
+    /// Returns a term with its list.
+    #[inline]
+    pub fn entry(&self, number: usize) -> (&[u8], List<'_>) {
+        let (term, bytes) = self.segment.entry(number);
+        (term.text, List::new(bytes, (self.live_weight < self.weight).then_some(&self.live)))
+    }
+
+    pub fn entries_from<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> + use<'a> {
+        (self.segment.rank(text)..self.segment.len()).map(|number| self.entry(number))
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        PART_BYTES + self.segment.memory_bytes() + self.live.memory_bytes()
+    }
+
+    /// Returns an estimate of the memory of the removed documents.
+    pub fn dead_bytes(&self) -> usize {
+        let share = (self.weight - self.live_weight) as f64 / self.weight as f64;
+        (self.segment.memory_bytes() as f64 * share) as usize
+    }
+
+    pub fn is_wasteful(&self) -> bool {
+        (self.weight - self.live_weight) * WASTE_DIVISOR > self.weight
+    }
+}

@@ -1,0 +1,129 @@
+//! Blocks that the clones of an index share, and the account of memory that is only needed for a while.
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use triomphe::{Arc, ThinArc};
+
+static TRANSIENT_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns the memory of all running analyses and merges, and of the replaced blocks that searches still read.
+#[inline]
+pub fn transient_bytes() -> usize {
+    TRANSIENT_BYTES.load(Relaxed)
+}
+
+/// Bytes that count as transient until this is dropped.
+#[derive(Default)]
+pub struct Transient(AtomicUsize);
+
+impl Transient {
+    pub fn new(bytes: usize) -> Transient {
+        let transient = Transient::default();
+        transient.set(bytes);
+        transient
+    }
+
+    pub fn set(&self, bytes: usize) {
+        TRANSIENT_BYTES.fetch_add(bytes, Relaxed);
+        TRANSIENT_BYTES.fetch_sub(self.0.swap(bytes, Relaxed), Relaxed);
+    }
+}
+
+impl Drop for Transient {
+    fn drop(&mut self) {
+        if *self.0.get_mut() > 0 {
+            self.set(0);
+        }
+    }
+}
+
+/// A value that is copied before a change if it has other owners.
+#[derive(Default)]
+pub struct Shared<T>(Arc<(T, Transient)>);
+
+impl<T> Shared<T> {
+    pub fn new(value: T) -> Shared<T> {
+        Shared(Arc::new((value, Transient::default())))
+    }
+
+    pub fn is(&self, other: &Shared<T>) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Counts the value as transient until its last owner drops it.
+    pub fn retire(&self, bytes: usize) {
+        self.0.1.set(bytes);
+    }
+}
+
+impl<T: Clone> Shared<T> {
+    /// `bytes` returns the memory that a copy takes.
+    #[inline]
+    pub fn edit(&mut self, bytes: impl FnOnce(&T) -> usize) -> &mut T {
+        if !self.0.is_unique() {
+            self.retire(bytes(self));
+            *self = Shared::new(T::clone(self));
+        }
+        &mut Arc::get_mut(&mut self.0).expect("it has one owner").0
+    }
+}
+
+impl<T: Clone> Shared<Vec<T>> {
+    pub fn edit_list(&mut self) -> &mut Vec<T> {
+        self.edit(|list| size_of_val(&list[..]))
+    }
+}
+
+impl<T> Clone for Shared<T> {
+    fn clone(&self) -> Self {
+        Shared(self.0.clone())
+    }
+}
+
+impl<T> Deref for Shared<T> {
+    type Target = T;
+
+    #[inline]
+    fn deref(&self) -> &T {
+        &self.0.0
+    }
+}
+
+const INLINE_BYTES: usize = 14;
+
+/// A string that takes 16 bytes, and a shared block if it does not fit into them.
+#[derive(Clone)]
+pub enum SmallBytes {
+    Inline(u8, [u8; INLINE_BYTES]),
+    Block(ThinArc<(), u8>),
+}
+
+impl SmallBytes {
+    pub fn new(text: &[u8]) -> SmallBytes {
+        let mut bytes = [0; INLINE_BYTES];
+        let Some(start) = bytes.get_mut(..text.len()) else {
+            return SmallBytes::Block(ThinArc::from_header_and_slice((), text));
+        };
+        start.copy_from_slice(text);
+        SmallBytes::Inline(text.len() as u8, bytes)
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            SmallBytes::Inline(..) => 0,
+            SmallBytes::Block(_) => keyspace::types::allocated(2 * size_of::<usize>() + self.len()),
+        }
+    }
+}
+
+impl Deref for SmallBytes {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            SmallBytes::Inline(len, bytes) => &bytes[..usize::from(*len)],
+            SmallBytes::Block(block) => &block.slice,
+        }
+    }
+}

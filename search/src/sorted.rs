@@ -1,0 +1,138 @@
+//! A sorted list whose clones share all leaves that do not change.
+//!
+//! The caller defines the order, so an item can be the number of a value that is stored elsewhere. It names a place by a
+//! function `is_before`, which is true for all items before that place.
+
+use crate::shared::Shared;
+use crate::slab::trim;
+
+/// A leaf with more items is split.
+const LEAF_LEN: usize = 512;
+/// A leaf has room for at most so many further items.
+const SPARE: usize = 32;
+const LEAF_BYTES: usize = 48;
+
+/// A number with the key by which it is sorted, in 12 bytes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed(4))]
+pub struct Keyed {
+    pub key: u64,
+    pub id: u32,
+}
+
+/// **Invariant:** no leaf is empty.
+#[derive(Clone)]
+pub struct Sorted<T> {
+    leaves: Shared<Vec<Shared<Vec<T>>>>,
+    len: usize,
+}
+
+impl<T> Default for Sorted<T> {
+    fn default() -> Self {
+        Sorted { leaves: Shared::default(), len: 0 }
+    }
+}
+
+impl<T: Copy> Sorted<T> {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        (self.len + self.leaves.len() * SPARE / 2) * size_of::<T>() + self.leaves.len() * LEAF_BYTES
+    }
+
+    /// Returns a leaf and a place in it. Only in the last leaf can the place be the end.
+    fn find(&self, is_before: impl Fn(T) -> bool) -> (usize, usize) {
+        let Some((_, others)) = self.leaves.split_last() else { return (0, 0) };
+        let leaf = others.partition_point(|leaf| is_before(leaf[leaf.len() - 1]));
+        (leaf, self.leaves[leaf].partition_point(|&item| is_before(item)))
+    }
+
+    /// Returns the item at a place.
+    pub fn at(&self, is_before: impl Fn(T) -> bool) -> Option<T> {
+        let (leaf, at) = self.find(is_before);
+        self.leaves.get(leaf)?.get(at).copied()
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> {
+        self.leaves.iter().flat_map(|leaf| leaf.iter().copied())
+    }
+
+    /// Returns the items between two places, in pieces.
+    pub fn between(
+        &self,
+        is_before_start: impl Fn(T) -> bool,
+        is_before_end: impl Fn(T) -> bool,
+    ) -> impl DoubleEndedIterator<Item = &[T]> {
+        let ((first, start), (last, end)) = (self.find(is_before_start), self.find(is_before_end));
+        (first..=last).filter_map(move |at| {
+            let leaf = self.leaves.get(at)?;
+            leaf.get(if at == first { start } else { 0 }..if at == last { end } else { leaf.len() })
+        })
+    }
+
+    pub fn insert(&mut self, item: T, is_before: impl Fn(T) -> bool) {
+        let (leaf, at) = self.find(is_before);
+        let leaves = self.leaves.edit_list();
+        if leaves.is_empty() {
+            leaves.push(Shared::default());
+        }
+        let items = leaves[leaf].edit_list();
+        if items.len() == items.capacity() {
+            items.reserve_exact(items.len().clamp(1, SPARE));
+        }
+        items.insert(at, item);
+        self.len += 1;
+        if items.len() > LEAF_LEN {
+            let upper = items.split_off(LEAF_LEN / 2);
+            trim(items, SPARE);
+            leaves.insert(leaf + 1, Shared::new(upper));
+        }
+    }
+
+    /// Requires: there is an item at the place.
+    pub fn remove(&mut self, is_before: impl Fn(T) -> bool) {
+        let (leaf, at) = self.find(is_before);
+        let leaves = self.leaves.edit_list();
+        let items = leaves[leaf].edit_list();
+        items.remove(at);
+        trim(items, SPARE);
+        self.len -= 1;
+        let len = items.len();
+        if len == 0 {
+            leaves.remove(leaf);
+        } else if leaf > 0 && leaves[leaf - 1].len() + len < LEAF_LEN / 2 {
+            let upper = leaves.remove(leaf);
+            let lower = leaves[leaf - 1].edit_list();
+            lower.reserve_exact(len);
+            lower.extend_from_slice(&upper);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn it_is_like_a_set_and_its_clones_do_not_change() {
+        let (mut sorted, mut set, mut rng) =
+            (Sorted::default(), BTreeSet::new(), fastrand::Rng::with_seed(1));
+        for share in [90, 50, 2, 0, 70] {
+            let before = (sorted.clone(), set.clone());
+            for _ in 0..10_000 {
+                let (item, adds) = (rng.u32(..3000), rng.u8(..100) < share);
+                if adds && set.insert(item) {
+                    sorted.insert(item, |other| other < item);
+                } else if !adds && set.remove(&item) {
+                    sorted.remove(|other| other < item);
+                }
+                assert_eq!(sorted.at(|other| other < item), set.range(item..).next().copied());
+            }
+            assert!(before.0.iter().eq(before.1));
+            assert!(sorted.between(|item| item < 700, |item| item < 2100).flatten().eq(set.range(700..2100)));
+        }
+    }
+}

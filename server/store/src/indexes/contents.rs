@@ -1,0 +1,247 @@
+//! The documents of an index, with the changes that it has not applied yet. FT.ALTER keeps them.
+//!
+//! A search takes a snapshot, and holds no lock. Documents are analyzed and segments are merged outside the lock too.
+
+use super::queue::{Key, Queue, Size};
+use arc_swap::ArcSwap;
+use os::work_memory::{Charge, QUEUED};
+use parking_lot::{Mutex, MutexGuard};
+use search::{Definition, Document, Index, Merges};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+/// A thread that waits for a lock asks this often whether it is too late.
+const PATIENCE: Duration = Duration::from_millis(10);
+/// So many changes are applied in one turn.
+const BATCH: usize = 32;
+/// A turn also ends when the sum of [`Document::growth_bytes`] exceeds this.
+const BATCH_BYTES: usize = 256 << 10;
+/// A step of merging reads so many bytes, which takes a few milliseconds. A search does no larger merge.
+const MERGE_STEP_BYTES: usize = 256 << 10;
+/// After large documents, a step reads up to so many, or merges would fall behind.
+const MERGE_STEP_MAX_BYTES: usize = 8 << 20;
+
+pub struct Contents {
+    /// The newest one, with which keys are read.
+    pub(super) schema: ArcSwap<Definition>,
+    index: Mutex<Arc<Index>>,
+    /// Held while changes are taken from the queue, analyzed and applied.
+    applying: Mutex<()>,
+    merges: Mutex<Merges>,
+    may_merge: AtomicBool,
+    /// The [`Document::growth_bytes`] since the last step of merging.
+    unmerged_bytes: AtomicUsize,
+    pub(super) queue: Mutex<Queue>,
+    readers: Mutex<Readers>,
+    /// The figures of `index`, for threads that must not wait for its lock.
+    documents: AtomicUsize,
+    memory_bytes: AtomicUsize,
+    orphan_bytes: AtomicUsize,
+    released_bytes: AtomicU64,
+    unlinked_vectors: AtomicUsize,
+}
+
+/// The running searches, and the released memory that their snapshots keep.
+struct Readers {
+    /// The [`Index::released_bytes`] and the size of each snapshot.
+    snapshots: Vec<(u64, usize)>,
+    kept: Charge,
+}
+
+impl Readers {
+    fn estimate(&mut self, released_bytes: u64) {
+        let kept = self
+            .snapshots
+            .iter()
+            .map(|&(before, size)| size.min(released_bytes.saturating_sub(before) as usize));
+        self.kept.set(kept.max().unwrap_or(0));
+    }
+}
+
+impl Contents {
+    pub(super) fn new(definition: Arc<Definition>) -> Contents {
+        Contents {
+            index: Mutex::new(Arc::new(Index::new(definition.clone(), os::random::seed()))),
+            schema: ArcSwap::new(definition),
+            applying: Mutex::default(),
+            merges: Mutex::default(),
+            may_merge: AtomicBool::new(false),
+            unmerged_bytes: AtomicUsize::new(0),
+            queue: Mutex::default(),
+            readers: Mutex::new(Readers { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
+            documents: AtomicUsize::new(0),
+            memory_bytes: AtomicUsize::new(0),
+            orphan_bytes: AtomicUsize::new(0),
+            released_bytes: AtomicU64::new(0),
+            unlinked_vectors: AtomicUsize::new(0),
+        }
+    }
+
+    /// See [`Index::alter`].
+    pub(super) fn alter(&self, definition: Arc<Definition>) {
+        self.change(|index| index.alter(definition.clone()));
+        self.schema.store(definition);
+    }
+
+    pub fn documents(&self) -> usize {
+        self.documents.load(Relaxed)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes.load(Relaxed)
+    }
+
+    pub fn unlinked_vectors(&self) -> usize {
+        self.unlinked_vectors.load(Relaxed)
+    }
+
+    /// Returns an estimate of the memory that is kept only until the indexer has done its work.
+    pub fn garbage_bytes(&self) -> u64 {
+        self.queue.lock().garbage_bytes() as u64
+    }
+
+    /// Returns an estimate of the memory of removed values that a snapshot keeps.
+    pub fn kept_bytes(&self, snapshot: &Index) -> u64 {
+        self.released_bytes.load(Relaxed).saturating_sub(snapshot.released_bytes())
+    }
+
+    pub fn pending_changes(&self) -> usize {
+        self.queue.lock().len()
+    }
+
+    /// Returns the number of changes so far.
+    pub fn changes(&self) -> u64 {
+        self.queue.lock().pushed()
+    }
+
+    /// Whether a key may have changed since [`Contents::changes`] returned `count`.
+    pub fn may_have_changed(&self, key: &[u8], count: u64) -> bool {
+        self.queue.lock().may_have_changed(key, count)
+    }
+
+    /// Adds a change. Returns whether it is the only pending one.
+    pub(super) fn push(&self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) -> bool {
+        let mut queue = self.queue.lock();
+        queue.push(key, document, expiry_ms);
+        queue.len() == 1
+    }
+
+    fn snapshot(&self) -> Arc<Index> {
+        self.index.lock().clone()
+    }
+
+    /// Applies some of the first `count` changes, or waits a while for the thread that does. Returns whether any was pending.
+    pub fn apply_some(&self, count: u64) -> bool {
+        if !self.queue.lock().has_pending(count) {
+            return false;
+        }
+        let Some(applying) = self.applying.try_lock_for(PATIENCE) else { return true };
+        let mut bytes = 0;
+        for (key, document) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
+            bytes += document.as_ref().map_or(0, Document::growth_bytes);
+            let analysis = document.map(|document| self.snapshot().analyze(&key, document));
+            let mut index = self.index.lock();
+            match analysis {
+                Some(analysis) => Arc::make_mut(&mut index).apply(&key, analysis),
+                None => Arc::make_mut(&mut index).remove(&key),
+            }
+            if bytes > BATCH_BYTES {
+                break;
+            }
+        }
+        self.publish(self.index.lock());
+        self.queue.lock().mark_applied();
+        self.may_merge.store(true, Relaxed);
+        self.unmerged_bytes.fetch_add(bytes, Relaxed);
+        // Otherwise, the indexer would take the lock again before a waiting search wakes up.
+        MutexGuard::unlock_fair(applying);
+        if let Some(mut merges) = self.merges.try_lock() {
+            self.merge(&mut merges, bytes.min(MERGE_STEP_BYTES), MERGE_STEP_BYTES);
+        }
+        true
+    }
+
+    /// Does a step of the merges that are due. Returns whether there may be more to do.
+    pub fn merge_some(&self) -> bool {
+        if !self.may_merge.load(Relaxed) {
+            return false;
+        }
+        let mut merges = self.merges.lock();
+        let budget = self.unmerged_bytes.swap(0, Relaxed).clamp(MERGE_STEP_BYTES, MERGE_STEP_MAX_BYTES);
+        if !self.merge(&mut merges, budget, usize::MAX) {
+            // A change after this look sets the flag again.
+            self.may_merge.store(false, Relaxed);
+            self.may_merge.fetch_or(merges.begin(&self.snapshot(), usize::MAX), Relaxed);
+        }
+        true
+    }
+
+    /// Reads `budget` bytes for merges of up to `limit_bytes`. Returns false if there was less to do.
+    fn merge(&self, merges: &mut Merges, mut budget: usize, limit_bytes: usize) -> bool {
+        while budget > 0 && merges.begin(&self.snapshot(), limit_bytes) {
+            if let Some(complete) = merges.advance(&mut budget) {
+                self.change(complete);
+            }
+        }
+        budget == 0
+    }
+
+    /// Adds a vector to its graph or removes one. Returns whether there was one.
+    pub fn update_graph(&self) -> bool {
+        (self.unlinked_vectors() > 0 || self.orphan_bytes.load(Relaxed) > 0)
+            && self.change(Index::update_graph)
+    }
+
+    /// Does a step of the work that frees [`Contents::garbage_bytes`]. Returns false if there is none.
+    pub(super) fn free_some(&self) -> bool {
+        self.apply_some(u64::MAX)
+            | (self.orphan_bytes.load(Relaxed) > 0 && self.update_graph())
+            | self.merge_some()
+    }
+
+    /// Makes a quick change. It copies the pages that a snapshot shares.
+    pub(super) fn change<R>(&self, change: impl FnOnce(&mut Index) -> R) -> R {
+        let mut index = self.index.lock();
+        let result = change(Arc::make_mut(&mut index));
+        self.publish(index);
+        result
+    }
+
+    fn publish(&self, index: MutexGuard<'_, Arc<Index>>) {
+        let (memory_bytes, orphan_bytes) = (index.memory_bytes(), index.orphan_bytes());
+        self.documents.store(index.len(), Relaxed);
+        self.memory_bytes.store(memory_bytes, Relaxed);
+        self.orphan_bytes.store(orphan_bytes, Relaxed);
+        self.released_bytes.store(index.released_bytes(), Relaxed);
+        self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);
+        self.readers.lock().estimate(index.released_bytes());
+        let size = Size {
+            documents: index.len(),
+            bytes: memory_bytes + index.shared_bytes(),
+            removed_bytes: orphan_bytes + index.dead_bytes(),
+            due_bytes: orphan_bytes + index.wasted_bytes(),
+        };
+        self.queue.lock().set_size(size);
+        MutexGuard::unlock_fair(index);
+    }
+
+    /// Calls `work` with a snapshot. Returns `None` if `is_late` becomes true while a vector is added to its graph.
+    pub fn read<R>(&self, is_late: &dyn Fn() -> bool, work: impl FnOnce(&Index) -> R) -> Option<R> {
+        let index = loop {
+            match self.index.try_lock_for(PATIENCE) {
+                None if !is_late() => {}
+                result => break result?.clone(),
+            }
+        };
+        let own = (index.released_bytes(), self.memory_bytes() + index.shared_bytes());
+        self.readers.lock().snapshots.push(own);
+        let result = work(&index);
+        drop(index);
+        let mut readers = self.readers.lock();
+        let at = readers.snapshots.iter().position(|&snapshot| snapshot == own).expect("it was added");
+        readers.snapshots.swap_remove(at);
+        readers.estimate(self.released_bytes.load(Relaxed));
+        Some(result)
+    }
+}
