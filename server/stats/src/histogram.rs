@@ -11,6 +11,7 @@
 //! ```
 
 use crate::Counter;
+use std::cell::RefCell;
 use std::sync::OnceLock;
 
 /// The number of buckets from one power of two to the next.
@@ -28,6 +29,22 @@ pub struct Histogram {
 }
 
 type Group = [Counter; PER_GROUP];
+
+/// Groups are allocated in batches. Defragmentation cannot move them, so each single one between keys would keep a page in use.
+#[cold]
+fn empty_group() -> Box<Group> {
+    const BATCH: usize = 32;
+    thread_local! {
+        #[expect(clippy::vec_box, reason = "the boxes are handed out")]
+        static SPARE: RefCell<Vec<Box<Group>>> = const { RefCell::new(Vec::new()) };
+    }
+    SPARE.with_borrow_mut(|spare| {
+        if spare.is_empty() {
+            spare.resize_with(BATCH, || Box::new(std::array::from_fn(|_| Counter::default())));
+        }
+        spare.pop().expect("there is a spare group")
+    })
+}
 
 /// Returns the bucket for a time.
 const fn bucket_of(nanos: u64) -> usize {
@@ -50,8 +67,7 @@ impl Histogram {
     #[inline]
     pub fn add(&self, nanos: u64, count: u64) {
         let bucket = bucket_of(nanos.min(MAX_NANOS));
-        let empty = || Box::new(std::array::from_fn(|_| Counter::default()));
-        self.groups[bucket / PER_GROUP].get_or_init(empty)[bucket % PER_GROUP].add(count);
+        self.groups[bucket / PER_GROUP].get_or_init(empty_group)[bucket % PER_GROUP].add(count);
     }
 
     pub fn reset(&self) {

@@ -39,7 +39,7 @@ fn the_pages_of_removed_values_are_returned_by_default() {
     let digest = server.ask(&["DEBUG", "DIGEST"]);
     wait_until("a pass has freed pages", SOON, || {
         server.info_number("active_defrag_key_hits") > 2000
-            && server.info_number("allocator_frag_bytes") < 12 << 20
+            && server.info_number("allocator_frag_bytes") < 8 << 20
     });
     assert_eq!(server.ask(&["DEBUG", "DIGEST"]), digest);
     wait_for(&server, "active_defrag_running", "0");
