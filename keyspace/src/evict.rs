@@ -1,7 +1,8 @@
 //! Eviction: selects the next key to delete.
 //!
 //! As in Redis, the order is approximate: a few random keys are sampled, and the best candidates of all
-//! samples are kept in a small pool. Slots are selected in proportion to their number of keys.
+//! samples are kept in a small pool. Slots are selected in proportion to their number of keys. Each database
+//! also gets a sample of its own, because one with few keys may have the oldest.
 //!
 //! Eviction waits for a locked slot as a command does. That slot may have the best keys, or the only ones.
 
@@ -195,6 +196,9 @@ impl Evictor {
                 return Err(NoVictim::NoneAllowed);
             }
             self.add_samples(&population, knobs, now_ms, rng, gives_up)?;
+            if !policy.is_random() && population.has_several_dbs() {
+                self.sample_each_db(&population, knobs, now_ms, rng, gives_up)?;
+            }
             while let Some(Candidate { score, db, slot, key }) = self.pool.pop() {
                 let Some(db) = keyspace.db(db).filter(|db| !db.is_hidden(slot)) else { continue };
                 let slot = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
@@ -242,6 +246,25 @@ impl Evictor {
             if sampled >= knobs.samples {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    /// Samples one bucket of each database that has keys.
+    fn sample_each_db(
+        &mut self,
+        population: &Population<'_>,
+        knobs: Knobs,
+        now_ms: i64,
+        rng: &mut fastrand::Rng,
+        gives_up: &dyn Fn() -> bool,
+    ) -> Result<(), NoVictim> {
+        for (db, census, keys) in population.censuses(0).filter(|(.., keys)| *keys > 0) {
+            let Some(slot) = census.slot_of_key(rng.u64(..keys as u64)) else { continue };
+            let mut guard = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
+            guard.sample(population.is_volatile, rng.u64(..), |entry| {
+                self.add_candidate(knobs.policy.score(entry, now_ms, knobs.lfu), db.index(), slot, entry);
+            });
         }
         Ok(())
     }
@@ -295,6 +318,10 @@ impl<'a> Population<'a> {
         population.first = used.next();
         population.total = population.first.into_iter().chain(used).map(|(.., keys)| keys).sum();
         population
+    }
+
+    fn has_several_dbs(&self) -> bool {
+        self.first.is_some_and(|(.., keys)| keys < self.total)
     }
 
     /// Returns the databases from `from` on that were used, with their numbers of keys.

@@ -135,3 +135,16 @@ fn a_candidate_that_was_used_meanwhile_stays() {
     }
     assert!(number(&evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap()) < KEYS / 2);
 }
+
+#[test]
+fn the_oldest_key_is_found_if_it_is_alone_in_its_database() {
+    let keyspace = Keyspace::new(16);
+    for n in 0..KEYS {
+        let (db, used_ms) = if n == 0 { (0, NOW_MS - 9_000) } else { (1 + n as usize % 15, NOW_MS) };
+        let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key(n)));
+        guard.upsert(&key(n), NewValue::Int(n), None).0.set_access(lru(used_ms));
+    }
+    let (knobs, rng) =
+        (Knobs { policy: Policy::AllkeysLru, ..Knobs::default() }, &mut fastrand::Rng::with_seed(1));
+    assert_eq!(number(&Evictor::default().pick(&keyspace, knobs, NOW_MS, rng, &|| false).unwrap()), 0);
+}
