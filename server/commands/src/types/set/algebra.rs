@@ -30,8 +30,14 @@ fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k
     Ok(held.collect())
 }
 
-fn live<'k>(sets: &'k [Option<Ref<'_, SetValue>>], now_ms: i64) -> Vec<Option<LiveMembers<'k>>> {
-    sets.iter().map(|set| Some(set.as_ref()?.live(now_ms))).collect()
+/// If the first key is named again, both get the same reference. [`intersect`] skips such a set.
+fn live<'k>(
+    sets: &'k [Option<Ref<'_, SetValue>>],
+    names: &[&[u8]],
+    now_ms: i64,
+) -> Vec<Option<LiveMembers<'k>>> {
+    let sets = sets.iter().zip(names).map(|(set, name)| if *name == names[0] { &sets[0] } else { set });
+    sets.map(|set| Some(set.as_ref()?.live(now_ms))).collect()
 }
 
 /// Calls `show` for each member that is in all sets.
@@ -197,7 +203,7 @@ fn reply_members(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> 
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let now_ms = keys.hides_before_ms();
     let held = sets(keys, &names)?;
-    let sets = live(&held, now_ms);
+    let sets = live(&held, &names, now_ms);
     let (start, mut count) = (reply.out.len(), 0);
     operation.run(&sets, &cx.settings.limits, |member| {
         element(reply, member);
@@ -225,7 +231,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str
     let limits = &cx.settings.limits;
     let now_ms = cx.keys.hides_before_ms();
     let held = sets(&mut cx.keys, &names)?;
-    let sets = live(&held, now_ms);
+    let sets = live(&held, &names, now_ms);
     let result = match operation {
         Operation::Unite => union_of(&sets.iter().flatten().copied().collect::<Vec<_>>(), limits),
         operation => {
@@ -300,7 +306,7 @@ fn reply_count(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> Ha
     }
     let now_ms = cx.keys.hides_before_ms();
     let held = sets(&mut cx.keys, &names)?;
-    let sets = live(&held, now_ms);
+    let sets = live(&held, &names, now_ms);
     let mut count = 0;
     match limit {
         0 => operation.run(&sets, &cx.settings.limits, |_| count += 1),
