@@ -34,9 +34,9 @@ use os::{Socket, Tls, clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
-use session::{Mail, Session, Ticket};
+use session::{Mail, Request, Session, Ticket};
 use std::io;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 use store::{Access, Dataset, LiveIndex};
 
@@ -56,6 +56,8 @@ pub struct Searches {
     cluster: Option<Arc<Cluster>>,
     searching: Pool,
     gathering: Pool,
+    /// Updates the indexes that writers wait for.
+    helping: Pool,
     tls: Arc<Tls>,
     idle: IdleConnections<Socket>,
     claims: claim::Claims,
@@ -77,6 +79,7 @@ impl Searches {
                 std::thread::available_parallelism().map_or(1, usize::from).max(2)
             }),
             gathering: Pool::new("gather", || GATHER_THREADS_MAX),
+            helping: Pool::new("indexer", || 1),
             tls,
             idle: IdleConnections::new(calls::IDLE_MAX_MS),
             claims: Default::default(),
@@ -134,6 +137,25 @@ impl Searches {
             || !self.data.lacks_memory_for(index)
                 && self.data.feed_index(index, Access::Background, clock::now_ms())
             || index.update_graph()
+    }
+
+    /// Returns the request that lets a writer wait while another thread [helps the indexes](Dataset::help_indexes).
+    pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> Request {
+        let (searches, client, thread, ticket) = (self.clone(), session.id, session.thread, session.ticket);
+        Request::AwaitIndexes(Box::new(move |reply| {
+            let data = searches.data.clone();
+            let resume = move |data: &Dataset| {
+                data.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None, ticket })
+            };
+            let (lane, at_once) = (lagging.first().map_or(0, |index| index.as_ptr().addr()), resume.clone());
+            let started = searches.helping.run(lane, move || {
+                data.help_indexes(&lagging);
+                resume(&data);
+            });
+            if started.is_err() {
+                at_once(&searches.data);
+            }
+        }))
     }
 
     /// Has another thread make the reply for a client, which must wait with [`Wait::Search`](session::Wait::Search).

@@ -79,6 +79,7 @@ impl Replication {
             | Request::ShareSocket(_)
             | Request::UserChanged
             | Request::SendStrings(_)
+            | Request::AwaitIndexes(_)
             | Request::LoginFailed { .. } => {}
             Request::AckMaster => {
                 if let Some(master) = &mut conn.master {

@@ -150,6 +150,8 @@ pub enum Request {
     SendStrings(Vec<(usize, SharedString)>),
     /// Delays the reply, because the address of the client has sent too many wrong passwords.
     LoginFailed { delay_ms: u64 },
+    /// Lets the client wait for the search indexes. The function gets the reply, and sends it by mail afterwards.
+    AwaitIndexes(Box<dyn FnOnce(Vec<u8>) + Send + Sync>),
 }
 
 impl Request {

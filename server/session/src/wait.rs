@@ -40,6 +40,8 @@ pub enum Wait {
     SlotHeld { changes: u64 },
     /// Another thread runs the search, and sends the reply.
     Search,
+    /// The client has written faster than the search indexes follow. Another thread updates them, and sends the reply.
+    Indexing,
     /// A wait for replicas has been ended with an error, which is in the mailbox. Nothing else can end it any more.
     Answered,
 }
@@ -72,12 +74,12 @@ impl Wait {
 
     /// Whether a command has begun, and ends with the wait. The other waits are between commands.
     pub fn is_inside_command(&self) -> bool {
-        !self.repeats_command() && !matches!(self, Wait::Delayed | Wait::LoginFailed)
+        !self.repeats_command() && !matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Indexing)
     }
 
     /// Whether nothing is read from the client's socket meanwhile.
     pub fn stops_reading(&self) -> bool {
-        matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::HandedOver)
+        matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Indexing | Wait::HandedOver)
     }
 }
 

@@ -74,6 +74,8 @@ pub struct Effects {
     /// Changed keys that clients are blocked on, with their databases, in the order of the changes. The
     /// clients are served after the command.
     pub ready: VecDeque<(usize, Box<[u8]>)>,
+    /// The search indexes that the changes have left behind. The client waits for them.
+    pub lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
 }
 
 impl Effects {

@@ -285,7 +285,7 @@ impl IoThread {
         if let Some(waiter) = waiter {
             worker.executor.record_unblocked(&turn.batch, &waiter, replies.bytes.len());
         }
-        replies.show_keys = matches!(wait, Wait::Keys | Wait::HandedOver | Wait::Search);
+        replies.show_keys = matches!(wait, Wait::Keys | Wait::HandedOver | Wait::Search | Wait::Indexing);
         if wait.is_inside_command() {
             end_command(session, &mut replies.bytes, 0);
         }

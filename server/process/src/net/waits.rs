@@ -174,6 +174,7 @@ pub fn write_reply(
         | Wait::Delayed
         | Wait::HandedOver
         | Wait::Search
+        | Wait::Indexing
         | Wait::Answered => {}
     }
 }
@@ -221,6 +222,7 @@ impl<'s> WaitCheck<'s> {
             | Wait::LoginFailed
             | Wait::HandedOver
             | Wait::Search
+            | Wait::Indexing
             | Wait::Answered => false,
         }
     }

@@ -86,7 +86,10 @@ impl Worker {
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
     pub fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if input::is_suspended(conn) {
-            return if conn.peer_closed { Err(Closed) } else { Ok(()) };
+            // The writes of a client that only the indexes delay are not lost when it disconnects.
+            let is_indexing =
+                conn.waiting.as_ref().is_some_and(|waiting| matches!(waiting.wait, Wait::Indexing));
+            return if conn.peer_closed && !is_indexing { Err(Closed) } else { Ok(()) };
         }
         if turn.holds_for_receipt(conn) {
             // Further writes would make the replies wait for ever more messages.
@@ -444,8 +447,17 @@ impl Worker {
             None => {}
             // Beside a slow script, nothing is delayed or counted for users.
             Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(Conditions::BUSY) => {}
+            Some(Request::AwaitIndexes(_)) if conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) => {}
             Some(Request::LoginFailed { delay_ms }) => {
                 login::delay_reply(conn, out.split_off(start), delay_ms)
+            }
+            Some(Request::AwaitIndexes(resume)) => {
+                // Later messages must not overtake the reply.
+                let is_held =
+                    !conn.session.flags.intersects(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
+                resume(out.split_off(if is_held { start } else { out.len() }));
+                conn.start_waiting(Wait::Indexing);
+                conn.is_interrupted = true;
             }
             Some(Request::UserChanged) => self.meter.work_for(&conn.session),
             Some(Request::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),

@@ -12,13 +12,15 @@ use os::{clock, memory};
 use persistence::index_catalog::Catalog;
 use protocol::Slot;
 use search::{Definition, Document, KeyType, Source};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A step of the scan visits about so many keys.
 const STEP_KEYS: usize = 128;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
+/// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
+const BEHIND_BYTES: usize = 2 << 20;
 /// With full memory, all indexes together may lag by 1/20 of `maxmemory`: in deleted keys that they keep, and in new ones that
 /// they lack.
 const LAG_DIVISOR: u64 = 20;
@@ -96,26 +98,35 @@ impl Dataset {
         index.is_new && index.scan.lock().is_some() && evict::is_full(self, &self.settings())
     }
 
-    /// Tells the indexes that a key of database 0 has changed.
+    /// Tells the indexes that a key of database 0 has changed. Adds those that are behind to `lagging`.
     #[cold]
-    pub(crate) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8]) {
+    pub(crate) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8], lagging: &mut Vec<Weak<LiveIndex>>) {
         // A scan follows each load.
         if self.loading.is_alone() {
             return;
         }
         for index in self.indexes.set.load().covering(key) {
-            let before_bytes = GROWTH.bytes();
             self.queue_key(index, key, slot.get(key), clock::now_ms());
-            // Writes that are faster than the indexer would take ever more memory. So they do a part of its work.
-            let garbage_bytes = GARBAGE.bytes();
-            if self.is_too_much_garbage(garbage_bytes) {
-                index.free_some();
+            let is_behind = index.queue.lock().growth_bytes() > BEHIND_BYTES || self.will_outgrow_memory();
+            if is_behind && !lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {
+                lagging.push(Arc::downgrade(index));
             }
-            let must_help = || GROWTH.bytes() > before_bytes && self.will_outgrow_memory();
-            if must_help() {
-                let count = index.changes();
-                while index.apply_some(count) && must_help() {}
-            }
+        }
+    }
+
+    /// Whether all writers must wait until the indexes have freed evicted keys.
+    pub fn has_too_much_garbage(&self) -> bool {
+        self.is_too_much_garbage(GARBAGE.bytes())
+    }
+
+    /// Does the work that a writer waits for: applies the changes of indexes that are behind, and frees evicted keys.
+    pub fn help_indexes(&self, lagging: &[Weak<LiveIndex>]) {
+        for index in lagging.iter().filter_map(Weak::upgrade) {
+            let count = index.changes();
+            while index.apply_some(count) {}
+        }
+        for index in self.indexes.current().iter().take_while(|_| self.has_too_much_garbage()) {
+            while index.garbage_bytes() > 0 && index.free_some() && self.has_too_much_garbage() {}
         }
     }
 

@@ -141,6 +141,10 @@ impl Queue {
         self.taken.or(self.order.front().map(|(number, _)| *number)).is_some_and(|number| number <= count)
     }
 
+    pub(super) fn growth_bytes(&self) -> usize {
+        self.growth.bytes()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }
