@@ -409,6 +409,7 @@ table! {
     Param::int("bf-initial-size", 100, 1..=bloom::CAPACITY_MAX).alias("bf.bloom-capacity") => bloom_capacity: u64;
     Param::custom("bf-error-rate", "0.01", custom::error_rate).alias("bf.bloom-fp-rate") => bloom_error_rate: f64;
     Param::int("bf-expansion-factor", 2, 0..=bloom::EXPANSION_MAX).alias("bf.bloom-expansion") => bloom_expansion: u32;
+    Param::memory("search-max-memory", 0, 0..=i64::MAX) => search_max_memory_bytes: u64;
     Param::int("search-timeout", 10000, 0..=I32_MAX) => search_timeout_ms: u64;
     Param::int("tracking-table-max-keys", 1000000, 0..=i64::MAX) => tracking_table_max_keys: usize;
     Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>

@@ -1,4 +1,4 @@
-//! When a search gives up.
+//! When a search gives up: after its time, without its client, or above its memory limit.
 
 use os::clock;
 use session::Session;
@@ -29,6 +29,7 @@ impl Deadline {
     pub(crate) fn has_passed(&self) -> bool {
         self.at_ms.is_some_and(|at_ms| clock::steady_ms() > at_ms)
             || self.client.as_ref().is_some_and(|client| client.strong_count() == 0)
+            || crate::memory_limit::is_exceeded()
     }
 
     /// Returns at least 1, or `None` without a deadline.

@@ -17,6 +17,8 @@ pub enum SearchError {
     OtherIndex,
     #[error("OOM The index is not complete, because the used memory is above 'maxmemory'")]
     Unfinished,
+    #[error("OOM The search needs more memory than 'search-max-memory' or the client's limit allows")]
+    TooLarge,
     #[error("OOM The search was stopped, because it kept evicted keys in memory for too long")]
     DelaysEviction,
     #[error("ERR The shard at {address} does not answer: {}", strerror(.error))]

@@ -10,6 +10,7 @@
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
 mod error;
+mod memory_limit;
 mod deadline;
 mod pool;
 mod patterns;
@@ -26,6 +27,7 @@ mod late_page;
 pub use cpu::with_cpu_nanos;
 pub use deadline::Deadline;
 pub use error::SearchError;
+pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use question::{Place, Query, Question, Scope};
 

@@ -110,7 +110,7 @@ impl Searches {
     ) -> Result<u64> {
         let gives_up = || deadline.has_passed() || fields == Fields::All && self.data.lacks_memory_for(index);
         let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
-        self.data.catch_up(index, fields, access, &gives_up).ok_or_else(error)
+        os::memory::as_data(|| self.data.catch_up(index, fields, access, &gives_up)).ok_or_else(error)
     }
 
     /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.

@@ -7,6 +7,7 @@
 //! without copying. Otherwise, an APPEND to a string of 500 MB would sometimes take half a second.
 #![allow(unsafe_code)]
 
+use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;
 use keyspace::defrag::InBlock;
 use keyspace::types::{self, LARGE_BYTES, LARGE_OFFSET};
@@ -24,6 +25,10 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 const LINES: usize = 256;
 /// The counter of all threads for which there is no other.
 const SHARED: usize = LINES - 1;
+/// In place of a counter, while a thread runs a [search](as_search).
+const SEARCHING: usize = LINES;
+/// A search changes the shared counters in steps of this size.
+const SEARCH_STEP_BYTES: i64 = 16 << 10;
 /// So many threads get a counter without asking. Counters are never given back, and [`used_bytes`] reads them all, so
 /// short-lived threads must not use them up.
 const FIRST_THREADS: usize = 24;
@@ -33,6 +38,8 @@ static NEXT_LINE: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static LINE: Cell<usize> = const { Cell::new(usize::MAX) };
+    /// What the thread's search has allocated: the part that is in the shared counters, and the rest.
+    static SEARCH_BYTES: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
 /// mimalloc, with a count of the allocated bytes.
@@ -194,13 +201,54 @@ unsafe impl GlobalAlloc for CountingAllocator {
 fn count(bytes: i64) {
     // A thread that is ending has lost its counter, so it uses the shared one.
     let line = LINE.try_with(line_of).unwrap_or(SHARED);
-    let count = &COUNTS[line];
-    if line == SHARED {
-        count.fetch_add(bytes, Ordering::Relaxed);
-    } else {
+    match line {
         // There is only one writer, so no atomic instruction is necessary.
-        count.store(count.load(Ordering::Relaxed) + bytes, Ordering::Relaxed);
+        ..SHARED => COUNTS[line].store(COUNTS[line].load(Ordering::Relaxed) + bytes, Ordering::Relaxed),
+        SHARED => _ = COUNTS[SHARED].fetch_add(bytes, Ordering::Relaxed),
+        _ => count_for_search(bytes),
     }
+}
+
+#[cold]
+fn count_for_search(bytes: i64) {
+    let (shared, rest) = SEARCH_BYTES.get();
+    let rest = rest + bytes;
+    if rest.abs() < SEARCH_STEP_BYTES {
+        return SEARCH_BYTES.set((shared, rest));
+    }
+    // A search can free more than it has allocated, such as an old state of its index.
+    let change = rest.max(-shared);
+    // In this order, the memory that counts for `maxmemory` is never too high.
+    SEARCHES.add(change.max(0));
+    COUNTS[SHARED].fetch_add(rest, Ordering::Relaxed);
+    SEARCHES.add(change.min(0));
+    SEARCH_BYTES.set((shared + change, 0));
+}
+
+/// Runs a search. What the thread allocates meanwhile is in [`SEARCHES`] until the end.
+pub fn as_search<R>(search: impl FnOnce() -> R) -> R {
+    let result = with_line(SEARCHING, search);
+    let (shared, rest) = SEARCH_BYTES.take();
+    count(rest);
+    SEARCHES.add(-shared);
+    result
+}
+
+/// Runs a part of a search whose memory belongs to the data: the update of an index.
+pub fn as_data<R>(work: impl FnOnce() -> R) -> R {
+    with_line(LINE.with(line_of).min(SHARED), work)
+}
+
+/// Returns about what the thread's search has allocated.
+pub fn search_bytes() -> u64 {
+    SEARCH_BYTES.get().0 as u64
+}
+
+fn with_line<R>(line: usize, work: impl FnOnce() -> R) -> R {
+    let own = LINE.replace(line);
+    let result = work();
+    LINE.set(own);
+    result
 }
 
 #[inline]
@@ -235,7 +283,7 @@ pub fn used_bytes() -> u64 {
 /// thread.
 #[inline]
 pub fn allocated_by_thread() -> i64 {
-    COUNTS[LINE.try_with(line_of).unwrap_or(SHARED)].load(Ordering::Relaxed)
+    COUNTS[LINE.try_with(line_of).unwrap_or(SHARED).min(SHARED)].load(Ordering::Relaxed)
 }
 
 /// Returns free memory to the operating system: that of the calling thread, and what other threads have given back to the

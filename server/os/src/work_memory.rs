@@ -17,6 +17,8 @@ pub static BUS: Account = Account::new();
 pub static QUEUED: Account = Account::new();
 /// The Lua states of all threads, with their garbage.
 pub static LUA: Account = Account::new();
+/// What the running searches have [allocated](crate::memory::as_search).
+pub static SEARCHES: Account = Account::new();
 
 /// A number of bytes, to which any thread can add.
 #[derive(Default)]

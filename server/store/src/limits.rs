@@ -3,7 +3,7 @@
 use crate::Dataset;
 use crate::memory_policy::Plan;
 use os::memory;
-use os::work_memory::{BUS, LUA, QUEUED, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
+use os::work_memory::{BUS, LUA, QUEUED, SEARCHES, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -93,7 +93,7 @@ impl Dataset {
             + BUS.bytes()
             + QUEUED.bytes()
             + search::transient_bytes() as u64
-            + LUA.bytes()
+            + LUA.bytes() + SEARCHES.bytes()
     }
 
     /// Returns the memory that counts for the container's ceiling.

@@ -144,3 +144,32 @@ fn an_index_counts_for_maxmemory_and_loses_evicted_keys() {
     assert!(!keys.is_empty());
     assert_eq!(found(&mut client, "idx", "*"), format!("{} {}", keys.len(), keys.join(" ")));
 }
+
+#[test]
+fn a_search_above_its_memory_limit_fails_and_leaves_nothing() {
+    let (server, mut client) = start(&["search-max-memory 2mb"]);
+    let body = "x".repeat(10_000);
+    (0..1000).for_each(|n| run(&mut client, &format!("HSET doc:{n} n {n} body {body}")));
+    let page = |len| server.ask(&["FT.SEARCH", "idx", "*", "LIMIT", "0", len]);
+    assert!(page("1000").contains("OOM The search needs more memory"));
+    assert!(page("10").starts_with("1000"));
+    server.ok(&["CONFIG", "SET", "search-max-memory", "0"]);
+    assert!(page("1000").len() > 10_000_000);
+    wait_until("its memory is free", SOON, || server.info_number("mem_not_counted_for_evict") < 1 << 20);
+}
+
+#[test]
+fn a_fast_writer_waits_for_the_index_and_loses_nothing_when_it_stops_sending() {
+    use std::io::{Read, Write};
+    let (server, mut client) = start(&[]);
+    let tags = |n| Vec::from_iter((0..200).map(|tag| format!("{n:06}{tag:03}"))).join(",");
+    let commands: String = (0..1000).map(|n| format!("HSET doc:{n} tag {}\r\n", tags(n))).collect();
+    let (mut socket, mut replies) =
+        (std::net::TcpStream::connect(("127.0.0.1", server.port)).unwrap(), String::new());
+    socket.write_all(commands.as_bytes()).unwrap();
+    socket.shutdown(std::net::Shutdown::Write).unwrap();
+    socket.read_to_string(&mut replies).unwrap();
+    assert!(server.info_number("search_documents") > 850);
+    assert_eq!(replies, ":1\r\n".repeat(1000));
+    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
+}

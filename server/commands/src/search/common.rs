@@ -3,7 +3,7 @@
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use acl::Work;
-use indexing::{Deadline, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
+use indexing::{Deadline, MemoryLimit, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
 use session::Wait;
@@ -69,8 +69,9 @@ pub fn run(
         (false, false) if cx.exclusive.is_none() => Err(cx.request_exclusive()),
         (false, false) => {
             cx.keys.unlock();
+            let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
             let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
-            Ok(job(&cx.server.searches, Place::Here(Access::Exclusive), out)?)
+            Ok(limit.run(|| job(&cx.server.searches, Place::Here(Access::Exclusive), out))?)
         }
     }
 }
@@ -83,8 +84,9 @@ pub fn reply_later(
     job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
     let usage = cx.session.membership.as_ref().map(|membership| membership.usage.clone());
+    let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
     cx.server.searches.submit(reach, index, cx.session, move |searches, out| {
-        let (result, nanos) = with_cpu_nanos(|| job(searches, out));
+        let (result, nanos) = with_cpu_nanos(|| limit.run(|| job(searches, out)));
         usage.iter().for_each(|usage| usage.spend(&Work { nanos, ..Work::default() }, os::clock::steady_ms));
         result
     })?;

@@ -5,7 +5,7 @@ use config::container::{self, Container};
 use keyspace::defrag::Progress;
 use node::Server;
 use os::clock::{self, MIN_REST};
-use os::work_memory::{BUS, LUA, QUEUED, SNAPSHOT};
+use os::work_memory::{BUS, LUA, QUEUED, SEARCHES, SNAPSHOT};
 use os::{log, memory};
 use stats::ThreadStats;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ impl MemoryMonitor<'_> {
                 + scripts.cache.bytes(),
             queued_bytes: QUEUED.bytes()
                 + store::transient_index_bytes() as u64
-                + LUA.bytes()
+                + LUA.bytes() + SEARCHES.bytes()
                 + offered_bytes,
             bus_bytes: BUS.bytes(),
             lag_bytes,

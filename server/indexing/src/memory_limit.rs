@@ -1,0 +1,64 @@
+//! The limit of what searches allocate. A search notices it through its [`Deadline`](crate::Deadline).
+
+use crate::{Result, SearchError};
+use config::Settings;
+use config::container::{Container, system_memory_bytes};
+use os::memory;
+use os::work_memory::SEARCHES;
+use std::cell::Cell;
+
+/// A smaller search never fails for memory, so a large one cannot stop the others.
+const SMALL_BYTES: u64 = 1 << 20;
+/// Only `search-max-memory` can set a lower limit.
+const MIN_BYTES: u64 = 32 << 20;
+/// The default is this part of the memory of the container or the machine.
+const DEFAULT_DIVISOR: u64 = 8;
+/// The content of a reply is in memory about so many times: in the hits, in the messages of shards, and in a growing buffer.
+const COPIES_OF_REPLY: u64 = 4;
+
+thread_local! {
+    static LIMIT: Cell<Option<MemoryLimit>> = const { Cell::new(None) };
+    static IS_EXCEEDED: Cell<bool> = const { Cell::new(false) };
+}
+
+#[derive(Clone, Copy)]
+pub struct MemoryLimit {
+    own_bytes: u64,
+    all_bytes: u64,
+}
+
+impl MemoryLimit {
+    /// `reply_bytes` is the longest reply that the client may get.
+    pub fn new(settings: &Settings, reply_bytes: usize) -> MemoryLimit {
+        let usable_bytes = Container::own().last_limit_bytes().unwrap_or_else(system_memory_bytes);
+        let limits = [usable_bytes / DEFAULT_DIVISOR, settings.maxmemory_bytes];
+        let all_bytes = match settings.search_max_memory_bytes {
+            0 => limits.into_iter().filter(|&bytes| bytes > 0).min().unwrap_or(u64::MAX).max(MIN_BYTES),
+            bytes => bytes,
+        };
+        MemoryLimit {
+            own_bytes: COPIES_OF_REPLY.saturating_mul(reply_bytes as u64).max(MIN_BYTES),
+            all_bytes,
+        }
+    }
+
+    /// Runs a search, whose memory does not count for `maxmemory`.
+    pub fn run(self, search: impl FnOnce() -> Result<()>) -> Result<()> {
+        LIMIT.set(Some(self));
+        let result = memory::as_search(search);
+        LIMIT.set(None);
+        let is_exceeded = IS_EXCEEDED.take();
+        result.map_err(|error| if is_exceeded { SearchError::TooLarge } else { error })
+    }
+}
+
+/// Whether the search of this thread has exceeded its limit at any call.
+pub(crate) fn is_exceeded() -> bool {
+    let bytes = memory::search_bytes();
+    if bytes > SMALL_BYTES
+        && LIMIT.get().is_some_and(|limit| bytes > limit.own_bytes || SEARCHES.bytes() > limit.all_bytes)
+    {
+        IS_EXCEEDED.set(true);
+    }
+    IS_EXCEEDED.get()
+}
