@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import trial
+from events import Deletion
 from harness.waiting import PATIENCE_SECONDS, ServerFailure
 from measures import ALLOWANCES, GROWTH, MEASURES, Measure, errors_of, measure_of
 from program import Program
@@ -120,7 +121,12 @@ class Comparison:
     def _judge(self, measure: Measure) -> Difference | None:
         rows = [row for row in ALLOWANCES if measure.name in row.measures and row.applies(self.scenario)]
         allowed = sum(row.bound(self.scenario.data.times(self.size), self.size) for row in rows)
-        reasons = f"up to {allowed:.3g} {measure.unit} more, because {' and '.join(row.reason for row in rows)}"
+        causes = [row.reason for row in rows]
+        if measure.name == "keys evicted" and self.scenario.has(Deletion):
+            first = self.large[0]
+            allowed += max(0, 100 * first.theirs.memory_before_bytes / first.ours.memory_before_bytes - 100)
+            causes.append("stock has a higher `maxmemory` for the same data, and the deletion makes that free")
+        reasons = f"up to {allowed:.3g} {measure.unit} more, because {' and '.join(causes)}"
         return self._difference(measure, allowed, None) or self._difference(measure, 0, reasons)
 
     def _difference(self, measure: Measure, allowed: float, allowance: str | None) -> Difference | None:
