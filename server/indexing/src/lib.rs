@@ -94,6 +94,7 @@ impl Searches {
 
     /// Starts the threads for indexes when there has been an index. A node without one has none of them.
     pub fn cron(self: &Arc<Self>) {
+        [&self.searching, &self.gathering].into_iter().for_each(Pool::cron);
         if self.started.is_completed() || self.data.indexes.current().catalog.is_empty() {
             return;
         }

@@ -1,5 +1,6 @@
 //! Threads that are started when jobs need them.
 
+use os::clock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -9,19 +10,27 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// So many lanes can have all their threads at the same time.
 const FULL_LANES: usize = 8;
+/// After this time, a job no longer keeps another one of its lane from starting.
+const SLOW_MS: i64 = 20;
+/// That applies to so many jobs of a lane.
+const SLOW_JOBS: usize = 16;
 
 /// Its queues have at most one job for each client. The jobs of a *lane* can take only a part of the threads, so those that
 /// wait for one index do not delay the searches of others.
-pub(crate) struct Pool {
+pub(crate) struct Pool(Arc<Shared>);
+
+struct Shared {
     name: &'static str,
-    threads_per_lane: LazyLock<usize>,
-    shared: Arc<(Mutex<State>, Condvar)>,
+    /// The number of a lane's jobs that run at once, beside the slow ones.
+    quick_jobs: LazyLock<usize>,
+    state: Mutex<State>,
+    has_jobs: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    /// The jobs that any thread may take, with their lanes.
-    jobs: VecDeque<(usize, Job)>,
+    /// The jobs that any thread may take, with their lanes and the times of their admission.
+    jobs: VecDeque<(usize, i64, Job)>,
     lanes: BTreeMap<usize, Lane>,
     threads: usize,
     idle: usize,
@@ -29,61 +38,111 @@ struct State {
 
 #[derive(Default)]
 struct Lane {
-    /// The number of its jobs that run or may run.
-    admitted: usize,
+    /// Since when each admitted job may run, in order.
+    admitted_ms: Vec<i64>,
     waiting: VecDeque<Job>,
 }
 
 impl Pool {
-    pub(crate) fn new(name: &'static str, threads_per_lane: fn() -> usize) -> Pool {
-        Pool { name, threads_per_lane: LazyLock::new(threads_per_lane), shared: Arc::default() }
+    pub(crate) fn new(name: &'static str, quick_jobs: fn() -> usize) -> Pool {
+        let (state, has_jobs) = Default::default();
+        Pool(Arc::new(Shared { name, quick_jobs: LazyLock::new(quick_jobs), state, has_jobs }))
     }
 
     /// Fails if there is no thread, and none can be started.
     pub(crate) fn run(&self, lane: usize, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
-        let (state, has_jobs) = &*self.shared;
-        let mut state = state.lock();
-        if let Some(full) = state.lanes.get_mut(&lane).filter(|lane| lane.admitted == *self.threads_per_lane)
-        {
-            full.waiting.push_back(Box::new(job));
-            return Ok(());
+        let mut state = self.0.state.lock();
+        if state.threads == 0 {
+            self.0.start_thread(&mut state)?;
         }
-        if state.jobs.len() >= state.idle && state.threads < FULL_LANES * *self.threads_per_lane {
-            let shared = self.shared.clone();
-            match std::thread::Builder::new().name(self.name.into()).spawn(move || work(&shared)) {
-                Ok(_) => state.threads += 1,
-                Err(error) if state.threads == 0 => return Err(error),
-                Err(_) => {}
-            }
-        }
-        state.lanes.entry(lane).or_default().admitted += 1;
-        state.jobs.push_back((lane, Box::new(job)));
-        drop(state);
-        has_jobs.notify_one();
+        state.lanes.entry(lane).or_default().waiting.push_back(Box::new(job));
+        self.0.admit(&mut state, lane);
+        self.0.wake(state);
         Ok(())
     }
+
+    /// Starts the jobs that wait behind others which have become slow.
+    pub(crate) fn cron(&self) {
+        let mut state = self.0.state.lock();
+        Vec::from_iter(state.lanes.keys().copied())
+            .into_iter()
+            .for_each(|lane| self.0.admit(&mut state, lane));
+        self.0.wake(state);
+    }
 }
 
-impl State {
-    /// Admits the next job of a lane in place of one that has ended.
-    fn admit_next(&mut self, id: usize) {
-        let lane = self.lanes.get_mut(&id).expect("it has an admitted job");
-        match lane.waiting.pop_front() {
-            Some(job) => self.jobs.push_back((id, job)),
-            None if lane.admitted > 1 => lane.admitted -= 1,
-            None => drop(self.lanes.remove(&id)),
+impl Shared {
+    /// Admits as many jobs of a lane as may run.
+    fn admit(&self, state: &mut State, id: usize) {
+        let (lane, now_ms) = (state.lanes.entry(id).or_default(), clock::steady_ms());
+        let slow = lane.admitted_ms.partition_point(|&at_ms| now_ms - at_ms >= SLOW_MS);
+        while lane.admitted_ms.len() < *self.quick_jobs + slow.min(SLOW_JOBS)
+            && let Some(job) = lane.waiting.pop_front()
+        {
+            lane.admitted_ms.push(now_ms);
+            state.jobs.push_back((id, now_ms, job));
+        }
+        if lane.admitted_ms.is_empty() {
+            state.lanes.remove(&id);
+        }
+    }
+
+    /// Finds a thread for the next job. That thread does the same for the job after it.
+    fn wake(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        if state.jobs.is_empty() {
+            return;
+        }
+        if state.idle == 0 && state.threads < FULL_LANES * (*self.quick_jobs + SLOW_JOBS) {
+            // Otherwise, the job waits for one of the other threads.
+            let _ = self.start_thread(&mut state);
+        }
+        drop(state);
+        self.has_jobs.notify_one();
+    }
+
+    fn start_thread(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+        let shared = self.clone();
+        std::thread::Builder::new().name(self.name.into()).spawn(move || shared.work())?;
+        state.threads += 1;
+        state.idle += 1;
+        Ok(())
+    }
+
+    fn work(self: Arc<Self>) {
+        let mut state = self.state.lock();
+        loop {
+            self.has_jobs.wait_while(&mut state, |state| state.jobs.is_empty());
+            state.idle -= 1;
+            let (lane, at_ms, job) = state.jobs.pop_front().expect("it has waited for one");
+            self.wake(state);
+            job();
+            state = self.state.lock();
+            state.idle += 1;
+            let admitted_ms = &mut state.lanes.entry(lane).or_default().admitted_ms;
+            admitted_ms.remove(admitted_ms.iter().position(|&ms| ms == at_ms).expect("it was admitted"));
+            self.admit(&mut state, lane);
         }
     }
 }
 
-fn work((state, has_jobs): &(Mutex<State>, Condvar)) {
-    let mut state = state.lock();
-    loop {
-        state.idle += 1;
-        has_jobs.wait_while(&mut state, |state| state.jobs.is_empty());
-        state.idle -= 1;
-        let (lane, job) = state.jobs.pop_front().expect("it has waited for one");
-        MutexGuard::unlocked(&mut state, job);
-        state.admit_next(lane);
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    #[test]
+    fn a_job_runs_although_slow_ones_have_all_threads_of_its_lane() {
+        let (pool, (sender, ended)) = (Pool::new("test", || 2), channel());
+        let _keep_waiting = [(); 5].map(|()| {
+            let (sender, receiver) = channel::<()>();
+            pool.run(0, move || _ = receiver.recv()).unwrap();
+            sender
+        });
+        pool.run(0, move || sender.send(()).unwrap()).unwrap();
+        assert!((0..6000).any(|_| {
+            pool.cron();
+            ended.recv_timeout(Duration::from_millis(10)).is_ok()
+        }));
     }
 }
