@@ -68,6 +68,11 @@ def _is_loss_measurable(ours: Outcome, theirs: Outcome) -> bool:
     return not ours.evicted_keys == theirs.evicted_keys == 1
 
 
+def _stock_keeps_as_much(ours: Outcome, theirs: Outcome) -> bool:
+    """The eviction of one huge key loses more than that of thousands of small ones."""
+    return theirs.emptied_percent < ours.emptied_percent + 25
+
+
 def _stock_does_the_same_work(ours: Outcome, theirs: Outcome) -> bool:
     """A server that has evicted most of its keys has little left to save. Unfinished work has no known time."""
     return theirs.is_background_finished and _keys_lost(theirs) < _keys_lost(ours) + 50
@@ -84,11 +89,27 @@ MEASURES = [
         is_loss=True,
         is_fair=_is_loss_measurable,
     ),
-    Measure("keys evicted", "%", _keys_evicted, ratio=2, margin=15, is_quick=True, is_loss=True),
+    Measure(
+        "keys evicted",
+        "%",
+        _keys_evicted,
+        ratio=2,
+        margin=15,
+        is_quick=True,
+        is_loss=True,
+        is_fair=_stock_keeps_as_much,
+    ),
     Measure("memory at the start", "MB", lambda o: o.memory_before_bytes / MB, ratio=1.25, margin=10),
     Measure("peak memory", "MB", lambda o: o.peak_memory_bytes / MB, ratio=1.25, margin=16),
     Measure("additional memory", "MB", _additional_memory, ratio=1.5, margin=16, normal_growth=GROWTH),
-    Measure("memory at the end", "MB", lambda o: o.memory_after_bytes / MB, ratio=1.5, margin=16),
+    Measure(
+        "memory at the end",
+        "MB",
+        lambda o: o.memory_after_bytes / MB,
+        ratio=1.5,
+        margin=16,
+        is_fair=_stock_keeps_as_much,
+    ),
     Measure("longest wait", "ms", lambda o: 1000 * o.longest_wait_seconds, ratio=3, margin=60, normal_growth=1),
     Measure("CPU time", "s", lambda o: o.cpu_seconds, ratio=1.75, margin=0.3, normal_growth=GROWTH),
     Measure(
@@ -129,6 +150,7 @@ def measure_of(figure: Figure, subject: str) -> Measure:
     def is_fair(ours: Outcome, theirs: Outcome) -> bool:
         """A server that has evicted or refused more has less to store."""
         stock_has_less = _keys_evicted(theirs) > _keys_evicted(ours) + 10 or theirs.errors["OOM"] > ours.errors["OOM"]
+        stock_has_less |= not _stock_keeps_as_much(ours, theirs)
         return not (figure in (Figure.FILES, Figure.USED_MEMORY) and stock_has_less)
 
     # No comparison with NaN is true, so a round without the figure shows nothing.

@@ -30,6 +30,8 @@ class Outcome:
     keys_before: int
     fewest_keys: int
     evicted_keys: int
+    # By how much the used memory was below its start after an eviction.
+    emptied_percent: float
     memory_before_bytes: int
     peak_memory_bytes: int
     memory_after_bytes: int
@@ -71,11 +73,14 @@ class KeyCounter:
         self.stage, self.connection = stage, stage.connect()
         self.before = self.fewest = int(self.connection.info("keyspace")["keys"])
         self.evicted = 0
+        self.bytes_before = self.fewest_bytes = _counted_bytes(self.connection)
 
     def follow(self) -> None:
         while True:
             self.stage.sleep(POLL_SECONDS)
             info = self.connection.info("stats", "keyspace")
+            if int(info["evicted_keys"]) > self.evicted:
+                self.fewest_bytes = min(self.fewest_bytes, _counted_bytes(self.connection))
             self.evicted = int(info["evicted_keys"])
             # Keys that expire or are deleted are not lost.
             self.fewest = min(self.fewest, max(int(info["keys"]), self.before - self.evicted))
@@ -170,6 +175,7 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
         keys_before=keys.before,
         fewest_keys=keys.fewest,
         evicted_keys=keys.evicted,
+        emptied_percent=100 - 100 * keys.fewest_bytes / keys.bytes_before,
         memory_before_bytes=memory_before,
         peak_memory_bytes=max(peak_memory, usage.own_peak_bytes()),
         memory_after_bytes=usage.memory_bytes(),
