@@ -17,7 +17,7 @@ use triomphe::Arc;
 
 /// The maximum number of items in a leaf, and of children in a branch.
 const WIDTH: usize = 64;
-/// A node grows by at least this many places.
+/// A node with items grows by at least this many places.
 const MIN_GROWTH: usize = 2;
 
 /// **Invariant:** all leaves have the same depth, and only the root can be empty.
@@ -369,7 +369,7 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
 fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>> {
     if node.len() < WIDTH {
         if node.len() == node.capacity() {
-            node.reserve_exact((node.len() / 4).max(MIN_GROWTH).min(WIDTH - node.len()));
+            node.reserve_exact((node.len() / 4).max(MIN_GROWTH.min(node.len() + 1)).min(WIDTH - node.len()));
         }
         node.insert(place, new);
         return None;

@@ -93,7 +93,8 @@ impl Dataset {
             + BUS.bytes()
             + QUEUED.bytes()
             + search::transient_bytes() as u64
-            + LUA.bytes() + SEARCHES.bytes()
+            + LUA.bytes()
+            + SEARCHES.bytes()
     }
 
     /// Returns the memory that counts for the container's ceiling.

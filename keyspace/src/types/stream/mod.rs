@@ -13,6 +13,7 @@ mod idempotency;
 mod lag;
 mod names;
 mod node;
+mod nodes;
 mod queue;
 mod radix;
 mod read;
@@ -30,7 +31,7 @@ use crate::mover::{MAX_TREE_LEN, Mover};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
 use names::Names;
-use std::collections::{BTreeMap, btree_map};
+use nodes::{NodeRange, Nodes};
 use std::fmt;
 use std::iter::{Peekable, Rev};
 use std::ops::{Bound, RangeBounds};
@@ -48,8 +49,6 @@ pub struct StreamValue {
     /// Boxed, because the other types need only three words.
     inner: Box<Inner>,
 }
-
-type Nodes = BTreeMap<StreamId, Arc<Node>>;
 
 #[derive(Clone, Default, Debug)]
 struct Inner {
@@ -169,10 +168,6 @@ impl Inner {
 
     fn remove_node(&mut self, master: StreamId) {
         self.nodes.remove(&master);
-        if self.nodes.is_empty() {
-            // An emptied map keeps its root.
-            self.nodes = Nodes::new();
-        }
         self.radix_nodes -= radix::nodes_for(&self.nodes, master);
     }
 }
@@ -243,7 +238,7 @@ impl ValueType for StreamValue {
     /// The records of IDMP stay. They expire after a short time.
     fn defragment(&mut self, mover: &mut Mover) {
         let Inner { nodes, groups, .. } = mover.boxed(&mut self.inner);
-        mover.once(|mover| mover.map(nodes));
+        mover.once(|mover| nodes.defragment(mover));
         mover.part(|mover, at| {
             let mut rest = nodes.range_mut(StreamId { ms: (at >> 64) as u64, seq: at as u64 }..);
             if let Some(node) = mover.shared(rest.next()?.1) {
@@ -301,20 +296,19 @@ impl StreamValue {
         if bytes > MAX_ENTRY_BYTES {
             return Err(AppendError::TooLarge);
         }
-        match self.inner.nodes.last_entry() {
-            Some(mut node) if !node.get().is_full_for(bytes, limits) => {
-                let master = *node.key();
-                Arc::make_mut(node.get_mut()).append(master, id, fields);
+        match self.inner.nodes.last_mut() {
+            Some((master, node)) if !node.is_full_for(bytes, limits) => {
+                Arc::make_mut(node).append(master, id, fields);
             }
             full => {
                 // The new node will probably be as large as the last one.
                 let mut capacity_bytes = 0;
-                if let Some(mut full) = full {
+                if let Some((_, full)) = full {
                     // A node that a snapshot shares is not worth a copy.
-                    if let Some(node) = Arc::get_mut(full.get_mut()) {
+                    if let Some(node) = Arc::get_mut(full) {
                         node.shrink_to_fit();
                     }
-                    capacity_bytes = full.get().memory_bytes().min(MAX_RESERVED_BYTES);
+                    capacity_bytes = full.memory_bytes().min(MAX_RESERVED_BYTES);
                 }
                 let mut node = Node::new(fields, capacity_bytes);
                 node.append(id, id, fields);
@@ -363,7 +357,7 @@ impl StreamValue {
     /// entries are marked as deleted, unless the trim is approximate.
     pub fn trim(&mut self, trim: &Trim) -> u64 {
         let mut removed = 0;
-        while let Some((&master, node)) = self.inner.nodes.first_key_value() {
+        while let Some((&master, node)) = self.inner.nodes.first() {
             let (len, live) = (self.inner.marks.len, node.live());
             if matches!(trim.to, TrimTo::MaxLen(max) if len <= max) {
                 break;
@@ -394,13 +388,12 @@ impl StreamValue {
 
     fn trim_first_node(&mut self, to: TrimTo) -> u64 {
         let Inner { nodes, marks, .. } = &mut *self.inner;
-        let Some(mut first) = nodes.first_entry() else { return 0 };
-        let master = *first.key();
+        let Some((&master, first)) = nodes.range_mut(..).next() else { return 0 };
         let mut excess = match to {
             TrimTo::MaxLen(max) => marks.len - max,
             TrimTo::MinId(_) => 0,
         };
-        let removed = Arc::make_mut(first.get_mut()).delete_front(master, |entry| match to {
+        let removed = Arc::make_mut(first).delete_front(master, |entry| match to {
             TrimTo::MinId(min) => entry.id < min,
             TrimTo::MaxLen(_) if excess == 0 => false,
             TrimTo::MaxLen(_) => {
@@ -484,7 +477,7 @@ impl StreamValue {
     /// Returns the ID of the first entry, even if it is deleted. An approximate MINID trim is replicated with
     /// it. Returns the highest ID if there is no entry.
     pub fn first_id_with_deleted(&self) -> StreamId {
-        let first = self.inner.nodes.first_key_value();
+        let first = self.inner.nodes.first();
         let first = first.and_then(|(&master, node)| node.entries(master).next());
         first.map_or(StreamId::MAX, |entry| entry.id)
     }
@@ -497,7 +490,7 @@ fn forward(nodes: &Nodes, start: StreamId) -> ForwardNodes<'_> {
 }
 
 struct ForwardNodes<'a> {
-    nodes: btree_map::Range<'a, StreamId, Arc<Node>>,
+    nodes: NodeRange<'a>,
     current: Option<node::Entries<'a>>,
 }
 
@@ -562,7 +555,7 @@ impl<'a> Iterator for Range<'a> {
 
 /// An iterator over entries in reverse order. See [`StreamValue::range_back`].
 pub struct RangeBack<'a> {
-    nodes: btree_map::Range<'a, StreamId, Arc<Node>>,
+    nodes: NodeRange<'a>,
     current: Option<Rev<node::Entries<'a>>>,
     start: StreamId,
     end: StreamId,
@@ -675,7 +668,7 @@ impl StreamValue {
     pub fn nodes(&self) -> impl Iterator<Item = (StreamId, Listpack)> {
         self.inner
             .nodes
-            .iter()
+            .range(..)
             .filter(|(_, node)| node.live() > 0)
             .map(|(&id, node)| (id, node.to_listpack()))
     }
@@ -710,7 +703,7 @@ impl StreamValue {
                 return Err(Corrupt { offset: 0 });
             }
             stream.inner.marks.len += live;
-            let is_behind = stream.inner.nodes.last_key_value().is_none_or(|(&last, _)| last < master);
+            let is_behind = stream.inner.nodes.range(master..).next().is_none();
             if !is_behind {
                 return Err(Corrupt { offset: 0 });
             }

@@ -9,7 +9,7 @@ use super::{Nodes, StreamId};
 const KEY_BYTES: u32 = 16;
 
 /// Returns how many nodes the tree has for `id` in addition to those for `others`, which do not include `id`.
-pub fn nodes_for(others: &Nodes, id: StreamId) -> u64 {
+pub(super) fn nodes_for(others: &Nodes, id: StreamId) -> u64 {
     let before = |id: StreamId| others.range(..id).next_back().map(|(&other, _)| shared_bytes(id, other));
     let after = |id: StreamId| {
         let mut rest = others.range(id..).map(|(&other, _)| other);
@@ -65,13 +65,13 @@ mod tests {
     }
 
     fn count_ids(ids: &Nodes) -> u64 {
-        count(&ids.keys().map(|id| id.to_bytes()).collect::<Vec<_>>(), 0)
+        count(&ids.range(..).map(|(id, _)| id.to_bytes()).collect::<Vec<_>>(), 0)
     }
 
     #[test]
     fn the_whole_tree_is_counted() {
         let of = |ids: &[(u64, u64)]| {
-            count_ids(&ids.iter().map(|&(ms, seq)| (StreamId::new(ms, seq), node())).collect())
+            count(&Vec::from_iter(ids.iter().map(|&(ms, seq)| StreamId::new(ms, seq).to_bytes())), 0)
         };
         assert_eq!(of(&[(1, 1)]), 2);
         // A shared run, a branch, and two ends.
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn each_key_changes_the_count_by_its_nodes() {
         let mut rng = fastrand::Rng::with_seed(5);
-        let mut ids = Nodes::new();
+        let mut ids = Nodes::default();
         for _ in 0..20_000 {
             // Few different bytes, so that there are branches everywhere.
             let mut part = || (0..8).fold(0, |part, _| part << 8 | u64::from(rng.u8(..2) * rng.u8(..3)));
@@ -92,7 +92,7 @@ mod tests {
             let without = count_ids(&ids);
             let more = nodes_for(&ids, id);
             ids.insert(id, node());
-            assert_eq!(count_ids(&ids), without + more, "{id} in {:?}", ids.keys());
+            assert_eq!(count_ids(&ids), without + more, "{id} in {ids:?}");
             if was_there || ids.len() > 40 {
                 ids.remove(&id);
             }

@@ -113,7 +113,8 @@ impl MemoryMonitor<'_> {
                 + scripts.cache.bytes(),
             queued_bytes: QUEUED.bytes()
                 + store::transient_index_bytes() as u64
-                + LUA.bytes() + SEARCHES.bytes()
+                + LUA.bytes()
+                + SEARCHES.bytes()
                 + offered_bytes,
             bus_bytes: BUS.bytes(),
             lag_bytes,

@@ -1,0 +1,80 @@
+//! The nodes of a stream by their master IDs. Many streams have only one, and a node of a B-tree has room for eleven.
+
+use super::{Node, StreamId};
+use crate::mover::Mover;
+use std::collections::{BTreeMap, btree_map};
+use std::iter::Chain;
+use std::ops::RangeBounds;
+use triomphe::Arc;
+
+pub(super) type NodeRange<'a> =
+    Chain<btree_map::Range<'a, StreamId, Arc<Node>>, std::option::IntoIter<(&'a StreamId, &'a Arc<Node>)>>;
+
+/// **Invariant:** `last` is the node with the greatest ID.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Nodes {
+    earlier: BTreeMap<StreamId, Arc<Node>>,
+    last: Option<(StreamId, Arc<Node>)>,
+}
+
+impl Nodes {
+    pub fn len(&self) -> usize {
+        self.earlier.len() + usize::from(self.last.is_some())
+    }
+
+    pub fn range(&self, ids: impl RangeBounds<StreamId>) -> NodeRange<'_> {
+        let last = self.last.as_ref().filter(|(id, _)| ids.contains(id)).map(|(id, node)| (id, node));
+        self.earlier.range(ids).chain(last)
+    }
+
+    pub fn range_mut(
+        &mut self,
+        ids: impl RangeBounds<StreamId>,
+    ) -> impl DoubleEndedIterator<Item = (&StreamId, &mut Arc<Node>)> {
+        let last = self.last.as_mut().filter(|(id, _)| ids.contains(id)).map(|(id, node)| (&*id, node));
+        self.earlier.range_mut(ids).chain(last)
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.range(..).map(|(_, node)| node)
+    }
+
+    pub fn first(&self) -> Option<(&StreamId, &Arc<Node>)> {
+        self.earlier.first_key_value().or(self.last.as_ref().map(|(id, node)| (id, node)))
+    }
+
+    pub fn last_mut(&mut self) -> Option<(StreamId, &mut Arc<Node>)> {
+        self.last.as_mut().map(|(id, node)| (*id, node))
+    }
+
+    pub fn get_mut(&mut self, id: &StreamId) -> Option<&mut Arc<Node>> {
+        self.range_mut(*id..=*id).next().map(|(_, node)| node)
+    }
+
+    pub fn insert(&mut self, id: StreamId, node: Arc<Node>) {
+        match &self.last {
+            Some((last, _)) if id < *last => drop(self.earlier.insert(id, node)),
+            _ => self.earlier.extend(self.last.replace((id, node)).filter(|(last, _)| *last != id)),
+        }
+    }
+
+    pub fn remove(&mut self, id: &StreamId) -> Option<Arc<Node>> {
+        let removed = match self.last.take_if(|(last, _)| last == id) {
+            Some((_, node)) => {
+                self.last = self.earlier.pop_last();
+                Some(node)
+            }
+            None => self.earlier.remove(id),
+        };
+        if self.earlier.is_empty() {
+            // An emptied map keeps its root.
+            self.earlier = BTreeMap::new();
+        }
+        removed
+    }
+
+    /// Moves the map, but not the nodes.
+    pub fn defragment(&mut self, mover: &mut Mover) {
+        mover.map(&mut self.earlier);
+    }
+}
