@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 
 /// The name of the AUX field of an RDB file that has the catalog.
 pub const AUX_FIELD: &[u8] = b"balas-indexes";
+/// The AUX field with a part of the graph of a VECTOR field.
+pub const GRAPH_FIELD: &[u8] = b"balas-graph";
 
 /// Whether the data of a module with this name in an RDB file has the indexes of Redis or Valkey.
 pub fn is_of_stock(module: &str) -> bool {

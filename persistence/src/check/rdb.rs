@@ -147,6 +147,7 @@ impl<'a, R: Read> Check<'a, R> {
             Event::Aux { name, value } if name == index_catalog::AUX_FIELD => {
                 self.obstacles.note_indexes(&value);
             }
+            Event::Aux { name, .. } if name == index_catalog::GRAPH_FIELD => {}
             Event::Aux { name, value } => {
                 let text = |bytes: &[u8]| String::from_utf8_lossy(c_string(bytes)).into_owned();
                 self.info(&format!("AUX FIELD {} = '{}'", text(&name), text(&value)))?;

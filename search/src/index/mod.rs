@@ -3,6 +3,7 @@
 mod records;
 mod analysis;
 mod column;
+mod graphs;
 mod merges;
 mod batch;
 mod ranges;

@@ -13,7 +13,7 @@ use crate::sorted::Sorted;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-const MAX_LEVEL: usize = 16;
+pub const MAX_LEVEL: usize = 16;
 /// While a distance is computed, the vector this many places later is prefetched.
 const LOOKAHEAD: usize = 2;
 /// The number of vectors that are looked up and prefetched at once.
@@ -222,13 +222,17 @@ impl Graph {
         Ok(Some(frontier.kept.into_sorted_vec()))
     }
 
-    pub fn insert(&mut self, points: &Points, node: u32) {
-        let m = self.links.capacity(1);
-        let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
+    fn raise(&mut self, node: u32, top_level: usize) {
         self.links.raise_node(node, top_level);
         if top_level > 0 {
             self.tall.insert((top_level, node), |other| other < (top_level, node));
         }
+    }
+
+    pub fn insert(&mut self, points: &Points, node: u32) {
+        let m = self.links.capacity(1);
+        let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
+        self.raise(node, top_level);
         let entry = *self.entry.get_or_insert(node);
         if entry == node {
             return;
@@ -312,18 +316,49 @@ impl Graph {
         }
     }
 
+    /// Links a node to one of the targets of a node that it has lost.
+    pub fn bridge(&mut self, points: &Points, source: u32, targets: &[u32], level: usize) {
+        let own = self.links.targets(source, level);
+        let mut others = targets.to_vec();
+        others.retain(|other| *other != source && !own.contains(other));
+        let candidates = points.sorted(source, &others);
+        let uncovered = candidates.iter().find(|&&candidate| !points.is_covered(candidate, own));
+        if let Some(chosen) = uncovered.or(candidates.first()) {
+            self.connect(points, source, chosen.node(), level);
+        }
+    }
+
+    /// Returns the targets of a node on each of its levels.
+    pub fn levels(&self, node: u32) -> impl Iterator<Item = &[u32]> {
+        (0..=self.links.top_level(node)).map(move |level| self.links.targets(node, level))
+    }
+
+    /// Inserts a node without links.
+    pub fn restore_node(&mut self, node: u32, top_level: usize) {
+        self.raise(node, top_level);
+        if self.entry.is_none_or(|entry| top_level > self.links.top_level(entry)) {
+            self.entry = Some(node);
+        }
+    }
+
+    /// Adds a link if it is new and fits.
+    pub fn restore_link(&mut self, from: u32, to: u32, level: usize) {
+        let targets = self.links.targets(from, level);
+        if from != to && targets.len() < self.links.capacity(level) && !targets.contains(&to) {
+            self.links.link(from, to, level);
+        }
+    }
+
+    /// If no link leads to a node, adds one from one of its targets.
+    pub fn restore_way_in(&mut self, points: &Points, node: u32) {
+        if self.links.sources(node, 0).is_empty() {
+            self.keep_reachable(node, &points.sorted(node, self.links.targets(node, 0)), 0);
+        }
+    }
+
     /// Replaces the paths that led through a removed node: each source gets a way on, and each target a way in.
     fn repair(&mut self, points: &Points, sources: &[u32], targets: &[u32], level: usize) {
-        for &source in sources {
-            let own = self.links.targets(source, level);
-            let mut others = targets.to_vec();
-            others.retain(|other| *other != source && !own.contains(other));
-            let candidates = points.sorted(source, &others);
-            let uncovered = candidates.iter().find(|&&candidate| !points.is_covered(candidate, own));
-            if let Some(chosen) = uncovered.or(candidates.first()) {
-                self.connect(points, source, chosen.node(), level);
-            }
-        }
+        sources.iter().for_each(|&source| self.bridge(points, source, targets, level));
         let mut around = [sources, targets].concat();
         around.sort_unstable();
         around.dedup();

@@ -1,6 +1,7 @@
 //! The vectors of one field, with a graph if the field is HNSW.
 
 use super::graph::{BATCH, Beam, Graph, Point, Points};
+use super::saved;
 use super::space::{Space, Vector};
 use crate::deadline::Deadline;
 use crate::error::Error;
@@ -107,6 +108,42 @@ impl Vectors {
         let Some(id) = self.unlinked.min() else { return false };
         graph.insert(&self.points, id);
         self.unlinked.remove(id)
+    }
+
+    /// Returns the parts of the graph for a snapshot.
+    pub fn save(&self, name: u64) -> impl Iterator<Item = Vec<u8>> {
+        self.graph.iter().flat_map(move |(graph, _)| saved::save(name, graph, &self.points, &self.unlinked))
+    }
+
+    fn has_links(&self) -> bool {
+        self.unlinked() < self.points.slab.len()
+    }
+
+    /// Does the slow part of restoring a saved graph. The result gives it to a later state of these vectors.
+    pub fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut Vectors) + use<>> {
+        let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
+        let ((mut graph, mut linked), earlier) =
+            (saved::restore(name, parts, graph, &self.points)?, self.points.clone());
+        Some(move |later: &mut Vectors| {
+            if later.has_links() {
+                return;
+            }
+            let is_kept = |id| {
+                let bytes = [&earlier, &later.points]
+                    .map(|points| points.slab.get(id).map(|point| &*point.vector.bytes));
+                matches!(bytes, [Some(a), Some(b)] if std::ptr::eq(a, b) || a == b)
+            };
+            for (id, _) in earlier.slab.iter().filter(|(id, _)| !is_kept(*id)) {
+                if linked.remove(id) {
+                    graph.remove(&earlier, id, |other| linked.contains(other));
+                } else {
+                    graph.release(id);
+                }
+            }
+            later.unlinked -= linked;
+            later.unlinked.iter().filter(|&id| !is_kept(id)).for_each(|id| graph.reserve(id));
+            later.graph = Some((graph, hnsw));
+        })
     }
 
     /// Gives a document a vector. The graph changes only if it has no equal vector, not even as an orphan.

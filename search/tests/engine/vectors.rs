@@ -153,3 +153,29 @@ fn a_document_with_several_vectors_counts_once_with_its_nearest() {
         }
     }
 }
+
+#[test]
+fn a_saved_graph_serves_the_vectors_that_are_left_unless_it_is_damaged_or_old() {
+    let (mut shard, mut rng) = (graph(), Rng::with_seed(4));
+    (0..COUNT).for_each(|key| put(&mut shard, key, random_vector(&mut rng)));
+    while shard.index.update_graph() {}
+    let parts = Vec::from_iter(shard.index.save_graphs());
+    let mut damaged = parts.clone();
+    damaged[0][100] ^= 1;
+    for (parts, gone, is_used) in
+        [(&parts, 0, true), (&parts, 300, true), (&parts, 700, false), (&damaged, 0, false)]
+    {
+        shard.index = graph().index;
+        let document = |stored: &Stored| Document::extract(&shard.definition, stored.source());
+        shard.keys.iter().skip(gone).for_each(|(key, stored)| shard.index.put(key, document(stored)));
+        let complete = shard.index.restore_graphs(parts);
+        // Meanwhile, one vector is removed and another one takes its number.
+        let last = Vec::from_iter(shard.keys.iter().rev().take(2));
+        last.iter().for_each(|(key, _)| shard.index.remove(key));
+        shard.index.put(last[0].0, document(last[0].1));
+        complete(&mut shard.index);
+        assert_eq!(shard.index.unlinked_vectors(), if is_used { 1 } else { COUNT - gone - 1 });
+        while is_used && shard.index.update_graph() {}
+        assert!(recall(&shard, "*") > 0.95, "{gone}");
+    }
+}

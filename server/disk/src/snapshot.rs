@@ -36,7 +36,7 @@ use os::work_memory::{SNAPSHOT, UNMEASURED};
 use os::{clock, log};
 use pace::{Throttle, delay_keys};
 use parking_lot::Mutex;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::{Catalog, GRAPH_FIELD};
 use persistence::rdb::{Dialect, SavedBy};
 use scripting::{LibrarySet, Scripts};
 use session::Exclusive;
@@ -315,6 +315,9 @@ impl Snapshots {
             keys.is_none_or(|keys| keys == saved),
             "the snapshot has {saved} keys instead of {keys:?}"
         );
+        if let SnapshotWriter::Rdb(writer) = &mut writer {
+            self.data.indexes.save_graphs(|part| writer.aux(GRAPH_FIELD, part))?;
+        }
         writer.finish()
     }
 

@@ -95,7 +95,9 @@ impl Searches {
     /// Starts the threads for indexes when there has been an index. A node without one has none of them.
     pub fn cron(self: &Arc<Self>) {
         [&self.searching, &self.gathering].into_iter().for_each(Pool::cron);
-        if self.started.is_completed() || self.data.indexes.current().catalog.is_empty() {
+        if self.started.is_completed()
+            || self.data.indexes.current().catalog.is_empty() && !self.data.indexes.has_loaded_graphs()
+        {
             return;
         }
         self.started.call_once(|| {
@@ -122,7 +124,7 @@ impl Searches {
         self.data.indexes.become_indexer();
         let mut was_busy = false;
         loop {
-            let mut has_worked = false;
+            let mut has_worked = self.data.restore_graphs();
             for index in self.data.indexes.current().iter() {
                 has_worked |= (0..INDEXER_STEPS).take_while(|_| self.work_on(index)).count() > 0;
             }
@@ -139,7 +141,7 @@ impl Searches {
         index.merge_some() | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
                 && self.data.feed_index(index, Access::Background, clock::now_ms())
-            || index.update_graph()
+            || !self.data.indexes.has_loaded_graphs() && index.update_graph()
     }
 
     /// Returns the request that lets a writer wait while another thread [helps the indexes](Dataset::help_indexes).

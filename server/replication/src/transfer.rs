@@ -316,12 +316,13 @@ impl LinkAttempt<'_> {
         // After a promotion, the old dataset may have new writes.
         let read = if is_flushed { read } else { self.still_follows().and(read) };
         let result = match read {
-            Ok((staged, loaded, leftover)) => {
+            Ok((staged, mut loaded, leftover)) => {
                 replication.disk.aof.switch_off(exclusive.proof());
                 replication.disk.snapshots.cancel_save();
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
                 replication.data.swap_keys(exclusive.proof(), &staged.keyspace);
                 replication.data.indexes.replace(loaded.indexes.clone());
+                replication.data.indexes.set_loaded_graphs(std::mem::take(&mut loaded.graphs));
                 replication.disk.scripts.libraries.replace(&exclusive.proof().into(), staged.libraries);
                 self.take_over_history(&mut exclusive, sync, &loaded);
                 log::notice("MASTER <-> REPLICA sync: Discarding old DB in background");

@@ -5,6 +5,7 @@ use balas_tests::folder::TempFolder;
 use balas_tests::operate::wait_for;
 use balas_tests::output::text;
 use balas_tests::server::{Kind, Server};
+use persistence::rdb::{Event, ReadOptions, Reader};
 use std::process::Command;
 
 fn fill(server: &Server) {
@@ -99,4 +100,35 @@ fn a_restore_creates_the_indexes() {
     balas(&["restore", backup, &target.address()]);
     assert_filled(&target);
     assert!(balas(&["restore", backup, &stock.address()]).contains("The search index 'idx' is not created"));
+}
+
+#[test]
+fn a_restart_and_a_full_sync_keep_the_graph_and_stock_skips_it() {
+    // A new graph has other random levels, and so another size.
+    let saved_bytes = |server: &Server| {
+        assert!(found(&mut server.client(), "idx", "*").starts_with("500 "));
+        wait_for(server, "search_unlinked_vectors", "0");
+        server.ok(&["SAVE"]);
+        let mut reader =
+            Reader::new(std::fs::File::open(server.folder.join("dump.rdb")).unwrap(), ReadOptions::default());
+        let graph = (0..1000).find_map(|_| match reader.next().unwrap() {
+            Event::Aux { name, value } if name == b"balas-graph" => Some(value.len()),
+            _ => None,
+        });
+        graph.expect("a graph")
+    };
+    let mut server = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]);
+    let client = &mut server.client();
+    run(client, "FT.CREATE idx SCHEMA v VECTOR HNSW 6 TYPE FLOAT16 DIM 3 DISTANCE_METRIC L2");
+    (0..500).for_each(|n| run(client, &format!("HSET {n} v {:06}", n * 1999)));
+    let bytes = saved_bytes(&server);
+    server.restart();
+    assert_eq!(saved_bytes(&server), bytes);
+    for load in ["repl-diskless-load disabled", "repl-diskless-load swapdb"] {
+        let replica = Server::start(Kind::Balas, &[load, &format!("replicaof 127.0.0.1 {}", server.port)]);
+        wait_for(&replica, "master_link_status", "up");
+        assert_eq!(saved_bytes(&replica), bytes, "{load}");
+    }
+    server.restart_as(Kind::Stock);
+    assert_eq!(server.ask_line("DBSIZE"), "500");
 }

@@ -37,6 +37,7 @@ pub struct DatasetLoader<'s> {
     replication: SavedPosition,
     imports: SlotImports,
     indexes: Catalog,
+    graphs: Vec<Vec<u8>>,
 }
 
 /// Where a [`DatasetLoader`] stores functions.
@@ -70,6 +71,7 @@ impl<'s> DatasetLoader<'s> {
             replication: SavedPosition::default(),
             imports: SlotImports::default(),
             indexes: Catalog::default(),
+            graphs: Vec::new(),
         }
     }
 
@@ -105,6 +107,7 @@ impl<'s> DatasetLoader<'s> {
         if let Functions::Current(sole) = self.functions {
             self.disk.data.indexes.add_loaded(std::mem::take(&mut self.indexes));
             self.disk.data.record_load(sole);
+            self.disk.data.indexes.set_loaded_graphs(std::mem::take(&mut self.graphs));
         }
         self.disk.saves.dialect.note_producer(report.producer);
         self.disk.data.imports.replace(self.imports);
@@ -126,6 +129,7 @@ impl<'s> DatasetLoader<'s> {
             replication: self.replication,
             expired: self.expired_keys.unwrap_or_default(),
             indexes: self.indexes,
+            graphs: self.graphs,
         })
     }
 }
@@ -184,6 +188,10 @@ impl Sink for Loading<'_, '_, '_, '_> {
     }
 
     fn aux(&mut self, name: &[u8], value: &[u8]) -> Result<(), EntryError> {
+        if name == index_catalog::GRAPH_FIELD {
+            self.loader.graphs.push(value.to_vec());
+            return Ok(());
+        }
         let text = String::from_utf8_lossy(value).into_owned();
         match name {
             b"redis-ver" => log::notice(&format!("Loading RDB produced by version {text}")),
@@ -339,6 +347,7 @@ pub struct Loaded {
     pub expired: Vec<(usize, Vec<u8>)>,
     /// The search indexes of a [staged](Staged) dataset.
     pub indexes: Catalog,
+    pub graphs: Vec<Vec<u8>>,
 }
 
 /// What an RDB file says about the replication position of its dataset.

@@ -88,7 +88,7 @@ impl Dataset {
     }
 
     /// Whether the indexes are still reading the keys that were loaded.
-    pub fn is_indexing_after_load(&self) -> bool {
+    pub(super) fn is_scanning_after_load(&self) -> bool {
         !self.keyspace.dbs()[0].is_empty()
             && self.indexes.set.load().iter().any(|index| !index.is_new && index.scan.lock().is_some())
     }

@@ -10,6 +10,7 @@
 
 mod contents;
 mod feed;
+mod graphs;
 mod live;
 mod queue;
 
@@ -84,6 +85,7 @@ pub struct Indexes {
     set: ArcSwap<IndexSet>,
     /// Held while `set` is replaced.
     changing: Mutex<()>,
+    loaded_graphs: Mutex<Option<Arc<graphs::LoadedGraphs>>>,
     indexer: OnceLock<Thread>,
 }
 

@@ -1,0 +1,45 @@
+//! Saves and restores the graphs of an index.
+
+use super::Index;
+use crate::definition::Kind;
+use crate::vector::{Vectors, stable_hash};
+use std::sync::Arc;
+
+impl Index {
+    /// Returns each HNSW field by its place. Its name includes all that a graph depends on, because an AOF can define the
+    /// index anew.
+    fn graphs(&self) -> impl Iterator<Item = (usize, u64, &Vectors)> {
+        self.definition.fields.iter().enumerate().filter_map(|(at, field)| {
+            let Kind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };
+            let (element, metric) = (space.element.name(), space.metric.name());
+            let shape = format!("{at} {element} {metric} {} {} ", hnsw.m, hnsw.ef_construction);
+            Some((
+                at,
+                stable_hash(&[shape.as_bytes(), self.definition.name()].concat()),
+                self.columns[at].vectors.as_deref()?,
+            ))
+        })
+    }
+
+    /// Returns the graphs in parts of a limited size.
+    pub fn save_graphs(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.graphs().flat_map(|(_, name, vectors)| vectors.save(name))
+    }
+
+    /// Does the slow part of restoring graphs, from the parts of all indexes. The result gives them to a later state of this index.
+    pub fn restore_graphs(&self, parts: &[Vec<u8>]) -> impl FnOnce(&mut Index) + use<> {
+        let restored = Vec::from_iter(
+            self.graphs().filter_map(|(at, name, vectors)| Some((at, vectors.restore(name, parts)?))),
+        );
+        |later| {
+            for (at, complete) in restored {
+                complete(
+                    Arc::make_mut(&mut later.columns[at])
+                        .vectors
+                        .as_deref_mut()
+                        .expect("a field keeps its kind"),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The graphs of vectors on their way into a snapshot, and from a loaded one into their indexes.
+
+use super::Indexes;
+use crate::Dataset;
+use os::memory;
+use os::work_memory::{Charge, QUEUED};
+use std::io;
+use std::sync::Arc;
+
+/// The graphs of a loaded file, until the indexes have read its keys.
+pub(super) struct LoadedGraphs {
+    parts: Vec<Vec<u8>>,
+    _charge: Charge,
+}
+
+impl Indexes {
+    /// Requires: the keys and the indexes of the same file are in place.
+    pub fn set_loaded_graphs(&self, parts: Vec<Vec<u8>>) {
+        let _charge = QUEUED.charge_blocks(parts.iter().map(Vec::capacity));
+        *self.loaded_graphs.lock() =
+            (self.is_any() && !parts.is_empty()).then(|| Arc::new(LoadedGraphs { parts, _charge }));
+        self.wake();
+    }
+
+    /// Until this is false, no graph may be built.
+    pub fn has_loaded_graphs(&self) -> bool {
+        self.loaded_graphs.lock().is_some()
+    }
+
+    /// Calls `write` with each part of each graph.
+    pub fn save_graphs(&self, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        // A replica rewrites its AOF right after a full sync.
+        let loaded = self.loaded_graphs.lock().clone();
+        if let Some(loaded) = loaded {
+            return loaded.parts.iter().try_for_each(|part| write(part));
+        }
+        for live in self.current().iter() {
+            live.read(&|| false, |index| index.save_graphs().try_for_each(|part| write(&part)))
+                .transpose()?;
+        }
+        Ok(())
+    }
+}
+
+impl Dataset {
+    /// Gives the indexes their loaded graphs, if they have read all keys. Returns whether it has.
+    pub fn restore_graphs(&self) -> bool {
+        let loaded = self.indexes.loaded_graphs.lock().clone();
+        let Some(loaded) = loaded.filter(|_| !self.loading.is_alone() && !self.is_scanning_after_load())
+        else {
+            return false;
+        };
+        for live in self.indexes.current().iter() {
+            let count = live.changes();
+            while live.apply_some(count) {}
+            let complete =
+                memory::as_search(|| live.read(&|| false, |index| index.restore_graphs(&loaded.parts)));
+            complete.into_iter().for_each(|complete| live.change(complete));
+        }
+        self.indexes.loaded_graphs.lock().take_if(|current| Arc::ptr_eq(current, &loaded));
+        true
+    }
+
+    /// Whether the indexes are still reading the keys or graphs that were loaded.
+    pub fn is_indexing_after_load(&self) -> bool {
+        self.indexes.is_any() && (self.is_scanning_after_load() || self.indexes.has_loaded_graphs())
+    }
+}
