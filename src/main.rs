@@ -51,7 +51,9 @@ fn run() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     match role {
-        "backup" | "check-move" | "cluster" | "completions" | "restore" | "top" => administer(role, args),
+        "backup" | "check-move" | "cluster" | "completions" | "copy-indexes" | "restore" | "top" => {
+            administer(role, args)
+        }
         "cli" => cli::run(tool_args(&args), BUILTIN),
         "benchmark" => benchmark::run(tool_args(&args)),
         // Otherwise, the argument is the configuration file of a Sentinel.
@@ -112,7 +114,7 @@ fn role_by_name(called: &str) -> Option<&'static str> {
 
 /// Returns the role in the first argument, and removes the argument.
 fn role_by_word(args: &mut Vec<String>) -> Option<&'static str> {
-    const ROLES: [&str; 12] = [
+    const ROLES: [&str; 13] = [
         "server",
         "sentinel",
         "check-rdb",
@@ -122,6 +124,7 @@ fn role_by_word(args: &mut Vec<String>) -> Option<&'static str> {
         "benchmark",
         "cluster",
         "completions",
+        "copy-indexes",
         "top",
         "backup",
         "restore",

@@ -1,4 +1,4 @@
-//! The definitions of search indexes and their aliases, as files and other nodes get them.
+//! The definitions of search indexes, their aliases and synonyms, and dictionaries, as files and other nodes get them.
 //!
 //! Each name has a record with a version. Of two records for a name, the greater one counts, so nodes can merge their catalogs
 //! in any order. A name that was dropped keeps an empty record.
@@ -7,12 +7,19 @@
 //! catalog: a RESP array of records
 //! record:  | "index" or "alias" | name | version | the arguments of FT.CREATE after the name, or the alias' index |
 //! ```
+//!
+//! The other kinds are written as aliases whose names have a reserved prefix, so earlier releases store them and pass them on.
+
+mod word_list;
+
+pub use word_list::WordList;
 
 use protocol::number::parse_u64;
 use protocol::reply::write_command;
 use protocol::{Decoder, Limits};
 use protocol::{Reply, Resp, Value};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The name of the AUX field of an RDB file that has the catalog.
 pub const AUX_FIELD: &[u8] = b"balas-indexes";
@@ -27,18 +34,41 @@ pub fn is_of_stock(module: &str) -> bool {
 /// So many dropped names are remembered. A node that has missed more drops can bring the oldest ones back.
 const DROPPED_MAX: usize = 1000;
 
+/// A node that has not joined a cluster yet uses lower versions, so its records lose against those of any cluster.
+pub const FIRST_CLUSTER_VERSION: u64 = 1 << 32;
+
+/// The names of aliases are less than this, and so keep their place before the other kinds.
+pub const FIRST_RESERVED_ALIAS: &[u8] = b"\xff\xff";
+
+/// New words for a name. Without words, it is dropped.
+pub type Edit = (Kind, Vec<u8>, Vec<Vec<u8>>);
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
     Index,
     Alias,
+    /// A part of a [`WordList`] for FT.SPELLCHECK.
+    Dictionary,
+    /// A part of the [`WordList`] of an index.
+    Synonyms,
 }
 
 impl Kind {
-    fn word(self) -> &'static [u8] {
+    /// Returns the first word of an encoded record, and the prefix of its name.
+    fn marks(self) -> (&'static [u8], &'static [u8]) {
         match self {
-            Kind::Index => b"index",
-            Kind::Alias => b"alias",
+            Kind::Index => (b"index", b""),
+            Kind::Alias => (b"alias", b""),
+            Kind::Dictionary => (b"alias", b"\xff\xffdictionary:"),
+            Kind::Synonyms => (b"alias", b"\xff\xffsynonyms:"),
         }
+    }
+
+    fn read<'n>(word: &[u8], name: &'n [u8]) -> Option<(Kind, &'n [u8])> {
+        let kinds = [Kind::Synonyms, Kind::Dictionary, Kind::Alias, Kind::Index].into_iter();
+        kinds
+            .filter(|kind| kind.marks().0 == word)
+            .find_map(|kind| Some((kind, name.strip_prefix(kind.marks().1)?)))
     }
 }
 
@@ -51,7 +81,7 @@ pub struct Record {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Catalog(BTreeMap<(Kind, Vec<u8>), Record>);
+pub struct Catalog(BTreeMap<(Kind, Vec<u8>), Arc<Record>>);
 
 impl Catalog {
     pub fn is_empty(&self) -> bool {
@@ -60,24 +90,47 @@ impl Catalog {
 
     /// Returns the record of a name, unless it was dropped.
     pub fn get(&self, kind: Kind, name: &[u8]) -> Option<&Record> {
-        self.0.get(&(kind, name.to_vec())).filter(|record| !record.words.is_empty())
+        self.0.get(&(kind, name.to_vec())).map(Arc::as_ref).filter(|record| !record.words.is_empty())
     }
 
     /// Returns the names of one kind that were not dropped.
     pub fn iter(&self, wanted: Kind) -> impl Iterator<Item = (&[u8], &Record)> {
         let found =
             self.0.iter().filter(move |((kind, _), record)| *kind == wanted && !record.words.is_empty());
-        found.map(|((_, name), record)| (&name[..], record))
+        found.map(|((_, name), record)| (&name[..], &**record))
     }
 
-    /// Returns a version that is greater than all here. The time makes it greater than those that have not arrived yet, too.
-    pub fn next_version(&self, now_ms: i64) -> u64 {
-        let highest = self.0.values().map(|record| record.version).max().unwrap_or(0);
-        highest.saturating_add(1).max(now_ms.max(0) as u64)
+    /// Returns the names of one kind that belong to an index.
+    pub fn names_for(&self, kind: Kind, index: &[u8]) -> impl Iterator<Item = &[u8]> {
+        self.iter(kind).filter(move |(_, record)| record.words[0] == index).map(|(name, _)| name)
     }
 
-    pub fn insert(&mut self, kind: Kind, name: &[u8], record: Record) {
-        self.0.insert((kind, name.to_vec()), record);
+    /// Returns the edits that drop an index with its aliases and synonyms.
+    pub fn dropping(&self, index: &[u8]) -> Vec<Edit> {
+        let mut edits = vec![(Kind::Index, index.to_vec(), Vec::new())];
+        for kind in [Kind::Alias, Kind::Synonyms] {
+            edits.extend(self.names_for(kind, index).map(|name| (kind, name.to_vec(), Vec::new())));
+        }
+        edits
+    }
+
+    pub fn last_version(&self) -> u64 {
+        self.0.values().map(|record| record.version).max().unwrap_or(0)
+    }
+
+    pub fn of_edits(edits: impl IntoIterator<Item = Edit>, version: u64) -> Catalog {
+        let record = |(kind, name, words)| ((kind, name), Arc::new(Record { version, words }));
+        Catalog(edits.into_iter().map(record).collect())
+    }
+
+    /// Returns the words that this catalog has for the names of `names`, with another version.
+    pub fn with_version(&self, names: &Catalog, version: u64) -> Catalog {
+        let words = |key| self.0.get(key).map(|record| record.words.clone()).unwrap_or_default();
+        Catalog::of_edits(names.0.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
+    }
+
+    fn insert(&mut self, kind: Kind, name: &[u8], record: Record) {
+        self.0.insert((kind, name.to_vec()), Arc::new(record));
     }
 
     /// Takes the records of `other` that are newer, and returns them.
@@ -101,10 +154,12 @@ impl Catalog {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         Reply::new(&mut out, Resp::V2).array(self.0.len());
-        for ((kind, name), Record { version, words }) in &self.0 {
-            let version = version.to_string();
-            let mut all = vec![kind.word(), name, version.as_bytes()];
-            all.extend(words.iter().map(Vec::as_slice));
+        for ((kind, name), record) in &self.0 {
+            let version = record.version.to_string();
+            let (word, prefix) = kind.marks();
+            let name = [prefix, name].concat();
+            let mut all = vec![word, &name, version.as_bytes()];
+            all.extend(record.words.iter().map(Vec::as_slice));
             write_command(&mut out, all.into_iter());
         }
         out
@@ -118,7 +173,7 @@ impl Catalog {
         for record in &records {
             let words: Vec<&[u8]> = record.items().iter().map(Value::bytes).collect::<Option<_>>()?;
             let [kind, name, version, words @ ..] = &words[..] else { return None };
-            let kind = [Kind::Index, Kind::Alias].into_iter().find(|known| known.word() == *kind)?;
+            let (kind, name) = Kind::read(kind, name)?;
             let words = words.iter().map(|word| word.to_vec()).collect();
             catalog.insert(kind, name, Record { version: parse_u64(version)?, words });
         }
@@ -158,7 +213,7 @@ mod tests {
             catalog.clone().merge(one("a", 1, "SCHEMA x TAG")).is_empty(),
             "a dropped index stays dropped"
         );
-        assert_eq!((catalog.next_version(0), catalog.next_version(9)), (4, 9));
+        assert_eq!(catalog.last_version(), 3);
     }
 
     #[test]

@@ -37,6 +37,7 @@ const WRAPPED: &[&str] = &[
 const MERGE_CATALOG: &[u8] = b"FT._MERGE";
 
 /// Returns the command that merges an encoded [catalog](crate::index_catalog) into that of the server. It has no key.
+/// With an empty argument, the server forgets its catalog.
 pub fn merge_catalog(catalog: &[u8]) -> [&[u8]; 5] {
     [b"EVAL", TRY, b"0", MERGE_CATALOG, catalog]
 }

@@ -10,6 +10,7 @@ pub use rules::Properties;
 use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
+use crate::synonyms::Synonyms;
 use crate::words::{Language, StopWords, lower_case};
 use rules::Rules;
 
@@ -35,6 +36,9 @@ pub struct Definition {
     pub(crate) score: f64,
     pub(crate) stop_words: StopWords,
     pub(crate) fields: Vec<Field>,
+    pub synonyms: Synonyms,
+    /// TEMPORARY: the index and its keys are removed when it was not used for this long.
+    pub idle_max_ms: Option<i64>,
 }
 
 impl PartialEq for Definition {
@@ -60,6 +64,8 @@ impl Definition {
             score: 1.0,
             stop_words: StopWords::English,
             fields: Vec::new(),
+            synonyms: Synonyms::default(),
+            idle_max_ms: None,
         };
         while !cursor.flag("SCHEMA") {
             definition.parse_option(&mut cursor)?;
@@ -86,6 +92,9 @@ impl Definition {
                 let words = cursor.list("STOPWORDS")?.iter().map(|word| lower_case(word.to_vec()));
                 self.stop_words = StopWords::Custom(words.collect());
             }
+            "TEMPORARY" => {
+                self.idle_max_ms = Some(1000 * cursor.count_in("TEMPORARY", 1..=u32::MAX as usize)? as i64)
+            }
             "SKIPINITIALSCAN" => self.skips_initial_scan = true,
             "MAXTEXTFIELDS" => self.options.push("MAXTEXTFIELDS"),
             "NOHL" => self.options.push("NOHL"),
@@ -101,7 +110,6 @@ impl Definition {
             }
             "SCORE_FIELD" => self.rules.score = Some(self.rules.input(cursor.value("SCORE_FIELD")?)?),
             "PAYLOAD_FIELD" => self.rules.payload = Some(self.rules.input(cursor.value("PAYLOAD_FIELD")?)?),
-            "TEMPORARY" => return Err(Error::Unsupported("TEMPORARY".into())),
             _ => return Err(Error::UnknownArgument(option.into())),
         }
         Ok(())

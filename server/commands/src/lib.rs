@@ -23,6 +23,7 @@ const FAMILIES: &[&[CommandSpec]] = &[
     admin::cluster::COMMANDS,
     admin::commandlog::COMMANDS,
     admin::config::COMMANDS,
+    admin::config::search::COMMANDS,
     admin::debug::COMMANDS,
     admin::hotkeys::COMMANDS,
     admin::introspection::COMMANDS,
@@ -48,6 +49,8 @@ const FAMILIES: &[&[CommandSpec]] = &[
     scripting::function::COMMANDS,
     search::between_nodes::COMMANDS,
     search::definitions::COMMANDS,
+    search::suggestions::COMMANDS,
+    search::word_lists::COMMANDS,
     search::queries::COMMANDS,
 ];
 

@@ -22,6 +22,7 @@ mod params;
 mod reaction;
 pub mod text_file;
 mod rewrite;
+mod search_options;
 mod slot_metrics;
 mod subnet;
 mod tls;
@@ -37,6 +38,7 @@ pub use no_failover::NoFailover;
 pub use params::{PARAMS, Settings};
 pub use reaction::Reaction;
 pub use rewrite::{REWRITE_MARKER, replace_file, rewrite, rewritten, rewritten_file};
+pub use search_options::{SEARCH_OPTIONS, search_directive};
 pub use slot_metrics::SlotMetrics;
 pub use tls::TlsSettings;
 pub use types::{

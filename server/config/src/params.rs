@@ -411,6 +411,21 @@ table! {
     Param::int("bf-expansion-factor", 2, 0..=bloom::EXPANSION_MAX).alias("bf.bloom-expansion") => bloom_expansion: u32;
     Param::memory("search-max-memory", 0, 0..=i64::MAX) => search_max_memory_bytes: u64;
     Param::int("search-timeout", 10000, 0..=I32_MAX) => search_timeout_ms: u64;
+    Param::int("search-default-dialect", 1, 1..=4) => search_default_dialect: u32;
+    Param::int("search-cursor-max-idle", 300000, 1..=i64::MAX) => search_cursor_max_idle_ms: u64;
+    Param::int("search-index-cursor-limit", 128, 0..=i64::MAX) => search_index_cursor_limit: usize;
+    Param::choice("search-on-timeout", &["return", "fail", "return-strict"], "fail");
+    Param::int("search-max-search-results", 1000000, -1..=i64::MAX);
+    Param::int("search-max-aggregate-results", 1 << 31, -1..=i64::MAX);
+    Param::int("search-max-prefix-expansions", 1000000, 1..=i64::MAX);
+    Param::int("search-min-prefix", 2, 1..=i64::MAX);
+    Param::int("search-min-stem-len", 4, 2..=i64::MAX);
+    Param::int("search-min-phonetic-term-len", 3, 1..=i64::MAX);
+    Param::int("search-workers", 0, 0..=i64::MAX).harmless();
+    Param::int("search-max-doctablesize", 1000000, 1..=i64::MAX).immutable().harmless();
+    Param::int("search-fork-gc-run-interval", 30, 0..=i64::MAX).harmless();
+    Param::int("search-fork-gc-clean-threshold", 100, 0..=i64::MAX).harmless();
+    Param::bool("search-enable-unstable-features", false).harmless();
     Param::int("tracking-table-max-keys", 1000000, 0..=i64::MAX) => tracking_table_max_keys: usize;
     Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>
         query_buffer_limit_bytes: usize;

@@ -67,7 +67,9 @@ impl Callee<'_> {
         let route = Route { timeout: CONNECT_TIMEOUT, ..Route::to_node(&self.host, self.port, &settings) };
         let mut peer = Peer::new(route.connect(&settings, &self.searches.tls, self)?, self);
         let refusal = peer.log_in(&settings)?;
-        refusal.map_or(Ok(peer), |_| Err(io::Error::other("it does not accept masteruser and masterauth")))
+        refusal.map_or(Ok(peer), |_| {
+            Err(io::Error::new(ErrorKind::PermissionDenied, "it does not accept masteruser and masterauth"))
+        })
     }
 
     fn send(&self, reused: Option<Socket>, command: &[u8]) -> io::Result<Socket> {
@@ -103,13 +105,16 @@ impl Call<'_> {
             ErrorKind::TimedOut if !callee.deadline.has_passed() && callee.is_lost() => {
                 SearchError::Unsettled
             }
+            ErrorKind::PermissionDenied => {
+                SearchError::Refused { address: name.clone(), reply: error.to_string() }
+            }
             _ => SearchError::Silent { address: name.clone(), error },
         })?;
         // After an error, the next call logs in again: `masterauth` may have been corrected.
         if value.error().is_none_or(|text| text.starts_with("TRYAGAIN")) {
             callee.searches.idle.put(&name, socket);
         }
-        let refused = |reply| SearchError::Refused { address: name, reply };
+        let refused = |reply| SearchError::Refused { address: name.clone(), reply };
         match value.error() {
             None => parse(&value).ok_or_else(|| refused("its reply is not understood".into())),
             Some(text) if text.starts_with("NOINDEX") => Err(SearchError::OtherIndex),
@@ -117,7 +122,7 @@ impl Call<'_> {
                 Err(SearchError::Unsettled)
             }
             Some(text) if text.starts_with("ERR unknown command") => {
-                Err(refused("it has no search of Balas".into()))
+                Err(SearchError::NoSearch { address: name })
             }
             Some(text) if text.starts_with("ERR syntax error") => {
                 Err(refused("its release lacks this command".into()))

@@ -1,5 +1,6 @@
 //! Why a search has no result.
 
+use cluster_bus::NodeId;
 use config::strerror;
 use protocol::ReplyError;
 use std::io;
@@ -25,6 +26,16 @@ pub enum SearchError {
     Silent { address: String, error: io::Error },
     #[error("ERR The shard at {address} refuses: {reply}")]
     Refused { address: String, reply: String },
+    #[error("ERR The shard at {address} refuses: it has no search of Balas")]
+    NoSearch { address: String },
+    #[error(
+        "ERR The node {0} runs an earlier release, which cannot search with this definition. Upgrade it first"
+    )]
+    Outdated(NodeId),
+    #[error("ERR Too few masters have confirmed the change. It may still take effect")]
+    Unconfirmed,
+    #[error(transparent)]
+    Reply(#[from] ReplyError),
     #[error("ERR Can't start a thread for the search: {}", strerror(.0))]
     NoThread(io::Error),
 }
@@ -35,6 +46,9 @@ impl SearchError {
 
 impl From<SearchError> for ReplyError {
     fn from(error: SearchError) -> ReplyError {
-        ReplyError::new(error.to_string())
+        match error {
+            SearchError::Reply(error) => error,
+            error => ReplyError::new(error.to_string()),
+        }
     }
 }

@@ -21,6 +21,8 @@ mod claim;
 mod messages;
 mod calls;
 mod spread;
+mod turns;
+mod purge;
 mod shards;
 mod late_page;
 
@@ -64,6 +66,7 @@ pub struct Searches {
     idle: IdleConnections<Socket>,
     claims: claim::Claims,
     sent: spread::SentDigests,
+    turns: turns::Turns,
     started: Once,
 }
 
@@ -86,6 +89,7 @@ impl Searches {
             idle: IdleConnections::new(calls::IDLE_MAX_MS),
             claims: Default::default(),
             sent: Default::default(),
+            turns: Default::default(),
             started: Once::new(),
             data,
             cluster,
@@ -110,12 +114,8 @@ impl Searches {
     fn start_threads(self: &Arc<Self>) -> io::Result<()> {
         let searches = self.clone();
         std::thread::Builder::new().name("indexer".into()).spawn(move || searches.run_indexer())?;
-        if let Some(cluster) = self.cluster.clone() {
-            let searches = self.clone();
-            std::thread::Builder::new()
-                .name("catalog".into())
-                .spawn(move || searches.run_spread(&cluster))?;
-        }
+        let searches = self.clone();
+        std::thread::Builder::new().name("catalog".into()).spawn(move || searches.run_spread())?;
         Ok(())
     }
 

@@ -16,6 +16,7 @@ const STATS_PATIENCE_MS: u64 = 100;
 
 impl Question for Request {
     const NAME: &str = "SEARCH";
+    const HAS_DIALECT: bool = true;
     type Part = Hits;
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Request, search::Error> {

@@ -19,10 +19,6 @@ use search::Stats;
 use std::ops::RangeInclusive;
 use store::LiveIndex;
 
-pub(crate) fn ask_digest() -> Vec<u8> {
-    command(&[b"FT._SHARD", b"DIGEST"])
-}
-
 pub(crate) fn ask_info(index: &LiveIndex) -> Vec<u8> {
     command(&[b"FT._SHARD", b"INFO", index.definition.name(), index.version.to_string().as_bytes()])
 }

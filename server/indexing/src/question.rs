@@ -13,6 +13,8 @@ use store::{Access, LiveIndex};
 pub trait Question: Sized + Send + 'static {
     /// The word after FT._SHARD.
     const NAME: &str;
+    /// The first argument is a query, and DIALECT may follow it.
+    const HAS_DIALECT: bool = false;
     /// The answer of one shard.
     type Part;
 

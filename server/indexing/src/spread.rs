@@ -3,20 +3,22 @@
 //! A master sends its catalog when it has changed, and to masters that are new to it. Each second, it also compares it with that of one
 //! other master, which may have restarted without its data.
 
-use crate::{Deadline, Result, SearchError, Searches, messages};
-use cluster::{Cluster, Routing};
+use crate::calls::Call;
+use crate::{Deadline, Result, SearchError, Searches};
+use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use parking_lot::Mutex;
 use persistence::aof::wrapped;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::IndexSet;
+use threads::SoleAccess;
 
 const TICK: Duration = Duration::from_millis(200);
 const TICKS_PER_COMPARISON: usize = 5;
 /// A master that does not answer in this time gets the catalog later.
-const TIMEOUT_MS: u64 = 1000;
+pub(crate) const TIMEOUT_MS: u64 = 1000;
 
 /// The digest of the last catalog that each master has got or refused.
 pub(crate) type SentDigests = Mutex<BTreeMap<NodeId, [u8; 20]>>;
@@ -26,11 +28,12 @@ fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone 
 }
 
 impl Searches {
-    pub(crate) fn run_spread(&self, cluster: &Cluster) {
+    pub(crate) fn run_spread(&self) {
         for tick in 0.. {
             std::thread::sleep(TICK);
             self.idle.close_old();
-            let routing = cluster.routing();
+            self.drop_idle_indexes();
+            let Some(routing) = self.routing() else { continue };
             if !routing.myself().is_master || self.data.loading.is_alone() {
                 continue;
             }
@@ -43,48 +46,74 @@ impl Searches {
     }
 
     /// Sends the catalog to the masters that may lack it, and waits for those that answer.
-    pub fn spread_catalog(&self) {
+    pub(crate) fn spread_catalog(&self) {
         let Some(routing) = self.routing() else { return };
         let set = self.data.indexes.current();
-        let lacks = |node: &&RouteNode| !node.failed && self.sent.lock().get(&node.id) != Some(&set.digest);
+        let lacks = |node: &&RouteNode| !node.failed && self.sent.lock().get(&node.id) != Some(set.digest());
         for node in other_masters(&routing).filter(lacks) {
-            let deadline = &Deadline::after(TIMEOUT_MS);
-            let call = self.send(node, &messages::ask_digest(), deadline);
-            let result = match call.reply(|digest| Some(digest.bytes()? == set.digest)) {
-                Ok(false) => self.send_catalog(node, &set, deadline),
-                other => other.map(drop),
-            };
-            if let Ok(()) | Err(SearchError::Refused { .. }) = result {
-                self.sent.lock().insert(node.id, set.digest);
+            let result = self.send_catalog(node, &set, &Deadline::after(TIMEOUT_MS));
+            if let Ok(()) | Err(SearchError::Refused { .. } | SearchError::NoSearch { .. }) = result {
+                self.sent.lock().insert(node.id, *set.digest());
             }
         }
     }
 
+    /// Sends the catalog to a node that has another one.
     pub(crate) fn send_catalog(&self, node: &RouteNode, set: &IndexSet, deadline: &Deadline) -> Result<()> {
+        if self
+            .ask_about_catalog(node, &[], deadline)
+            .reply(|digest| Some(digest.bytes()? == set.digest()))?
+        {
+            return Ok(());
+        }
         self.send(node, &peers::command(&[b"FT._MERGE", &set.catalog.encode()]), deadline).reply(|_| Some(()))
     }
 
-    /// Has the other shards delete the keys of an index, and then drops it with `records`. After an error, the index stays,
-    /// so that the command can be repeated.
-    pub fn purge_and_drop(&self, name: &[u8], records: Catalog, deadline: &Deadline) -> Result<()> {
-        self.purge_others(name, deadline)?;
-        let exclusive = self.data.gate.enter_exclusive();
-        if self.data.is_replica() || self.data.are_writes_paused() {
-            return Err(SearchError::Unsettled);
-        }
-        let taken = self.data.merge_indexes(records).encode();
-        self.data.log_own(&exclusive.proof().into(), [(0, wrapped::merge_catalog(&taken))]);
-        drop(exclusive);
-        self.spread_catalog();
-        Ok(())
+    /// Sends a question for [`Searches::answer_about_catalog`].
+    pub(crate) fn ask_about_catalog<'p>(
+        &'p self,
+        node: &RouteNode,
+        words: &[&[u8]],
+        deadline: &'p Deadline,
+    ) -> Call<'p> {
+        let sender = self.routing().map(|routing| routing.myself().id.to_string()).unwrap_or_default();
+        self.send(
+            node,
+            &peers::command(&[&[&b"FT._SHARD"[..], b"DIGEST", sender.as_bytes()], words].concat()),
+            deadline,
+        )
     }
 
-    fn purge_others(&self, name: &[u8], deadline: &Deadline) -> Result<()> {
-        let Some(cluster) = &self.cluster else { return Ok(()) };
-        let (claim, command) = (self.claims.of(cluster.routing()), peers::command(&[b"FT._PURGE", name]));
-        let others = claim.owners.iter().filter(|&&owner| owner != claim.routing.me);
-        let calls: Vec<_> =
-            others.map(|&owner| self.send(claim.routing.node(owner), &command, deadline)).collect();
-        calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)
+    pub fn has_other_masters(&self) -> bool {
+        self.routing().is_some_and(|routing| other_masters(&routing).next().is_some())
+    }
+
+    /// Whether this node could join any cluster: it has no slots, and knows no other node.
+    pub(crate) fn is_unattached(&self) -> bool {
+        self.routing()
+            .is_some_and(|routing| routing.nodes.len() == 1 && self.claims.of(routing).owners.is_empty())
+    }
+
+    /// Makes the records that an unattached node has from a former cluster lose against those of the next one.
+    /// Returns whether the catalog has changed.
+    pub fn demote_foreign_catalog(&self) -> bool {
+        let is_foreign = || {
+            self.is_unattached()
+                && !self.data.loading.is_alone()
+                && self.data.indexes.current().catalog.last_version() >= FIRST_CLUSTER_VERSION
+        };
+        let Some(exclusive) = is_foreign().then(|| self.data.gate.enter_exclusive()).filter(|_| is_foreign())
+        else {
+            return false;
+        };
+        let catalog = &self.data.indexes.current().catalog;
+        self.replace_catalog(&exclusive.proof().into(), catalog.with_version(catalog, 0));
+        true
+    }
+
+    pub fn replace_catalog(&self, sole: &SoleAccess<'_>, catalog: Catalog) {
+        let encoded = catalog.encode();
+        self.data.indexes.replace(catalog);
+        self.data.log_own(sole, [&b""[..], &encoded].map(|bytes| (0, wrapped::merge_catalog(bytes))));
     }
 }

@@ -176,7 +176,11 @@ impl LinkAttempt<'_> {
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(fault("This replica stands for election, so it keeps its data."));
         }
-        let leftover = self.transfer(&mut wire, &FullSync { position, verdict, is_balas })?;
+        let own_indexes = self.replication.data.indexes.current().catalog.clone();
+        let sync = FullSync { position, verdict, is_balas, own_indexes };
+        let leftover = self.transfer(&mut wire, &sync);
+        self.report_lost_indexes(&sync);
+        let leftover = leftover?;
         self.hand_over(wire, leftover)
     }
 

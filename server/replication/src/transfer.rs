@@ -20,6 +20,7 @@ use config::{DisklessLoad, strerror};
 use disk::{LoadError, Loaded, Staged};
 use os::{log, memory, random, supervised};
 use peers::Peer;
+use persistence::index_catalog::{Catalog, Kind};
 use persistence::storage::{TemporaryFile, sync_folder};
 use scripting::LibrarySet;
 use session::Exclusive;
@@ -84,6 +85,8 @@ pub(crate) struct FullSync {
     pub position: Option<(String, u64)>,
     pub verdict: Verdict,
     pub is_balas: bool,
+    /// The search indexes of this node before the transfer.
+    pub own_indexes: Catalog,
 }
 
 /// How to find the end of the snapshot.
@@ -224,7 +227,10 @@ impl LinkAttempt<'_> {
         let kept = loaded.is_ok().then(|| replication.keep_received_file(file));
         let mut exclusive = is_exclusive.unwrap_or_else(|| replication.data.gate.enter_exclusive());
         match &loaded {
-            Ok(loaded) => self.take_over_history(&mut exclusive, sync, loaded),
+            Ok(loaded) => {
+                self.keep_own_indexes(sync);
+                self.take_over_history(&mut exclusive, sync, loaded);
+            }
             // A partly loaded dataset is removed.
             Err(_) => replication.data.empty(&sole),
         }
@@ -323,6 +329,7 @@ impl LinkAttempt<'_> {
                 replication.data.swap_keys(exclusive.proof(), &staged.keyspace);
                 replication.data.indexes.replace(loaded.indexes.clone());
                 replication.data.indexes.set_loaded_graphs(std::mem::take(&mut loaded.graphs));
+                self.keep_own_indexes(sync);
                 replication.disk.scripts.libraries.replace(&exclusive.proof().into(), staged.libraries);
                 self.take_over_history(&mut exclusive, sync, &loaded);
                 log::notice("MASTER <-> REPLICA sync: Discarding old DB in background");
@@ -337,6 +344,27 @@ impl LinkAttempt<'_> {
         };
         replication.data.loading.end(exclusive.proof());
         result
+    }
+
+    /// A stock master sends no definitions that Balas can read, so those that were prepared here stay.
+    ///
+    /// Requires: exclusive access.
+    fn keep_own_indexes(&self, sync: &FullSync) {
+        if !sync.is_balas && !sync.own_indexes.is_empty() {
+            self.replication.data.indexes.add_loaded(sync.own_indexes.clone());
+            self.replication.replace_dump_soon();
+        }
+    }
+
+    pub(crate) fn report_lost_indexes(&self, sync: &FullSync) {
+        let set = self.replication.data.indexes.current();
+        for (name, _) in sync.own_indexes.iter(Kind::Index).filter(|(name, _)| set.get(name).is_none()) {
+            let name = String::from_utf8_lossy(name);
+            log::warning(&format!(
+                "The full synchronization has removed the search index '{}'",
+                log::user_data(&name)
+            ));
+        }
     }
 
     /// Continues the master's replication history at the offset of the snapshot.

@@ -2,9 +2,12 @@
 
 mod cluster;
 mod commands;
+mod copy_indexes;
+mod definitions;
 mod memory;
 mod random;
 mod storage;
+mod suggestions;
 
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};

@@ -12,13 +12,15 @@ fn fill(server: &Server) {
     let lines = "FT.CREATE gone SCHEMA n NUMERIC\n FT.CREATE new SKIPINITIALSCAN SCHEMA n NUMERIC
         HSET doc:1 tag a n 1\n HSET old n 1\n FT.CREATE purged PREFIX 1 old SCHEMA n NUMERIC
         FT.DROPINDEX purged DD\n FT.DROPINDEX gone\n FT.ALTER idx SCHEMA ADD t TEXT\n FT.ALIASADD name idx
-        HSET doc:2 t word";
+        HSET doc:2 t word\n FT.SYNUPDATE name g Word term\n FT.DICTADD words b c a\n FT.DICTDEL words c";
     run(&mut server.client(), &format!("{CREATE}\n{lines}"));
 }
 
 #[track_caller]
 fn assert_filled(server: &Server) {
     assert_eq!(server.ask_line("FT._LIST"), "idx\nnew");
+    assert_eq!(server.ask_line("FT.SYNDUMP idx"), "term\ng\nword\ng");
+    assert_eq!(server.ask_line("FT.DICTDUMP words"), "a\nb");
     assert_eq!(found(&mut server.client(), "name", "word | @tag:{a}"), "2 doc:1 doc:2");
     assert_eq!(found(&mut server.client(), "new", "*"), "2 doc:1 doc:2");
 }
@@ -83,6 +85,7 @@ fn replicas_get_the_indexes_and_lose_their_own() {
         late.replicate(master.port);
         late.wait_until_in_sync(&master);
         assert_filled(&late);
+        assert!(late.log().contains("removed the search index 'own'"));
     }
     master.ok(&["FLUSHALL"]);
     early[0].wait_until_in_sync(&master);
@@ -131,4 +134,16 @@ fn a_restart_and_a_full_sync_keep_the_graph_and_stock_skips_it() {
     }
     server.restart_as(Kind::Stock);
     assert_eq!(server.ask_line("DBSIZE"), "500");
+}
+
+#[test]
+fn a_replica_of_stock_keeps_its_indexes() {
+    let master = Server::start_for_replication(Kind::Stock, &[]);
+    run(&mut master.client(), "HSET doc:1 tag a");
+    for load in ["disabled", "swapdb", "flushdb"] {
+        let (replica, mut client) = super::start(&[&format!("repl-diskless-load {load}")]);
+        replica.replicate(master.port);
+        replica.wait_until_in_sync(&master);
+        assert_eq!(found(&mut client, "idx", "@tag:{a}"), "1 doc:1");
+    }
 }

@@ -121,6 +121,7 @@ impl Examples {
         cluster.nodes[0].ok(&["SET", "b", "kept"]);
         cluster.nodes[1].ok(&["SET", "c", "kept"]);
         cluster.nodes[3].wait_until_in_sync(&cluster.nodes[0]);
+        self.check(&format!("copy-indexes {master} {new}"), "The source has no index");
         self.check(&format!("restore saved {seed} --replace"), &format!("Deletes on {other}: keys"));
         self.check(
             &format!("cluster restart {seed} --command false --allow-outage"),

@@ -12,7 +12,7 @@ use crate::approval::Consent;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand, ValueHint};
 use clap_complete::Shell;
-use client::Address;
+use client::{Access, Address};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -43,6 +43,8 @@ pub enum Command {
     Restore(backup::Restore),
     /// Tells whether a running Redis or Valkey deployment can move to Balas. Only reads
     CheckMove(CheckMove),
+    /// Creates the search indexes of a running Redis or Valkey on Balas
+    CopyIndexes(CopyIndexes),
     /// Prints the script that completes the commands of balas in a shell
     Completions { shell: Shell },
 }
@@ -56,6 +58,29 @@ pub struct CheckMove {
     pub place: Place,
     #[command(flatten)]
     pub login: sentinel::SentinelLogin,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "The options for the connection apply to both servers. For different logins, give URIs instead."
+)]
+pub struct CopyIndexes {
+    /// Any node with the indexes: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
+    #[arg(value_parser = connection::address_or_uri)]
+    pub source: Access,
+    /// Any master of Balas, in the same forms
+    #[arg(value_parser = connection::address_or_uri)]
+    pub target: Access,
+    /// Also copy this alias. Redis lists aliases only from 8.10 on
+    #[arg(long, value_name = "NAME")]
+    pub alias: Vec<String>,
+    /// Also copy this dictionary
+    #[arg(long, value_name = "NAME")]
+    pub dictionary: Vec<String>,
+    #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
+    pub login: Login,
 }
 
 #[derive(Subcommand)]

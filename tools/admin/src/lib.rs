@@ -48,7 +48,9 @@ pub mod survey;
 mod operations;
 mod cluster;
 mod sentinel;
+mod index_info;
 mod backup;
+mod copy_indexes;
 mod check_move;
 pub mod manager;
 
@@ -77,6 +79,7 @@ pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode, abilities: Abilities)
         Ok(Command::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::CheckMove(args)) => check_move::run(&args, abilities).map(|()| ExitCode::SUCCESS),
+        Ok(Command::CopyIndexes(args)) => copy_indexes::run(args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Top(args)) => return top(&args),
         Ok(Command::Completions { shell }) => {
             print_line!("{}", args::completion_script(shell).trim_end());

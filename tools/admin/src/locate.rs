@@ -40,6 +40,7 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
             }
         }
         Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
+        | Command::CopyIndexes(_)
         | Command::Completions { .. } => {}
     }
     Ok(command)

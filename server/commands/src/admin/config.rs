@@ -1,6 +1,7 @@
 //! CONFIG and its subcommands.
 
 mod apply;
+pub mod search;
 
 use crate::common::help::help;
 use crate::common::prelude::*;

@@ -14,8 +14,7 @@ use store::{Access, LiveIndex};
 fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let set = cx.server.data.indexes.current();
     if args.flag("DIGEST") {
-        cx.reply.bulk(&set.digest);
-        return Ok(());
+        return Ok(cx.server.searches.answer_about_catalog(args, &mut cx.reply)?);
     }
     if cx.server.cluster.is_none() {
         return Err(ReplyError::CLUSTER_DISABLED);
@@ -45,6 +44,7 @@ fn answer_info(cx: &mut Cx<'_>, _: &mut Args<'_>, index: Arc<LiveIndex>) -> Hand
 }
 
 fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
+    index.note_use();
     let deadline = Deadline::of_client(cx.session, args.u64()?);
     let slots = match args.bytes()? {
         b"" => None,
@@ -65,7 +65,12 @@ fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveInde
 
 /// From the master or the AOF, it comes [wrapped](persistence::aof::wrapped) and without exclusive access: no other client writes then.
 fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    merge(cx, Catalog::decode(args.bytes()?).ok_or(ReplyError::fixed("ERR Invalid catalog of indexes"))?);
+    match args.bytes()? {
+        b"" if cx.session.must_obey() => cx.server.data.indexes.clear(),
+        bytes => {
+            merge(cx, Catalog::decode(bytes).ok_or(ReplyError::fixed("ERR Invalid catalog of indexes"))?)
+        }
+    }
     cx.reply.ok();
     Ok(())
 }

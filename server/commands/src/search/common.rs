@@ -30,13 +30,21 @@ pub fn unknown_index(name: &[u8]) -> ReplyError {
 pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
     let (name, set) = (args.bytes()?, cx.server.data.indexes.current());
     let index = set.resolve(name).filter(|_| cx.session.db == 0).ok_or_else(|| unknown_index(name))?;
+    if let Use::Search = purpose {
+        index.note_use();
+    }
     rights::check(cx, args, &index.definition, purpose).map(|()| index.clone())
 }
 
 /// Reads the name of an index and all other arguments.
 pub fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
     let index = find(cx, args, Use::Search)?;
-    let (patterns, words) = (rights::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
+    let (patterns, mut words) = (rights::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
+    let dialect = [b'0' + cx.settings.search_default_dialect as u8];
+    if Q::HAS_DIALECT && dialect != *b"1" && !words.is_empty() {
+        // As an argument, the default reaches all shards. A later DIALECT replaces it.
+        words.splice(1..1, [&b"DIALECT"[..], &dialect]);
+    }
     let request = Q::parse(&index.definition, &words).map_err(refusal)?;
     let deadline = deadline(cx, request.timeout_ms());
     Ok(Query { index, request, args: words.into_iter().collect(), patterns, deadline })

@@ -2,6 +2,9 @@
 
 mod rights;
 mod common;
+mod change;
 pub mod definitions;
+pub mod word_lists;
+pub mod suggestions;
 pub mod queries;
 pub mod between_nodes;

@@ -21,14 +21,18 @@ fn restricted_user<'c>(cx: &'c Cx<'_>) -> Option<&'c User> {
 }
 
 pub fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
+    check_prefixes(cx, args, definition.prefixes(), purpose)
+}
+
+pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpose: Use) -> HandlerResult {
     let (user, flags) = match (restricted_user(cx), purpose) {
         (None, _) | (_, Use::Search) => return Ok(()),
         (Some(user), Use::Inspect) => (user, key!(ACCESS)),
         (Some(user), Use::Change) => (user, key!(UPDATE)),
     };
     let (rules, scope) = (user.rules(), database_scope(&cx.server.config, cx.session));
-    let of_all_keys = definition.prefixes().is_empty().then_some(&b""[..]);
-    let mut prefixes = definition.prefixes().iter().map(Vec::as_slice).chain(of_all_keys);
+    let of_all_keys = prefixes.is_empty().then_some(&b""[..]);
+    let mut prefixes = prefixes.iter().map(Vec::as_slice).chain(of_all_keys);
     let call = acl::Call::new(cx.command, args.argv(), scope);
     let Some(denied) = prefixes.find(|prefix| !rules.allows_prefix(&call, prefix, flags)) else {
         return Ok(());

@@ -164,7 +164,9 @@ impl Sink for Loading<'_, '_, '_, '_> {
     fn module_data(&mut self, name: &str) {
         log::warning(&format!("Skipping the data of the module '{name}' that belongs to no key"));
         if index_catalog::is_of_stock(name) {
-            log::warning("If that server had search indexes, create them again with FT.CREATE");
+            log::warning(
+                "If that server had search indexes, copy them with 'balas copy-indexes', or create them again with FT.CREATE",
+            );
         }
     }
 

@@ -335,6 +335,15 @@ impl Loaded {
                     self.apply(&[directive.to_owned(), value.clone()])?;
                 }
             }
+            Some(protocol::Module::Search) => {
+                for pair in options.windows(2) {
+                    if let Some(directive) = config::search_directive(pair[0].as_bytes())
+                        && self.apply(&[directive.to_owned(), pair[1].clone()]).is_err()
+                    {
+                        self.warnings.push(format!("WARNING: The option '{}' of search is ignored.", pair.join(" ")));
+                    }
+                }
+            }
             Some(_) => {}
         }
         Ok(())

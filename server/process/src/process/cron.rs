@@ -52,6 +52,9 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
         server.migrations.iter().for_each(|migrations| migrations.cron());
+        if server.searches.demote_foreign_catalog() {
+            server.replication.replace_dump_soon();
+        }
         server.searches.cron();
         if now_ms / 1000 != second {
             second = now_ms / 1000;

@@ -27,6 +27,10 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.data.loading.end_alone(exclusive.proof(), sole);
     server.cluster.iter().for_each(|cluster| cluster.note_loaded());
+    drop(exclusive);
+    if server.searches.demote_foreign_catalog() {
+        server.replication.replace_dump_soon();
+    }
     Ok(())
 }
 

@@ -106,6 +106,7 @@ impl Dataset {
             return;
         }
         for index in self.indexes.set.load().covering(key) {
+            index.note_use();
             self.queue_key(index, key, slot.get(key), clock::now_ms());
             let is_behind = index.queue.lock().growth_bytes() > BEHIND_BYTES || self.will_outgrow_memory();
             if is_behind && !lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {

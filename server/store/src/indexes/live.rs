@@ -27,6 +27,7 @@ pub struct LiveIndex {
     pub definition: Arc<Definition>,
     /// That of its record in the catalog.
     pub version: u64,
+    pub(super) last_use: super::temporary::LastUse,
     contents: Arc<Contents>,
     /// `None` after the scan.
     pub(super) scan: Mutex<Option<ScanPosition>>,
@@ -43,6 +44,7 @@ impl LiveIndex {
             contents: Arc::new(Contents::new(definition.clone())),
             definition,
             version,
+            last_use: Default::default(),
             scan: Mutex::new(scan.map(|_| ScanPosition::default())),
             is_new: scan == Some(Scan::New),
             old_fields: None,

@@ -13,6 +13,7 @@ mod feed;
 mod graphs;
 mod live;
 mod queue;
+mod temporary;
 
 pub use contents::Contents;
 pub use feed::{Access, Fields, with_source};
@@ -38,8 +39,7 @@ const LINK_BYTES: u64 = 128;
 #[derive(Default)]
 pub struct IndexSet {
     pub catalog: Catalog,
-    /// The SHA-1 of the catalog, by which nodes compare theirs.
-    pub digest: [u8; 20],
+    digest: OnceLock<[u8; 20]>,
     live: BTreeMap<Vec<u8>, Arc<LiveIndex>>,
     /// The indexes by the length of each of their prefixes, and by the prefix.
     by_prefix: BTreeMap<usize, BTreeMap<Vec<u8>, Vec<Arc<LiveIndex>>>>,
@@ -47,15 +47,21 @@ pub struct IndexSet {
 
 impl IndexSet {
     fn new(catalog: Catalog, live: BTreeMap<Vec<u8>, Arc<LiveIndex>>) -> IndexSet {
-        let mut set =
-            IndexSet { digest: Sha1::digest(catalog.encode()).into(), catalog, live, ..IndexSet::default() };
+        let mut set = IndexSet { catalog, live, ..IndexSet::default() };
         for index in set.live.values() {
+            let synonyms = set.catalog.list(Kind::Synonyms, index.definition.name());
+            index.definition.synonyms.set(move |word| synonyms.synonyms_of(word));
             let prefixes = index.definition.prefixes();
             for prefix in prefixes.iter().cloned().chain(prefixes.is_empty().then(Vec::new)) {
                 set.by_prefix.entry(prefix.len()).or_default().entry(prefix).or_default().push(index.clone());
             }
         }
         set
+    }
+
+    /// Returns the SHA-1 of the catalog, by which nodes compare theirs.
+    pub fn digest(&self) -> &[u8; 20] {
+        self.digest.get_or_init(|| Sha1::digest(self.catalog.encode()).into())
     }
 
     /// Returns an index once for each of its prefixes that the key has.

@@ -87,7 +87,7 @@ impl Place {
     }
 }
 
-fn address_or_uri(text: &str) -> Result<Access, String> {
+pub fn address_or_uri(text: &str) -> Result<Access, String> {
     let mut access = Access::default();
     if text.contains("://") {
         access.add_uri(text.parse::<Uri>().map_err(|error| error.to_string())?);

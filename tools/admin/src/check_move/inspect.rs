@@ -175,7 +175,7 @@ impl Inspector<'_> {
                     for index in self.ask(&["FT._LIST"])?.items() {
                         self.report.add(
                             Weight::Note,
-                            format!("the index '{}' must be created again in Balas", index.text()),
+                            format!("the index '{}' must be created again in Balas: 'balas copy-indexes' does that", index.text()),
                         );
                     }
                 }

@@ -1,19 +1,20 @@
 //! Restores search indexes, with the commands that stock servers have too. In a cluster, one master tells the others.
 
 use super::target::Target;
-use super::{Job, Mode, index_info};
+use super::{Job, Mode};
 use crate::approval::{Approval, Data, Effect, Loss, Plan};
 use crate::backup::patience::is_passing;
 use crate::error::Error;
+use crate::index_info;
 use client::{Value, field, printable};
-use persistence::index_catalog::Kind;
+use persistence::index_catalog::{Catalog, Kind};
 use persistence::rdb::Recipient;
 use search::Definition;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub struct Indexes {
-    /// The indexes of the target by name, with their [outlines](index_info::outline).
+    /// The indexes of the target by name, with their definitions as far as FT.INFO shows them.
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
     pub resulting: Vec<Definition>,
@@ -58,7 +59,7 @@ impl Indexes {
             .collect();
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
-            let outline = info.as_ref().and_then(|info| index_info::outline(name, info));
+            let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
             let is_equal = match (missing.get(name), &info) {
                 (Some(Some(saved)), Some(info)) if is_balas => Some(index_info::describes(info, saved)),
                 _ => None,
@@ -128,7 +129,10 @@ impl Indexes {
         for loss in &self.losses {
             if let Data::Index { name, .. } = &loss.data {
                 kept.remove(name.as_slice());
-                let _ = call(target, &[b"FT.DROPINDEX", name])?;
+                // A TEMPORARY index would take its keys along. Valkey has neither such indexes nor the option.
+                if call(target, &[b"FT.DROPINDEX", name, b"_FORCEKEEPDOCS"])?.is_err() {
+                    let _ = call(target, &[b"FT.DROPINDEX", name])?;
+                }
             }
         }
         let alias = if replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
@@ -142,6 +146,28 @@ impl Indexes {
                 {
                     print_line!("{}", not_created(what, name, &refusal));
                 }
+            }
+        }
+        self.add_word_lists(target, saved)
+    }
+
+    /// Adds the terms of dictionaries, and the synonyms of each index that has its saved definition.
+    fn add_word_lists(&self, target: &mut Target, saved: &Catalog) -> Result<(), Error> {
+        let mut add = |what, command: Vec<&[u8]>| {
+            let reply = call(target, &command)?;
+            reply.err().inspect(|refusal| print_line!("{}", not_created(what, command[1], refusal)));
+            Ok::<_, Error>(())
+        };
+        for name in saved.dictionary_names() {
+            let list = saved.list(Kind::Dictionary, name);
+            add("dictionary", [b"FT.DICTADD", name].into_iter().chain(list.terms()).collect())?;
+        }
+        let is_saved = |index: &&Definition| {
+            saved.get(Kind::Index, index.name()).is_some_and(|record| record.words == index.arguments()[1..])
+        };
+        for name in self.resulting.iter().filter(is_saved).map(Definition::name) {
+            for (group, terms) in saved.list(Kind::Synonyms, name).terms_by_group() {
+                add("group of synonyms of", [&[b"FT.SYNUPDATE", name, group], &terms[..]].concat())?;
             }
         }
         Ok(())

@@ -8,7 +8,6 @@ mod checkpoint;
 mod checks;
 mod clear;
 mod compare;
-mod index_info;
 mod index_size;
 mod indexes;
 mod large;

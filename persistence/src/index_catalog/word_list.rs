@@ -1,0 +1,140 @@
+//! Dictionaries and synonyms. Each is a set of pairs, divided into records by the first word, so that a change writes little.
+//!
+//! ```text
+//! name:        the name of the list, and one byte for the number of the part
+//! words:       the index of synonyms, or a mark; then the sorted pairs
+//! dictionary:  term, ""
+//! synonyms:    "t" term, group    and    "g" group, term
+//! ```
+
+use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, Kind, Record};
+use protocol::Slot;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const PARTS: u8 = 64;
+/// A list has at most 16 MB, because nodes send each other whole catalogs.
+const PART_BYTES_MAX: usize = 256 << 10;
+/// About what the encoding adds to a word.
+const WORD_OVERHEAD_BYTES: usize = 6;
+const TERM: &[u8] = b"t";
+const GROUP: &[u8] = b"g";
+
+type Pair = [Vec<u8>; 2];
+
+pub struct WordList {
+    kind: Kind,
+    name: Vec<u8>,
+    parts: BTreeMap<u8, Arc<Record>>,
+}
+
+fn part_of(word: &[u8]) -> u8 {
+    Slot::of(word).get() as u8 % PARTS
+}
+
+impl Catalog {
+    /// Returns a dictionary, or the synonyms of an index.
+    pub fn list(&self, kind: Kind, name: &[u8]) -> WordList {
+        let [first, end] = [0, PARTS].map(|part| (kind, [name, &[part]].concat()));
+        let parts = self
+            .0
+            .range(first..end)
+            .filter(|((_, own), record)| own.len() == name.len() + 1 && !record.words.is_empty());
+        let parts = parts.map(|((_, own), record)| (own[name.len()], record.clone())).collect();
+        WordList { kind, name: name.to_vec(), parts }
+    }
+
+    pub fn dictionary_names(&self) -> BTreeSet<&[u8]> {
+        self.iter(Kind::Dictionary).filter_map(|(name, _)| Some(name.split_last()?.1)).collect()
+    }
+}
+
+impl WordList {
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    fn part(&self, part: u8) -> &[Pair] {
+        self.parts.get(&part).map_or(&[], |record| record.words[1..].as_chunks().0)
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = &Pair> {
+        self.parts.keys().flat_map(|&part| self.part(part))
+    }
+
+    fn pairs_of(&self, word: &[u8]) -> &[Pair] {
+        let pairs = self.part(part_of(word));
+        let pairs = &pairs[pairs.partition_point(|[first, _]| **first < *word)..];
+        &pairs[..pairs.partition_point(|[first, _]| first == word)]
+    }
+
+    /// Whether a dictionary has a term.
+    pub fn contains(&self, term: &[u8]) -> bool {
+        !self.pairs_of(term).is_empty()
+    }
+
+    /// Returns the terms of a dictionary, in no order.
+    pub fn terms(&self) -> impl Iterator<Item = &[u8]> {
+        self.pairs().map(|[term, _]| &term[..])
+    }
+
+    /// Returns the other terms of the groups that have this one.
+    pub fn synonyms_of(&self, term: &[u8]) -> Vec<Vec<u8>> {
+        let groups = self.pairs_of(&[TERM, term].concat()).iter();
+        let terms =
+            groups.flat_map(|[_, group]| self.pairs_of(&[GROUP, group].concat())).map(|[_, other]| other);
+        BTreeSet::from_iter(terms).into_iter().filter(|other| *other != term).cloned().collect()
+    }
+
+    pub fn groups_by_term(&self) -> BTreeMap<&[u8], Vec<&[u8]>> {
+        self.grouped(TERM)
+    }
+
+    pub fn terms_by_group(&self) -> BTreeMap<&[u8], Vec<&[u8]>> {
+        self.grouped(GROUP)
+    }
+
+    fn grouped(&self, mark: &[u8]) -> BTreeMap<&[u8], Vec<&[u8]>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for [first, second] in self.pairs() {
+            if let Some(first) = first.strip_prefix(mark) {
+                all.entry(first).or_default().push(&second[..]);
+            }
+        }
+        all
+    }
+
+    /// Returns the edits that add terms to a group of synonyms, or `None` if the list is full.
+    pub fn adding_synonyms(&self, group: &[u8], terms: &[Vec<u8>]) -> Option<Vec<Edit>> {
+        if group.len().saturating_mul(terms.len()) > PART_BYTES_MAX {
+            return None;
+        }
+        let both = |term: &Vec<u8>| {
+            [[[TERM, term].concat(), group.to_vec()], [[GROUP, group].concat(), term.clone()]]
+        };
+        Some(self.changing(terms.iter().flat_map(both), true)?.0)
+    }
+
+    /// Returns the edits that add or remove terms of a dictionary, and the number of those that change, or `None` if it is full.
+    pub fn changing_terms(&self, terms: &[Vec<u8>], adds: bool) -> Option<(Vec<Edit>, usize)> {
+        self.changing(terms.iter().map(|term| [term.clone(), Vec::new()]), adds)
+    }
+
+    fn changing(&self, pairs: impl Iterator<Item = Pair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
+        let (mut parts, mut count) = (BTreeMap::new(), 0);
+        for pair in pairs.filter(|pair| self.pairs_of(&pair[0]).binary_search(pair).is_ok() != adds) {
+            let part = parts
+                .entry(part_of(&pair[0]))
+                .or_insert_with_key(|&part| BTreeSet::from_iter(self.part(part).to_vec()));
+            count += usize::from(if adds { part.insert(pair) } else { part.remove(&pair) });
+        }
+        let head = if self.kind == Kind::Synonyms { &self.name } else { FIRST_RESERVED_ALIAS };
+        let edit = |(part, pairs): (u8, BTreeSet<Pair>)| {
+            let head = (!pairs.is_empty()).then(|| head.to_vec());
+            let words: Vec<_> = head.into_iter().chain(pairs.into_iter().flatten()).collect();
+            let bytes: usize = words.iter().map(|word| word.len() + WORD_OVERHEAD_BYTES).sum();
+            (bytes <= PART_BYTES_MAX).then(|| (self.kind, [&self.name[..], &[part]].concat(), words))
+        };
+        Some((parts.into_iter().map(edit).collect::<Option<_>>()?, count))
+    }
+}

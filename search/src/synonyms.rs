@@ -1,0 +1,30 @@
+//! The synonyms of an index. Only queries use them, so they can change while the index stays.
+
+use std::fmt;
+use std::sync::{Arc, PoisonError, RwLock};
+
+type Lookup = Box<dyn Fn(&[u8]) -> Vec<Vec<u8>> + Send + Sync>;
+
+#[derive(Clone, Default)]
+pub struct Synonyms(Arc<RwLock<Option<Lookup>>>);
+
+impl Synonyms {
+    /// Returns the other words of the groups of a word in lower case.
+    pub fn of(&self, word: &[u8]) -> Vec<Vec<u8>> {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()
+            .map_or(Vec::new(), |lookup| lookup(word))
+    }
+
+    pub fn set(&self, lookup: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + Sync + 'static) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(lookup));
+    }
+}
+
+impl fmt::Debug for Synonyms {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Synonyms")
+    }
+}

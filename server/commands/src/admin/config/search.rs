@@ -1,0 +1,60 @@
+//! FT.CONFIG, the older way to the directives `search-*`.
+
+use super::config_set;
+use crate::common::prelude::*;
+use config::{SEARCH_OPTIONS, row_of, search_directive};
+use protocol::{ArgVec, Resp, glob};
+
+fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let directive = search_directive(args.bytes()?).ok_or(ReplyError::fixed("Invalid option"))?;
+    let value: &[u8] = if args.flag("true") {
+        b"yes"
+    } else if args.flag("false") {
+        b"no"
+    } else {
+        args.bytes()?
+    };
+    args.finish()?;
+    config_set(cx, &mut Args::new(ArgVec::from_iter([directive.as_bytes(), value]).as_argv(), 0))
+}
+
+fn config(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    if args.flag("SET") {
+        return set(cx, args);
+    }
+    let explains = args.flag("HELP");
+    if !explains && !args.flag("GET") {
+        return Err(ReplyError::SYNTAX);
+    }
+    let (pattern, is_resp3) = (args.bytes()?, cx.reply.resp == Resp::V3);
+    let found = Vec::from_iter(
+        SEARCH_OPTIONS.iter().filter(|(name, _)| glob::matches_any_case(pattern, name.as_bytes())),
+    );
+    if is_resp3 {
+        cx.reply.map(found.len())
+    } else {
+        cx.reply.array(found.len())
+    }
+    for (name, directive) in found {
+        if !is_resp3 {
+            cx.reply.array(if explains { 5 } else { 2 });
+        }
+        cx.reply.text(name);
+        if explains {
+            if is_resp3 {
+                cx.reply.map(2);
+            }
+            ["Description", directive, "Value"].into_iter().for_each(|text| cx.reply.text(text));
+        }
+        cx.reply.text(&cx.server.config.text_of(row_of(directive).expect("each option is a directive")));
+    }
+    Ok(())
+}
+
+pub const COMMANDS: &[CommandSpec] =
+    &[row::search("ft.config", -3, flags!(ADMIN | NOSCRIPT | EXCLUSIVE), config)
+        .acl(acl!(SEARCH | ADMIN))
+        .since("1.0.0")
+        .summary("Shows or changes the parameters of search.")
+        .complexity("O(1)")
+        .syntax("action option [value]")];

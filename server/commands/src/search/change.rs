@@ -1,0 +1,72 @@
+//! How a command changes the catalog: at once, or in a cluster during a turn of this node.
+
+use super::common::{NOT_IN_TRANSACTION, merge, unknown_index};
+use super::rights::{self, Use};
+use crate::common::prelude::*;
+use indexing::{Reach, SearchError};
+use persistence::index_catalog::{Catalog, Edit};
+use protocol::{Reply, Resp};
+use search::Definition;
+use session::Wait;
+use store::IndexSet;
+
+/// The edits, and a number if the reply is not OK.
+pub type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
+
+/// Whether other masters must agree to a change.
+pub fn needs_turn(cx: &Cx<'_>) -> Result<bool, ReplyError> {
+    let needs_turn = !cx.session.must_obey() && cx.server.searches.has_other_masters();
+    if needs_turn && !cx.may_wait() { Err(NOT_IN_TRANSACTION) } else { Ok(needs_turn) }
+}
+
+/// Makes a change, if the user may change the indexes that have these names or aliases.
+pub fn change(
+    cx: &mut Cx<'_>,
+    args: &Args<'_>,
+    names: &[&[u8]],
+    edit: impl FnOnce(&IndexSet) -> Change + Send + 'static,
+) -> HandlerResult {
+    let set = cx.server.data.indexes.current();
+    for index in names.iter().filter_map(|name| set.resolve(name)) {
+        rights::check(cx, args, &index.definition, Use::Change)?;
+    }
+    let reply = |reply: &mut Reply<'_>, count: Option<usize>| match count {
+        Some(count) => reply.integer(count as i64),
+        None => reply.ok(),
+    };
+    if !needs_turn(cx)? {
+        let (edits, count) = edit(&set)?;
+        drop(set);
+        merge(cx, Catalog::of_edits(edits, cx.server.searches.next_version()));
+        reply(&mut cx.reply, count);
+        return Ok(());
+    }
+    let prefixes = |set: &IndexSet, name: &[u8]| Some(set.resolve(name)?.definition.prefixes().to_vec());
+    let checked = names.iter().filter(|_| cx.session.is(SessionFlags::RESTRICTED));
+    let checked: Vec<_> = checked.map(|name| (name.to_vec(), prefixes(&set, name))).collect();
+    // The memory limit of searches does not apply, because it could end a change halfway.
+    cx.server.searches.submit(Reach::OtherNodes, None, cx.session, move |searches, out| {
+        let count = searches.change_catalog(|set| {
+            let change = edit(set)?;
+            let are_rights_checked = checked.iter().all(|(name, before)| prefixes(set, name) == *before);
+            are_rights_checked.then_some(change).ok_or(SearchError::Unsettled)
+        })?;
+        reply(&mut Reply::new(out, Resp::V2), count);
+        Ok(())
+    })?;
+    cx.wait = Some(Wait::Search);
+    Ok(())
+}
+
+/// Like [`change`], for the index whose name or alias is the first argument.
+pub fn change_index(
+    cx: &mut Cx<'_>,
+    args: &Args<'_>,
+    edit: impl FnOnce(&Catalog, &Definition) -> Result<Vec<Edit>, ReplyError> + Send + 'static,
+) -> HandlerResult {
+    let (name, db) = (args.argv().get(1).to_vec(), cx.session.db);
+    change(cx, args, &[args.argv().get(1)], move |set| {
+        let index = set.resolve(&name).filter(|_| db == 0).ok_or_else(|| unknown_index(&name))?;
+        Ok((edit(&set.catalog, &index.definition)?, None))
+    })
+}

@@ -1,0 +1,86 @@
+//! The commands for synonyms, and for the dictionaries of FT.SPELLCHECK.
+
+use super::change::{change, change_index};
+use super::common::find;
+use super::definitions::as_logged;
+use super::rights::{self, Use};
+use crate::common::prelude::*;
+use persistence::index_catalog::Kind;
+
+const FULL: ReplyError = ReplyError::fixed(
+    "ERR A dictionary or the synonyms of an index can have about 16 MB, and one group 256 KB",
+);
+
+fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (_index, group) = (args.bytes()?, args.bytes()?.to_vec());
+    // Queries are expanded, so there is no scan to skip.
+    args.flag("SKIPINITIALSCAN");
+    let terms: Vec<_> = args.rest().map(|term| search::lower_case(term.to_vec())).collect();
+    change_index(cx, args, move |catalog, definition| {
+        catalog.list(Kind::Synonyms, definition.name()).adding_synonyms(&group, &terms).ok_or(FULL)
+    })
+}
+
+fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let index = find(cx, args, Use::Inspect)?;
+    let list = cx.server.data.indexes.current().catalog.list(Kind::Synonyms, index.definition.name());
+    let terms = list.groups_by_term();
+    cx.reply.map(terms.len());
+    for (term, groups) in terms {
+        cx.reply.bulk(term);
+        cx.reply.array(groups.len());
+        groups.iter().for_each(|group| cx.reply.bulk(group));
+    }
+    Ok(())
+}
+
+fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> HandlerResult {
+    let (name, terms) = (args.bytes()?.to_vec(), Vec::from_iter(args.rest().map(Vec::from)));
+    rights::check_prefixes(cx, args, std::slice::from_ref(&name), Use::Change)?;
+    change(cx, args, &[], move |set| {
+        let (edits, count) =
+            set.catalog.list(Kind::Dictionary, &name).changing_terms(&terms, adds).ok_or(FULL)?;
+        Ok((edits, Some(count)))
+    })
+}
+
+fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let list = cx.server.data.indexes.current().catalog.list(Kind::Dictionary, args.bytes()?);
+    let mut terms = Vec::from_iter(list.terms());
+    terms.sort_unstable();
+    cx.reply.set(terms.len());
+    terms.iter().for_each(|term| cx.reply.bulk(term));
+    Ok(())
+}
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::search("ft.synupdate", -4, flags!(WRITE | DENYOOM | EXCLUSIVE), |cx, args| {
+        as_logged(cx, args, synupdate)
+    })
+    .since("1.2.0")
+    .summary("Adds terms to a group of synonyms.")
+    .complexity("O(N) where N is the number of synonyms")
+    .syntax("index group [SKIPINITIALSCAN] term..."),
+    row::search("ft.syndump", 2, flags!(READONLY), syndump)
+        .since("1.2.0")
+        .summary("Lists the synonyms of an index with their groups.")
+        .complexity("O(N) where N is the number of synonyms")
+        .syntax("index"),
+    row::search("ft.dictadd", -3, flags!(WRITE | DENYOOM | EXCLUSIVE), |cx, args| {
+        change_dictionary(cx, args, true)
+    })
+    .since("1.4.0")
+    .summary("Adds terms to a dictionary.")
+    .complexity("O(N) where N is the number of terms in the dictionary")
+    .syntax("dict term..."),
+    row::search("ft.dictdel", -3, flags!(WRITE | EXCLUSIVE), |cx, args| change_dictionary(cx, args, false))
+        .since("1.4.0")
+        .summary("Removes terms from a dictionary.")
+        .complexity("O(N) where N is the number of terms in the dictionary")
+        .syntax("dict term..."),
+    row::search("ft.dictdump", 2, flags!(READONLY), dictdump)
+        .since("1.4.0")
+        .summary("Lists the terms of a dictionary.")
+        .complexity("O(N) where N is the number of terms in the dictionary")
+        .syntax("dict"),
+];

@@ -1,0 +1,48 @@
+//! The idle time of TEMPORARY indexes, and the removal of their keys.
+
+use super::LiveIndex;
+use crate::Dataset;
+use crate::effects::Effects;
+use os::clock;
+use protocol::Slot;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
+/// A time of the steady clock, in milliseconds.
+pub(super) struct LastUse(AtomicI64);
+
+impl Default for LastUse {
+    fn default() -> LastUse {
+        LastUse(clock::steady_ms().into())
+    }
+}
+
+impl LiveIndex {
+    pub fn note_use(&self) {
+        self.note_earlier_use(0);
+    }
+
+    pub fn note_earlier_use(&self, ago_ms: i64) {
+        if self.definition.idle_max_ms.is_some() {
+            self.last_use.0.fetch_max(clock::steady_ms().saturating_sub(ago_ms), Relaxed);
+        }
+    }
+
+    pub fn idle_ms(&self) -> i64 {
+        clock::steady_ms() - self.last_use.0.load(Relaxed)
+    }
+
+    pub fn is_overdue(&self) -> bool {
+        self.definition.idle_max_ms.is_some_and(|max_ms| self.idle_ms() >= max_ms)
+    }
+}
+
+impl Dataset {
+    /// Removes a key of database 0 as if it had expired. Requires: exclusive access.
+    pub fn expire_document(&self, key: &[u8]) {
+        self.remove_expired_key(
+            &mut self.keyspace.dbs()[0].lock(Slot::of(key)),
+            key,
+            &mut Effects::default(),
+        );
+    }
+}

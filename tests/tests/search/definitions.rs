@@ -1,0 +1,144 @@
+//! The order of changes in a cluster, TEMPORARY indexes, and FT.CONFIG.
+
+use super::{CREATE, figure, run, start};
+use balas_tests::cluster::Cluster;
+use balas_tests::resp::encode;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+/// A version from a clock that is far ahead.
+const FUTURE: &str = "9000000000000";
+
+fn masters(count: usize, directives: &[&str]) -> Cluster {
+    let cluster =
+        Cluster::start(&vec![Kind::Balas; count], &[&["cluster-node-timeout 60000"], directives].concat());
+    cluster.form(count);
+    cluster
+}
+
+/// Gives one node a record, as if its sender had failed before it reached the others.
+fn plant(node: &Server, record: &[&str]) {
+    let mut catalog = b"*1\r\n".to_vec();
+    encode(record, &mut catalog);
+    node.client().ok(&[&b"FT._MERGE"[..], &catalog]);
+}
+
+/// Sends a command to each master at once, and returns the numbers of those that get OK.
+fn race(cluster: &Cluster, line: &str) -> Vec<usize> {
+    let mut clients: Vec<_> = cluster.nodes.iter().map(Server::client).collect();
+    for (number, client) in clients.iter_mut().enumerate() {
+        client.send(&Vec::from_iter(line.replace('#', &number.to_string()).split(' ')));
+    }
+    (0..clients.len()).filter(|&number| !clients[number].receive().is_error()).collect()
+}
+
+#[test]
+fn concurrent_changes_get_one_order() {
+    let cluster = masters(3, &[]);
+    for _ in 0..10 {
+        let [creator] = race(&cluster, "FT.CREATE idx SCHEMA first# TAG")[..] else { panic!("one must win") };
+        assert_eq!(race(&cluster, "FT.ALTER idx SCHEMA ADD more# TAG").len(), 3);
+        assert_eq!(race(&cluster, "FT.SYNUPDATE idx g word#").len(), 3);
+        assert_eq!(race(&cluster, "FT.ALIASADD alias idx").len(), 1);
+        for node in &cluster.nodes {
+            let fields = figure(&mut node.client(), "alias", "attributes");
+            assert!(
+                [&format!("first{creator}"), "more0", "more1", "more2"]
+                    .iter()
+                    .all(|name| fields.contains(name))
+            );
+            assert_eq!(node.ask_line("FT.SYNDUMP idx"), "word0\ng\nword1\ng\nword2\ng");
+        }
+        assert_eq!(race(&cluster, "FT.DROPINDEX idx").len(), 1);
+    }
+    plant(&cluster.nodes[1], &["index", "idx", FUTURE]);
+    run(&mut cluster.nodes[0].client(), CREATE);
+    cluster.nodes.iter().for_each(|node| assert_eq!(node.ask_line("FT.SYNDUMP idx"), ""));
+}
+
+#[test]
+fn a_turn_that_does_not_end_is_superseded() {
+    let cluster = masters(2, &[]);
+    let [first, second] = &cluster.nodes[..] else { panic!("two nodes") };
+    run(&mut first.client(), &format!("FT._SHARD DIGEST {} BEGIN {FUTURE} x\n {CREATE}", second.id()));
+    plant(first, &["index", "idx", FUTURE]);
+    assert_eq!(first.ask_line(&format!("FT._SHARD DIGEST {} END {FUTURE}", second.id())), "0");
+    assert_eq!(first.ask_line("FT._LIST"), "idx");
+}
+
+#[test]
+fn a_change_that_cannot_be_confirmed_is_not_made() {
+    let mut cluster = masters(3, &[]);
+    let client = &mut cluster.nodes[0].client();
+    run(client, &format!("MULTI\n {CREATE}"));
+    assert!(client.ask(&["EXEC"]).contains("cannot run in a transaction"));
+    cluster.nodes[1].ok(&["CONFIG", "SET", "requirepass", "secret"]);
+    assert!(client.call_line(CREATE).to_string().contains("refuses"));
+    cluster.nodes[1..].iter_mut().for_each(Server::kill);
+    assert!(client.call_line(CREATE).is_error());
+    assert_eq!(client.ask(&["FT._LIST"]), "");
+}
+
+#[test]
+fn a_reused_node_does_not_change_the_indexes_of_its_new_cluster() {
+    let cluster = masters(1, &[]);
+    run(&mut cluster.nodes[0].client(), CREATE);
+    for is_reset in [true, false] {
+        let mut reused = masters(1, &["appendonly yes", "appendfsync always"]).nodes.remove(0);
+        plant(&reused, &["index", "idx", FUTURE, "SCHEMA", "other", "TAG"]);
+        if is_reset {
+            reused.ok(&["CLUSTER", "RESET"]);
+            assert_eq!(reused.ask_line("FT._LIST"), "");
+            assert!(reused.call(&["FT._SHARD", "DIGEST", &cluster.nodes[0].id()]).is_error());
+        } else {
+            reused.kill();
+            std::fs::remove_file(reused.folder.join("nodes.conf")).unwrap();
+            reused.restart();
+        }
+        reused.ok(&["CLUSTER", "MEET", "127.0.0.1", &cluster.nodes[0].port.to_string()]);
+        for _ in 0..2 {
+            wait_until("the catalogs are equal", SOON, || {
+                reused.ask_line("FT._SHARD DIGEST") == cluster.nodes[0].ask_line("FT._SHARD DIGEST")
+            });
+            assert!(figure(&mut cluster.nodes[0].client(), "idx", "attributes").contains("NUMERIC"));
+            reused.restart();
+        }
+    }
+}
+
+#[test]
+fn a_temporary_index_takes_its_keys_along() {
+    let (cluster, single) = (masters(2, &[]), [Server::start(Kind::Balas, &[])]);
+    for nodes in [&cluster.nodes[..], &single] {
+        for (node, tag) in nodes.iter().zip(["{b}", "{a}"]) {
+            run(&mut node.client(), &format!("HSET short{tag} n 1\n HSET long{tag} n 1"));
+        }
+        let client = &mut nodes[0].client();
+        run(client, "FT.CREATE long PREFIX 1 long TEMPORARY 9999 SCHEMA n TAG");
+        run(client, "FT.CREATE short PREFIX 1 short TEMPORARY 1 SCHEMA n TAG");
+        wait_until("the index is gone", SOON, || client.ask(&["FT._LIST"]) == "long");
+        nodes.iter().for_each(|node| assert_eq!(node.ask_line("DBSIZE"), "1"));
+        run(client, "FT.DROPINDEX long");
+        nodes.iter().for_each(|node| assert_eq!(node.ask_line("DBSIZE"), "0"));
+    }
+}
+
+#[test]
+fn options_are_directives() {
+    let (server, mut client) = start(&["loadmodule redisearch.so NOGC TIMEOUT 70000"]);
+    assert_eq!(server.ask_line("FT.CONFIG GET timeout"), "TIMEOUT\n70000");
+    run(&mut client, "FT.CONFIG SET DEFAULT_DIALECT 2\n FT.CONFIG SET MINPREFIX 1");
+    assert_eq!(client.config("search-default-dialect"), "2");
+    run(
+        &mut client,
+        "FT.CONFIG SET DEFAULT_DIALECT 3\n FT.CREATE json ON JSON SCHEMA $.n NUMERIC\n JSON.SET j $ {}",
+    );
+    assert_eq!(server.ask_line("FT.SEARCH json *"), "1\nj\n$\n[{}]");
+    assert_eq!(server.ask_line("FT.SEARCH json * DIALECT 2"), "1\nj\n$\n{}");
+    assert!(server.log().contains("no effect in Balas: search-min-prefix"));
+    assert!(client.call_line("FT.CONFIG SET DEFAULT_DIALECT 0").is_error());
+    assert_eq!(server.ask_line("FT.CONFIG SET other 1"), "-Invalid option");
+    for name in client.call_line("FT.CONFIG HELP *").items().iter().map(|row| row.texts().remove(2)) {
+        assert!(!client.config(&name).is_empty());
+    }
+}

@@ -1,0 +1,175 @@
+//! `balas copy-indexes`: creates the search indexes of a running Redis or Valkey on Balas. It only adds, so it can be repeated.
+
+use crate::approval::{Permit, Plan};
+use crate::args::CopyIndexes;
+use crate::error::Error;
+use crate::index_info;
+use client::{Client, Value, field, printable};
+use std::collections::{BTreeMap, BTreeSet};
+
+type Command = Vec<Vec<u8>>;
+
+struct Copier {
+    source: Client,
+    target: Client,
+    /// Each with its sentence in the plan.
+    steps: Vec<(String, Vec<Command>)>,
+    notes: BTreeSet<String>,
+    failures: Vec<String>,
+}
+
+pub fn run(args: CopyIndexes) -> Result<(), Error> {
+    let mut login = args.login;
+    let [source, target] = [args.source, args.target].map(|access| {
+        login.defaults = access;
+        Ok::<_, Error>(Client::open(&login.defaults.address(), &login.auth()?)?)
+    });
+    let mut copy = Copier {
+        source: source?,
+        target: target?,
+        steps: Vec::new(),
+        notes: BTreeSet::new(),
+        failures: Vec::new(),
+    };
+    copy.plan(&args.alias, &args.dictionary)?;
+    if !copy.steps.is_empty() && copy.target.info()?.text("role") != "master" {
+        let reason =
+            "is no master. Copy the indexes before it follows the source, or after its promotion".into();
+        return Err(Error::Refused { address: copy.target.address().clone(), reason });
+    }
+    let plan = Plan::of_steps(copy.steps.iter().map(|(text, _)| text.clone()).chain(copy.notes));
+    if plan.approve(&Permit::default(), args.consent)?.is_some() {
+        for command in copy.steps.iter().flat_map(|(_, commands)| commands) {
+            if let Err(refusal) = ask(&mut copy.target, command)? {
+                copy.failures.push(format!("{}: {refusal}", printable(command[..2].join(&b' '))));
+            }
+        }
+    }
+    copy.failures.iter().for_each(|failure| print_line!("NOT COPIED: {failure}"));
+    if copy.failures.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Unhealthy("some definitions are not copied".into()))
+    }
+}
+
+/// The inner error is a reply.
+fn ask(client: &mut Client, command: &[impl AsRef<[u8]>]) -> Result<Result<Value, Error>, Error> {
+    match client.request(command).map_err(Error::from) {
+        Err(error) if !error.is_reply() => Err(error),
+        reply => Ok(reply),
+    }
+}
+
+fn texts(list: &Value) -> Vec<Vec<u8>> {
+    list.items().iter().filter_map(Value::bytes).map(Vec::from).collect()
+}
+
+/// Returns the name of the index that has an alias.
+fn resolve(client: &mut Client, alias: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let info = ask(client, &[b"FT.INFO", alias])?.ok();
+    Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
+}
+
+impl Copier {
+    fn plan(&mut self, aliases: &[String], dictionaries: &[String]) -> Result<(), Error> {
+        let mut named = Vec::new();
+        for alias in aliases {
+            match resolve(&mut self.source, alias.as_bytes())? {
+                Some(index) => named.push((alias.as_bytes(), index)),
+                None => self.failures.push(format!("the source has no alias '{alias}'")),
+            }
+        }
+        let names = BTreeSet::from_iter(texts(&self.source.request(&["FT._LIST"])?));
+        self.notes.extend(names.is_empty().then(|| "The source has no index.".into()));
+        for name in &names {
+            if let Err(reason) = self.index(name)? {
+                self.failures.push(format!("the index '{}': {}", printable(name), printable(reason)));
+                continue;
+            }
+            self.synonyms(name)?;
+            let listed =
+                self.read("FT.ALIASLIST", name, "The source does not list aliases. Name them with --alias.")?;
+            let named = named.iter().filter(|(_, index)| index == name).map(|(alias, _)| alias.to_vec());
+            BTreeSet::from_iter(named.chain(texts(&listed)))
+                .iter()
+                .try_for_each(|alias| self.alias(alias, name))?;
+        }
+        dictionaries.iter().try_for_each(|name| self.dictionary(name))
+    }
+
+    /// Runs a command that not all sources have. Returns null without it.
+    fn read(&mut self, command: &str, name: &[u8], note: &str) -> Result<Value, Error> {
+        Ok(ask(&mut self.source, &[command.as_bytes(), name])?.unwrap_or_else(|_| {
+            self.notes.insert(note.into());
+            Value::Null
+        }))
+    }
+
+    /// The inner error tells why the index cannot be copied.
+    fn index(&mut self, name: &[u8]) -> Result<Result<(), String>, Error> {
+        let info = ask(&mut self.source, &[b"FT.INFO", name])?.map_err(|error| error.to_string());
+        let definition = match info
+            .and_then(|info| index_info::definition(name, &info).map_err(|error| error.to_string()))
+        {
+            Ok(definition) => definition,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        match ask(&mut self.target, &[b"FT.INFO", name])? {
+            Ok(info) if !index_info::describes(&info, &definition) => {
+                return Ok(Err("the target has another one with this name".into()));
+            }
+            Ok(_) => {
+                _ = self.notes.insert(format!("The target has the index '{}' already.", printable(name)))
+            }
+            Err(_) => {
+                let command = [vec!["FT.CREATE".into()], definition.arguments()].concat();
+                self.steps.push((printable(command.join(&b' ')), vec![command]));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    fn synonyms(&mut self, name: &[u8]) -> Result<(), Error> {
+        let mut groups = BTreeMap::<_, Command>::new();
+        for [term, names] in
+            self.read("FT.SYNDUMP", name, "The source does not list synonyms.")?.items().as_chunks().0
+        {
+            for group in texts(names) {
+                let command =
+                    groups.entry(group.clone()).or_insert(vec!["FT.SYNUPDATE".into(), name.into(), group]);
+                command.extend(term.bytes().map(Vec::from));
+            }
+        }
+        if !groups.is_empty() {
+            self.steps.push((
+                format!("Add the synonyms of '{}'.", printable(name)),
+                groups.into_values().collect(),
+            ));
+        }
+        Ok(())
+    }
+
+    fn alias(&mut self, alias: &[u8], name: &[u8]) -> Result<(), Error> {
+        let command = Vec::from([b"FT.ALIASADD", alias, name].map(Vec::from));
+        match resolve(&mut self.target, alias)? {
+            None => self.steps.push((printable(command.join(&b' ')), vec![command])),
+            Some(index) if index == name => {}
+            Some(_) => self
+                .failures
+                .push(format!("the alias '{}': the target has it for another index", printable(alias))),
+        }
+        Ok(())
+    }
+
+    fn dictionary(&mut self, name: &str) -> Result<(), Error> {
+        let terms = texts(&self.source.request(&["FT.DICTDUMP", name])?);
+        if terms.is_empty() {
+            self.failures.push(format!("the source has no dictionary '{name}'"));
+        } else {
+            let command = [vec!["FT.DICTADD".into(), name.into()], terms].concat();
+            self.steps.push((format!("Add the terms of the dictionary '{name}'."), vec![command]));
+        }
+        Ok(())
+    }
+}

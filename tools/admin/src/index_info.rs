@@ -1,0 +1,122 @@
+//! Reads the definition of an index from the reply of FT.INFO.
+
+use client::{Value, field};
+use protocol::{Decoder, Limits};
+use search::{Definition, Stats};
+use std::collections::BTreeMap;
+
+/// Whether a Balas node gives this reply for an index with this definition.
+pub fn describes(info: &Value, definition: &Definition) -> bool {
+    let mut bytes = Vec::new();
+    search::info(definition, &Stats::default(), 1.0, &mut bytes, false);
+    let limits = Limits { line_bytes: bytes.len(), bulk_bytes: bytes.len(), elements: bytes.len(), depth: 8 };
+    let Ok(Some(expected)) = Decoder::new(limits).decode(&mut &bytes[..]) else { return false };
+    let parts = ["index_options", "index_definition", "attributes", "stopwords_list"];
+    parts.into_iter().all(|name| field(info, name) == field(&expected, name))
+}
+
+/// Options of FT.CREATE, with their names in the replies of Redis and Valkey.
+type Options = &'static [(&'static str, &'static [&'static str])];
+
+const OF_INDEX: Options = &[
+    ("ON", &["key_type"]),
+    ("FILTER", &["filter"]),
+    ("LANGUAGE", &["default_language", "language"]),
+    ("LANGUAGE_FIELD", &["language_field"]),
+    ("SCORE", &["default_score"]),
+    ("SCORE_FIELD", &["score_field"]),
+    ("PAYLOAD_FIELD", &["payload_field"]),
+];
+const LISTS: Options = &[("PREFIX", &["prefixes"]), ("STOPWORDS", &["stopwords_list", "stop_words"])];
+const OF_FIELD: Options =
+    &[("WEIGHT", &["weight"]), ("SEPARATOR", &["separator"]), ("PHONETIC", &["phonetic"])];
+const OF_VECTOR: Options = &[
+    ("TYPE", &["data_type"]),
+    ("DIM", &["dim", "dimensions"]),
+    ("DISTANCE_METRIC", &["distance_metric"]),
+    ("M", &["m"]),
+    ("EF_CONSTRUCTION", &["ef_construction"]),
+    ("EF_RUNTIME", &["ef_runtime"]),
+    ("EPSILON", &["epsilon"]),
+];
+const FLAGS: [&str; 8] =
+    ["NOSTEM", "CASESENSITIVE", "WITHSUFFIXTRIE", "INDEXEMPTY", "INDEXMISSING", "SORTABLE", "UNF", "NOINDEX"];
+
+fn word(value: &Value) -> Option<Vec<u8>> {
+    value.bytes().map(Vec::from).or_else(|| Some(value.integer()?.to_string().into()))
+}
+
+/// The description of an index or a field.
+#[derive(Default)]
+struct Properties<'v> {
+    values: BTreeMap<String, &'v Value>,
+    flags: Vec<&'static str>,
+}
+
+impl<'v> Properties<'v> {
+    fn of(description: &'v Value) -> Properties<'v> {
+        let (mut all, mut lists) = (Properties::default(), vec![description]);
+        while let Some(list) = lists.pop() {
+            let mut items = list.items().iter().peekable();
+            while let Some(name) = items.next().map(Value::text) {
+                if let Some(flag) = FLAGS.into_iter().find(|flag| name.replace('_', "") == *flag) {
+                    // Redis names only the flags that are set. Valkey adds 0 or 1.
+                    let state = items.next_if(|next| matches!(word(next).as_deref(), Some(b"0" | b"1")));
+                    all.flags.extend(state.and_then(word).is_none_or(|state| state == b"1").then_some(flag));
+                } else if let Some(value) = items.next() {
+                    lists.extend(
+                        ["index_definition", "index", "algorithm"].contains(&&*name).then_some(value),
+                    );
+                    all.values.insert(name.to_ascii_lowercase(), value);
+                }
+            }
+        }
+        all
+    }
+
+    fn get(&self, names: &[&str]) -> Option<&'v Value> {
+        names.iter().find_map(|name| self.values.get(*name).copied())
+    }
+
+    fn word(&self, names: &[&str]) -> Vec<u8> {
+        self.get(names).and_then(word).unwrap_or_default()
+    }
+
+    fn items(&self, name: &str) -> &'v [Value] {
+        self.get(&[name]).map_or(&[], Value::items)
+    }
+
+    fn options(&self, options: Options) -> Vec<Vec<u8>> {
+        let pairs = options.iter().map(|&(option, names)| [option.into(), self.word(names)]);
+        pairs.filter(|[_, value]| !value.is_empty()).flatten().collect()
+    }
+}
+
+/// Returns the definition with all options that the reply shows.
+pub fn definition(name: &[u8], info: &Value) -> Result<Definition, search::Error> {
+    let counted =
+        |head: Vec<u8>, words: Vec<Vec<u8>>| [vec![head, words.len().to_string().into()], words].concat();
+    let (index, mut words) = (Properties::of(info), vec![name.to_vec()]);
+    words.extend(index.options(OF_INDEX));
+    for &(option, names) in LISTS {
+        if let Some(list) = index.get(names) {
+            words.extend(counted(option.into(), list.items().iter().filter_map(word).collect()));
+        }
+    }
+    words.extend(index.items("index_options").iter().filter_map(word));
+    words.push("SCHEMA".into());
+    for field in index.items("attributes").iter().map(Properties::of) {
+        words.extend([
+            field.word(&["identifier"]),
+            "AS".into(),
+            field.word(&["attribute"]),
+            field.word(&["type"]),
+        ]);
+        if field.word(&["type"]) == b"VECTOR" {
+            words.extend(counted(field.word(&["name", "algorithm"]), field.options(OF_VECTOR)));
+        }
+        words.extend(field.options(OF_FIELD));
+        words.extend(FLAGS.into_iter().filter(|flag| field.flags.contains(flag)).map(Vec::from));
+    }
+    Definition::parse(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+}
