@@ -49,6 +49,7 @@ const FAMILIES: &[&[CommandSpec]] = &[
     scripting::function::COMMANDS,
     search::between_nodes::COMMANDS,
     search::definitions::COMMANDS,
+    search::documents::COMMANDS,
     search::suggestions::COMMANDS,
     search::word_lists::COMMANDS,
     search::queries::COMMANDS,

@@ -142,3 +142,13 @@ fn options_are_directives() {
         assert!(!client.config(&name).is_empty());
     }
 }
+
+#[test]
+fn deprecated_commands_read_and_delete_keys() {
+    let (server, mut client) = start(&[]);
+    run(&mut client, "HSET doc:1 n 1\n HSET doc:2 n 2");
+    assert_eq!(server.ask_line("FT.MGET idx doc:2 doc:1"), "n\n2\nn\n1");
+    assert_eq!([(); 2].map(|()| server.ask_line("FT.DEL idx doc:1")), ["1", "0"]);
+    run(&mut client, &format!("FT.DROP idx KEEPDOCS\n {CREATE}"));
+    assert_eq!(["DBSIZE", "FT.DROP idx", "DBSIZE"].map(|line| server.ask_line(line)), ["1", "OK", "0"]);
+}

@@ -111,6 +111,15 @@ pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
     }
 }
 
+/// Returns false if the key does not exist.
+pub fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
+    let Some(entry) = cx.keys.remove(key) else { return false };
+    store::lazyfree::drop_entry(entry);
+    cx.keys.changed(key, Classes::GENERIC, "del");
+    cx.keys.effects.rewrite(0, &[b"UNLINK", key]);
+    true
+}
+
 /// Deletes the keys of an index that this node serves.
 pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     cx.keys.unlock();
@@ -119,11 +128,7 @@ pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
         keys.retain(|key| !routing.hidden.contains(protocol::Slot::of(key)));
     }
     for key in &keys {
-        if let Some(entry) = cx.keys.remove(key) {
-            store::lazyfree::drop_entry(entry);
-            cx.keys.changed(key, Classes::GENERIC, "del");
-            cx.keys.effects.rewrite(0, &[b"UNLINK", key]);
-        }
+        delete_document(cx, key);
         // One by one, because a transaction in the log of a cluster has one slot.
         if !cx.in_transaction {
             cx.keys.record_changes();

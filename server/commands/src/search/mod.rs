@@ -4,6 +4,7 @@ mod rights;
 mod common;
 mod change;
 pub mod definitions;
+pub mod documents;
 pub mod word_lists;
 pub mod suggestions;
 pub mod queries;
