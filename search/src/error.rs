@@ -54,6 +54,12 @@ pub enum Error {
     ArgumentType(usize, &'static str),
     #[error("Bad format string: it can have `%%`, and `%s` once for each argument")]
     Format,
+    #[error("No such reducer: {0}")]
+    UnknownReducer(Excerpt),
+    #[error("LOAD cannot be applied after projectors or reducers")]
+    LoadAfterGroups,
+    #[error("ERR the rows of another node are not understood")]
+    DamagedRows,
 
     #[error("No schema found")]
     NoSchema,

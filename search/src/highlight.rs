@@ -76,7 +76,7 @@ impl<'a> Sought<'a> {
         }
     }
 
-    fn clause_of(&self, word: &[u8], is_stemmed: bool, is_phonetic: bool) -> Option<usize> {
+    pub fn clause_of(&self, word: &[u8], is_stemmed: bool, is_phonetic: bool) -> Option<usize> {
         let is_stemmed = is_stemmed && !self.stems.is_empty() && word.len() >= MIN_STEMMED_BYTES;
         (self.words.get(word))
             .or_else(|| self.stems.get(&is_stemmed.then(|| self.language.stem(word))?[..]))

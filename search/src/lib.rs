@@ -33,7 +33,9 @@ mod request;
 mod reply;
 mod stats;
 mod index;
+mod aggregate;
 
+pub use aggregate::{Aggregation, CursorOptions, Hybrid, Rows, Table};
 pub use arguments::Args;
 pub use definition::{Definition, KeyType};
 pub use document::{Document, Source};

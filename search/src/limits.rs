@@ -17,6 +17,16 @@ pub const NESTING: usize = 256;
 pub const CLAUSES: usize = 100_000;
 /// The values that an expression reads and makes for one row, together.
 pub const EXPRESSION_BYTES: usize = 64 << 20;
+/// The text of all expressions of an aggregation. A parameter counts each time that it is used.
+pub const PIPELINE_BYTES: usize = 1 << 20;
+/// The properties of a row, and the steps of an aggregation.
+pub const PROPERTIES: usize = 4096;
+/// The steps with GROUPBY, SORTBY or LIMIT.
+pub const STAGES: usize = 64;
+/// The reducers of one GROUPBY.
+pub const REDUCERS: usize = 256;
+/// The properties of one SORTBY.
+pub const SORT_KEYS: usize = 32;
 /// The VECTOR_RANGE conditions of a query.
 pub const VECTOR_RANGES: usize = 16;
 /// The bytes that a query takes from PARAMS. A parameter counts each time that it is used.

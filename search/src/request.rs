@@ -48,12 +48,12 @@ pub struct Request {
     pub(crate) with_payloads: bool,
     payload: Option<Location>,
     markup: Option<Markup>,
-    language: Language,
+    pub(crate) language: Language,
     pub(crate) with_sort_keys: bool,
     /// Redis shows the sort key as text if it has loaded it with all fields of a hash.
     pub(crate) shows_stored_sort_key: bool,
     /// From dialect 3: a path returns the array of all its matches.
-    returns_arrays: bool,
+    pub(crate) returns_arrays: bool,
     timeout_ms: Option<u64>,
 }
 
@@ -226,7 +226,7 @@ impl Request {
     }
 
     /// Returns the value of a field with these matches: `None` without one, and `Some(None)` for null.
-    fn json_value(&self, matches: &[json::View<'_>]) -> Option<Option<Vec<u8>>> {
+    pub(crate) fn json_value(&self, matches: &[json::View<'_>]) -> Option<Option<Vec<u8>>> {
         let first = *matches.first()?;
         let mut text = Vec::new();
         if self.returns_arrays {

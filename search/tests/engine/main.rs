@@ -3,6 +3,7 @@
 mod support;
 mod definitions;
 mod highlighting;
+mod expressions;
 mod queries;
 mod replies;
 mod scan;

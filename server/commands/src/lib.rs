@@ -47,6 +47,7 @@ const FAMILIES: &[&[CommandSpec]] = &[
     keys::sort::COMMANDS,
     scripting::eval::COMMANDS,
     scripting::function::COMMANDS,
+    search::aggregations::COMMANDS,
     search::between_nodes::COMMANDS,
     search::definitions::COMMANDS,
     search::documents::COMMANDS,

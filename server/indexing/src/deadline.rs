@@ -26,7 +26,7 @@ impl Deadline {
         }
     }
 
-    pub(crate) fn has_passed(&self) -> bool {
+    pub fn has_passed(&self) -> bool {
         self.at_ms.is_some_and(|at_ms| clock::steady_ms() > at_ms)
             || self.client.as_ref().is_some_and(|client| client.strong_count() == 0)
             || crate::memory_limit::is_exceeded()

@@ -22,6 +22,12 @@ pub enum SearchError {
     TooLarge,
     #[error("OOM The search was stopped, because it kept evicted keys in memory for too long")]
     DelaysEviction,
+    #[error("Cursor not found, id: {0}")]
+    NoCursor(u64),
+    #[error("INDEX_CURSOR_LIMIT of {0} has been reached for an index")]
+    TooManyCursors(usize),
+    #[error("OOM The open cursors need too much memory")]
+    NoRoomForCursor,
     #[error("ERR The shard at {address} does not answer: {}", strerror(.error))]
     Silent { address: String, error: io::Error },
     #[error("ERR The shard at {address} refuses: {reply}")]

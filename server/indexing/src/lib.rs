@@ -25,8 +25,11 @@ mod turns;
 mod purge;
 mod shards;
 mod late_page;
+mod aggregation;
+mod cursors;
 
 pub use cpu::with_cpu_nanos;
+pub use cursors::Cursor;
 pub use deadline::Deadline;
 pub use error::SearchError;
 pub use memory_limit::MemoryLimit;
@@ -65,6 +68,7 @@ pub struct Searches {
     tls: Arc<Tls>,
     idle: IdleConnections<Socket>,
     claims: claim::Claims,
+    cursors: cursors::Cursors,
     sent: spread::SentDigests,
     turns: turns::Turns,
     started: Once,
@@ -88,6 +92,7 @@ impl Searches {
             tls,
             idle: IdleConnections::new(calls::IDLE_MAX_MS),
             claims: Default::default(),
+            cursors: Default::default(),
             sent: Default::default(),
             turns: Default::default(),
             started: Once::new(),
@@ -98,6 +103,7 @@ impl Searches {
 
     /// Starts the threads for indexes when there has been an index. A node without one has none of them.
     pub fn cron(self: &Arc<Self>) {
+        self.expire_cursors();
         [&self.searching, &self.gathering].into_iter().for_each(Pool::cron);
         if self.started.is_completed()
             || self.data.indexes.current().catalog.is_empty() && !self.data.indexes.has_loaded_graphs()

@@ -73,9 +73,7 @@ impl Searches {
                     scope.counted.borrow_mut().remove(gone.key());
                 }
             }
-            if hits.hits.len() < found
-                && !self.data.indexes.current().iter().any(|index| index.shares_contents(&query.index))
-            {
+            if hits.hits.len() < found && self.is_gone(&query.index) {
                 return Err(search::Error::Altered.into());
             }
             if hits.hits.len() == found || repetitions.next().is_none() {
@@ -88,17 +86,41 @@ impl Searches {
 
     /// Reads the fields of a key. Returns `None` if it is gone, or if it is too late.
     fn stored(&self, query: &Query, key: &[u8], access: Access) -> Option<Document> {
-        let definition = &query.index.definition;
-        let extract = |entry: &_| {
-            with_source(definition, entry, clock::now_ms(), |source| Document::extract(definition, source))
-        };
-        let read = || self.data.lock_indexed(Slot::of(key)).map(|slot| slot.get(key).and_then(extract));
+        self.read_key(query, key, access, |source| Document::extract(&query.index.definition, source)).ok()?
+    }
+
+    /// Calls `read` under the lock of the slot. Returns `None` if the key is gone.
+    pub(crate) fn read_key<Q, T>(
+        &self,
+        query: &Query<Q>,
+        key: &[u8],
+        access: Access,
+        mut read: impl FnMut(Source<'_>) -> T,
+    ) -> std::result::Result<Option<T>, search::Error> {
         loop {
-            match self.data.beside_commands(access, read).flatten() {
+            let attempt = self.data.beside_commands(access, || {
+                let slot = self.data.lock_indexed(Slot::of(key))?;
+                Some(slot.get(key).and_then(|entry| {
+                    with_source(&query.index.definition, entry, clock::now_ms(), &mut read)
+                }))
+            });
+            match attempt.flatten() {
                 None if !query.deadline.has_passed() => {}
-                result => return result?,
+                result => return result.ok_or(search::Error::Timeout),
             }
         }
+    }
+
+    /// Whether an index was dropped, or replaced by a flush or a load.
+    pub(crate) fn is_gone(&self, live: &LiveIndex) -> bool {
+        !self.data.indexes.current().iter().any(|index| index.shares_contents(live))
+    }
+
+    /// Waits until the fields that a query needs have all earlier writes, and returns the number of changes.
+    pub(crate) fn catch_up_for<Q: Question>(&self, query: &Query<Q>, access: Access) -> Result<u64> {
+        let is_enough = |count| query.request.needs_only(&query.index.definition, count);
+        let fields = if query.index.old_fields.is_some_and(is_enough) { Fields::Old } else { Fields::All };
+        self.catch_up(&query.index, fields, access, &query.deadline)
     }
 
     /// Like [`Dataset::catch_up`](store::Dataset::catch_up), but it does not build a new index beyond `maxmemory`.
@@ -130,9 +152,7 @@ impl Searches {
         if let Some(scope) = scope {
             scope.counted.take();
         }
-        let is_enough = |count| query.request.needs_only(&query.index.definition, count);
-        let fields = if query.index.old_fields.is_some_and(is_enough) { Fields::Old } else { Fields::All };
-        let changes = self.catch_up(&query.index, fields, access, &query.deadline)?;
+        let changes = self.catch_up_for(query, access)?;
         let search = |index: &Index| {
             let is_filtered = matcher.is_some() || scope.is_some_and(|scope| !scope.covers(index));
             let is_visible: Visibility<'_> = is_filtered.then_some(&is_visible);

@@ -24,7 +24,7 @@ thread_local! {
 #[derive(Clone, Copy)]
 pub struct MemoryLimit {
     own_bytes: u64,
-    all_bytes: u64,
+    pub(crate) all_bytes: u64,
 }
 
 impl MemoryLimit {

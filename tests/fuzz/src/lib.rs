@@ -2,6 +2,7 @@
 //! `tests/fuzz/run` calls them with libFuzzer.
 
 pub mod values;
+pub mod aggregate;
 pub mod aof;
 pub mod bloom;
 pub mod document;

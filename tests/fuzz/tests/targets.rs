@@ -1,6 +1,6 @@
 //! The fuzz targets start from valid files, so their checks must hold for these.
 
-use balas_fuzz::{aof, bloom, bus, config, document, http, lua, rdb, resp, search, x509};
+use balas_fuzz::{aggregate, aof, bloom, bus, config, document, http, lua, rdb, resp, search, x509};
 use balas_tests::mutate::{Mutator, corpus_folder};
 
 #[test]
@@ -87,4 +87,11 @@ fn the_seeds_of_search_find_documents() {
     let seeds = seeds("search");
     assert!(seeds.iter().all(|seed| search::matches(seed) > Some(0)));
     check_damaged(&seeds, search::check);
+}
+
+#[test]
+fn the_seeds_of_aggregate_are_valid() {
+    let seeds = seeds("aggregate");
+    seeds.iter().for_each(|seed| drop(aggregate::reply(seed).unwrap()));
+    check_damaged(&seeds, aggregate::check);
 }

@@ -29,7 +29,7 @@ fn an_index_is_created_altered_named_and_dropped() {
     assert!(found(client, "idx", "*").contains("no such index"));
     assert_eq!(server.ask_line("EXISTS doc:1"), "0");
     assert_eq!(server.ask_line("DBSIZE"), "4");
-    assert!(server.ask_line("FT.AGGREGATE idx *").contains("does not support this search command"));
+    assert!(server.ask_line("FT.SYNADD idx a").contains("does not support this search command"));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Search in a server. The tests of the crate `search` have the queries, and the details of the replies.
 
+mod aggregations;
 mod cluster;
 mod commands;
 mod copy_indexes;

@@ -103,8 +103,13 @@ impl Run {
         std::thread::scope(|scope| {
             let worker = scope.spawn(|| work(cluster));
             while !worker.is_finished() {
-                let reply = client.call_line("FT.SEARCH idx * LIMIT 0 0").to_string();
-                assert!(reply == count || reply.starts_with("-TRYAGAIN"), "{reply} of {count}, seed {SEED}");
+                for command in ["FT.SEARCH idx *", "FT.AGGREGATE idx *", "FT.AGGREGATE idx * LOAD 1 tag"] {
+                    let reply = client.call_line(&format!("{command} LIMIT 0 0")).to_string();
+                    assert!(
+                        reply == count || reply.starts_with("-TRYAGAIN"),
+                        "{reply} of {count}, seed {SEED}"
+                    );
+                }
             }
         });
     }

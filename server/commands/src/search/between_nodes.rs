@@ -7,7 +7,7 @@ use cluster_bus::SlotSet;
 use indexing::{Deadline, Query, Question, Reach, SearchError};
 use persistence::index_catalog::Catalog;
 use protocol::ArgVec;
-use search::Request;
+use search::{Aggregation, Request};
 use std::sync::Arc;
 use store::{Access, LiveIndex};
 
@@ -27,6 +27,7 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let answer = match &*String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase() {
         "INFO" => answer_info,
+        Aggregation::NAME => answer::<Aggregation>,
         Request::NAME => answer::<Request>,
         _ => return Err(ReplyError::SYNTAX),
     };

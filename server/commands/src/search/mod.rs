@@ -8,4 +8,5 @@ pub mod documents;
 pub mod word_lists;
 pub mod suggestions;
 pub mod queries;
+pub mod aggregations;
 pub mod between_nodes;

@@ -1,0 +1,110 @@
+//! GROUPBY.
+
+use super::reducers::{Reducer, State};
+use super::rows::{Rows, read_row, write_value};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::expression::{BYTES_PER_WORK, Value};
+use crate::wire::{Reader, Writer};
+use fastrand::Rng;
+use foldhash::fast::FixedState;
+use std::collections::HashMap;
+
+/// The row of a group has its keys, and then a value for each reducer.
+pub struct Grouping {
+    pub keys: Vec<usize>,
+    pub reducers: Vec<Reducer>,
+}
+
+pub struct Groups<'a> {
+    grouping: &'a Grouping,
+    /// Numbers the groups by their encoded keys, in the order of their first rows.
+    numbers: HashMap<Box<[u8]>, usize, FixedState>,
+    /// For each group, one for each reducer.
+    states: Vec<State>,
+    /// The encoded keys of the current row.
+    key: Writer,
+    rng: Rng,
+}
+
+impl<'a> Groups<'a> {
+    pub fn new(grouping: &'a Grouping, seed: u64) -> Groups<'a> {
+        let numbers = HashMap::with_hasher(FixedState::with_seed(seed));
+        Groups { grouping, numbers, states: Vec::new(), key: Writer::default(), rng: Rng::with_seed(seed) }
+    }
+
+    /// Finds or adds a group, and returns the place of its first state.
+    #[inline]
+    fn find<'v>(&mut self, keys: impl Iterator<Item = &'v Value>) -> usize {
+        self.key.0.clear();
+        self.key.number(self.grouping.keys.len() as u64);
+        keys.for_each(|value| write_value(&mut self.key, if value.exists() { value } else { &Value::Null }));
+        let number = self.numbers.get(&self.key.0[..]).copied().unwrap_or_else(|| {
+            self.states.extend(self.grouping.reducers.iter().map(Reducer::start));
+            self.numbers.insert(self.key.0[..].into(), self.numbers.len());
+            self.numbers.len() - 1
+        });
+        number * self.grouping.reducers.len()
+    }
+
+    /// If keys are lists, the row is in a group for each combination of their items.
+    pub fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
+        let Grouping { keys, reducers } = self.grouping;
+        let lists = keys.iter().map(|&column| row[column].items());
+        let combinations =
+            lists.clone().fold(1, |count: usize, items| count.saturating_mul(items.len().max(1)));
+        for mut combination in 0..combinations {
+            let first = self.find(lists.clone().map(|items| match items {
+                [] => &Value::Null,
+                [only] => only,
+                _ => {
+                    let item = &items[combination % items.len()];
+                    combination /= items.len();
+                    item
+                }
+            }));
+            deadline.spend(1 + self.key.0.len() / BYTES_PER_WORK)?;
+            for (reducer, state) in reducers.iter().zip(&mut self.states[first..]) {
+                deadline.spend(reducer.add(state, row, &mut self.rng))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the groups of a shard.
+    pub fn merge(&mut self, mut part: Rows, deadline: &Deadline<'_>) -> Result<(), Error> {
+        let Grouping { keys, reducers } = self.grouping;
+        while let Some(mut row) = part.pop(keys.len() + reducers.len(), deadline)? {
+            let first = self.find(row[..keys.len()].iter());
+            for ((reducer, state), other) in
+                reducers.iter().zip(&mut self.states[first..]).zip(row.drain(keys.len()..))
+            {
+                reducer.merge(state, other).ok_or(Error::DamagedRows)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn into_rows(
+        self,
+        convert: fn(&Reducer, State) -> Value,
+        deadline: &Deadline<'_>,
+    ) -> Result<Rows, Error> {
+        let mut keys = vec![Box::default(); self.numbers.len()];
+        self.numbers.into_iter().for_each(|(key, number)| keys[number] = key);
+        let (mut rows, mut states) = (Rows::default(), self.states.into_iter());
+        rows.total = keys.len() as u64;
+        for key in keys {
+            let mut row = read_row(&mut Reader(&key))?;
+            row.extend(
+                self.grouping
+                    .reducers
+                    .iter()
+                    .zip(&mut states)
+                    .map(|(reducer, state)| convert(reducer, state)),
+            );
+            rows.push(&row, deadline)?;
+        }
+        Ok(rows)
+    }
+}

@@ -1,0 +1,273 @@
+//! FT.HYBRID: two searches, the fusion of their rankings, and an aggregation of the keys that they have found.
+
+use super::Aggregation;
+use super::rows::Rows;
+use super::syntax::{CursorOptions, Syntax, bare};
+use super::table::{Column, Table};
+use crate::arguments::{Args, Cursor, keyword, unsupported};
+use crate::deadline::Deadline;
+use crate::definition::{Definition, Kind};
+use crate::error::Error;
+use crate::expression::Value;
+use crate::hits::{Hit, Hits};
+use crate::limits;
+use crate::request::Request;
+use crate::vector::Metric;
+use crate::words::is_word_byte;
+use protocol::ArgVec;
+use std::collections::BTreeMap;
+
+/// Places among the searches and the scores.
+const TEXT: usize = 0;
+const VECTOR: usize = 1;
+const COMBINED: usize = 2;
+
+enum Fusion {
+    ReciprocalRank { constant: f64 },
+    Linear { weights: [f64; 2] },
+}
+
+pub struct Hybrid {
+    /// The arguments of FT.SEARCH for SEARCH and for VSIM.
+    pub searches: [ArgVec; 2],
+    pub cursor: Option<CursorOptions>,
+    pub timeout_ms: Option<u64>,
+    metric: Metric,
+    fusion: Fusion,
+    /// So many hits of each search count.
+    window: usize,
+    /// The arguments of YIELD_SCORE_AS, or empty.
+    names: [Vec<u8>; 3],
+    /// The arguments of FT.AGGREGATE for all that follows COMBINE.
+    pipeline: ArgVec,
+}
+
+fn expect(cursor: &mut Cursor<'_>, word: &'static str) -> Result<(), Error> {
+    if cursor.flag(word) { Ok(()) } else { Err(Error::MissingArgument(word)) }
+}
+
+impl Hybrid {
+    /// Parses the arguments after `FT.HYBRID name`.
+    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Hybrid, Error> {
+        let mut hybrid = Hybrid {
+            searches: Default::default(),
+            cursor: None,
+            timeout_ms: None,
+            metric: Metric::L2,
+            fusion: Fusion::ReciprocalRank { constant: 60.0 },
+            window: 20,
+            names: Default::default(),
+            pipeline: ArgVec::default(),
+        };
+        let cursor = &mut Cursor(args);
+        hybrid.parse_text(cursor)?;
+        hybrid.parse_vector(definition, cursor)?;
+        if cursor.flag("COMBINE") {
+            hybrid.parse_fusion(cursor)?;
+        }
+        let pipeline = [&[&b"*"[..], b"DIALECT", b"2"], cursor.0].concat();
+        let (syntax, window) = (Syntax::parse(&pipeline)?, hybrid.window.to_string());
+        let page = [&b"NOCONTENT"[..], b"WITHSCORES", b"LIMIT", b"0", window.as_bytes()];
+        for search in &mut hybrid.searches {
+            page.iter().chain(&syntax.search[1..]).for_each(|word| search.push(word));
+            hybrid.timeout_ms =
+                Request::parse(definition, &Vec::from_iter(search.as_argv().iter()))?.timeout_ms();
+        }
+        (hybrid.cursor, hybrid.pipeline) = (syntax.cursor, pipeline.iter().copied().collect());
+        // A wrong pipeline is refused before the searches run.
+        Aggregation::parse(
+            definition,
+            &Vec::from_iter(hybrid.fuse(&Default::default(), &|| false)?.as_argv().iter()),
+        )?;
+        Ok(hybrid)
+    }
+
+    /// Returns false if YIELD_SCORE_AS is not next.
+    fn parse_name(&mut self, score: usize, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
+        let is_next = cursor.flag("YIELD_SCORE_AS");
+        if is_next {
+            self.names[score] = cursor.value("YIELD_SCORE_AS")?.to_vec();
+        }
+        Ok(is_next)
+    }
+
+    fn parse_text(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+        expect(cursor, "SEARCH")?;
+        self.searches[TEXT].push(cursor.value("SEARCH")?);
+        loop {
+            if cursor.flag("SCORER") {
+                self.searches[TEXT].push(b"SCORER");
+                self.searches[TEXT].push(cursor.value("SCORER")?);
+            } else if !self.parse_name(TEXT, cursor)? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn parse_vector(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+        expect(cursor, "VSIM")?;
+        let (name, vector) = (bare(cursor.value("VSIM")?), cursor.value("VSIM")?);
+        let Some(Kind::Vector { space, .. }) = definition.field(name).map(|(_, field)| field.kind) else {
+            return Err(Error::ExpectedField("VECTOR", 0, name.into()));
+        };
+        self.metric = space.metric;
+        let mut similarity = Similarity { k: 10, radius: None, attributes: String::new(), filter: None };
+        let is_range = cursor.flag("RANGE");
+        if is_range || cursor.flag("KNN") {
+            self.parse_similarity(&mut similarity, cursor.list("VSIM")?)?;
+        }
+        self.parse_name(VECTOR, cursor)?;
+        if cursor.flag("FILTER") {
+            // The count is optional.
+            let is_counted = Cursor(cursor.0).count("FILTER").is_ok();
+            let mut list = Cursor(if is_counted {
+                cursor.list("FILTER")?
+            } else {
+                cursor.0.split_off(..1).unwrap_or_default()
+            });
+            similarity.filter = Some(list.value("FILTER")?).filter(|filter| filter.trim_ascii() != b"*");
+            self.parse_similarity(&mut similarity, list.0)?;
+        }
+        while matches!(cursor.0, [option, _, ..] if ["POLICY", "BATCH_SIZE", "YIELD_SCORE_AS"].contains(&&*keyword(option)))
+        {
+            self.parse_similarity(&mut similarity, cursor.0.split_off(..2).unwrap_or_default())?;
+        }
+        if is_range != similarity.radius.is_some() {
+            return Err(Error::MissingArgument(if is_range { "RADIUS" } else { "RANGE" }));
+        }
+        let is_parameter = matches!(vector, [b'$', name @ ..] if name.iter().all(|&byte| byte.is_ascii() && is_word_byte(byte)));
+        let query = similarity.query(name, if is_parameter { vector } else { b"$__vector" });
+        self.searches[VECTOR] = [&query[..], b"SORTBY", b"__distance", b"PARAMS", b"2", b"__vector", vector]
+            .into_iter()
+            .collect();
+        Ok(())
+    }
+
+    fn parse_similarity(&mut self, similarity: &mut Similarity<'_>, args: Args<'_>) -> Result<(), Error> {
+        let (mut list, attributes) = (Cursor(args), &mut similarity.attributes);
+        while let Some(option) = list.next() {
+            match keyword(option).as_str() {
+                "K" => similarity.k = list.count_in("K", 1..=usize::MAX)?,
+                "RADIUS" => similarity.radius = Some(list.number_in("RADIUS", 0.0..=f64::MAX)?),
+                "EF_RUNTIME" => *attributes += &format!("$EF_RUNTIME:{};", list.count("EF_RUNTIME")?),
+                "EPSILON" => {
+                    *attributes += &format!("$EPSILON:{};", list.number_in("EPSILON", 0.0..=f64::MAX)?)
+                }
+                "POLICY" if list.flag("ADHOC") || list.flag("ADHOC_BF") => {
+                    *attributes += "$HYBRID_POLICY:ADHOC_BF;"
+                }
+                // The graph is searched once, and each shard sends K neighbors.
+                "POLICY" => list.only("POLICY", "BATCHES")?,
+                "BATCH_SIZE" => _ = list.count("BATCH_SIZE")?,
+                "SHARD_K_RATIO" => _ = list.number_in("SHARD_K_RATIO", 0.0..=1.0)?,
+                "YIELD_SCORE_AS" => self.names[VECTOR] = list.value("YIELD_SCORE_AS")?.to_vec(),
+                _ => return Err(Error::UnknownArgument(option.into())),
+            }
+        }
+        Ok(())
+    }
+
+    fn parse_fusion(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+        if cursor.flag("LINEAR") {
+            self.fusion = Fusion::Linear { weights: [0.3, 0.7] };
+        } else if !cursor.flag("RRF") {
+            return Err(unsupported("COMBINE", cursor.value("COMBINE")?));
+        }
+        let is_counted = Cursor(cursor.0).count("COMBINE").is_ok();
+        let mut list = Cursor(if is_counted { cursor.list("COMBINE")? } else { &[] });
+        while let Some(option) = list.next() {
+            match (keyword(option).as_str(), &mut self.fusion) {
+                ("CONSTANT", Fusion::ReciprocalRank { constant }) => {
+                    *constant = list.number_in("CONSTANT", 0.0..=f64::MAX)?
+                }
+                ("ALPHA", Fusion::Linear { weights }) => {
+                    weights[TEXT] = list.number_in("ALPHA", f64::MIN..=f64::MAX)?
+                }
+                ("BETA", Fusion::Linear { weights }) => {
+                    weights[VECTOR] = list.number_in("BETA", f64::MIN..=f64::MAX)?
+                }
+                ("WINDOW", _) => self.window = list.count_in("WINDOW", 1..=limits::RESULTS)?,
+                ("YIELD_SCORE_AS", _) => self.names[COMBINED] = list.value("YIELD_SCORE_AS")?.to_vec(),
+                _ => return Err(Error::UnknownArgument(option.into())),
+            }
+        }
+        self.parse_name(COMBINED, cursor).map(drop)
+    }
+
+    /// A distance becomes a similarity, which is 1 for equal vectors.
+    fn score(&self, search: usize, hit: &Hit) -> f64 {
+        match hit.distance(0).filter(|_| search == VECTOR) {
+            None => hit.score,
+            Some(distance) if self.metric == Metric::L2 => 1.0 / (1.0 + distance),
+            Some(distance) => 1.0 - distance / 2.0,
+        }
+    }
+
+    /// Ranks the hits of both searches, and returns the arguments of the aggregation that makes the result.
+    pub fn fuse(&self, pages: &[Hits; 2], is_late: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
+        let (deadline, mut by_key) = (&Deadline::new(is_late), BTreeMap::new());
+        for (search, page) in pages.iter().enumerate() {
+            for (hit, rank) in page.hits.iter().zip(1..) {
+                deadline.spend(1)?;
+                let (_, scores, combined) = by_key.entry(hit.key()).or_insert((hit, [None; 2], 0.0f64));
+                let score = *scores[search].insert(self.score(search, hit));
+                *combined += match self.fusion {
+                    Fusion::ReciprocalRank { constant } => 1.0 / (constant + f64::from(rank)),
+                    Fusion::Linear { weights } => weights[search] * score,
+                };
+            }
+        }
+        let mut ranked = Vec::from_iter(by_key.values());
+        ranked.sort_by(|a, b| b.2.total_cmp(&a.2).then(a.0.sequence.cmp(&b.0.sequence)));
+        let [keys, words] = [ranked.len(), 3 + 4 * ranked.len()].map(|count| count.to_string());
+        let in_keys = [b"INKEYS", keys.as_bytes()].into_iter().chain(by_key.keys().copied());
+        let fused = [b"_FUSED", words.as_bytes()].into_iter().chain(self.names.iter().map(Vec::as_slice));
+        let mut args: ArgVec = self.pipeline.as_argv().iter().chain(in_keys).chain(fused).collect();
+        for &(hit, [text, vector], combined) in ranked {
+            args.push(hit.key());
+            for score in [text, vector, Some(combined)] {
+                args.push(score.map(f64::to_le_bytes).as_slice().as_flattened());
+            }
+        }
+        Ok(args)
+    }
+
+    /// Returns the keys and scores of one search, for its cursor.
+    pub fn table(&self, search: usize, page: &Hits, is_late: &dyn Fn() -> bool) -> Result<Table, Error> {
+        let (deadline, mut rows) = (&Deadline::new(is_late), Rows::default());
+        for hit in &page.hits {
+            rows.push(&[Value::Text(hit.key.clone()), Value::Number(self.score(search, hit))], deadline)?;
+        }
+        Ok(Table { columns: ["__key", "__score"].map(|name| Column::Named(name.into())).into(), rows })
+    }
+}
+
+/// The options of VSIM.
+struct Similarity<'a> {
+    k: usize,
+    radius: Option<f64>,
+    /// In the syntax of a query.
+    attributes: String,
+    filter: Option<&'a [u8]>,
+}
+
+impl Similarity<'_> {
+    fn query(&self, field: &[u8], parameter: &[u8]) -> Vec<u8> {
+        let escaped = |&byte: &u8| (!is_word_byte(byte)).then_some(b'\\').into_iter().chain([byte]);
+        let field: Vec<u8> = field.iter().flat_map(escaped).collect();
+        let end = format!("]=>{{{}$YIELD_DISTANCE_AS:__distance}} ", self.attributes);
+        let filter = self.filter.map(|filter| [b"(", filter, b")"].concat());
+        match self.radius {
+            Some(radius) => {
+                let range = format!(":[VECTOR_RANGE {radius} ");
+                [b"@", &field[..], range.as_bytes(), parameter, end.as_bytes(), &filter.unwrap_or_default()]
+                    .concat()
+            }
+            None => {
+                let knn = format!("=>[KNN {} @", self.k);
+                [filter.as_deref().unwrap_or(b"*"), knn.as_bytes(), &field, b" ", parameter, end.as_bytes()]
+                    .concat()
+            }
+        }
+    }
+}

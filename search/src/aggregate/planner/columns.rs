@@ -1,0 +1,162 @@
+//! Gives each property a column, and each column of a document its source.
+
+use crate::aggregate::inputs::{FromIndex, FromKey, Inputs};
+use crate::aggregate::syntax::bare;
+use crate::aggregate::table::Column;
+use crate::aggregate::top::SortKey;
+use crate::arguments::{Args, Cursor};
+use crate::definition::{Definition, KeyType, Kind, Location};
+use crate::error::Error;
+use crate::limits;
+use std::collections::BTreeMap;
+
+pub struct Columns<'a> {
+    definition: &'a Definition,
+    /// From dialect 3, a reply shows all matches of a path. The pipeline uses the first.
+    shows_arrays: bool,
+    pub inputs: Inputs,
+    pub list: Vec<Column>,
+    by_name: BTreeMap<Vec<u8>, usize>,
+    /// The properties that are no fields, such as `__key`.
+    pub special: BTreeMap<&'a [u8], FromIndex>,
+    loads_all: bool,
+    /// Whether the rows are groups, and no documents.
+    is_grouped: bool,
+}
+
+impl<'a> Columns<'a> {
+    pub fn new(definition: &'a Definition, returns_arrays: bool) -> Columns<'a> {
+        Columns {
+            definition,
+            shows_arrays: returns_arrays && definition.key_type() == KeyType::Json,
+            inputs: Inputs::default(),
+            list: Vec::new(),
+            by_name: BTreeMap::new(),
+            special: BTreeMap::from([(&b"__key"[..], FromIndex::Key)]),
+            loads_all: false,
+            is_grouped: false,
+        }
+    }
+
+    fn add(&mut self, column: Column) -> Result<usize, Error> {
+        if self.list.len() == limits::PROPERTIES {
+            return Err(Error::Limit { what: "properties", limit: limits::PROPERTIES });
+        }
+        self.by_name.extend(column.name().map(|name| (name.clone(), self.list.len())));
+        self.list.push(column);
+        Ok(self.list.len() - 1)
+    }
+
+    pub fn add_from_index(&mut self, column: Column, input: FromIndex) -> Result<usize, Error> {
+        self.add(column).inspect(|&column| self.inputs.from_index.push((column, input)))
+    }
+
+    pub fn add_from_key(&mut self, column: Column, input: FromKey) -> Result<usize, Error> {
+        if self.is_grouped {
+            return Err(Error::LoadAfterGroups);
+        }
+        self.add(column).inspect(|&column| self.inputs.from_key.push((column, input)))
+    }
+
+    /// Returns the column in which APPLY stores a property.
+    pub fn assign(&mut self, name: &[u8]) -> Result<usize, Error> {
+        let shown = self.list.iter().position(|column| column.name().is_some_and(|own| own == name));
+        let column = shown.map_or_else(|| self.add(Column::Named(name.to_vec())), Ok)?;
+        self.by_name.insert(name.to_vec(), column);
+        Ok(column)
+    }
+
+    /// Returns the column of a property. A field of the schema needs no LOAD.
+    pub fn find(&mut self, name: &[u8]) -> Result<usize, Error> {
+        if let Some(&column) = self.by_name.get(name) {
+            return Ok(column);
+        }
+        let is_known = self.special.contains_key(name)
+            || self.definition.field(name).is_some()
+            || self.loads_all && self.definition.key_type() == KeyType::Hash;
+        if self.is_grouped || !is_known {
+            return Err(Error::UnknownProperty(name.into()));
+        }
+        self.add_input(name, name, self.loads_all)
+    }
+
+    pub fn load(&mut self, identifier: &[u8], name: &[u8]) -> Result<(), Error> {
+        if self.is_grouped {
+            return Err(Error::LoadAfterGroups);
+        }
+        if self.by_name.contains_key(name) {
+            Ok(())
+        } else {
+            self.add_input(identifier, name, true).map(drop)
+        }
+    }
+
+    pub fn load_all(&mut self) -> Result<(), Error> {
+        self.loads_all = true;
+        self.add_from_key(Column::Pairs, FromKey::All).map(drop)
+    }
+
+    /// With `wants_original`, the value of a SORTABLE field comes from the index only if it is the same there.
+    fn add_input(&mut self, identifier: &[u8], name: &[u8], wants_original: bool) -> Result<usize, Error> {
+        let (column, key_type) = (Column::Named(name.to_vec()), self.definition.key_type());
+        if let Some(&input) = self.special.get(identifier) {
+            return self.add_from_index(column, input);
+        }
+        let (location, is_numeric) = match self.definition.field(identifier) {
+            Some((place, field)) => {
+                let is_in_index = match (field.kind, key_type) {
+                    (Kind::Geo | Kind::Vector { .. }, _) => false,
+                    (Kind::Numeric, KeyType::Hash) => true,
+                    (_, KeyType::Hash) => field.is_sortable && (field.is_unnormalized || !wants_original),
+                    (_, KeyType::Json) => field.is_sortable && field.is_unnormalized && !wants_original,
+                };
+                if is_in_index {
+                    return self.add_from_index(column, FromIndex::Field(place));
+                }
+                (field.location.clone(), field.kind == Kind::Numeric)
+            }
+            None => match Location::parse(identifier, key_type) {
+                Ok(location) if key_type == KeyType::Hash || identifier.starts_with(b"$") => {
+                    (location, false)
+                }
+                // Like a field that no document has, a wrong path returns nothing.
+                _ => (Location { identifier: Vec::new(), path: None }, false),
+            },
+        };
+        if !self.shows_arrays {
+            return self.add_from_key(column, FromKey::Field { location, is_numeric });
+        }
+        self.add_from_key(column, FromKey::Matches(location.clone()))?;
+        let first = self.add_from_key(Column::Hidden, FromKey::Field { location, is_numeric })?;
+        self.by_name.insert(name.to_vec(), first);
+        Ok(first)
+    }
+
+    /// Replaces all columns with those of groups.
+    pub fn group(&mut self, names: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
+        self.inputs.from_key.retain(|(_, input)| !matches!(input, FromKey::All | FromKey::Matches(_)));
+        (self.list, self.by_name, self.is_grouped) = (Vec::new(), BTreeMap::new(), true);
+        for name in names {
+            if self.by_name.contains_key(&name) {
+                return Err(Error::DuplicateProperty((&name).into()));
+            }
+            self.add(Column::Named(name))?;
+        }
+        Ok(())
+    }
+
+    /// Parses properties, each of which ASC or DESC can follow.
+    pub fn sort_keys(&mut self, args: Args<'_>) -> Result<Vec<SortKey>, Error> {
+        let (mut cursor, mut keys) = (Cursor(args), Vec::new());
+        while let Some(name) = cursor.next() {
+            if keys.len() == limits::SORT_KEYS {
+                return Err(Error::Limit { what: "properties in SORTBY", limit: limits::SORT_KEYS });
+            }
+            keys.push(SortKey {
+                column: self.find(bare(name))?,
+                is_descending: !cursor.flag("ASC") && cursor.flag("DESC"),
+            });
+        }
+        Ok(keys)
+    }
+}

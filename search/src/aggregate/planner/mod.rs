@@ -1,0 +1,220 @@
+//! Turns the clauses of an aggregation into stages.
+
+mod columns;
+mod reduce;
+
+use super::Aggregation;
+use super::groups::Grouping;
+use super::inputs::{FromIndex, FromKey};
+use super::stage::{End, Stage, Step};
+use super::syntax::{Clause, Reduce, Syntax, alias, bare};
+use super::table::Column;
+use super::top::{Selection, SortKey};
+use crate::arguments::{Args, Cursor};
+use crate::definition::Definition;
+use crate::error::Error;
+use crate::expression::{Expression, Name, Operand, Value};
+use crate::limits;
+use crate::options::Options;
+use crate::request::Request;
+use crate::scoring::Scorer;
+use columns::Columns;
+use std::collections::BTreeMap;
+
+/// FT.HYBRID and SORTBY return so many rows, unless MAX, LIMIT or a cursor ask for more.
+const DEFAULT_LIMIT: usize = 10;
+
+struct Planner<'a> {
+    columns: Columns<'a>,
+    parameters: BTreeMap<&'a [u8], &'a [u8]>,
+    /// The size of all expressions, with their parameters.
+    expression_bytes: usize,
+    stages: Vec<Stage>,
+    /// Those of the stage that has no end yet.
+    steps: Vec<Step>,
+}
+
+pub fn plan(definition: &Definition, syntax: &Syntax<'_>) -> Result<Aggregation, Error> {
+    let request = Request::parse(definition, &syntax.search)?;
+    let mut planner = Planner {
+        columns: Columns::new(definition, request.returns_arrays),
+        parameters: Options::parse(definition, &syntax.search[1..])?.context.parameters,
+        expression_bytes: 0,
+        stages: Vec::new(),
+        steps: Vec::new(),
+    };
+    planner.begin(&request, syntax)?;
+    syntax.clauses.iter().try_for_each(|clause| planner.add(clause))?;
+    if has_default_limit(syntax) {
+        planner.limit(0, DEFAULT_LIMIT)?;
+    }
+    let has_independent_rows =
+        planner.stages.is_empty() && request.query.ranges.is_empty() && request.scorer != Scorer::Bm25Norm;
+    if planner.stages.is_empty() || !planner.steps.is_empty() {
+        planner.limit(0, usize::MAX)?;
+    }
+    planner.set_widths();
+    let Planner { columns: Columns { inputs, list: columns, .. }, stages, .. } = planner;
+    let args_for_keys = (syntax.cursor.is_some() && has_independent_rows && !inputs.from_key.is_empty())
+        .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
+    let is_counted = syntax.is_counted || matches!(stages[0].end, End::Select(Selection { end: 0, .. }));
+    Ok(Aggregation { request, inputs, stages, columns, is_counted, cursor: syntax.cursor, args_for_keys })
+}
+
+fn has_default_limit(syntax: &Syntax<'_>) -> bool {
+    let mut last = syntax.clauses.iter().rev().take_while(|clause| !matches!(clause, Clause::Group(..)));
+    (syntax.fused.is_some() || last.clone().any(|clause| matches!(clause, Clause::Sort(..))))
+        && !last.any(|clause| matches!(clause, Clause::Sort(_, Some(_)) | Clause::Limit { .. }))
+        && syntax.cursor.is_none()
+}
+
+impl<'a> Planner<'a> {
+    /// Adds the columns and the stage that follow from the query.
+    fn begin(&mut self, request: &'a Request, syntax: &Syntax<'a>) -> Result<(), Error> {
+        for (place, to) in request.query.similarities().enumerate() {
+            to.alias.iter().try_for_each(|name| self.show(name, FromIndex::Distance(place)))?;
+        }
+        if syntax.adds_scores {
+            self.show(b"__score", FromIndex::Score)?;
+        }
+        // Each shard has its own neighbors, so the nearest of all are chosen before any other step.
+        if let Some(knn) = &request.query.knn {
+            self.sort_by(FromIndex::Distance(0), knn.k)?;
+        }
+        let Some((names, ranked)) = syntax.fused.and_then(<[_]>::split_first_chunk::<3>) else {
+            return Ok(());
+        };
+        for (rank, [key, scores @ ..]) in ranked.as_chunks::<4>().0.iter().enumerate() {
+            let [text, vector, combined] = scores.map(|bytes| bytes.try_into().ok().map(f64::from_le_bytes));
+            self.columns.inputs.fused.insert(key.to_vec(), [text, vector, combined, Some(rank as f64)]);
+        }
+        self.columns
+            .special
+            .extend([&b"__score"[..], b"__combined_score"].map(|name| (name, FromIndex::Fused(2))));
+        if !syntax.clauses.iter().any(|clause| matches!(clause, Clause::Load(_) | Clause::LoadAll)) {
+            self.columns.find(b"__key")?;
+            if names[2].is_empty() {
+                self.columns.find(b"__score")?;
+            }
+        }
+        for (place, name) in names.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
+            self.show(name, FromIndex::Fused(place))?;
+        }
+        self.sort_by(FromIndex::Fused(3), usize::MAX)
+    }
+
+    fn show(&mut self, name: &'a [u8], input: FromIndex) -> Result<(), Error> {
+        self.columns.special.insert(name, input);
+        self.columns.find(name).map(drop)
+    }
+
+    fn sort_by(&mut self, input: FromIndex, end: usize) -> Result<(), Error> {
+        let column = self.columns.add_from_index(Column::Hidden, input)?;
+        self.end_stage(End::Select(Selection::first(end, vec![SortKey { column, is_descending: false }])))
+    }
+
+    fn add(&mut self, clause: &Clause<'_>) -> Result<(), Error> {
+        match *clause {
+            Clause::LoadAll => self.columns.load_all()?,
+            Clause::Load(list) => {
+                let mut list = Cursor(list);
+                while let Some(identifier) = list.next().map(bare) {
+                    self.columns.load(identifier, alias(&mut list)?.unwrap_or(identifier))?;
+                }
+            }
+            Clause::Apply { expression, name } => {
+                let step = Step::Apply(self.expression(expression)?, self.columns.assign(name)?);
+                self.steps.push(step);
+            }
+            Clause::Filter(expression) => {
+                let step = Step::Filter(self.expression(expression)?);
+                self.steps.push(step);
+            }
+            Clause::Group(keys, ref reducers) => self.group(keys, reducers)?,
+            Clause::Sort(keys, max) => self.sort(keys, max.unwrap_or(usize::MAX))?,
+            Clause::Limit { start, end } => self.limit(start, end)?,
+        }
+        Ok(())
+    }
+
+    fn expression(&mut self, text: &[u8]) -> Result<Expression, Error> {
+        self.count_bytes(text)?;
+        Expression::parse(text, &mut |name| match name {
+            Name::Property(name) => self.columns.find(name).map(Operand::Column),
+            Name::MatchedTerms => {
+                self.columns.add_from_key(Column::Hidden, FromKey::MatchedTerms).map(Operand::Column)
+            }
+            Name::Parameter(name) => {
+                let value = *self.parameters.get(name).ok_or_else(|| Error::NoParameter(name.into()))?;
+                self.count_bytes(value).map(|()| Operand::Constant(Value::Text(value.to_vec())))
+            }
+        })
+    }
+
+    fn count_bytes(&mut self, text: &[u8]) -> Result<(), Error> {
+        self.expression_bytes += text.len();
+        let limit = limits::PIPELINE_BYTES;
+        if self.expression_bytes > limit {
+            Err(Error::Limit { what: "bytes in expressions", limit })
+        } else {
+            Ok(())
+        }
+    }
+
+    fn group(&mut self, keys: Args<'_>, reducers: &[Reduce<'_>]) -> Result<(), Error> {
+        if reducers.len() > limits::REDUCERS {
+            return Err(Error::Limit { what: "reducers", limit: limits::REDUCERS });
+        }
+        let keys = keys.iter().map(|key| bare(key));
+        let grouping = Grouping {
+            keys: keys.clone().map(|key| self.columns.find(key)).collect::<Result<_, _>>()?,
+            reducers: reducers
+                .iter()
+                .map(|reduce| reduce.plan(&mut self.columns))
+                .collect::<Result<_, _>>()?,
+        };
+        self.end_stage(End::Group(grouping))?;
+        self.set_widths();
+        self.columns.group(keys.map(Vec::from).chain(reducers.iter().map(Reduce::property)))
+    }
+
+    fn sort(&mut self, keys: Args<'_>, max: usize) -> Result<(), Error> {
+        let keys = self.columns.sort_keys(keys)?;
+        match &mut self.stages[..] {
+            // A LIMIT of rows without an order may choose any, so it chooses the best.
+            [Stage { end: End::Select(limit), .. }]
+            | [.., Stage { end: End::Group(_), .. }, Stage { end: End::Select(limit), .. }]
+                if limit.keys.is_empty() && self.steps.is_empty() =>
+            {
+                (limit.keys, limit.end) = (keys, limit.end.min(limit.start.saturating_add(max)));
+                Ok(())
+            }
+            _ => self.end_stage(End::Select(Selection::first(max, keys))),
+        }
+    }
+
+    fn limit(&mut self, start: usize, end: usize) -> Result<(), Error> {
+        // The stage before need not keep more rows than this one.
+        if let Some(Stage { end: End::Select(before), .. }) = self.stages.last_mut()
+            && !self.steps.iter().any(|step| matches!(step, Step::Filter(_)))
+        {
+            before.end = before.end.min(before.start.saturating_add(end));
+        }
+        self.end_stage(End::Select(Selection { start, ..Selection::first(end, Vec::new()) }))
+    }
+
+    fn end_stage(&mut self, end: End) -> Result<(), Error> {
+        if self.stages.len() == limits::STAGES {
+            return Err(Error::Limit { what: "steps with GROUPBY, SORTBY or LIMIT", limit: limits::STAGES });
+        }
+        self.stages.push(Stage { width: 0, steps: std::mem::take(&mut self.steps), end });
+        Ok(())
+    }
+
+    /// Gives the stages since the last GROUPBY all columns, because a later one can use another field of the documents.
+    fn set_widths(&mut self) {
+        for stage in self.stages.iter_mut().filter(|stage| stage.width == 0) {
+            stage.width = self.columns.list.len().max(1);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The arguments of each reducer.
+
+use super::columns::Columns;
+use crate::aggregate::reducers::{Reducer, Shape};
+use crate::aggregate::syntax::{Reduce, bare};
+use crate::aggregate::table::Column;
+use crate::aggregate::top::{Selection, SortKey};
+use crate::arguments::{Cursor, keyword};
+use crate::error::Error;
+use std::collections::BTreeSet;
+
+/// COLLECT copies the names into each entry.
+const COLLECTED_NAME_MAX_BYTES: usize = 256;
+
+impl Reduce<'_> {
+    pub(super) fn property(&self) -> Vec<u8> {
+        self.name.map(Vec::from).unwrap_or_else(|| {
+            let args = self.args.iter().map(|arg| bare(arg)).collect::<Vec<_>>().join(&b',');
+            [b"__generated_alias", self.function, &args].concat().to_ascii_lowercase()
+        })
+    }
+
+    pub(super) fn plan(&self, columns: &mut Columns<'_>) -> Result<Reducer, Error> {
+        let mut cursor = Cursor(self.args);
+        let mut column = || columns.find(bare(cursor.value("REDUCE")?));
+        let reducer = match keyword(self.function).as_str() {
+            "COUNT" => Reducer::Count,
+            "SUM" => Reducer::Sum(column()?),
+            "AVG" => Reducer::Mean(column()?),
+            "MIN" => Reducer::Min(column()?),
+            "MAX" => Reducer::Max(column()?),
+            "STDDEV" => Reducer::Deviation(column()?),
+            "QUANTILE" => Reducer::Quantile(column()?, cursor.number_in("QUANTILE", 0.0..=1.0)?),
+            "COUNT_DISTINCT" => Reducer::CountDistinct(column()?),
+            "COUNT_DISTINCTISH" => Reducer::EstimateDistinct(column()?),
+            "TOLIST" => Reducer::List(column()?),
+            "RANDOM_SAMPLE" => Reducer::Pick {
+                columns: vec![column()?],
+                selection: Selection::first(
+                    cursor.count("RANDOM_SAMPLE")?,
+                    vec![SortKey { column: 1, is_descending: false }],
+                ),
+                shape: Shape::Sample,
+            },
+            "FIRST_VALUE" => {
+                let value = column()?;
+                let by =
+                    if cursor.0.len() > 1 && cursor.flag("BY") { std::mem::take(&mut cursor.0) } else { &[] };
+                pick(vec![value], Selection::first(1, columns.sort_keys(by)?), Shape::FirstValue)
+            }
+            "COLLECT" => collect(&mut cursor, columns)?,
+            _ => return Err(Error::UnknownReducer(self.function.into())),
+        };
+        cursor.next().map_or(Ok(reducer), |extra| Err(Error::UnknownArgument(extra.into())))
+    }
+}
+
+/// Appends the columns of the order to those that are picked.
+fn pick(mut columns: Vec<usize>, mut selection: Selection, shape: Shape) -> Reducer {
+    for key in &mut selection.keys {
+        columns.push(std::mem::replace(&mut key.column, columns.len()));
+    }
+    Reducer::Pick { columns, selection, shape }
+}
+
+fn collect(cursor: &mut Cursor<'_>, columns: &mut Columns<'_>) -> Result<Reducer, Error> {
+    if !cursor.flag("FIELDS") {
+        return Err(Error::MissingArgument("FIELDS"));
+    }
+    let mut seen = BTreeSet::new();
+    let names: Vec<Vec<u8>> = match (!cursor.flag("*")).then(|| cursor.list("FIELDS")).transpose()? {
+        None | Some([b"*"]) => columns.list.iter().filter_map(Column::name).cloned().collect(),
+        Some(names) => {
+            names.iter().map(|name| bare(name)).filter(|&name| seen.insert(name)).map(Vec::from).collect()
+        }
+    };
+    if names.iter().any(|name| name.len() > COLLECTED_NAME_MAX_BYTES) {
+        return Err(Error::Limit { what: "bytes in a name of COLLECT", limit: COLLECTED_NAME_MAX_BYTES });
+    }
+    let picked = names.iter().map(|name| columns.find(name)).collect::<Result<_, _>>()?;
+    let mut selection = Selection::first(usize::MAX, Vec::new());
+    while let Some(option) = cursor.next() {
+        match keyword(option).as_str() {
+            "DISTINCT" => selection.distinct_columns = Some(names.len()),
+            "SORTBY" => selection.keys = columns.sort_keys(cursor.list("SORTBY")?)?,
+            "LIMIT" => {
+                selection.start = cursor.count("LIMIT")?;
+                selection.end = selection.start + cursor.count("LIMIT")?;
+            }
+            _ => return Err(Error::UnknownArgument(option.into())),
+        }
+    }
+    Ok(pick(picked, selection, Shape::Maps(names)))
+}

@@ -1,0 +1,229 @@
+//! The functions of REDUCE. Each has a state for each group, which shards send as a value.
+
+use super::rows::{Row, work, write_value};
+use super::top::{Selection, Top};
+use crate::expression::Value;
+use crate::wire::Writer;
+use fastrand::Rng;
+use keyspace::types::hyperloglog::{self, Registers};
+use std::collections::BTreeSet;
+
+const SPARSE_MAX_BYTES: usize = 1000;
+
+/// A `usize` is the column that the reducer reads.
+pub enum Reducer {
+    Count,
+    Sum(usize),
+    Mean(usize),
+    Min(usize),
+    Max(usize),
+    Deviation(usize),
+    Quantile(usize, f64),
+    CountDistinct(usize),
+    EstimateDistinct(usize),
+    List(usize),
+    /// Selects among rows that have only these columns. A sample adds a random number to each.
+    Pick {
+        columns: Vec<usize>,
+        selection: Selection,
+        shape: Shape,
+    },
+}
+
+/// What becomes of the picked rows.
+pub enum Shape {
+    FirstValue,
+    Sample,
+    /// COLLECT, with the names of the first columns.
+    Maps(Vec<Vec<u8>>),
+}
+
+/// Describes some numbers.
+#[derive(Clone, Copy, Default)]
+pub struct Summary {
+    count: f64,
+    /// Their sum, minimum, maximum or, for a deviation, their mean.
+    value: f64,
+    /// The sum of the squares of their distances from the mean.
+    squares: f64,
+}
+
+pub enum State {
+    Summary(Summary),
+    Numbers(Vec<f64>),
+    Set(BTreeSet<Value>),
+    HyperLogLog(Vec<u8>),
+    Top(Top),
+}
+
+impl Reducer {
+    pub fn start(&self) -> State {
+        match self {
+            Reducer::Min(_) => State::Summary(Summary { value: f64::INFINITY, ..Summary::default() }),
+            Reducer::Max(_) => State::Summary(Summary { value: f64::NEG_INFINITY, ..Summary::default() }),
+            Reducer::Count | Reducer::Sum(_) | Reducer::Mean(_) | Reducer::Deviation(_) => {
+                State::Summary(Summary::default())
+            }
+            Reducer::Quantile(..) => State::Numbers(Vec::new()),
+            Reducer::CountDistinct(_) | Reducer::List(_) => State::Set(BTreeSet::new()),
+            Reducer::EstimateDistinct(_) => State::HyperLogLog(hyperloglog::empty()),
+            Reducer::Pick { .. } => State::Top(Top::default()),
+        }
+    }
+
+    /// Adds a row to a group, and returns the work that this was.
+    #[inline]
+    pub fn add(&self, state: &mut State, row: &[Value], rng: &mut Rng) -> usize {
+        use Reducer::*;
+        let values = match (self, &mut *state) {
+            (Pick { columns, selection, shape }, State::Top(top)) => {
+                let mut picked: Row = columns.iter().map(|&column| row[column].clone()).collect();
+                let (work, is_sample) = (work(&picked), matches!(shape, Shape::Sample));
+                picked.extend(is_sample.then(|| Value::Number(rng.f64())));
+                if !is_sample || picked[0].exists() {
+                    top.offer(selection, picked.into());
+                }
+                return work;
+            }
+            (Count | Pick { .. }, _) => &[Value::Number(1.0)],
+            (CountDistinct(at) | EstimateDistinct(at), _) => std::slice::from_ref(&row[*at]),
+            (Sum(at) | Mean(at) | Min(at) | Max(at) | Deviation(at) | Quantile(at, _) | List(at), _) => {
+                row[*at].items()
+            }
+        };
+        for value in values.iter().filter(|value| value.exists()) {
+            self.add_value(state, value);
+        }
+        if let [Value::Number(_)] = values { 1 } else { work(values) }
+    }
+
+    #[inline]
+    fn add_value(&self, state: &mut State, value: &Value) {
+        match state {
+            State::Summary(summary) => {
+                if let Some(value) = value.number() {
+                    self.combine(summary, Summary { count: 1.0, value, squares: 0.0 });
+                }
+            }
+            State::Numbers(numbers) => numbers.extend(value.number()),
+            State::Set(set) if !set.contains(value) => _ = set.insert(value.clone()),
+            State::HyperLogLog(counter) => {
+                let mut element = Writer::default();
+                write_value(&mut element, value);
+                let _ = hyperloglog::add(counter, &element.0, SPARSE_MAX_BYTES);
+            }
+            State::Set(_) | State::Top(_) => {}
+        }
+    }
+
+    #[inline]
+    fn combine(&self, summary: &mut Summary, other: Summary) {
+        let count = summary.count + other.count;
+        match self {
+            Reducer::Min(_) => summary.value = summary.value.min(other.value),
+            Reducer::Max(_) => summary.value = summary.value.max(other.value),
+            // Unlike a plain sum of squares, this stays exact for large numbers that are close together.
+            Reducer::Deviation(_) => {
+                let (distance, share) = (other.value - summary.value, other.count / count.max(1.0));
+                summary.squares += other.squares + summary.count * share * distance * distance;
+                summary.value += distance * share;
+            }
+            _ => summary.value += other.value,
+        }
+        summary.count = count;
+    }
+
+    /// Returns a state as a value for [`Reducer::merge`].
+    pub fn part(&self, state: State) -> Value {
+        let packed =
+            |numbers: &[f64]| Value::Text(numbers.iter().flat_map(|number| number.to_le_bytes()).collect());
+        match state {
+            State::Summary(Summary { count, value, squares }) => packed(&[count, value, squares]),
+            State::Numbers(numbers) => packed(&numbers),
+            State::Set(set) => Value::List(set.into_iter().collect()),
+            State::HyperLogLog(counter) => Value::Text(counter),
+            State::Top(top) => Value::List(top.into_sorted(self.picks().0).map(Value::List).collect()),
+        }
+    }
+
+    /// Adds the state of another shard. Returns `None` if it is not one of this reducer.
+    pub fn merge(&self, state: &mut State, part: Value) -> Option<()> {
+        match (state, part) {
+            (State::Summary(summary), Value::Text(bytes)) => {
+                let mut numbers = unpacked(&bytes);
+                self.combine(
+                    summary,
+                    Summary { count: numbers.next()?, value: numbers.next()?, squares: numbers.next()? },
+                );
+            }
+            (State::Numbers(numbers), Value::Text(bytes)) => numbers.extend(unpacked(&bytes)),
+            (State::Set(set), Value::List(values)) => set.extend(values),
+            (State::HyperLogLog(counter), Value::Text(other)) => {
+                hyperloglog::encoding(&other)?;
+                let own = std::mem::replace(counter, other);
+                if own != hyperloglog::empty() {
+                    let mut registers = Registers::new();
+                    registers.merge(&own).and(registers.merge(counter)).ok()?;
+                    registers.write_to(counter, SPARSE_MAX_BYTES).ok()?;
+                }
+            }
+            (State::Top(top), Value::List(rows)) => {
+                let Reducer::Pick { columns, selection, shape } = self else { return None };
+                let width = columns.len() + usize::from(matches!(shape, Shape::Sample));
+                for row in &rows {
+                    top.offer(selection, row.items().get(..width)?.into());
+                }
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    pub fn result(&self, state: State) -> Value {
+        Value::Number(match (self, state) {
+            (Reducer::Mean(_), State::Summary(summary)) => summary.value / summary.count,
+            (Reducer::Deviation(_), State::Summary(summary)) => {
+                (summary.squares / (summary.count - 1.0).max(1.0)).sqrt()
+            }
+            (_, State::Summary(summary)) => summary.value,
+            (Reducer::Quantile(_, share), State::Numbers(mut numbers)) if !numbers.is_empty() => {
+                let rank = ((share * numbers.len() as f64).ceil() as usize).max(1);
+                *numbers.select_nth_unstable_by(rank - 1, f64::total_cmp).1
+            }
+            (_, State::Numbers(_)) => f64::NAN,
+            (Reducer::List(_), state) => return self.part(state),
+            (_, State::Set(set)) => set.len() as f64,
+            (_, State::HyperLogLog(counter)) => hyperloglog::cardinality(&counter).unwrap_or(0) as f64,
+            (_, State::Top(top)) => {
+                let (selection, shape) = self.picks();
+                return shape.of(top.into_sorted(selection).skip(selection.start));
+            }
+        })
+    }
+
+    fn picks(&self) -> (&Selection, &Shape) {
+        let Reducer::Pick { selection, shape, .. } = self else {
+            unreachable!("no other reducer keeps rows")
+        };
+        (selection, shape)
+    }
+}
+
+impl Shape {
+    fn of(&self, rows: impl Iterator<Item = Row>) -> Value {
+        let first = |mut row: Row| row.swap_remove(0);
+        match self {
+            Shape::FirstValue => rows.map(first).find(Value::exists).unwrap_or(Value::Null),
+            Shape::Sample => Value::List(rows.map(first).collect()),
+            Shape::Maps(names) => {
+                let pairs =
+                    |row| names.iter().cloned().zip(row).filter(|(_, value)| *value != Value::Missing);
+                Value::List(rows.map(|row| Value::Map(pairs(row).collect())).collect())
+            }
+        }
+    }
+}
+
+fn unpacked(bytes: &[u8]) -> impl Iterator<Item = f64> {
+    bytes.as_chunks().0.iter().copied().map(f64::from_le_bytes)
+}

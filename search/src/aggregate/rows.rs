@@ -1,0 +1,106 @@
+//! Rows in one buffer. They have this form between stages, between nodes and in cursors.
+
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::expression::{BYTES_PER_WORK, Value};
+use crate::limits;
+use crate::wire::{Reader, Writer};
+
+/// The first byte of encoded rows. It changes with the encoding, with the places of columns and with the states of reducers.
+const VERSION: u8 = 1;
+/// A stage can put values into a list of maps.
+const DEPTH_MAX: usize = 2 * limits::STAGES + 4;
+
+pub type Row = Vec<Value>;
+
+/// A queue.
+#[derive(Default)]
+pub struct Rows {
+    /// The number of rows that there would be without LIMIT and MAX.
+    pub(super) total: u64,
+    pub(super) len: usize,
+    buffer: Writer,
+    /// The bytes before this place have been popped.
+    start: usize,
+}
+
+impl Rows {
+    pub(super) fn push(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
+        let before = self.buffer.0.len();
+        self.buffer.list(row, write_value);
+        self.len += 1;
+        deadline.spend(1 + (self.buffer.0.len() - before) / BYTES_PER_WORK)
+    }
+
+    /// Returns the first row, with so many columns.
+    pub(super) fn pop(&mut self, width: usize, deadline: &Deadline<'_>) -> Result<Option<Row>, Error> {
+        let Some(len) = self.len.checked_sub(1) else { return Ok(None) };
+        let mut input = Reader(&self.buffer.0[self.start..]);
+        let mut row = read_row(&mut input)?;
+        row.resize(width, Value::Missing);
+        let end = self.buffer.0.len() - input.0.len();
+        deadline.spend(width + (end - self.start) / BYTES_PER_WORK)?;
+        (self.len, self.start) = (len, end);
+        Ok(Some(row))
+    }
+
+    /// Frees unused memory if that is worth a copy, and returns the size of the rest.
+    pub(super) fn shrink(&mut self) -> usize {
+        if self.start > self.buffer.0.len() / 2 {
+            self.buffer.0.drain(..std::mem::take(&mut self.start));
+        }
+        self.buffer.0.shrink_to_fit();
+        self.buffer.0.len()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer(vec![VERSION]);
+        out.number(self.total);
+        out.number(self.len as u64);
+        out.0.extend_from_slice(&self.buffer.0[self.start..]);
+        out.0
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Rows> {
+        let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
+        let (total, len) = (input.number()?, input.number()?.try_into().ok()?);
+        Some(Rows { total, len, buffer: Writer(input.0.to_vec()), start: 0 })
+    }
+}
+
+/// Equal values get equal bytes.
+pub fn write_value(out: &mut Writer, value: &Value) {
+    out.0.push(value.kind());
+    match value {
+        Value::Missing | Value::Null => {}
+        Value::Number(number) => out.double(if number.is_nan() { f64::NAN } else { number + 0.0 }),
+        Value::Text(text) => out.bytes(text),
+        Value::List(items) => out.list(items, write_value),
+        Value::Map(pairs) => out.list(pairs, |out, (name, value)| {
+            out.bytes(name);
+            write_value(out, value);
+        }),
+    }
+}
+
+pub fn read_row(input: &mut Reader<'_>) -> Result<Row, Error> {
+    input.list(|input| read_value(input, DEPTH_MAX)).ok_or(Error::DamagedRows)
+}
+
+fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
+    let inner = |input: &mut Reader<'_>| read_value(input, depth_left.checked_sub(1)?);
+    Some(match input.0.split_off_first()? {
+        0 => Value::Missing,
+        1 => Value::Null,
+        2 => Value::Number(input.double()?),
+        3 => Value::Text(input.bytes()?),
+        4 => Value::List(input.list(inner)?),
+        5 => Value::Map(input.list(|input| Some((input.bytes()?, inner(input)?)))?),
+        _ => return None,
+    })
+}
+
+/// Returns the work of copying values.
+pub fn work(values: &[Value]) -> usize {
+    1 + values.iter().map(Value::memory_bytes).sum::<usize>() / BYTES_PER_WORK
+}

@@ -1,0 +1,133 @@
+//! A part of a pipeline: steps that see one row at a time, and then one that collects the rows.
+
+use super::groups::{Grouping, Groups};
+use super::reducers::Reducer;
+use super::rows::{Rows, work};
+use super::top::{Selection, Top};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::expression::{Expression, Value};
+use std::borrow::Cow;
+
+pub enum Step {
+    Apply(Expression, usize),
+    Filter(Expression),
+}
+
+pub enum End {
+    Group(Grouping),
+    Select(Selection),
+}
+
+pub struct Stage {
+    /// The number of columns before the end.
+    pub width: usize,
+    pub steps: Vec<Step>,
+    pub end: End,
+}
+
+enum Collected<'a> {
+    Groups(Groups<'a>),
+    Sorted(&'a Selection, Top),
+    Unsorted(&'a Selection, Rows),
+}
+
+/// A stage while it runs.
+pub struct Run<'a> {
+    stage: &'a Stage,
+    collected: Collected<'a>,
+    /// The total of the input. FILTER lowers it.
+    pub total: u64,
+    deadline: &'a Deadline<'a>,
+}
+
+impl<'a> Run<'a> {
+    pub fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> Run<'a> {
+        let collected = match &stage.end {
+            End::Group(grouping) => Collected::Groups(Groups::new(grouping, seed)),
+            End::Select(selection) if selection.keys.is_empty() => {
+                Collected::Unsorted(selection, Rows::default())
+            }
+            End::Select(selection) => Collected::Sorted(selection, Top::default()),
+        };
+        Run { stage, collected, total: 0, deadline }
+    }
+
+    pub fn push(&mut self, row: &mut [Value]) -> Result<(), Error> {
+        for step in &self.stage.steps {
+            match step {
+                Step::Apply(expression, column) => {
+                    row[*column] = expression.evaluate_until(row, self.deadline)?
+                }
+                Step::Filter(expression) if expression.evaluate_until(row, self.deadline)?.is_true() => {}
+                Step::Filter(_) => {
+                    self.total = self.total.saturating_sub(1);
+                    return Ok(());
+                }
+            }
+        }
+        self.collect(Cow::Borrowed(row))
+    }
+
+    #[inline]
+    fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
+        match &mut self.collected {
+            Collected::Groups(groups) => groups.add(&row, self.deadline),
+            Collected::Sorted(selection, top) => {
+                self.deadline.spend(work(&row)).map(|()| top.offer(selection, row))
+            }
+            Collected::Unsorted(selection, rows) if rows.len < selection.end => {
+                rows.push(&row, self.deadline)
+            }
+            Collected::Unsorted(..) => Ok(()),
+        }
+    }
+
+    /// Whether further rows change only the total.
+    pub fn is_full(&self) -> bool {
+        matches!(&self.collected, Collected::Unsorted(selection, rows) if rows.len == selection.end)
+    }
+
+    /// Returns what a shard sends: the states of its groups, or its rows up to the end of the selection.
+    pub fn into_part(self) -> Result<Rows, Error> {
+        let mut part = Rows::default();
+        match self.collected {
+            Collected::Groups(groups) => return groups.into_rows(Reducer::part, self.deadline),
+            Collected::Sorted(selection, top) => {
+                top.into_sorted(selection).try_for_each(|row| part.push(&row, self.deadline))?
+            }
+            Collected::Unsorted(_, rows) => part = rows,
+        }
+        part.total = self.total;
+        Ok(part)
+    }
+
+    /// Adds the result of [`Run::into_part`].
+    pub fn merge(&mut self, mut part: Rows) -> Result<(), Error> {
+        self.total = self.total.saturating_add(part.total);
+        match &mut self.collected {
+            Collected::Groups(groups) => groups.merge(part, self.deadline)?,
+            Collected::Unsorted(_, rows) if rows.len == 0 => *rows = part,
+            _ => {
+                while let Some(row) = part.pop(self.stage.width, self.deadline)? {
+                    self.collect(row.into())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub fn into_rows(self) -> Result<Rows, Error> {
+        let deadline = self.deadline;
+        match self.collected {
+            Collected::Groups(groups) => groups.into_rows(Reducer::result, deadline),
+            Collected::Sorted(selection, _) | Collected::Unsorted(selection, _) => {
+                let mut rows = self.into_part()?;
+                for _ in 0..selection.start.min(rows.len) {
+                    rows.pop(1, deadline)?;
+                }
+                Ok(rows)
+            }
+        }
+    }
+}

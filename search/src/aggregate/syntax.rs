@@ -1,0 +1,143 @@
+//! The arguments of FT.AGGREGATE as they are written. Their meaning depends on options that can come last, such as PARAMS.
+
+use crate::arguments::{Args, Cursor, keyword};
+use crate::error::Error;
+use crate::limits;
+
+pub enum Clause<'a> {
+    Load(Args<'a>),
+    LoadAll,
+    Apply { expression: &'a [u8], name: &'a [u8] },
+    Filter(&'a [u8]),
+    Group(Args<'a>, Vec<Reduce<'a>>),
+    Sort(Args<'a>, Option<usize>),
+    Limit { start: usize, end: usize },
+}
+
+pub struct Reduce<'a> {
+    pub function: &'a [u8],
+    pub args: Args<'a>,
+    pub name: Option<&'a [u8]>,
+}
+
+/// The options of WITHCURSOR.
+#[derive(Clone, Copy, Default)]
+pub struct CursorOptions {
+    pub count: Option<usize>,
+    pub max_idle_ms: Option<u64>,
+}
+
+#[derive(Default)]
+pub struct Syntax<'a> {
+    /// The query, and the options that FT.SEARCH has too.
+    pub search: Vec<&'a [u8]>,
+    pub clauses: Vec<Clause<'a>>,
+    pub adds_scores: bool,
+    pub is_counted: bool,
+    pub cursor: Option<CursorOptions>,
+    /// The internal option `_FUSED`, with which FT.HYBRID runs its pipeline: the names of the three scores, and then
+    /// each key with its scores, the best first.
+    pub fused: Option<Args<'a>>,
+}
+
+impl<'a> Syntax<'a> {
+    pub fn parse(args: Args<'a>) -> Result<Syntax<'a>, Error> {
+        let mut cursor = Cursor(args);
+        let mut syntax = Syntax { search: vec![cursor.value("the query")?], ..Syntax::default() };
+        while let Some(option) = cursor.next() {
+            let (name, position) = (keyword(option), args.len() - cursor.0.len() - 1);
+            if let Some(clause) = parse_clause(&name, &mut cursor)? {
+                syntax.clauses.push(clause);
+            } else if skip_search_option(&name, &mut cursor)? {
+                syntax.search.extend(&args[position..args.len() - cursor.0.len()]);
+            } else if !syntax.parse_option(&name, &mut cursor)? {
+                return Err(Error::UnknownOption(option.into(), position));
+            }
+            if syntax.clauses.len() > limits::PROPERTIES {
+                return Err(Error::Limit { what: "steps", limit: limits::PROPERTIES });
+            }
+        }
+        Ok(syntax)
+    }
+
+    fn parse_option(&mut self, name: &str, cursor: &mut Cursor<'a>) -> Result<bool, Error> {
+        match (name, &mut self.cursor) {
+            ("ADDSCORES", _) => self.adds_scores = true,
+            ("WITHCOUNT", _) => self.is_counted = true,
+            ("WITHOUTCOUNT", _) => self.is_counted = false,
+            ("WITHCURSOR", options) => *options = Some(CursorOptions::default()),
+            ("COUNT", Some(options)) => options.count = Some(cursor.count_in("COUNT", 1..=usize::MAX)?),
+            ("MAXIDLE", Some(options)) => {
+                options.max_idle_ms = Some(cursor.count_in("MAXIDLE", 1..=usize::MAX)? as u64)
+            }
+            ("_FUSED", _) => self.fused = Some(cursor.list("_FUSED")?),
+            // Any order is right then.
+            ("NOSORT", _) => {}
+            ("EXPLAINSCORE" | "WITHSCHEMA", _) => return Err(Error::Unsupported(name.into())),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+fn skip_search_option(name: &str, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
+    match name {
+        "VERBATIM" | "NOSTOPWORDS" | "INORDER" => {}
+        "DIALECT"
+        | "TIMEOUT"
+        | "SCORER"
+        | "BM25STD_TANH_FACTOR"
+        | "PAYLOAD"
+        | "SLOP"
+        | "LANGUAGE"
+        | "EXPANDER"
+        | "FORMAT" => _ = cursor.next(),
+        "PARAMS" => _ = cursor.list("PARAMS")?,
+        "INKEYS" => _ = cursor.list("INKEYS")?,
+        "INFIELDS" => _ = cursor.list("INFIELDS")?,
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+fn parse_clause<'a>(name: &str, cursor: &mut Cursor<'a>) -> Result<Option<Clause<'a>>, Error> {
+    Ok(Some(match name {
+        "LOAD" if cursor.flag("*") => Clause::LoadAll,
+        "LOAD" => Clause::Load(cursor.list("LOAD")?),
+        "APPLY" => {
+            let expression = cursor.value("APPLY")?;
+            Clause::Apply { expression, name: alias(cursor)?.unwrap_or(expression) }
+        }
+        "FILTER" => Clause::Filter(cursor.value("FILTER")?),
+        "GROUPBY" => {
+            let (keys, mut reducers) = (cursor.list("GROUPBY")?, Vec::new());
+            while cursor.flag("REDUCE") {
+                reducers.push(Reduce {
+                    function: cursor.value("REDUCE")?,
+                    args: cursor.list("REDUCE")?,
+                    name: alias(cursor)?,
+                });
+            }
+            Clause::Group(keys, reducers)
+        }
+        "SORTBY" => {
+            let keys = cursor.list("SORTBY")?;
+            let max = cursor.flag("MAX").then(|| cursor.count("MAX")).transpose()?;
+            Clause::Sort(keys, max.filter(|&max| max > 0))
+        }
+        "LIMIT" => match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
+            (1.., 0) => return Err(Error::OffsetWithoutResults),
+            (start, count) => Clause::Limit { start, end: start + count },
+        },
+        _ => return Ok(None),
+    }))
+}
+
+pub fn alias<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Error> {
+    cursor.flag("AS").then(|| cursor.value("AS")).transpose()
+}
+
+/// Returns the name of a property without `@`.
+pub fn bare(name: &[u8]) -> &[u8] {
+    name.strip_prefix(b"@").unwrap_or(name)
+}

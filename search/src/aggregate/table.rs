@@ -1,0 +1,180 @@
+//! The result of an aggregation, and its replies.
+
+use super::rows::Rows;
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::expression::{BYTES_PER_WORK, Value};
+use crate::reply::reply_to;
+use protocol::{Reply, Resp};
+use std::collections::BTreeSet;
+
+/// How a reply shows a column.
+#[derive(Clone)]
+pub enum Column {
+    Named(Vec<u8>),
+    Hidden,
+    /// A map, whose pairs are shown unless a column has their name.
+    Pairs,
+}
+
+impl Column {
+    pub fn name(&self) -> Option<&Vec<u8>> {
+        if let Column::Named(name) = self { Some(name) } else { None }
+    }
+}
+
+#[derive(Default)]
+pub struct Table {
+    pub(super) columns: Vec<Column>,
+    pub(super) rows: Rows,
+}
+
+impl Table {
+    pub fn len(&self) -> usize {
+        self.rows.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Frees unused memory, and returns the size of the rest.
+    pub fn shrink(&mut self) -> usize {
+        let name_bytes: usize = self.columns.iter().filter_map(Column::name).map(Vec::len).sum();
+        self.rows.shrink() + size_of_val(&self.columns[..]) + name_bytes
+    }
+
+    /// Returns a table without rows, which takes the total.
+    pub fn start_page(&mut self) -> Table {
+        let mut page = Table::default();
+        page.rows.total = std::mem::take(&mut self.rows.total);
+        page
+    }
+
+    /// Moves the first rows to a page, until that has so many.
+    pub fn fill(&mut self, page: &mut Table, len: usize, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
+        let deadline = &Deadline::new(is_late);
+        page.columns.clone_from(&self.columns);
+        while page.len() < len
+            && let Some(row) = self.rows.pop(self.columns.len(), deadline)?
+        {
+            page.rows.push(&row, deadline)?;
+        }
+        Ok(())
+    }
+
+    /// Removes up to so many rows, and returns the texts in their first column.
+    pub fn take_keys(&mut self, count: usize, is_late: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
+        let (deadline, mut keys) = (&Deadline::new(is_late), Vec::new());
+        while keys.len() < count
+            && let Some(row) = self.rows.pop(1, deadline)?
+        {
+            keys.push(row[0].shown().into_owned());
+        }
+        Ok(keys)
+    }
+
+    fn total(&self) -> i64 {
+        i64::try_from(self.rows.total.max(self.len() as u64)).unwrap_or(i64::MAX)
+    }
+
+    /// Appends the reply of FT.AGGREGATE.
+    pub fn reply(self, out: &mut Vec<u8>, resp3: bool, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
+        let (reply, total) = (&mut reply_to(out, resp3), self.total());
+        if !resp3 {
+            reply.array(1 + self.len());
+            reply.integer(total);
+            return self.write_rows(reply, false, is_late);
+        }
+        reply.map(5);
+        reply.simple("attributes");
+        reply.array(0);
+        reply.simple("format");
+        reply.simple("STRING");
+        reply.simple("results");
+        reply.array(self.len());
+        self.write_rows(reply, true, is_late)?;
+        reply.simple("total_results");
+        reply.integer(total);
+        reply.simple("warning");
+        reply.array(0);
+        Ok(())
+    }
+
+    /// Appends the reply of FT.HYBRID.
+    pub fn reply_as_hybrid(
+        self,
+        elapsed_ms: f64,
+        out: &mut Vec<u8>,
+        resp: Resp,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
+        let reply = &mut Reply::new(out, resp);
+        reply.map(4);
+        reply.simple("total_results");
+        reply.integer(self.total());
+        reply.simple("results");
+        reply.array(self.len());
+        self.write_rows(reply, false, is_late)?;
+        reply.simple("warnings");
+        reply.array(0);
+        reply.simple("execution_time");
+        reply.double_text(&Value::Number(elapsed_ms).shown());
+        Ok(())
+    }
+
+    fn write_rows(
+        mut self,
+        reply: &mut Reply<'_>,
+        has_labels: bool,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
+        let deadline = &Deadline::new(is_late);
+        let names: BTreeSet<_> = self.columns.iter().filter_map(Column::name).collect();
+        let name_bytes: usize = names.iter().map(|name| name.len()).sum();
+        while let Some(row) = self.rows.pop(self.columns.len(), deadline)? {
+            deadline.spend(name_bytes / BYTES_PER_WORK)?;
+            let (mut pairs, mut others) = (Vec::new(), &[][..]);
+            for (column, value) in self.columns.iter().zip(&row) {
+                match (column, value) {
+                    (Column::Pairs, Value::Map(all)) => others = all,
+                    (Column::Named(name), _) if *value != Value::Missing => pairs.push((name, value)),
+                    _ => {}
+                }
+            }
+            pairs.extend(
+                others.iter().filter(|(name, _)| !names.contains(name)).map(|(name, value)| (name, value)),
+            );
+            if has_labels {
+                reply.map(2);
+                reply.simple("extra_attributes");
+            }
+            write_map(reply, pairs.into_iter());
+            if has_labels {
+                reply.simple("values");
+                reply.array(0);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write_map<'a>(reply: &mut Reply<'_>, pairs: impl ExactSizeIterator<Item = (&'a Vec<u8>, &'a Value)>) {
+    reply.map(pairs.len());
+    for (name, value) in pairs {
+        reply.bulk(name);
+        write_value(reply, value);
+    }
+}
+
+fn write_value(reply: &mut Reply<'_>, value: &Value) {
+    match value {
+        Value::Missing | Value::Null => reply.null(),
+        Value::Number(_) | Value::Text(_) => reply.bulk(&value.shown()),
+        Value::List(items) => {
+            reply.array(items.len());
+            items.iter().for_each(|item| write_value(reply, item));
+        }
+        Value::Map(pairs) => write_map(reply, pairs.iter().map(|(name, value)| (name, value))),
+    }
+}

@@ -1,0 +1,143 @@
+//! FT.AGGREGATE, FT.HYBRID and FT.CURSOR.
+
+use super::common::{deadline, find, query, refusal, run};
+use super::rights::{Use, readable_patterns};
+use crate::common::prelude::*;
+use indexing::{Cursor, Deadline, Query, SearchError};
+use os::clock;
+use protocol::{ArgVec, Reply, Resp};
+use search::{Aggregation, Hybrid, Table};
+
+fn aggregate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (query, user, resp) =
+        (query::<Aggregation>(cx, args)?, cx.session.user_name().to_vec(), cx.reply.resp);
+    run(cx, &query.index.clone(), move |searches, place, out| {
+        let Some(options) = query.request.cursor else {
+            let table = searches.aggregate(&query, place)?;
+            return Ok(table.reply(out, resp == Resp::V3, &|| query.deadline.has_passed())?);
+        };
+        let cursor = searches.open_cursor(&query, &user, options, place)?;
+        reply_page(searches.read_cursor(cursor, &query, None, place)?, &query.deadline, out, resp)
+    })
+}
+
+fn reply_page(
+    (page, id): (Table, u64),
+    deadline: &Deadline,
+    out: &mut Vec<u8>,
+    resp: Resp,
+) -> Result<(), SearchError> {
+    Reply::new(out, resp).array(2);
+    page.reply(out, resp == Resp::V3, &|| deadline.has_passed())?;
+    Reply::new(out, resp).integer(id as i64);
+    Ok(())
+}
+
+fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (index, patterns) = (find(cx, args, Use::Search)?, readable_patterns(cx, args));
+    let request = Hybrid::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
+    let query = Query {
+        deadline: deadline(cx, request.timeout_ms),
+        index,
+        request,
+        args: ArgVec::default(),
+        patterns,
+    };
+    let (user, resp, start) = (cx.session.user_name().to_vec(), cx.reply.resp, clock::monotonic());
+    run(cx, &query.index.clone(), move |searches, place, out| {
+        let is_late = &|| query.deadline.has_passed();
+        let Some(options) = query.request.cursor else {
+            let table = searches.hybrid(&query, place)?;
+            return Ok(table.reply_as_hybrid(
+                (clock::monotonic() - start).as_secs_f64() * 1e3,
+                out,
+                resp,
+                is_late,
+            )?);
+        };
+        // As in Redis, each search gets a cursor, and nothing is fused.
+        let (pages, mut reply) = (searches.search_both(&query, place)?, Reply::new(out, resp));
+        reply.map(3);
+        for (search, name) in ["SEARCH", "VSIM"].into_iter().enumerate() {
+            let table = query.request.table(search, &pages[search], is_late)?;
+            reply.simple(name);
+            reply.integer(searches.keep_cursor(Cursor::new(&query, &user, options, table))? as i64);
+        }
+        reply.simple("warnings");
+        reply.array(0);
+        Ok(())
+    })
+}
+
+/// Reads the index and the ID of a cursor, which is the request.
+fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, ReplyError> {
+    let (index, patterns) = (find(cx, args, Use::Search)?, readable_patterns(cx, args));
+    let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
+    Ok(Query { index, request, args: ArgVec::default(), patterns, deadline: deadline(cx, None) })
+}
+
+fn read_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (query, user, resp) = (cursor_query(cx, args)?, cx.session.user_name().to_vec(), cx.reply.resp);
+    // Clients repeat the options of WITHCURSOR.
+    if args.flag("MAXIDLE") {
+        args.u64()?;
+    }
+    let count = if args.flag("COUNT") { Some(args.u64()? as usize).filter(|&count| count > 0) } else { None };
+    if args.rest().next().is_some() {
+        return Err(ReplyError::SYNTAX);
+    }
+    run(cx, &query.index.clone(), move |searches, place, out| {
+        let cursor =
+            searches.take_cursor(&query, &user, query.request).ok_or(SearchError::NoCursor(query.request))?;
+        reply_page(searches.read_cursor(cursor, &query, count, place)?, &query.deadline, out, resp)
+    })
+}
+
+fn delete_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let query = cursor_query(cx, args)?;
+    let cursor = cx.server.searches.take_cursor(&query, cx.session.user_name(), query.request);
+    cursor.map(|_| cx.reply.ok()).ok_or(ReplyError::fixed("Cursor does not exist"))
+}
+
+fn expire_cursors(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    cursor_query(cx, args)?;
+    cx.reply.integer(cx.server.searches.expire_cursors() as i64);
+    Ok(())
+}
+
+const CURSOR: &[CommandSpec] = &[
+    row::search("read", -4, flags!(READONLY | WALKS), read_cursor)
+        .acl(acl!(SEARCH | READ))
+        .since("1.1.0")
+        .summary("Returns the next rows of an aggregation.")
+        .complexity("O(N) where N is the number of returned rows")
+        .syntax("index cursor [option...]"),
+    row::search("del", 4, flags!(READONLY), delete_cursor)
+        .acl(acl!(SEARCH | READ))
+        .since("1.1.0")
+        .summary("Deletes a cursor.")
+        .complexity("O(1)")
+        .syntax("index cursor"),
+    row::search("gc", 4, flags!(READONLY), expire_cursors)
+        .acl(acl!(SEARCH | READ))
+        .since("1.1.0")
+        .summary("Deletes the cursors that were idle for too long.")
+        .complexity("O(N) where N is the number of cursors")
+        .syntax("index cursor"),
+];
+
+pub const COMMANDS: &[CommandSpec] = &[
+    row::search("ft.aggregate", -3, flags!(READONLY | WALKS), aggregate)
+        .acl(acl!(SEARCH | READ))
+        .since("1.1.0")
+        .summary("Groups, transforms and sorts the matches of a query.")
+        .complexity("O(N) where N is the number of matches")
+        .syntax("index query [option...]"),
+    row::search("ft.hybrid", -7, flags!(READONLY | WALKS), hybrid)
+        .acl(acl!(SEARCH | READ))
+        .since("8.4.0")
+        .summary("Combines the rankings of a text search and a vector search.")
+        .complexity("O(N) where N is the number of matches")
+        .syntax("index option..."),
+    row::container("ft.cursor", flags!(), CURSOR).since("1.1.0").summary("The cursors of aggregations."),
+];

@@ -1,0 +1,77 @@
+//! Runs FT.AGGREGATE and the searches of FT.HYBRID.
+
+use crate::question::{Place, Query, Question, Scope};
+use crate::{Result, Searches};
+use os::random;
+use search::{Aggregation, Args, Definition, Hits, Hybrid, Rows, Source, Table};
+use std::cell::Cell;
+use store::Access;
+
+impl Question for Aggregation {
+    const NAME: &str = "AGGREGATE";
+    const HAS_DIALECT: bool = true;
+    type Part = Rows;
+
+    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Aggregation, search::Error> {
+        Aggregation::parse(definition, args)
+    }
+
+    fn timeout_ms(&self) -> Option<u64> {
+        self.request().timeout_ms()
+    }
+
+    fn needs_only(&self, definition: &Definition, fields: usize) -> bool {
+        Question::needs_only(self.request(), definition, fields)
+            && self.indexed_fields().all(|place| place < fields)
+    }
+
+    fn answer(
+        searches: &Searches,
+        query: &Query<Self>,
+        scope: Option<&Scope<'_>>,
+        access: Access,
+    ) -> Result<Rows> {
+        let (live, changes, lacks_keys) =
+            (&query.index, searches.catch_up_for(query, access)?, Cell::new(false));
+        let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
+            if searches
+                .read_key(query, key, access, |source| read(source, live.may_have_changed(key, changes)))?
+                .is_none()
+            {
+                lacks_keys.set(true);
+                // The key may have moved to a node that is asked later.
+                scope.iter().for_each(|scope| _ = scope.counted.borrow_mut().remove(key));
+            }
+            Ok(())
+        };
+        let (rows, _) = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+            query.request.scan((&live.definition, index), is_visible, &read_key, random::seed(), is_late)
+        })?;
+        if lacks_keys.get() && searches.is_gone(live) { Err(search::Error::Altered.into()) } else { Ok(rows) }
+    }
+
+    fn encode(rows: &Rows) -> Vec<u8> {
+        rows.encode()
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Option<Rows> {
+        Rows::decode(bytes)
+    }
+}
+
+impl Searches {
+    pub fn aggregate(&self, query: &Query<Aggregation>, place: Place) -> Result<Table> {
+        Ok(query.request.finish(self.ask(query, place)?, random::seed(), &|| query.deadline.has_passed())?)
+    }
+
+    /// Returns the hits of SEARCH and of VSIM.
+    pub fn search_both(&self, query: &Query<Hybrid>, place: Place) -> Result<[Hits; 2]> {
+        let [text, vector] = query.request.searches.clone();
+        Ok([self.search(&query.other(text)?, place)?, self.search(&query.other(vector)?, place)?])
+    }
+
+    pub fn hybrid(&self, query: &Query<Hybrid>, place: Place) -> Result<Table> {
+        let args = query.request.fuse(&self.search_both(query, place)?, &|| query.deadline.has_passed())?;
+        self.aggregate(&query.other(args)?, place)
+    }
+}
