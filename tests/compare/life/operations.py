@@ -15,7 +15,7 @@ from life.clients import Application
 from life.cluster import Cluster, Node, View, eventually, parse_slots
 from life.history import History, Key, Value
 from life.scenario import FEWEST_SHARDS, OF_TOOL, Fault, Feature, Operation
-from life.settings import CACHE_BYTES, FOLDER, NODES, endpoint
+from life.settings import FOLDER, NODES, endpoint
 from life.terminal import SHORT_FAULT_SECONDS, Terminal
 
 # A manual failover ends after 5 s.
@@ -221,7 +221,7 @@ class Operator:
 
         limit(0)
         yield
-        limit(CACHE_BYTES)
+        limit(cluster.settings.cache_bytes)
 
     def _forget(self, node: Node) -> None:
         self._terminal.run(f"cluster remove-node {self._rng.choice([node.id, endpoint(node.host)])} {{any}}")

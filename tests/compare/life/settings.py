@@ -45,6 +45,11 @@ class Settings(Deployment):
         directives = tuple(line for line in lines if not line.startswith(("#", "port ", "bind ", "protected-mode ")))
         return Settings(True, 1, timeout, Persistence.EVERYSEC, directives=directives, scenario=scenario)
 
+    @property
+    def cache_bytes(self) -> int:
+        """The last release needs megabytes for each database, which eviction cannot free."""
+        return CACHE_BYTES + (3 << 20 if self.has(Feature.LAST_RELEASE) and self.has(Feature.DATABASES) else 0)
+
     def has(self, feature: Feature) -> bool:
         return feature in self.scenario.features
 
@@ -75,7 +80,11 @@ class Settings(Deployment):
     def _server_config(self, host: str) -> list[str]:
         of_feature = {
             # `evictions.py` switches to the policy of the file while it watches a node.
-            Feature.FULL_CACHE: [f"maxmemory {CACHE_BYTES}", "maxmemory-policy volatile-lru", "repl-backlog-size 1mb"],
+            Feature.FULL_CACHE: [
+                f"maxmemory {self.cache_bytes}",
+                "maxmemory-policy volatile-lru",
+                "repl-backlog-size 1mb",
+            ],
             Feature.SYNC: ["replication-mode sync", f"min-sync-replicas {self.scenario.min_sync_replicas}"],
             Feature.USERS: [f"masteruser {NODE}", f"masterauth {PASSWORD}"],
             Feature.THREADS: ["io-threads 3"],
