@@ -6,8 +6,9 @@ use roaring::RoaringBitmap;
 pub type DocId = u32;
 
 /// Most vectors are in one document, which needs no allocation.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub enum Postings {
+    #[default]
     Empty,
     One(DocId),
     Many(Box<RoaringBitmap>),

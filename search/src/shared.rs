@@ -116,6 +116,12 @@ impl SmallBytes {
     }
 }
 
+impl Default for SmallBytes {
+    fn default() -> SmallBytes {
+        SmallBytes::Inline(0, [0; INLINE_BYTES])
+    }
+}
+
 impl Deref for SmallBytes {
     type Target = [u8];
 

@@ -1,22 +1,29 @@
 //! Items by small numbers. An unused number takes no memory, and a clone shares all pages that do not change.
 
-use crate::shared::Shared;
+use crate::shared::{Shared, Transient};
 use std::ops::{Index, IndexMut};
+use triomphe::{Arc, HeaderSlice};
 
 /// The numbers of a page, and the pages of a branch.
 const FAN: usize = 64;
 /// A page has room for at most so many further items.
-const SPARE: usize = 4;
-const PAGE_BYTES: usize = 48;
+const SPARE: usize = 8;
+const PAGE_BYTES: usize = 40;
 
+/// It is a part of its branch, so that only the access to the item misses the cache.
 #[derive(Clone)]
 struct Page<T> {
     /// A bit for each number that has an item.
     used: u64,
-    items: Vec<T>,
+    /// In the order of their numbers. Default values fill the room behind them.
+    items: Arc<HeaderSlice<Transient, [T]>>,
 }
 
 impl<T> Page<T> {
+    fn len(&self) -> usize {
+        self.used.count_ones() as usize
+    }
+
     /// Returns the place of an item, or else the place where it belongs.
     #[inline]
     fn place(&self, id: u32) -> Result<usize, usize> {
@@ -29,11 +36,28 @@ impl<T> Page<T> {
     }
 }
 
+impl<T: Clone + Default> Page<T> {
+    /// Copies the items first if a clone shares them.
+    fn edit(&mut self, item_bytes: usize) -> &mut [T] {
+        if !self.items.is_unique() {
+            self.items.header.set(self.items.slice.len() * item_bytes);
+            self.items = Arc::from_header_and_iter(Transient::default(), self.items.slice.iter().cloned());
+        }
+        &mut Arc::get_mut(&mut self.items).expect("it has one owner").slice
+    }
+
+    fn set_room(&mut self, room: usize, item_bytes: usize) {
+        let old = self.edit(item_bytes);
+        let items = (0..room).map(|place| old.get_mut(place).map_or_else(T::default, std::mem::take));
+        self.items = Arc::from_header_and_iter(Transient::default(), items);
+    }
+}
+
 #[derive(Clone)]
 struct Branch<T> {
     /// A bit for each page without an unused number.
     full: u64,
-    pages: Shared<[Option<Shared<Page<T>>>; FAN]>,
+    pages: Shared<Vec<Option<Page<T>>>>,
 }
 
 #[derive(Clone)]
@@ -87,21 +111,25 @@ impl<T> Slab<T> {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.len * self.item_bytes + self.pages * PAGE_BYTES + self.branches.len() * FAN * size_of::<usize>()
+        self.len * self.item_bytes + self.pages * PAGE_BYTES
     }
 
     #[inline]
     pub fn get(&self, id: u32) -> Option<&T> {
         let (branch, page) = path(id);
-        let page = self.branches.get(branch)?.pages[page].as_ref()?;
-        page.items.get(page.place(id).ok()?)
+        let page = self.branches.get(branch)?.pages.get(page)?.as_ref()?;
+        page.items.slice.get(page.place(id).ok()?)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        let pages = self.branches.iter().flat_map(|branch| branch.pages.iter()).zip((0..).step_by(FAN));
-        pages
-            .filter_map(|(page, first)| Some((page.as_ref()?, first)))
-            .flat_map(|(page, first): (_, u32)| ones(page.used).map(move |bit| first + bit).zip(&page.items))
+        let pages = self
+            .branches
+            .iter()
+            .flat_map(|branch| (0..FAN).map(|page| branch.pages.get(page)))
+            .zip((0..).step_by(FAN));
+        pages.filter_map(|(page, first)| Some((page?.as_ref()?, first))).flat_map(
+            |(page, first): (_, u32)| ones(page.used).map(move |bit| first + bit).zip(&page.items.slice),
+        )
     }
 
     pub fn first_unused(&self) -> u32 {
@@ -109,22 +137,30 @@ impl<T> Slab<T> {
             return u32::try_from(self.end()).expect("memory ends before 2^32 items");
         };
         let page = self.branches[at].full.trailing_ones() as usize;
-        let bit = self.branches[at].pages[page].as_ref().map_or(0, |page| page.used.trailing_ones());
+        let bit = self.branches[at]
+            .pages
+            .get(page)
+            .and_then(Option::as_ref)
+            .map_or(0, |page| page.used.trailing_ones());
         ((at * FAN + page) * FAN) as u32 + bit
     }
 }
 
-impl<T: Clone> Slab<T> {
+impl<T: Clone + Default> Slab<T> {
     fn page_mut(&mut self, id: u32) -> &mut Page<T> {
         let (branch, page) = path(id);
         while self.branches.len() <= branch {
-            self.branches.push(Branch { full: 0, pages: Shared::new([const { None }; FAN]) });
+            self.branches.push(Branch { full: 0, pages: Shared::default() });
         }
-        let page = self.branches[branch].pages.edit(size_of_val)[page].get_or_insert_with(|| {
+        let pages = self.branches[branch].pages.edit_list();
+        pages.resize_with(pages.len().max(page + 1), || None);
+        pages[page].get_or_insert_with(|| {
             self.pages += 1;
-            Shared::new(Page { used: 0, items: Vec::new() })
-        });
-        page.edit(|page| PAGE_BYTES + page.items.len() * self.item_bytes)
+            Page {
+                used: 0,
+                items: Arc::from_header_and_iter(Transient::default(), std::iter::once(T::default())),
+            }
+        })
     }
 
     /// Gives an item the lowest unused number.
@@ -136,14 +172,17 @@ impl<T: Clone> Slab<T> {
 
     /// Adds or replaces an item.
     pub fn put(&mut self, id: u32, item: T) {
-        let page = self.page_mut(id);
+        let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
         match page.place(id) {
-            Ok(place) => page.items[place] = item,
+            Ok(place) => page.edit(item_bytes)[place] = item,
             Err(place) => {
-                if page.items.len() == page.items.capacity() {
-                    page.items.reserve_exact(page.items.len().clamp(1, SPARE));
+                let len = page.len();
+                if len == page.items.slice.len() {
+                    page.set_room(FAN.min(len + len.min(SPARE)), item_bytes);
                 }
-                page.items.insert(place, item);
+                let later = &mut page.edit(item_bytes)[place..=len];
+                later.rotate_right(1);
+                later[0] = item;
                 page.used |= 1 << (id as usize % FAN);
                 let (is_full, (branch, page)) = (page.used == u64::MAX, path(id));
                 self.branches[branch].full |= u64::from(is_full) << page;
@@ -161,29 +200,24 @@ impl<T: Clone> Slab<T> {
 
     pub fn remove(&mut self, id: u32) -> Option<T> {
         self.get(id)?;
-        let page = self.page_mut(id);
-        let item = page.items.remove(page.place(id).ok()?);
+        let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
+        let (place, len) = (page.place(id).ok()?, page.len() - 1);
+        let later = &mut page.edit(item_bytes)[place..=len];
+        let item = std::mem::take(&mut later[0]);
+        later.rotate_left(1);
         page.used &= !(1 << (id as usize % FAN));
-        trim(&mut page.items, SPARE);
+        if page.items.slice.len() > len + len.min(SPARE) {
+            page.set_room(len, item_bytes);
+        }
         let (is_empty, (branch, page)) = (page.used == 0, path(id));
         self.branches[branch].full &= !(1 << page);
         self.len -= 1;
         if is_empty {
-            self.branches[branch].pages.edit(size_of_val)[page] = None;
+            self.branches[branch].pages.edit_list()[page] = None;
             self.pages -= 1;
             while self.branches.pop_if(|last| last.pages.iter().all(Option::is_none)).is_some() {}
         }
         Some(item)
-    }
-}
-
-/// Moves the items to a block of their size if there is room for more than `spare` others. With `shrink_to_fit`, the
-/// allocator would keep a block that is half full.
-pub fn trim<T>(items: &mut Vec<T>, spare: usize) {
-    if items.capacity() - items.len() > spare {
-        let mut exact = Vec::with_capacity(items.len());
-        exact.append(items);
-        *items = exact;
     }
 }
 
@@ -196,10 +230,10 @@ impl<T> Index<u32> for Slab<T> {
     }
 }
 
-impl<T: Clone> IndexMut<u32> for Slab<T> {
+impl<T: Clone + Default> IndexMut<u32> for Slab<T> {
     fn index_mut(&mut self, id: u32) -> &mut T {
-        let page = self.page_mut(id);
+        let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
         let place = page.place(id).expect("the number is in use");
-        &mut page.items[place]
+        &mut page.edit(item_bytes)[place]
     }
 }

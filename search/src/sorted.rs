@@ -4,7 +4,6 @@
 //! function `is_before`, which is true for all items before that place.
 
 use crate::shared::Shared;
-use crate::slab::trim;
 
 /// A leaf with more items is split.
 const LEAF_LEN: usize = 512;
@@ -18,6 +17,16 @@ const LEAF_BYTES: usize = 48;
 pub struct Keyed {
     pub key: u64,
     pub id: u32,
+}
+
+/// Moves the items to a block of their size if there is room for more than `spare` others. With `shrink_to_fit`, the
+/// allocator would keep a block that is half full.
+pub fn trim<T>(items: &mut Vec<T>, spare: usize) {
+    if items.capacity() - items.len() > spare {
+        let mut exact = Vec::with_capacity(items.len());
+        exact.append(items);
+        *items = exact;
+    }
 }
 
 /// **Invariant:** no leaf is empty.

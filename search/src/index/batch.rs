@@ -11,8 +11,8 @@ use std::cell::OnceCell;
 /// The usual and the greatest number of documents.
 const BATCH_LEN: usize = 4096;
 const MAX_BATCH_LEN: usize = 60_000;
-/// A batch gets a table of its documents if that has at most so many entries for each.
-const TABLE_FACTOR: usize = 256;
+/// A batch gets a table of its documents if that covers at most so many numbers for each.
+const TABLE_FACTOR: usize = 2048;
 /// A list with more entries for each document of the batch is searched instead of read.
 const SKIP_FACTOR: usize = 32;
 /// So many documents are tested between two looks at the deadline.
@@ -23,8 +23,8 @@ pub struct Batch<'a> {
     pub docs: &'a [DocId],
     /// The number of all documents that would be in a batch as dense as this one.
     density: usize,
-    /// For each number from the first document on: 1 + its place, or 0.
-    table: OnceCell<Vec<u16>>,
+    /// For each 32 numbers from the first document on: a bit for each document, and the place behind the last one.
+    table: OnceCell<Vec<(u32, u32)>>,
     pub deadline: &'a Deadline<'a>,
 }
 
@@ -38,10 +38,13 @@ impl<'a> Batch<'a> {
         Batch { docs, density: docs.len() * end / span(docs), table: OnceCell::new(), deadline }
     }
 
-    fn table(&self) -> &[u16] {
+    fn table(&self) -> &[(u32, u32)] {
         self.table.get_or_init(|| {
-            let mut table = vec![0; span(self.docs)];
-            self.docs.iter().zip(1..).for_each(|(doc, place)| table[(doc - self.docs[0]) as usize] = place);
+            let mut table = vec![(0, 0); span(self.docs).div_ceil(32)];
+            for (offset, end) in self.docs.iter().map(|doc| doc - self.docs[0]).zip(1..) {
+                let entry = &mut table[offset as usize / 32];
+                *entry = (entry.0 | 1 << (offset % 32), end);
+            }
             table
         })
     }
@@ -58,10 +61,11 @@ impl<'a> Batch<'a> {
         if span(docs) <= docs.len() * TABLE_FACTOR && list.len <= self.density * SKIP_FACTOR {
             let (table, first) = (self.table(), docs[0]);
             cursor.seek(first);
-            cursor.for_each_below(first + table.len() as DocId, |doc, cursor| {
-                let place = usize::from(table[(doc - first) as usize]);
-                if place > 0 && list.is_live(doc) {
-                    visit(place - 1, cursor);
+            cursor.for_each_below(docs[docs.len() - 1] + 1, |doc, cursor| {
+                let (bits, end) = table[(doc - first) as usize / 32];
+                let from_doc = bits >> ((doc - first) % 32);
+                if from_doc & 1 == 1 && list.is_live(doc) {
+                    visit((end - from_doc.count_ones()) as usize, cursor);
                 }
             });
             return Ok(());

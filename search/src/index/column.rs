@@ -23,7 +23,7 @@ pub struct Values<T> {
     heap_bytes: usize,
 }
 
-impl<T: Copy> Values<T> {
+impl<T: Copy + Default> Values<T> {
     #[inline]
     pub fn of(&self, doc: DocId) -> &[T] {
         let several = || self.several.get(doc).map_or(&[][..], |values| values);

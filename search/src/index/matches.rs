@@ -61,7 +61,7 @@ impl<'a> Search<'a> {
         is_visible: Visibility<'a>,
     ) -> Result<Search<'a>, Error> {
         let query = &request.query;
-        let lacks_text = request.scorer.is_bm25std() && cx.index.weigh(|column| column.words) == 0.0;
+        let lacks_text = request.scorer.is_bm25std() && cx.index.weigh(|field| field.column.words) == 0.0;
         // Without a filter, the nearest neighbors are in the order of their distance.
         let is_scored =
             wants_scores && !lacks_text && !matches!((&query.filter, &query.knn), (Node::All, Some(_)));

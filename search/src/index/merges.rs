@@ -19,11 +19,13 @@ pub struct Merges {
 
 impl Merges {
     /// Begins a merge if one is due. Returns whether one is under way. Both consider only merges of up to `limit_bytes`.
-    pub fn begin(&mut self, index: &Index, limit_bytes: usize) -> bool {
+    /// A merge needs twice the memory of its inputs, so it makes no segment grow beyond `join_bytes`.
+    pub fn begin(&mut self, index: &Index, limit_bytes: usize, join_bytes: usize) -> bool {
         let max_bytes = self.running_bytes().map_or(limit_bytes, |bytes| limit_bytes.min(bytes / PRECEDENCE));
         let running = self.stack.iter().map(|(_, merge)| merge);
-        let due =
-            |field: usize| Some((field, index.columns[field].terms.next_merge(max_bytes, running.clone())?));
+        let due = |field: usize| {
+            Some((field, index.columns[field].terms.next_merge(max_bytes, join_bytes, running.clone())?))
+        };
         if let Some((field, merge)) = (self.turn..index.columns.len()).chain(0..self.turn).find_map(due) {
             self.stack.push((field, merge));
             self.turn = field + 1;
@@ -50,7 +52,7 @@ impl Index {
     /// Does all merges that are due.
     pub fn merge(&mut self) {
         let (mut merges, mut budget) = (Merges::default(), usize::MAX);
-        while merges.begin(self, usize::MAX)
+        while merges.begin(self, usize::MAX, usize::MAX)
             && let Some(complete) = merges.advance(&mut budget)
         {
             complete(self);

@@ -1,5 +1,6 @@
 //! The documents of one index on one node.
 
+mod lengths;
 mod records;
 mod analysis;
 mod column;
@@ -54,6 +55,8 @@ pub struct Index {
 
 struct TextField<'a> {
     column: &'a Column,
+    /// In the schema.
+    place: usize,
     number: u8,
     weight: f64,
 }
@@ -92,8 +95,15 @@ impl Index {
             self.history.last_failure = Some((misfit.to_string().into_bytes(), key.to_vec()));
         }
         let Ok(Some(Content { values, score, payload })) = content else { return self.remove(key) };
-        if !self.records.all.contains(doc) {
-            self.records.insert(doc, key, self.history.additions);
+        let length = self.weigh(|field| match values.get(field.place) {
+            Some(Value::Strings { summary, .. }) => summary.words.into(),
+            Some(Value::Unchanged) => field.column.summaries[doc].words.into(),
+            _ => 0,
+        });
+        if self.records.all.contains(doc) {
+            self.records.set_length(doc, length);
+        } else {
+            self.records.insert(doc, key, self.history.additions, length);
             self.history.additions += 1;
         }
         self.set_values(doc, values);
@@ -102,8 +112,6 @@ impl Index {
             Some(score).filter(|&score| score != self.definition.score),
             payload,
         );
-        let length = self.weigh(|column| column.summaries.get(doc).map_or(0, |summary| summary.words.into()));
-        self.records.set_length(doc, length);
     }
 
     pub fn remove(&mut self, key: &[u8]) {
@@ -124,15 +132,17 @@ impl Index {
     }
 
     fn text_fields(&self) -> impl Iterator<Item = TextField<'_>> {
-        self.definition.fields.iter().zip(&self.columns).filter_map(|(field, column)| match field.kind {
-            Kind::Text { number, weight, .. } => Some(TextField { column, number, weight }),
-            _ => None,
+        self.definition.fields.iter().zip(&self.columns).enumerate().filter_map(|(place, (field, column))| {
+            match field.kind {
+                Kind::Text { number, weight, .. } => Some(TextField { column, place, number, weight }),
+                _ => None,
+            }
         })
     }
 
     /// Adds a count for each TEXT field, with its weight.
-    fn weigh(&self, count: impl Fn(&Column) -> u64) -> f64 {
-        self.text_fields().fold(0.0, |sum, field| sum + count(field.column) as f64 * field.weight)
+    fn weigh(&self, count: impl Fn(&TextField<'_>) -> u64) -> f64 {
+        self.text_fields().fold(0.0, |sum, field| sum + count(&field) as f64 * field.weight)
     }
 
     fn all_vectors(&self) -> impl Iterator<Item = &Vectors> {

@@ -1,5 +1,6 @@
 //! The documents of an index: their keys, and what belongs to no single field.
 
+use super::lengths::Lengths;
 use crate::doc_set::DocSet;
 use crate::postings::DocId;
 use crate::shared::{Shared, SmallBytes};
@@ -11,7 +12,7 @@ use std::hash::BuildHasher;
 /// The code of a key is its slot, followed by so many bits of a hash.
 const HASH_BITS: u32 = u32::BITS - SLOT_COUNT.ilog2();
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Record {
     pub key: SmallBytes,
     /// Counts the documents that were added before this one. An update keeps it.
@@ -24,8 +25,7 @@ pub struct Records {
     pub all: Shared<DocSet>,
     /// By the code of the key, and then by the key.
     by_key: Sorted<(u32, DocId)>,
-    /// The weighted numbers of words, except 0.
-    lengths: Slab<f64>,
+    pub lengths: Lengths,
     /// By length, and then by age. That is the order of the hits of `*`.
     pub by_length: Sorted<DocId>,
     /// Those that differ from the definition's.
@@ -44,7 +44,7 @@ fn before_key(slab: &Slab<Record>, key: &[u8], code: u32) -> impl Fn((u32, DocId
     move |(other, doc)| other < code || other == code && *slab[doc].key < *key
 }
 
-fn before_length(slab: &Slab<Record>, lengths: &Slab<f64>, doc: DocId) -> impl Fn(DocId) -> bool {
+fn before_length(slab: &Slab<Record>, lengths: &Lengths, doc: DocId) -> impl Fn(DocId) -> bool {
     let (length, sequence) = (lengths.get(doc), slab[doc].sequence);
     move |other| {
         let other_length = lengths.get(other);
@@ -58,7 +58,7 @@ impl Records {
             slab: Slab::default(),
             all: Shared::new(DocSet::Bitmap(Vec::new())),
             by_key: Sorted::default(),
-            lengths: Slab::default(),
+            lengths: Lengths::default(),
             by_length: Sorted::default(),
             scores: Slab::default(),
             payloads: Slab::default(),
@@ -88,24 +88,20 @@ impl Records {
         self.slab.first_unused()
     }
 
-    #[inline]
-    pub fn length(&self, doc: DocId) -> f64 {
-        self.lengths.get(doc).copied().unwrap_or(0.0)
-    }
-
-    pub fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64) {
+    pub fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64, length: f64) {
         let (code, record) = (code_of(key), Record { key: SmallBytes::new(key), sequence });
         self.heap_bytes += record.key.heap_bytes();
         self.slab.put(doc, record);
+        self.lengths.set(doc, length);
         self.all.edit(DocSet::memory_bytes).set(doc, true);
         self.by_key.insert((code, doc), before_key(&self.slab, key, code));
         self.by_length.insert(doc, before_length(&self.slab, &self.lengths, doc));
     }
 
     pub fn set_length(&mut self, doc: DocId, length: f64) {
-        if length != self.length(doc) {
+        if length != self.lengths.get(doc) {
             self.by_length.remove(before_length(&self.slab, &self.lengths, doc));
-            self.lengths.set(doc, Some(length).filter(|&length| length != 0.0));
+            self.lengths.set(doc, length);
             self.by_length.insert(doc, before_length(&self.slab, &self.lengths, doc));
         }
     }
@@ -124,7 +120,7 @@ impl Records {
         self.by_key.remove(before_key(&self.slab, key, code_of(key)));
         self.by_length.remove(before_length(&self.slab, &self.lengths, doc));
         self.all.edit(DocSet::memory_bytes).set(doc, false);
-        self.lengths.remove(doc);
+        self.lengths.set(doc, 0.0);
         self.slab.remove(doc);
     }
 }

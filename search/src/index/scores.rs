@@ -22,7 +22,7 @@ pub struct Scores<'a> {
 
 impl<'a> Scores<'a> {
     pub fn new(cx: Context<'a>, scorer: &'a Scorer) -> Scores<'a> {
-        let mean_length = cx.index.weigh(|column| column.words) / cx.index.len().max(1) as f64;
+        let mean_length = cx.index.weigh(|field| field.column.words) / cx.index.len().max(1) as f64;
         let (lengths, totals, seen_at, summands) = Default::default();
         Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
     }
@@ -31,7 +31,7 @@ impl<'a> Scores<'a> {
     pub fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
         let (index, len) = (self.cx.index, batch.docs.len());
         self.lengths.clear();
-        self.lengths.extend(batch.docs.iter().map(|&doc| index.records.length(doc)));
+        self.lengths.extend(batch.docs.iter().map(|&doc| index.records.lengths.get(doc)));
         self.seen_at.resize(len, 0);
         self.summands.reserve(2 * len);
         self.add(plan, batch)?;
@@ -61,7 +61,7 @@ impl<'a> Scores<'a> {
         });
         Figures {
             score: records.scores.get(doc).copied().unwrap_or(index.definition.score),
-            length: records.length(doc),
+            length: records.lengths.get(doc),
             max_frequency: frequencies.fold(0.0, f64::max),
             payload: records.payloads.get(doc).map(|payload| &**payload),
             spread,

@@ -17,6 +17,7 @@ use crate::postings::DocId;
 use crate::request::{Request, SortKey};
 use crate::scoring::Scorer;
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::ops::{ControlFlow, RangeInclusive};
 
 /// To rank a match takes as long as to pass so many documents in a sorted list.
@@ -68,7 +69,7 @@ impl Index {
         let result = if let Some(knn) = &request.query.knn {
             let docs = search.nearest(knn)?;
             let (nearest, _) = search.top(&docs, docs.len(), Order::Distance)?;
-            nearest.into_iter().try_for_each(|(_, found)| visit(found))
+            nearest.into_iter().try_for_each(visit)
         } else {
             let docs = search.candidates(usize::MAX)?.docs;
             search.visit(&docs, |found| if search.can_see(found.doc) { visit(found) } else { Ok(()) })
@@ -76,8 +77,6 @@ impl Index {
         result.err().flatten().map_or(Ok(()), Err)
     }
 }
-
-type Ranked<'a> = (Rank<'a>, Match<'a>);
 
 impl Search<'_> {
     fn best(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
@@ -143,14 +142,19 @@ impl Search<'_> {
     }
 
     /// Returns the first `len` matches, and the greatest score of all.
-    fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Ranked<'_>>, f64), Error> {
-        let mut top = Top::new(len, |a: &Ranked<'_>, b: &Ranked<'_>| order.compare(&a.0, &b.0));
+    fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Match<'_>>, f64), Error> {
+        let mut top = Top::new(len, |a: &Match<'_>, b: &Match<'_>| {
+            // Most comparisons need no look at the document.
+            let by_score =
+                if order == Order::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
+            by_score.then_with(|| order.compare(&a.rank(), &b.rank()))
+        });
         let (mut min_score, mut max_score) = (0.0, 0.0);
         self.visit(docs, |found| {
             if found.score() >= min_score {
-                top.offer((found.rank(), found));
+                top.offer(found);
                 max_score = found.score().max(max_score);
-                min_score = top.bar().filter(|_| order == Order::Score).map_or(0.0, |(rank, _)| rank.score);
+                min_score = top.bar().filter(|_| order == Order::Score).map_or(0.0, Match::score);
             }
             Ok::<_, Error>(())
         })?;
@@ -168,7 +172,7 @@ impl Search<'_> {
             Some(field) => self.by_stored_text(docs, &top, field, stored)?,
             None => top
                 .iter()
-                .map(|(_, found)| self.cx.deadline.spend(1).map(|()| found.hit()))
+                .map(|found| self.cx.deadline.spend(1).map(|()| found.hit()))
                 .collect::<Result<_, _>>()?,
         };
         let max_score = if self.request.scorer == Scorer::Bm25Norm { max_score } else { 0.0 };
@@ -179,11 +183,13 @@ impl Search<'_> {
     fn by_stored_text(
         &self,
         docs: &DocSet,
-        first: &[Ranked<'_>],
+        first: &[Match<'_>],
         field: usize,
         stored: Stored<'_>,
     ) -> Result<Vec<Hit>, Error> {
-        let (Some((last, _)), order) = (first.last(), self.request.order) else { return Ok(Vec::new()) };
+        let (Some(last), order) = (first.last().map(Match::rank), self.request.order) else {
+            return Ok(Vec::new());
+        };
         let read = |key: &[u8]| {
             let values = stored(key)?.into_values(&self.cx.index.definition).ok()?;
             let Raw::Strings(strings) = values.get(field)? else { return None };
@@ -193,7 +199,7 @@ impl Search<'_> {
         self.visit(docs, |found| {
             let rank = found.rank();
             let is_cut = matches!(rank.sort_value, SortValue::Text(start) if start.len() == START_BYTES);
-            if order.compare(&rank, last).is_le() || is_cut && rank.sort_value == last.sort_value {
+            if order.compare(&rank, &last).is_le() || is_cut && rank.sort_value == last.sort_value {
                 let mut hit = found.hit();
                 if is_cut && let Some(text) = read(rank.key) {
                     hit.sort_value = SortValue::Text(text);

@@ -14,6 +14,8 @@ use crate::postings::DocId;
 use tantivy_bitpacker::{BitPacker, BitUnpacker};
 
 const BLOCK_LEN: usize = 64;
+/// The bits of a width. All values are below 2^31.
+const WIDTH_BITS: u32 = 5;
 /// A list also has a bitmap if that takes at most so many bits for each document.
 const BITMAP_BITS: usize = 24;
 /// The document of a cursor behind the last one.
@@ -41,14 +43,14 @@ pub fn read_varint(bytes: &mut &[u8]) -> usize {
 }
 
 /// Appends values, and returns the number of bits that each takes.
-fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u8 {
+fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u16 {
     let width = (u32::BITS - values.clone().fold(0, |all, value| all | value).leading_zeros()) as u8;
     if width > 0 {
         let mut packer = BitPacker::new();
         values.for_each(|value| packer.write(value.into(), width, out).expect("a Vec grows"));
         packer.flush(out).expect("a Vec grows");
     }
-    width
+    width.into()
 }
 
 #[derive(Default)]
@@ -82,10 +84,11 @@ impl ListWriter {
         self.skips.extend((u64::from(docs[0]) << 32 | out.len() as u64).to_le_bytes());
         write_varint(out, docs[0] as usize);
         let at = out.len();
-        out.extend([0; 3]);
-        out[at] = pack(docs.windows(2).map(|pair| pair[1] - pair[0] - 1), out);
-        out[at + 1] = pack(self.frequencies.iter().map(|frequency| frequency - 1), out);
-        out[at + 2] = pack(self.positions.iter().copied(), out);
+        out.extend([0; 2]);
+        let widths = pack(docs.windows(2).map(|pair| pair[1] - pair[0] - 1), out)
+            | pack(self.frequencies.iter().map(|frequency| frequency - 1), out) << WIDTH_BITS
+            | pack(self.positions.iter().copied(), out) << (2 * WIDTH_BITS);
+        out[at..at + 2].copy_from_slice(&widths.to_le_bytes());
         self.frequencies.clear();
         self.positions.clear();
     }
@@ -244,15 +247,17 @@ impl<'a> Cursor<'a> {
         let offset = self.skips.get(block).map_or(0, |&skip| u64::from_le_bytes(skip) as u32);
         let mut bytes = &self.blocks[offset as usize..];
         self.doc = read_varint(&mut bytes) as DocId;
-        let (widths, mut bytes) = bytes.split_at(3);
-        let mut take = |width: u8, count: usize| {
+        let (mut widths, mut bytes) = (u16::from_le_bytes([bytes[0], bytes[1]]), &bytes[2..]);
+        let mut take = |count: usize| {
+            let width = (widths % (1 << WIDTH_BITS)) as u8;
+            widths >>= WIDTH_BITS;
             let packed = Packed(BitUnpacker::new(width), bytes);
             bytes = &bytes[(count * usize::from(width)).div_ceil(8)..];
             packed
         };
-        self.gaps = take(widths[0], len - 1);
-        self.frequencies = take(widths[1], len);
-        self.positions = take(widths[2], 0);
+        self.gaps = take(len - 1);
+        self.frequencies = take(len);
+        self.positions = take(0);
         (self.block, self.block_len, self.at, self.counted) = (block, len as u32, 0, (0, 0));
     }
 

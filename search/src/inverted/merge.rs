@@ -2,7 +2,7 @@
 
 use super::list::{Cursor, END, List, ListWriter};
 use super::part::Part;
-use super::segment::{Segment, SegmentWriter};
+use super::segment::{Segment, SegmentWriter, leading_bytes};
 use crate::shared::Transient;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,11 +22,6 @@ pub struct Merged {
     pub(super) inputs: Vec<Part>,
     pub(super) segment: Segment,
     _memory: Transient,
-}
-
-/// Returns a number whose order does not contradict that of the texts.
-pub fn leading_bytes(text: &[u8]) -> u64 {
-    text.iter().take(8).enumerate().fold(0, |all, (at, &byte)| all | u64::from(byte) << (56 - 8 * at))
 }
 
 fn bytes_of(parts: &[Part]) -> usize {

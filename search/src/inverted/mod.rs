@@ -10,16 +10,19 @@ mod part;
 mod merge;
 
 pub use list::{Cursor, List, gallop};
-pub use merge::{Merge, Merged, leading_bytes};
-pub use segment::{Form, Segment, SegmentWriter, Term};
+pub use merge::{Merge, Merged};
+pub use segment::{Form, Segment, SegmentWriter, Term, leading_bytes};
 
 use crate::doc_set::{DocSet, Union};
 use crate::postings::DocId;
 use crate::shared::Shared;
 use part::Part;
 
-/// Segments are merged when together they have so many times the size of the largest.
-const GROWTH: usize = 3;
+/// A segment is merged with all smaller ones when together they have so many percent of its size. Small segments wait
+/// longer, because most of the work for a write is in their merges, and most of the work for a search is in the others.
+const GROWTH_PERCENT: usize = 150;
+const SMALL_GROWTH_PERCENT: usize = 400;
+const SMALL_BYTES: usize = 32 << 10;
 /// The limits of the inputs of one merge. They bound its memory.
 const MERGE_BYTES: usize = 64 << 20;
 const MERGE_PARTS: usize = 64;
@@ -97,10 +100,12 @@ impl Inverted {
         }
     }
 
-    /// Returns a merge of at most `max_bytes` that is due, without the inputs of those that run.
+    /// Returns a merge of at most `max_bytes` that is due, without the inputs of those that run. One of several
+    /// segments also has at most `join_bytes`.
     pub fn next_merge<'m>(
         &self,
         max_bytes: usize,
+        join_bytes: usize,
         running: impl Iterator<Item = &'m Merge> + Clone,
     ) -> Option<Merge> {
         let is_input = |part: &Part| {
@@ -112,7 +117,8 @@ impl Inverted {
         for (at, part) in free.clone().take(MERGE_PARTS).enumerate() {
             let bytes = part.segment.memory_bytes();
             sum += bytes;
-            if (GROWTH * bytes..=max_bytes.min(MERGE_BYTES)).contains(&sum) {
+            let percent = if bytes < SMALL_BYTES { SMALL_GROWTH_PERCENT } else { GROWTH_PERCENT };
+            if (bytes * percent / 100..=max_bytes.min(join_bytes).min(MERGE_BYTES)).contains(&sum) {
                 count = at + 1;
             }
         }

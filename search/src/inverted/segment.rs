@@ -1,9 +1,16 @@
 //! A sorted dictionary of terms with their posting lists. It never changes.
 
-use super::list::{ListWriter, read_varint, write_varint};
-use crate::slab::trim;
-use crate::sorted::Keyed;
+use super::list::{ListWriter, gallop, read_varint, write_varint};
+use crate::sorted::{Keyed, trim};
 use std::hash::BuildHasher;
+
+/// The number of terms for each guide.
+const GUIDE_STEP: usize = 8;
+
+/// Returns a number whose order does not contradict that of the texts.
+pub fn leading_bytes(text: &[u8]) -> u64 {
+    text.iter().take(8).enumerate().fold(0, |all, (at, &byte)| all | u64::from(byte) << (56 - 8 * at))
+}
 
 /// A word or a tag. A word has an entry for each language of its documents, because its stem depends on that.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,9 +34,11 @@ impl Form<'_> {
 
 #[derive(Default)]
 pub struct Segment {
-    /// For each term: its length, its text, its language and its list.
+    /// For each term: twice its length, its text and its list. A language other than 0 adds 1 to the first, and follows it.
     entries: Vec<u8>,
     offsets: Vec<u32>,
+    /// The [`leading_bytes`] of the last term of each full step. A lookup reads few entries, which are far apart.
+    guides: Box<[u64]>,
     /// The keys of forms, each with the number of a term. Sorted.
     pub(super) forms: Vec<Keyed>,
 }
@@ -42,6 +51,7 @@ impl Segment {
 
     pub fn memory_bytes(&self) -> usize {
         self.entries.capacity()
+            + size_of_val(&*self.guides)
             + self.offsets.capacity() * size_of::<u32>()
             + self.forms.capacity() * size_of::<Keyed>()
     }
@@ -49,8 +59,10 @@ impl Segment {
     #[inline]
     fn entry_at(&self, offset: u32) -> (Term<'_>, &[u8]) {
         let mut bytes = &self.entries[offset as usize..];
-        let len = read_varint(&mut bytes);
-        (Term { text: &bytes[..len], language: bytes[len] }, &bytes[len + 1..])
+        let head = read_varint(&mut bytes);
+        let (language, bytes) = bytes.split_at(head % 2);
+        let (text, list) = bytes.split_at(head / 2);
+        (Term { text, language: language.first().copied().unwrap_or(0) }, list)
     }
 
     /// Returns a term, and the bytes from its list on.
@@ -66,8 +78,12 @@ impl Segment {
 
     /// Returns the number of terms before a text.
     pub(super) fn rank(&self, text: &[u8]) -> usize {
+        let key = leading_bytes(text);
+        let first = self.guides.partition_point(|&guide| guide < key);
+        let steps = 1 + gallop(&self.guides[first..], |&guide| guide == key);
+        let near = &self.offsets[first * GUIDE_STEP..self.len().min((first + steps) * GUIDE_STEP)];
         // Most terms differ in their first bytes, which a loop compares faster than `memcmp`.
-        self.offsets.partition_point(|&offset| self.entry_at(offset).0.text.iter().lt(text))
+        first * GUIDE_STEP + near.partition_point(|&offset| self.entry_at(offset).0.text.iter().lt(text))
     }
 
     pub(super) fn with_form(&self, key: u64) -> impl Iterator<Item = usize> {
@@ -87,7 +103,7 @@ impl SegmentWriter {
     pub fn with_capacity(bytes: usize, terms: usize) -> SegmentWriter {
         let (entries, offsets) = (Vec::with_capacity(bytes), Vec::with_capacity(terms));
         SegmentWriter {
-            segment: Segment { entries, offsets, forms: Vec::new() },
+            segment: Segment { entries, offsets, ..Segment::default() },
             list: ListWriter::default(),
         }
     }
@@ -103,9 +119,9 @@ impl SegmentWriter {
     /// Adds a term with the documents in `list`. Returns its number.
     pub fn add_term(&mut self, term: Term<'_>) -> u32 {
         let (number, entries) = (self.add_entry(&[]), &mut self.segment.entries);
-        write_varint(entries, term.text.len());
+        write_varint(entries, 2 * term.text.len() + usize::from(term.language > 0));
+        entries.extend((term.language > 0).then_some(term.language));
         entries.extend_from_slice(term.text);
-        entries.push(term.language);
         self.list.finish(entries);
         number
     }
@@ -116,6 +132,11 @@ impl SegmentWriter {
 
     pub fn finish(self) -> Segment {
         let mut segment = self.segment;
+        segment.guides = segment
+            .offsets
+            .chunks_exact(GUIDE_STEP)
+            .map(|step| leading_bytes(segment.entry_at(step[GUIDE_STEP - 1]).0.text))
+            .collect();
         segment.forms.sort();
         segment.forms.dedup();
         trim(&mut segment.entries, 0);

@@ -22,7 +22,7 @@ pub const BATCH: usize = 32;
 const PREFETCH_BYTES: usize = 2048;
 
 /// A vector, and all documents that have it. Equal vectors as separate nodes would use all links for each other.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Point {
     pub vector: Vector,
     pub docs: Postings,
@@ -210,6 +210,13 @@ impl Graph {
         let mut fresh = Vec::with_capacity(self.links.capacity(level));
         let mut spent = 0;
         while let Some(node) = frontier.next() {
+            // The links of the likely next node are loaded at the same time.
+            std::hint::black_box(
+                frontier
+                    .open
+                    .peek()
+                    .and_then(|next| self.links.targets(next.0.node(), level).first().copied()),
+            );
             fresh.clear();
             fresh.extend(self.links.targets(node, level).iter().filter(|&&target| is_new(target)));
             spent += fresh.len();

@@ -6,6 +6,7 @@ use crate::slab::Slab;
 const GROWTH: usize = 8;
 
 /// The links of a node on one level.
+#[derive(Default)]
 struct Level {
     targets: Vec<u32>,
     sources: Vec<u32>,
@@ -31,7 +32,7 @@ impl Clone for Level {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Node {
     base: Level,
     upper: Box<[Level]>,

@@ -127,6 +127,12 @@ pub struct Vector {
     square: f64,
 }
 
+impl Default for Vector {
+    fn default() -> Vector {
+        Vector { bytes: SharedBytes::copy_of(&[]), square: 0.0 }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
     pub element: Element,

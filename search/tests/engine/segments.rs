@@ -47,9 +47,9 @@ fn an_index_with_unfinished_merges_is_like_a_new_one() {
     let requests = QUERIES.map(|query| new.request(query, "LIMIT 0 300", b"").expect("a request"));
     let results = |index: &Index| requests.each_ref().map(|request| search(index, request));
     let (mut merges, mut snapshots) = (Merges::default(), Vec::new());
-    for step in 0..12_000 {
+    for step in 0..8000 {
         let (key, stored) =
-            (format!("{:04}", if step < 6000 { step } else { rng.usize(..6000) }), random(&mut rng));
+            (format!("{:04}", if step < 5000 { step } else { rng.usize(..5000) }), random(&mut rng));
         let index = &mut changed.index;
         index.apply(
             key.as_bytes(),
@@ -57,7 +57,7 @@ fn an_index_with_unfinished_merges_is_like_a_new_one() {
         );
         changed.keys.insert(key.into(), stored);
         let mut budget = 1000;
-        while merges.begin(index, usize::MAX)
+        while merges.begin(index, usize::MAX, usize::MAX)
             && let Some(complete) = merges.advance(&mut budget)
         {
             complete(index);

@@ -26,7 +26,7 @@ fn writes_that_are_faster_than_the_index_stop_near_maxmemory() {
 
 #[test]
 fn large_documents_stop_near_maxmemory_also_if_they_replace_others() {
-    let tags = |n, step| Vec::from_iter((0..20_000).map(|tag| format!("{n:03}{:05}", tag * step))).join(",");
+    let tags = |n, step| Vec::from_iter((0..7000).map(|tag| format!("{n:03}{:022}", tag * step))).join(",");
     for old_keys in [0, 70] {
         let (server, mut client) = start(&["maxmemory 20mb"]);
         for (keys, step) in [(old_keys, 0), (70, 1)] {
@@ -59,15 +59,15 @@ fn a_migration_fails_if_the_target_has_room_for_the_keys_but_not_for_their_index
     cluster.form(2);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     run(&mut target.client(), &format!("{CREATE}\n SET a own"));
-    assert_eq!(write_unique_tags(&mut source.client(), 4000), 4000);
-    for (room_bytes, state) in [(8 << 20, "failed"), (20 << 20, "success")] {
+    assert_eq!(write_unique_tags(&mut source.client(), 1200), 1200);
+    for (room_bytes, state) in [(3 << 20, "failed"), (20 << 20, "success")] {
         let limit = target.info_number("used_memory") + room_bytes;
         target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
         source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "0", "NODE", &target.id()]);
         let has_state =
             |node: &Server| node.ask_line("CLUSTER GETSLOTMIGRATIONS").contains(&format!("state\n{state}"));
         wait_until(state, SOON, || has_state(source) && has_state(target));
-        assert!(found(&mut target.client(), "idx", "*").starts_with("4000 "));
+        assert!(found(&mut target.client(), "idx", "*").starts_with("1200 "));
         target.ok(&["SET", "a", "own"]);
         assert_eq!(target.info_number("evicted_keys"), 0);
     }
@@ -106,12 +106,12 @@ fn the_old_fields_are_searched_while_a_new_one_is_incomplete() {
 #[test]
 fn a_full_cache_evicts_no_keys_for_deleted_documents_and_merges() {
     let (server, mut client) = start(&["maxmemory-policy allkeys-random"]);
-    write_unique_tags(&mut client, 1500);
-    assert!(found(&mut client, "idx", "*").starts_with("1500 "));
+    write_unique_tags(&mut client, 1000);
+    assert!(found(&mut client, "idx", "*").starts_with("1000 "));
     run(&mut client, &format!("CONFIG SET maxmemory {}", server.info_number("used_memory")));
-    write_unique_tags(&mut client, 4500);
+    write_unique_tags(&mut client, 2500);
     let documents: usize = found(&mut client, "idx", "*").split(' ').next().unwrap().parse().unwrap();
-    assert!((1100..3000).contains(&documents), "{documents}");
+    assert!((700..2200).contains(&documents), "{documents}");
 }
 
 #[test]

@@ -157,29 +157,29 @@ impl Contents {
         // Otherwise, the indexer would take the lock again before a waiting search wakes up.
         MutexGuard::unlock_fair(applying);
         if let Some(mut merges) = self.merges.try_lock() {
-            self.merge(&mut merges, bytes.min(MERGE_STEP_BYTES), MERGE_STEP_BYTES);
+            self.merge(&mut merges, bytes.min(MERGE_STEP_BYTES), MERGE_STEP_BYTES, MERGE_STEP_BYTES);
         }
         true
     }
 
-    /// Does a step of the merges that are due. Returns whether there may be more to do.
-    pub fn merge_some(&self) -> bool {
+    /// Does a step of the merges that are due, of which new ones may take `spare_bytes`. Returns whether there may be more to do.
+    pub(super) fn merge_some(&self, spare_bytes: usize) -> bool {
         if !self.may_merge.load(Relaxed) {
             return false;
         }
-        let mut merges = self.merges.lock();
+        let (mut merges, join_bytes) = (self.merges.lock(), MERGE_STEP_BYTES.max(spare_bytes / 2));
         let budget = self.unmerged_bytes.swap(0, Relaxed).clamp(MERGE_STEP_BYTES, MERGE_STEP_MAX_BYTES);
-        if !self.merge(&mut merges, budget, usize::MAX) {
+        if !self.merge(&mut merges, budget, usize::MAX, join_bytes) {
             // A change after this look sets the flag again.
             self.may_merge.store(false, Relaxed);
-            self.may_merge.fetch_or(merges.begin(&self.snapshot(), usize::MAX), Relaxed);
+            self.may_merge.fetch_or(merges.begin(&self.snapshot(), usize::MAX, join_bytes), Relaxed);
         }
         true
     }
 
-    /// Reads `budget` bytes for merges of up to `limit_bytes`. Returns false if there was less to do.
-    fn merge(&self, merges: &mut Merges, mut budget: usize, limit_bytes: usize) -> bool {
-        while budget > 0 && merges.begin(&self.snapshot(), limit_bytes) {
+    /// Reads `budget` bytes for merges within the limits of [`Merges::begin`]. Returns false if there was less to do.
+    fn merge(&self, merges: &mut Merges, mut budget: usize, limit_bytes: usize, join_bytes: usize) -> bool {
+        while budget > 0 && merges.begin(&self.snapshot(), limit_bytes, join_bytes) {
             if let Some(complete) = merges.advance(&mut budget) {
                 self.change(complete);
             }
@@ -197,7 +197,7 @@ impl Contents {
     pub(super) fn free_some(&self) -> bool {
         self.apply_some(u64::MAX)
             | (self.orphan_bytes.load(Relaxed) > 0 && self.update_graph())
-            | self.merge_some()
+            | self.merge_some(0)
     }
 
     /// Makes a quick change. It copies the pages that a snapshot shares.

@@ -139,6 +139,15 @@ impl Dataset {
             && self.lacks_room_for(self.indexes.growth_bytes())
     }
 
+    /// Does a step of the merges of an index. Those of all indexes together may take as much memory as indexes may lag by.
+    pub fn merge_segments(&self, index: &LiveIndex) -> bool {
+        let allowed_bytes = match self.settings().maxmemory_bytes {
+            0 => u64::MAX,
+            limit_bytes => LAG_MIN_BYTES.max(limit_bytes / LAG_DIVISOR),
+        };
+        index.merge_some((allowed_bytes as usize).saturating_sub(search::transient_bytes()))
+    }
+
     /// Whether indexes must not keep so many bytes of deleted keys, which do not count for `maxmemory`.
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
         bytes > LAG_MIN_BYTES && {

@@ -1,0 +1,50 @@
+//! The weighted number of words of each document. A score needs it for each match, so most take only two bytes.
+
+use crate::postings::DocId;
+use crate::shared::Shared;
+use crate::slab::Slab;
+
+const PAGE_LEN: usize = 4096;
+/// A code is a length in this unit.
+const UNIT: f64 = 0.5;
+/// The code of the lengths that have none.
+const OTHER: u16 = u16::MAX;
+
+#[derive(Clone, Default)]
+pub struct Lengths {
+    /// A page ends with its last code that is not 0.
+    pages: Vec<Shared<Vec<u16>>>,
+    others: Slab<f64>,
+}
+
+impl Lengths {
+    pub fn memory_bytes(&self) -> usize {
+        self.pages.iter().map(|page| page.capacity() * size_of::<u16>()).sum::<usize>()
+            + self.others.memory_bytes()
+    }
+
+    #[inline]
+    pub fn get(&self, doc: DocId) -> f64 {
+        match self.pages.get(doc as usize / PAGE_LEN).and_then(|page| page.get(doc as usize % PAGE_LEN)) {
+            Some(&OTHER) => self.others[doc],
+            Some(&code) => f64::from(code) * UNIT,
+            None => 0.0,
+        }
+    }
+
+    pub fn set(&mut self, doc: DocId, length: f64) {
+        if self.get(doc) == length {
+            return;
+        }
+        let code =
+            Some((length / UNIT) as u16).filter(|&code| f64::from(code) * UNIT == length).unwrap_or(OTHER);
+        self.others.set(doc, (code == OTHER).then_some(length));
+        let (page, at) = (doc as usize / PAGE_LEN, doc as usize % PAGE_LEN);
+        self.pages.resize_with(self.pages.len().max(page + 1), Shared::default);
+        let codes = self.pages[page].edit_list();
+        codes.resize(codes.len().max(at + 1), 0);
+        codes[at] = code;
+        while codes.pop_if(|last| *last == 0).is_some() {}
+        codes.shrink_to(codes.len().next_power_of_two());
+    }
+}
