@@ -78,10 +78,15 @@ struct Turn<'t> {
 }
 
 impl Searches {
-    /// Returns a version above all in the catalog. The time only keeps versions from being used again after all nodes have lost them.
+    /// Returns a version above all known ones. The time only keeps versions from being used again after all nodes have lost them.
     pub fn next_version(&self) -> u64 {
-        let lowest =
-            if self.is_unattached() { 0 } else { FIRST_CLUSTER_VERSION.max(clock::now_ms().max(0) as u64) };
+        let lowest = if self.is_unattached() {
+            0
+        } else {
+            FIRST_CLUSTER_VERSION
+                .max(clock::now_ms().max(0) as u64)
+                .max(self.turns.last.lock().version.saturating_add(1))
+        };
         self.data.indexes.current().catalog.last_version().saturating_add(1).max(lowest)
     }
 
@@ -97,8 +102,7 @@ impl Searches {
             }
             // All masters ask in the same order, so that one of them succeeds.
             owners.sort_by_key(|node| node.id);
-            last_version =
-                last_version.max(self.turns.last.lock().version).saturating_add(1).max(self.next_version());
+            last_version = last_version.saturating_add(1).max(self.next_version());
             let mut turn = Turn {
                 searches: self,
                 routing,

@@ -70,13 +70,19 @@ fn a_turn_that_does_not_end_is_superseded() {
 fn a_change_that_cannot_be_confirmed_is_not_made() {
     let mut cluster = masters(3, &[]);
     let client = &mut cluster.nodes[0].client();
-    run(client, &format!("MULTI\n {CREATE}"));
-    assert!(client.ask(&["EXEC"]).contains("cannot run in a transaction"));
     cluster.nodes[1].ok(&["CONFIG", "SET", "requirepass", "secret"]);
     assert!(client.call_line(CREATE).to_string().contains("refuses"));
     cluster.nodes[1..].iter_mut().for_each(Server::kill);
     assert!(client.call_line(CREATE).is_error());
     assert_eq!(client.ask(&["FT._LIST"]), "");
+}
+
+#[test]
+fn neither_a_stock_master_nor_a_transaction_prevents_a_change() {
+    let cluster = Cluster::start(&[Kind::Balas, Kind::Balas, Kind::Stock], &["cluster-node-timeout 60000"]);
+    cluster.form(3);
+    run(&mut cluster.nodes[0].client(), &format!("{CREATE}\n MULTI\n FT.ALIASADD alias idx\n EXEC"));
+    run(&mut cluster.nodes[1].client(), "FT.ALIASDEL alias");
 }
 
 #[test]

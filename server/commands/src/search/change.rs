@@ -1,6 +1,6 @@
 //! How a command changes the catalog: at once, or in a cluster during a turn of this node.
 
-use super::common::{NOT_IN_TRANSACTION, merge, unknown_index};
+use super::common::{merge, unknown_index};
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use indexing::{Reach, SearchError};
@@ -12,12 +12,6 @@ use store::IndexSet;
 
 /// The edits, and a number if the reply is not OK.
 pub type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
-
-/// Whether other masters must agree to a change.
-pub fn needs_turn(cx: &Cx<'_>) -> Result<bool, ReplyError> {
-    let needs_turn = !cx.session.must_obey() && cx.server.searches.has_other_masters();
-    if needs_turn && !cx.may_wait() { Err(NOT_IN_TRANSACTION) } else { Ok(needs_turn) }
-}
 
 /// Makes a change, if the user may change the indexes that have these names or aliases.
 pub fn change(
@@ -34,7 +28,8 @@ pub fn change(
         Some(count) => reply.integer(count as i64),
         None => reply.ok(),
     };
-    if !needs_turn(cx)? {
+    // A transaction cannot wait for a turn. Its change reaches the other masters afterwards.
+    if !cx.may_wait() || !cx.server.searches.has_other_masters() {
         let (edits, count) = edit(&set)?;
         drop(set);
         merge(cx, Catalog::of_edits(edits, cx.server.searches.next_version()));

@@ -1,7 +1,7 @@
 //! The commands that create, change and drop indexes and aliases.
 
-use super::change::{change, change_index, needs_turn};
-use super::common::{delete_documents, refusal, reply_later, unknown_index};
+use super::change::{change, change_index};
+use super::common::{NOT_IN_TRANSACTION, delete_documents, refusal, reply_later, unknown_index};
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
@@ -59,7 +59,10 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
     args.finish().map_err(|_| ReplyError::fixed("Unknown argument"))?;
     if !keeps && (deletes || index.definition.idle_max_ms.is_some()) {
         rights::check(cx, args, &index.definition, Use::Change)?;
-        let is_everywhere = needs_turn(cx)?;
+        let is_everywhere = !cx.session.must_obey() && cx.server.searches.has_other_masters();
+        if is_everywhere && cx.in_transaction {
+            return Err(NOT_IN_TRANSACTION);
+        }
         if is_everywhere && cx.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok) {
             return Err(ReplyError::CLUSTER_DOWN);
         }
