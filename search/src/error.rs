@@ -108,6 +108,10 @@ pub enum Error {
     NoIndexEmpty,
     #[error("field does not support phonetics")]
     NoPhonetics,
+    #[error("No such field")]
+    NoSuchField,
+    #[error("Not a tag field")]
+    NoTagField,
     #[error("No such scorer {0}")]
     Scorer(Excerpt),
     #[error("EXPLAINSCORE must be accompanied with WITHSCORES")]

@@ -2,6 +2,7 @@
 
 use crate::wire::{Reader, Writer};
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 /// The first byte of encoded hits. It changes with the encoding.
 const VERSION: u8 = 1;
@@ -117,6 +118,12 @@ pub struct Hits {
 }
 
 impl Hits {
+    /// Takes the scores from an earlier search that has found the same keys.
+    pub fn take_scores(&mut self, earlier: &Hits) {
+        let scores = BTreeMap::from_iter(earlier.hits.iter().map(|hit| (&hit.key, hit.score)));
+        self.hits.iter_mut().for_each(|hit| hit.score = scores.get(&hit.key).copied().unwrap_or(hit.score));
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer(vec![VERSION]);
         out.number(self.total);

@@ -34,6 +34,7 @@ mod reply;
 mod stats;
 mod index;
 mod aggregate;
+mod vocabulary;
 
 pub use aggregate::{Aggregation, CursorOptions, Hybrid, Rows, Table};
 pub use arguments::Args;
@@ -46,3 +47,4 @@ pub use request::Request;
 pub use shared::transient_bytes;
 pub use stats::{Stats, info};
 pub use words::lower_case;
+pub use vocabulary::{SpellCheck, TagValues, TermCounts};

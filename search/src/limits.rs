@@ -29,7 +29,7 @@ pub const REDUCERS: usize = 256;
 pub const SORT_KEYS: usize = 32;
 /// The VECTOR_RANGE conditions of a query.
 pub const VECTOR_RANGES: usize = 16;
-/// The bytes that a query takes from PARAMS. A parameter counts each time that it is used.
+/// The bytes that a query takes from PARAMS and synonyms. One counts each time that it is used.
 pub const PARAMETER_BYTES: usize = 64 << 20;
 /// The words and tags to which all patterns and stems of a query expand.
 pub const EXPANSIONS: usize = 1_000_000;

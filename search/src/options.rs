@@ -28,7 +28,6 @@ pub struct Options<'a> {
     pub with_sort_keys: bool,
     pub with_payloads: bool,
     pub explains_score: bool,
-    pub is_counted: Option<bool>,
     /// FILTER, GEOFILTER and INKEYS.
     pub conditions: Vec<Node>,
     pub markup: Option<Markup>,
@@ -78,8 +77,8 @@ impl<'a> Options<'a> {
             "NOSTOPWORDS" => self.context.keeps_stop_words = true,
             "WITHPAYLOADS" => self.with_payloads = true,
             "EXPLAINSCORE" => self.explains_score = true,
-            "WITHCOUNT" => self.is_counted = Some(true),
-            "WITHOUTCOUNT" => self.is_counted = Some(false),
+            // The total is always exact.
+            "WITHCOUNT" | "WITHOUTCOUNT" => {}
             "INORDER" => self.context.proximity.is_in_order = true,
             "SLOP" if cursor.flag("-1") => self.context.proximity.slop = None,
             "SLOP" => self.context.proximity.slop = Some(cursor.count("SLOP")?),

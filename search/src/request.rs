@@ -43,8 +43,6 @@ pub struct Request {
     pub(crate) scorer: Scorer,
     pub(crate) with_scores: bool,
     pub(crate) explains_score: bool,
-    /// False if the total may be too low.
-    pub(crate) is_counted: bool,
     pub(crate) with_payloads: bool,
     payload: Option<Location>,
     markup: Option<Markup>,
@@ -154,7 +152,6 @@ impl Request {
             scorer: options.scorer()?,
             with_scores: options.with_scores,
             explains_score: options.explains_score,
-            is_counted: options.is_counted.unwrap_or(options.dialect != Some(4)),
             with_payloads: options.with_payloads,
             payload: definition.rules.payload.map(|place| definition.rules.inputs[place].location.clone()),
             markup: options.markup,

@@ -1,6 +1,5 @@
 //! The formulas of SCORER. Each word or tag gets a score, AND and OR combine them, and the document adds its factors.
 
-use crate::arguments::keyword;
 use crate::error::Error;
 
 const K1: f64 = 1.2;
@@ -39,18 +38,27 @@ pub struct Figures<'a> {
 
 impl Scorer {
     pub fn named(name: &[u8], tanh_factor: f64, payload: &[u8]) -> Result<Scorer, Error> {
-        Ok(match keyword(name).as_str() {
-            "BM25STD" => Scorer::Bm25Std,
-            "BM25STD.NORM" => Scorer::Bm25Norm,
-            "BM25STD.TANH" => Scorer::Bm25Tanh { factor: tanh_factor },
-            "BM25" => Scorer::Bm25,
-            "TFIDF" => Scorer::TfIdf,
-            "TFIDF.DOCNORM" => Scorer::TfIdfDocNorm,
-            "DISMAX" => Scorer::DisMax,
-            "DOCSCORE" => Scorer::DocScore,
-            "HAMMING" => Scorer::Hamming { payload: payload.to_vec() },
-            _ => return Err(Error::Scorer(name.into())),
-        })
+        let (tanh, hamming) =
+            (Scorer::Bm25Tanh { factor: tanh_factor }, Scorer::Hamming { payload: payload.to_vec() });
+        use Scorer::*;
+        let mut all =
+            [Bm25Std, Bm25Norm, tanh, Bm25, TfIdf, TfIdfDocNorm, DisMax, DocScore, hamming].into_iter();
+        all.find(|own| name.eq_ignore_ascii_case(own.name().as_bytes()))
+            .ok_or_else(|| Error::Scorer(name.into()))
+    }
+
+    pub fn name(&self) -> &'static str {
+        match self {
+            Scorer::Bm25Std => "BM25STD",
+            Scorer::Bm25Norm => "BM25STD.NORM",
+            Scorer::Bm25Tanh { .. } => "BM25STD.TANH",
+            Scorer::Bm25 => "BM25",
+            Scorer::TfIdf => "TFIDF",
+            Scorer::TfIdfDocNorm => "TFIDF.DOCNORM",
+            Scorer::DisMax => "DISMAX",
+            Scorer::DocScore => "DOCSCORE",
+            Scorer::Hamming { .. } => "HAMMING",
+        }
     }
 
     /// Whether the scores of words are those of BM25STD.

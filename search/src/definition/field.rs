@@ -129,7 +129,8 @@ impl Field {
         };
         while field.parse_option(cursor)? {}
         field.is_unnormalized |= field.is_sortable
-            && matches!(field.kind, Kind::Numeric | Kind::Tag { is_case_sensitive: true, .. });
+            && (key_type == KeyType::Json
+                || matches!(field.kind, Kind::Numeric | Kind::Tag { is_case_sensitive: true, .. }));
         Ok(field)
     }
 

@@ -17,6 +17,7 @@ mod matches;
 mod top;
 mod nearest;
 mod search;
+mod report;
 
 pub use analysis::Analysis;
 pub use matches::Match;

@@ -8,7 +8,7 @@ use super::ranges::Ranges;
 use super::term::{Term, find_phrase};
 use crate::doc_set::DocSet;
 use crate::error::Error;
-use crate::query::Proximity;
+use crate::query::{Node, Proximity};
 use std::borrow::Cow;
 
 pub enum Step<'a> {
@@ -47,6 +47,10 @@ pub struct Plan<'a> {
     pub lists: usize,
     /// Its matches, if details will be asked, and its lists have documents that match the query but not this part.
     pub matches: Option<DocSet>,
+    /// The node without parts that it stands for.
+    pub condition: Option<&'a Node>,
+    /// For FT.PROFILE: the documents that it was given, and those that it has left.
+    pub counts: Option<(usize, usize)>,
 }
 
 impl<'a> Plan<'a> {
@@ -62,7 +66,7 @@ impl<'a> Plan<'a> {
         };
         let own = if let Step::Term(term) = &step { term.lists.len() } else { 0 };
         let lists = own + parts.iter().map(|part| part.lists).sum::<usize>();
-        Plan { step, parts, size, lists, matches: None }
+        Plan { step, parts, size, lists, matches: None, condition: None, counts: None }
     }
 
     pub fn leaf(step: Step<'a>) -> Plan<'a> {
@@ -90,6 +94,17 @@ impl<'a> Plan<'a> {
 
     /// Returns the matches among `within`.
     pub fn find<'w>(
+        &mut self,
+        within: &'w DocSet,
+        detail: Detail,
+        cx: Context<'_>,
+    ) -> Result<Cow<'w, DocSet>, Error> {
+        let docs = self.run_step(within, detail, cx)?;
+        self.counts = self.counts.map(|_| (within.len(), docs.len()));
+        Ok(docs)
+    }
+
+    fn run_step<'w>(
         &mut self,
         within: &'w DocSet,
         detail: Detail,

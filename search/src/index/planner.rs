@@ -43,7 +43,7 @@ impl<'a> Planner<'a, '_> {
             Node::Not(_) => Step::Not,
             Node::Optional(_) => Step::Optional,
             Node::Weighted(_, weight) => Step::Weighted(*weight),
-            _ => return self.plan_leaf(node),
+            _ => return self.plan_leaf(node).map(|plan| Plan { condition: Some(node), ..plan }),
         };
         let mut parts = Vec::with_capacity(node.parts().len());
         for node in node.parts() {

@@ -10,7 +10,7 @@ use crate::scoring::{Figures, Scorer, spread};
 pub struct Scores<'a> {
     cx: Context<'a>,
     scorer: &'a Scorer,
-    mean_length: f64,
+    pub mean_length: f64,
     /// These three have an entry for each document of the batch.
     lengths: Vec<f64>,
     totals: Vec<f64>,
@@ -54,7 +54,12 @@ impl<'a> Scores<'a> {
         Ok(&self.totals)
     }
 
-    fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
+    /// Returns what a part of the plan adds to all scores. Requires: the batch was the last one of [`Scores::of`].
+    pub fn sum_of_part(&mut self, part: &Plan<'_>, batch: &Batch<'_>) -> Result<f64, Error> {
+        self.add(part, batch).map(|()| self.summands.drain(..).map(|(_, summand)| summand).sum())
+    }
+
+    pub fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
         let (index, records) = (self.cx.index, &self.cx.index.records);
         let frequencies = index.text_fields().filter_map(|field| {
             Some(field.weight * f64::from(field.column.summaries.get(doc)?.max_frequency))

@@ -40,14 +40,12 @@ impl Index {
         is_late: &dyn Fn() -> bool,
     ) -> Result<Hits, Error> {
         let cx = Context { index: self, deadline: &Deadline::new(is_late) };
-        if let Some(SortKey::Field(field)) = request.sort_key {
-            self.column(field)?;
+        let mut search = Search::for_page(cx, request, is_visible)?;
+        let mut hits = search.run(stored)?;
+        if request.explains_score {
+            hits.hits.iter_mut().try_for_each(|hit| search.explain_score(hit))?;
         }
-        let wants_scores = request.page_end() > 0 && (request.order == Order::Score || request.with_scores);
-        let mut search = Search::new(cx, request, wants_scores, is_visible)?;
-        let Some(knn) = &request.query.knn else { return search.best(stored) };
-        let docs = search.nearest(knn)?;
-        Ok(Hits { total: docs.len() as u64, ..search.first(&docs, docs.len(), stored)? })
+        Ok(hits)
     }
 
     /// Visits all matches, or those of KNN. Without `wants_scores`, their scores are 0.
@@ -78,7 +76,26 @@ impl Index {
     }
 }
 
-impl Search<'_> {
+
+impl<'a> Search<'a> {
+    pub fn for_page(
+        cx: Context<'a>,
+        request: &'a Request,
+        is_visible: Visibility<'a>,
+    ) -> Result<Search<'a>, Error> {
+        if let Some(SortKey::Field(field)) = request.sort_key {
+            cx.index.column(field)?;
+        }
+        let wants_scores = request.page_end() > 0 && (request.order == Order::Score || request.with_scores);
+        Search::new(cx, request, wants_scores, is_visible)
+    }
+
+    pub fn run(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
+        let Some(knn) = &self.request.query.knn else { return self.best(stored) };
+        let docs = self.nearest(knn)?;
+        Ok(Hits { total: docs.len() as u64, ..self.first(&docs, docs.len(), stored)? })
+    }
+
     fn best(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
         let (index, len) = (self.cx.index, self.request.page_end());
         let sort_range = self.sort_field().and_then(|field| {

@@ -33,6 +33,29 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(bytes)
 }
 
+impl Node {
+    /// Returns the type and the term of a condition without parts, for FT.PROFILE and EXPLAINSCORE.
+    pub fn label(&self, definition: &Definition) -> (&'static str, String) {
+        let name = |field: &usize| format!("@{}", text(&definition.fields[*field].name));
+        match self {
+            Node::Words { pattern, .. } => ("TEXT", pattern.describe()),
+            Node::Stemmed { word, .. } => ("TEXT", text(word).into()),
+            Node::Sounds { sound, .. } => ("TEXT", format!("<{}", text(sound))),
+            Node::Phrase { words, .. } => ("TEXT", format!("\"{}\"", text(&words.join(&b' ')))),
+            Node::Tags { patterns, .. } => {
+                ("TAG", Vec::from_iter(patterns.iter().map(Pattern::describe)).join("|"))
+            }
+            Node::Numbers { field, .. } => ("NUMERIC", name(field)),
+            Node::Circle { field, .. } => ("GEO", name(field)),
+            Node::Missing { field } => ("MISSING", name(field)),
+            Node::Range(_) => ("METRIC - VECTOR DISTANCE", String::new()),
+            Node::Keys(_) => ("ID-LIST", String::new()),
+            Node::All => ("WILDCARD", String::new()),
+            _ => ("EMPTY", String::new()),
+        }
+    }
+}
+
 impl Pattern {
     fn describe(&self) -> String {
         match self {

@@ -185,11 +185,19 @@ impl<'a> Parser<'a> {
 
     pub fn parameter_named(&mut self, name: &[u8]) -> Result<&'a [u8], Error> {
         let value = *self.context.parameters.get(name).ok_or_else(|| Error::NoParameter(name.into()))?;
-        self.parameter_bytes += value.len();
+        self.count_copy(value).map(|()| value)
+    }
+
+    /// Counts bytes that are not in the text of the query.
+    pub fn count_copy(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.parameter_bytes += bytes.len();
         if self.parameter_bytes > limits::PARAMETER_BYTES {
-            return Err(Error::Limit { what: "bytes from parameters", limit: limits::PARAMETER_BYTES });
+            return Err(Error::Limit {
+                what: "bytes from parameters and synonyms",
+                limit: limits::PARAMETER_BYTES,
+            });
         }
-        Ok(value)
+        Ok(())
     }
 
     /// Reads a parameter, a number or a name.

@@ -90,8 +90,11 @@ fn info_has_the_flags_of_a_field_in_both_protocols() {
         info(&shard.definition, &shard.index.stats(), 0.5, &mut out, resp3);
         show(&out)
     });
-    assert!(resp2.contains("[[identifier $.t attribute t type TEXT WEIGHT 2 SORTABLE NOSTEM]]"), "{resp2}");
-    assert!(resp3.contains("type TEXT WEIGHT ,2 flags [SORTABLE NOSTEM]}]"), "{resp3}");
+    assert!(
+        resp2.contains("[[identifier $.t attribute t type TEXT WEIGHT 2 SORTABLE UNF NOSTEM]]"),
+        "{resp2}"
+    );
+    assert!(resp3.contains("type TEXT WEIGHT ,2 flags [SORTABLE UNF NOSTEM]}]"), "{resp3}");
     assert!(
         resp2.contains("indexing :1 percent_indexed 0.5 ") && resp2.contains("stopwords_list [der]"),
         "{resp2}"
@@ -104,4 +107,41 @@ fn threads_can_share_the_types() {
         size_of::<T>()
     }
     assert!(size_of_shared::<(Definition, Index, Request, Hits, balas_search::Document, Error)>() > 0);
+}
+
+#[test]
+fn a_filter_decides_after_each_change() {
+    let mut shard = Shard::new("FILTER @age>9&&@kind=='cat'&&@__key!='no' SCHEMA years AS age NUMERIC");
+    for (years, kind, found) in [("10", "cat", "k"), ("10", "dog", ""), ("11", "cat", "k"), ("9", "cat", "")]
+    {
+        ["k", "no"].into_iter().for_each(|key| shard.hash(key, &[("years", years), ("kind", kind)]));
+        assert_eq!(shard.find("*", ""), found);
+    }
+    assert_eq!(shard.index.stats().failures, 0);
+    let mut shard = Shard::new("ON JSON FILTER @n>1 SCHEMA $.a.n AS n NUMERIC");
+    for (key, text) in [("1", r#"{"a":{"n":1}}"#), ("2", r#"{"a":{"n":2}}"#), ("3", "{}")] {
+        shard.json(key, text);
+    }
+    assert_eq!(shard.find("*", ""), "2");
+}
+
+#[test]
+fn a_document_is_stemmed_in_its_language() {
+    let mut shard = Shard::new("LANGUAGE German LANGUAGE_FIELD l SCHEMA t TEXT");
+    for (language, found) in [("english", ""), ("german", "k"), ("french", ""), ("none", "k")] {
+        shard.hash("k", &[("t", "Kinder"), ("l", language)]);
+        assert_eq!(shard.find("Kindern", ""), found, "{language}");
+    }
+    assert_eq!(shard.find("Kindern", "LANGUAGE english"), "");
+}
+
+#[test]
+fn vectors_of_bytes_have_a_sign_or_none() {
+    for (algorithm, element, distance) in [("FLAT", "INT8", 8), ("SVS-VAMANA", "UINT8", 254 * 254 + 4)] {
+        let mut shard =
+            Shard::new(&format!("SCHEMA v VECTOR {algorithm} 6 TYPE {element} DIM 2 DISTANCE_METRIC L2"));
+        shard.hash("k", &[("v", [255, 3])]);
+        let reply = shard.reply("*=>[KNN 1 @v $v AS d]", "RETURN 1 d", &[1, 1], false);
+        assert_eq!(reply, format!("[:1 k [d {distance}]]"));
+    }
 }

@@ -7,5 +7,6 @@ mod expressions;
 mod queries;
 mod replies;
 mod scan;
+mod scores;
 mod segments;
 mod vectors;

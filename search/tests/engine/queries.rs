@@ -72,7 +72,16 @@ fn each_construct_finds_its_documents() {
         assert_eq!(found.join(" "), keys, "{query}");
     }
     assert_eq!(shard.find("@year:[-$n $n] @tags:{$t}", "PARAMS 4 n 2000 t SPORT"), "a");
-    assert_eq!(shard.find("run", "VERBATIM"), "");
+    for (query, options, keys) in [
+        ("run", "VERBATIM", ""),
+        ("rain", "INFIELDS 2 body nope", "b"),
+        ("rain run", "SLOP 0 INFIELDS 1 title", "a"),
+        ("rain run", "INORDER", ""),
+        ("run dogs", "SLOP 1", ""),
+        ("run dogs @tags:{sport}", "SLOP 9 INORDER", "a"),
+    ] {
+        assert_eq!(shard.find(query, options), keys, "{query} {options}");
+    }
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn condition(rng: &mut Rng, depth: u8) -> (String, Test) {
     let any_word = |test: Box<dyn Fn(&str) -> bool>| -> Test {
         Box::new(move |doc| doc.texts.iter().flatten().any(|word| test(word)))
     };
-    match rng.u8(..if depth == 0 { 10 } else { 24 }) {
+    match rng.u8(..if depth == 0 { 12 } else { 26 }) {
         0 => (word.into(), any_word(Box::new(move |own| own == word))),
         1 => (format!("{}*", &word[..2]), any_word(Box::new(move |own| own.starts_with(&word[..2])))),
         2 => (format!("*{}", &word[1..]), any_word(Box::new(move |own| own.ends_with(&word[1..])))),
@@ -96,11 +96,18 @@ fn condition(rng: &mut Rng, depth: u8) -> (String, Test) {
             let query = format!("@v:[VECTOR_RANGE {} $v]", u32::from(most).pow(2));
             (query, Box::new(move |doc| doc.x.is_some_and(|x| x <= most)))
         }
-        10..=12 => {
+        10 => {
+            let fits = move |own: &str| own[1..].starts_with(&word[1..2]) && own[2..].ends_with(&other[2..]);
+            let pattern = format!("w'?{}*{}'", &word[1..2], &other[2..]);
+            let test = move |doc: &Doc| doc.texts[1].iter().chain(&doc.tags).any(|own| fits(own));
+            (format!("(@b:{pattern} | @t:{{{pattern}}})"), Box::new(test))
+        }
+        11 => near(rng, word, &other[..2]),
+        12..=14 => {
             let (query, test) = condition(rng, depth - 1);
             (format!("-{query}"), Box::new(move |doc| !test(doc)))
         }
-        22.. => {
+        24.. => {
             let (queries, tests): (Vec<_>, Vec<_>) = (0..9).map(|_| narrow_condition(rng)).unzip();
             (format!("({})", queries.join(" | ")), Box::new(move |doc| tests.iter().any(|test| test(doc))))
         }
@@ -115,6 +122,42 @@ fn condition(rng: &mut Rng, depth: u8) -> (String, Test) {
     }
 }
 
+fn near(rng: &mut Rng, word: &'static str, prefix: &'static str) -> (String, Test) {
+    let (slop, is_in_order) = (rng.usize(..3), rng.bool());
+    let test = move |doc: &Doc| {
+        let text = &doc.texts[0];
+        let mut pairs = (0..text.len()).flat_map(|a| (0..text.len()).map(move |b| (a, b)));
+        pairs.any(|(a, b)| {
+            text[a] == word
+                && text[b].starts_with(prefix)
+                && a.abs_diff(b) <= slop + 1
+                && if is_in_order { a <= b } else { a != b }
+        })
+    };
+    (format!("@a:({word} {prefix}*)=>{{$slop: {slop}; $inorder: {is_in_order}}}"), Box::new(test))
+}
+
+/// Returns options that restrict a query, and removes the documents that they leave out.
+fn restrict(rng: &mut Rng, docs: &mut Vec<(&String, &Doc)>) -> String {
+    let mut options = String::new();
+    if rng.u8(..6) == 0 {
+        let min = rng.i32(-25..10);
+        docs.retain(|(_, doc)| doc.number.is_some_and(|n| min < n));
+        options += &format!(" FILTER n ({min} +inf");
+    }
+    if rng.u8(..6) == 0 {
+        let center = place(rng);
+        docs.retain(|(_, doc)| center.distance(&doc.place) <= 400_000.0);
+        options += &format!(" GEOFILTER g {} {} 400 km", center.longitude, center.latitude);
+    }
+    if rng.u8(..6) == 0 {
+        let keys = [(); 30].map(|()| rng.usize(..100).to_string());
+        docs.retain(|(key, _)| keys.contains(key));
+        options += &format!(" INKEYS 30 {}", keys.join(" "));
+    }
+    options
+}
+
 /// A part of a long OR, which would match all documents if its parts were wide.
 fn narrow_condition(rng: &mut Rng) -> (String, Test) {
     let (queries, tests): (Vec<_>, Vec<_>) = (0..3).map(|_| condition(rng, 0)).unzip();
@@ -127,6 +170,7 @@ fn compare(shards: &[Shard], docs: &BTreeMap<String, Doc>, rng: &mut Rng) {
     let is_visible = |key: &[u8]| !(hides && key.ends_with(b"7"));
     let mut expected: Vec<_> =
         docs.iter().filter(|(key, doc)| test(doc) && is_visible(key.as_bytes())).collect();
+    let filters = restrict(rng, &mut expected);
     if rng.u8(..3) == 0 {
         // k ends between two distances, so that ties do not matter.
         let most = rng.u8(..100);
@@ -135,7 +179,7 @@ fn compare(shards: &[Shard], docs: &BTreeMap<String, Doc>, rng: &mut Rng) {
     }
     expected.sort_by_key(|(_, doc)| std::cmp::Reverse(doc.rank));
     let (offset, limit) = (rng.usize(..5), rng.usize(1..40));
-    let options = format!("SORTBY rank DESC LIMIT {offset} {limit}");
+    let options = format!("SORTBY rank DESC LIMIT {offset} {limit}{filters}");
     let request = shards[0].request(&query, &options, &blob(&[0.0, 0.0])).expect(&query);
     let search =
         |shard: &Shard| shard.index.search(&request, hides.then_some(&is_visible), &|_| None, &|| false);

@@ -1,0 +1,134 @@
+//! What a plan has done: FT.PROFILE and EXPLAINSCORE.
+
+use super::batch::{Batch, Context};
+use super::matches::Search;
+use super::plan::{Plan, Step};
+use super::scores::Scores;
+use super::{Index, Visibility};
+use crate::deadline::Deadline;
+use crate::doc_set::DocSet;
+use crate::error::Error;
+use crate::hits::Hit;
+use crate::request::Request;
+use protocol::Reply;
+
+impl<'a> Plan<'a> {
+    /// Returns the type, the term and the parts. The terms to which a condition has expanded are left out.
+    fn label(&self, cx: Context<'_>) -> (&'static str, String, &[Plan<'a>]) {
+        if let Some((kind, term)) = self.condition.map(|node| node.label(&cx.index.definition)) {
+            return (kind, term, &[]);
+        }
+        let kind = match self.step {
+            Step::Or => "UNION",
+            Step::Not => "NOT",
+            Step::Optional => "OPTIONAL",
+            Step::Weighted(weight) => return ("WEIGHT", weight.to_string(), &self.parts),
+            // The joined ranges of an OR.
+            _ if self.parts.is_empty() => "NUMERIC",
+            _ => "INTERSECT",
+        };
+        (kind, String::new(), &self.parts)
+    }
+
+    fn start_counting(&mut self) {
+        self.counts = Some((0, 0));
+        self.parts.iter_mut().for_each(Plan::start_counting);
+    }
+
+    fn write_profile(&self, cx: Context<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
+        let ((kind, term, parts), (given, left)) = (self.label(cx), self.counts.unwrap_or_default());
+        cx.deadline.spend(1 + term.len())?;
+        let figures = [
+            ("Size", self.size.min(cx.index.len())),
+            ("Posting lists", self.lists),
+            ("Candidates", given),
+            ("Counter", left),
+        ];
+        write_step(kind, &term, &figures, parts.len(), reply);
+        let mut parts = Vec::from_iter(parts);
+        parts.sort_by_key(|part| part.size);
+        parts.into_iter().try_for_each(|part| part.write_profile(cx, reply))
+    }
+}
+
+/// Writes a step of a profile. Its `parts` must follow.
+fn write_step(kind: &str, term: &str, figures: &[(&str, usize)], parts: usize, reply: &mut Reply<'_>) {
+    reply.map(1 + usize::from(!term.is_empty()) + figures.len() + usize::from(parts > 0));
+    reply.simple("Type");
+    reply.simple(kind);
+    if !term.is_empty() {
+        reply.simple("Term");
+        reply.bulk(term.as_bytes());
+    }
+    for &(name, figure) in figures {
+        reply.simple(name);
+        reply.integer(figure as i64);
+    }
+    if parts > 0 {
+        reply.simple("Child iterators");
+        reply.array(parts);
+    }
+}
+
+impl Index {
+    /// Searches, and writes the steps of the plan with their counts. Returns the number of matches.
+    /// `end_phase` is called after the plan is made, and after it has run.
+    pub fn profile(
+        &self,
+        request: &Request,
+        is_visible: Visibility<'_>,
+        is_late: &dyn Fn() -> bool,
+        end_phase: &mut dyn FnMut(),
+        reply: &mut Reply<'_>,
+    ) -> Result<u64, Error> {
+        let cx = Context { index: self, deadline: &Deadline::new(is_late) };
+        let mut search = Search::for_page(cx, request, is_visible)?;
+        search.plan.start_counting();
+        end_phase();
+        let hits = search.run(&|_| None)?;
+        end_phase();
+        if request.query.knn.is_some() {
+            write_step("VECTOR", "", &[("Counter", hits.hits.len())], 1, reply);
+        }
+        search.plan.write_profile(cx, reply).map(|()| hits.total)
+    }
+}
+
+impl Search<'_> {
+    pub fn explain_score(&self, hit: &mut Hit) -> Result<(), Error> {
+        let (scorer, doc) = (&self.request.scorer, DocSet::from_iter(self.cx.index.records.find(&hit.key)));
+        let scores = &mut Scores::new(self.cx, scorer);
+        self.cx.for_each_batch(&doc, self.plan.lists, |batch| {
+            let figures = scores.figures(batch.docs[0], 1.0);
+            let (name, score, length, mean) =
+                (scorer.name(), figures.score, figures.length, scores.mean_length);
+            let line =
+                format!("Final {name}: document score {score:.2}, length {length}, average length {mean:.2}");
+            hit.explanation.push(line.into());
+            if self.is_scored {
+                scores.of(&self.plan, batch)?;
+                self.explain_part(&self.plan, 0, scores, batch, &mut hit.explanation)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Adds an indented line for each part with a score.
+    fn explain_part(
+        &self,
+        plan: &Plan<'_>,
+        indent: usize,
+        scores: &mut Scores<'_>,
+        batch: &Batch<'_>,
+        lines: &mut Vec<Vec<u8>>,
+    ) -> Result<(), Error> {
+        let score = scores.sum_of_part(plan, batch)?;
+        if score == 0.0 {
+            return Ok(());
+        }
+        let (kind, term, parts) = plan.label(self.cx);
+        self.cx.deadline.spend(indent + term.len())?;
+        lines.push(format!("{:indent$}{score:.2} {kind} {term}", "").trim_end().into());
+        parts.iter().try_for_each(|part| self.explain_part(part, indent + 2, scores, batch, lines))
+    }
+}
