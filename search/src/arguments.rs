@@ -44,6 +44,17 @@ impl<'a> Cursor<'a> {
         self.0.split_off(..count).ok_or(Error::MissingArgument(option))
     }
 
+    pub fn one_of<T: Copy>(
+        &mut self,
+        option: &'static str,
+        choices: &[T],
+        name: fn(T) -> &'static str,
+    ) -> Result<T, Error> {
+        let value = self.value(option)?;
+        let choice = choices.iter().find(|&&choice| value.eq_ignore_ascii_case(name(choice).as_bytes()));
+        choice.copied().ok_or_else(|| unsupported(option, value))
+    }
+
     /// Reads the value of an option of which only one value is implemented.
     pub fn only(&mut self, option: &'static str, supported: &str) -> Result<(), Error> {
         if self.flag(supported) { Ok(()) } else { Err(unsupported(option, self.value(option)?)) }

@@ -90,8 +90,9 @@ impl<'a> Options<'a> {
             }
             "PAYLOAD" => self.payload = cursor.value("PAYLOAD")?,
             // The built-in expanders always work together.
-            "EXPANDER" if ["SBSTEM", "SYNONYM", "PHONETIC"].iter().any(|name| cursor.flag(name)) => {}
-            "EXPANDER" => cursor.only("EXPANDER", "DEFAULT")?,
+            "EXPANDER" => {
+                _ = cursor.one_of("EXPANDER", &["DEFAULT", "SBSTEM", "SYNONYM", "PHONETIC"], |name| name)?
+            }
             "FORMAT" => cursor.only("FORMAT", "STRING")?,
             "TIMEOUT" => self.timeout_ms = Some(cursor.count("TIMEOUT")? as u64),
             "DIALECT" => self.dialect = Some(cursor.count_in("DIALECT", 1..=4).map_err(|_| Error::Dialect)?),

@@ -2,6 +2,7 @@
 
 use crate::arguments::unsupported;
 use crate::error::Error;
+use rphonetic::{DoubleMetaphone, Encoder};
 use rust_stemmers::{Algorithm, Stemmer};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -17,6 +18,7 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
 pub const MIN_STEMMED_BYTES: usize = 4;
 /// So is a longer word.
 const MAX_ANALYZED_BYTES: usize = 256;
+const MIN_PHONETIC_BYTES: usize = 3;
 
 /// The words that are neither indexed nor searched for.
 #[derive(Clone, Debug, Default)]
@@ -129,9 +131,16 @@ impl Language {
     }
 }
 
-/// Returns the phonetic code of a word, if it has one.
-pub fn sound(_word: &[u8]) -> Option<Vec<u8>> {
-    None
+/// Returns the Double Metaphone code of a word, if it has one.
+pub fn sound(word: &[u8]) -> Option<Vec<u8>> {
+    if !(MIN_PHONETIC_BYTES..=MAX_ANALYZED_BYTES).contains(&word.len()) {
+        return None;
+    }
+    // The encoder slices by bytes, and expects three of them after it has trimmed spaces.
+    let text = String::from_iter(
+        word.iter().map(|&byte| if byte.is_ascii_alphabetic() { char::from(byte) } else { '_' }),
+    );
+    Some(DoubleMetaphone::default().encode(&text).into_bytes()).filter(|code| !code.is_empty())
 }
 
 /// Whether at most `edits` insertions, deletions and replacements turn `word` into `other`.
@@ -153,4 +162,19 @@ pub fn is_within_edits(word: &[char], other: &[u8], edits: usize) -> bool {
         }
     }
     row[word.len()] <= edits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::sound;
+
+    #[test]
+    fn any_word_can_be_encoded() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let letters = "abcdefghijklmnopqrstuvwxyzchsgei 1é".as_bytes();
+        for _ in 0..100_000 {
+            let word = Vec::from_iter((0..rng.usize(..9)).map(|_| letters[rng.usize(..letters.len())]));
+            assert!(sound(&word).is_none_or(|code| code.len() <= 4));
+        }
+    }
 }

@@ -148,7 +148,10 @@ impl Field {
                 *weight = rest.number_in("weight", 0.0..=f32::MAX.into())?
             }
             ("NOSTEM", Kind::Text { is_stemmed, .. }) => *is_stemmed = false,
-            ("PHONETIC", Kind::Text { .. }) => return Err(Error::Unsupported("PHONETIC".into())),
+            ("PHONETIC", Kind::Text { .. }) => {
+                rest.one_of("PHONETIC", &["dm:en", "dm:fr", "dm:pt", "dm:es"], |name| name)?;
+                self.is_phonetic = true;
+            }
             ("SEPARATOR", Kind::Tag { separator, .. }) => match rest.value("SEPARATOR")? {
                 &[byte] => *separator = Some(byte),
                 other => return Err(Error::Separator(other.into())),

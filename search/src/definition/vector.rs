@@ -1,7 +1,7 @@
 //! The parameters of a VECTOR field.
 
 use super::Kind;
-use crate::arguments::{Cursor, keyword, unsupported};
+use crate::arguments::{Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
 use crate::vector::{Element, Hnsw, Metric, Space};
@@ -19,7 +19,7 @@ pub struct Vamana {
 }
 
 pub fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
-    let algorithm = one_of(cursor, "the vector algorithm", &["FLAT", "HNSW", "SVS-VAMANA"], |name| name)?;
+    let algorithm = cursor.one_of("the vector algorithm", &["FLAT", "HNSW", "SVS-VAMANA"], |name| name)?;
     let mut hnsw = Hnsw::default();
     let mut vamana = Vamana {
         max_degree: 2 * hnsw.m,
@@ -31,9 +31,9 @@ pub fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
     let (mut element, mut dimensions, mut metric) = (None, None, None);
     while let Some(parameter) = cursor.next() {
         match (keyword(parameter).as_str(), algorithm) {
-            ("TYPE", _) => element = Some(one_of(&mut cursor, "TYPE", &Element::ALL, Element::name)?),
+            ("TYPE", _) => element = Some(cursor.one_of("TYPE", &Element::ALL, Element::name)?),
             ("DISTANCE_METRIC", _) => {
-                metric = Some(one_of(&mut cursor, "DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
+                metric = Some(cursor.one_of("DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
             }
             ("DIM", _) => dimensions = Some(cursor.count_in("DIM", 1..=limits::DIMENSIONS)?),
             // Hints for allocations.
@@ -54,7 +54,7 @@ pub fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
                 hnsw.m = (vamana.max_degree / 2).max(2);
             }
             ("COMPRESSION", "SVS-VAMANA") => {
-                vamana.compression = one_of(&mut cursor, "COMPRESSION", &COMPRESSIONS, |name| name)?
+                vamana.compression = cursor.one_of("COMPRESSION", &COMPRESSIONS, |name| name)?
             }
             ("TRAINING_THRESHOLD", "SVS-VAMANA") => {
                 vamana.training_threshold = Some(cursor.count("TRAINING_THRESHOLD")?)
@@ -71,15 +71,4 @@ pub fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
     };
     let hnsw = (algorithm != "FLAT").then_some(hnsw);
     Ok((Kind::Vector { space, hnsw }, (algorithm == "SVS-VAMANA").then_some(vamana)))
-}
-
-fn one_of<T: Copy>(
-    cursor: &mut Cursor<'_>,
-    option: &'static str,
-    choices: &[T],
-    name: fn(T) -> &'static str,
-) -> Result<T, Error> {
-    let value = cursor.value(option)?;
-    let choice = choices.iter().find(|&&choice| value.eq_ignore_ascii_case(name(choice).as_bytes()));
-    choice.copied().ok_or_else(|| unsupported(option, value))
 }

@@ -42,15 +42,18 @@ fn fit_in_order(mut parts: Vec<&[u32]>, width: usize) -> bool {
 /// Like [`fit_in_order`], in any order. One word cannot stand for all parts.
 fn fit(mut parts: Vec<&[u32]>, width: usize) -> bool {
     let mut last = parts.iter().fold(0, |last, part| part[0].max(last));
-    let mut heads = BinaryHeap::from_iter(parts.iter().enumerate().map(|(at, part)| Reverse((part[0], at))));
-    while let Some(Reverse((first, at))) = heads.pop() {
+    // Of parts at the same word, the one that occurs again first moves on.
+    let head =
+        |(at, part): (usize, &&[u32])| Reverse((part[0], part.get(1).copied().unwrap_or(u32::MAX), at));
+    let mut heads = BinaryHeap::from_iter(parts.iter().enumerate().map(head));
+    while let Some(Reverse((first, _, at))) = heads.pop() {
         if (1..=width).contains(&((last - first) as usize)) {
             return true;
         }
         parts[at] = &parts[at][1..];
         let Some(&next) = parts[at].first() else { break };
         last = last.max(next);
-        heads.push(Reverse((next, at)));
+        heads.push(head((at, &parts[at])));
     }
     false
 }

@@ -17,7 +17,7 @@ fn wrong_definitions_are_refused() {
         ("PREFIX 9 a SCHEMA a TAG", "Bad arguments for PREFIX: Expected an argument, but none provided"),
         ("FILTER $x SCHEMA a TAG", "No such parameter `x`"),
         ("LANGUAGE chinese SCHEMA a TEXT", "ERR LANGUAGE chinese is not supported"),
-        ("SCHEMA a TEXT PHONETIC dm:en", "ERR PHONETIC is not supported"),
+        ("SCHEMA a TEXT PHONETIC dm:de", "ERR PHONETIC dm:de is not supported"),
         ("ON JSON SCHEMA $[ TAG", "Invalid JSONPath '$['"),
         (&format!("{vector} INT4 DIM 2 DISTANCE_METRIC L2"), "ERR TYPE INT4 is not supported"),
         (
@@ -128,7 +128,7 @@ fn a_filter_decides_after_each_change() {
 #[test]
 fn a_document_is_stemmed_in_its_language() {
     let mut shard = Shard::new("LANGUAGE German LANGUAGE_FIELD l SCHEMA t TEXT");
-    for (language, found) in [("english", ""), ("german", "k"), ("french", ""), ("none", "k")] {
+    for (language, found) in [("english", ""), ("german", "k"), ("greek", ""), ("none", "k")] {
         shard.hash("k", &[("t", "Kinder"), ("l", language)]);
         assert_eq!(shard.find("Kindern", ""), found, "{language}");
     }
@@ -144,4 +144,13 @@ fn vectors_of_bytes_have_a_sign_or_none() {
         let reply = shard.reply("*=>[KNN 1 @v $v AS d]", "RETURN 1 d", &[1, 1], false);
         assert_eq!(reply, format!("[:1 k [d {distance}]]"));
     }
+}
+
+#[test]
+fn a_phonetic_field_has_the_sounds_of_its_words() {
+    let mut shard = Shard::new("SCHEMA name TEXT PHONETIC dm:en other TEXT");
+    for (key, field, text) in [("1", "name", "John"), ("2", "name", "Jon"), ("3", "other", "John")] {
+        shard.hash(key, &[(field, text)]);
+    }
+    assert_eq!([shard.find("jon", ""), shard.find("jon=>{$phonetic: false}", "")], ["2 1", "2"]);
 }
