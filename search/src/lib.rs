@@ -46,5 +46,5 @@ pub use index::{Analysis, Index, Merges, Stored, Visibility};
 pub use request::Request;
 pub use shared::transient_bytes;
 pub use stats::{Stats, info};
-pub use words::lower_case;
 pub use vocabulary::{SpellCheck, TagValues, TermCounts};
+pub use words::lower_case;

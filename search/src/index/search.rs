@@ -76,7 +76,6 @@ impl Index {
     }
 }
 
-
 impl<'a> Search<'a> {
     pub fn for_page(
         cx: Context<'a>,

@@ -55,6 +55,11 @@ impl<'a> Parser<'a> {
                 words::sound(&word).map(|sound| Node::Sounds { fields: fields & self.phonetic, sound }),
             );
         }
+        for synonym in self.definition.synonyms.of(&word) {
+            self.count_clause()?;
+            self.count_copy(&synonym)?;
+            parts.push(exact(synonym));
+        }
         let language = self.context.language.unwrap_or(self.definition.language);
         let own = if fields & self.stemmed == 0 {
             exact(word)

@@ -4,8 +4,8 @@
 
 use crate::local::REPETITIONS;
 use crate::question::{Place, Query};
-use crate::{Result, Searches, patterns};
-use search::Hits;
+use crate::{Result, SearchError, Searches, patterns};
+use search::{Hit, Hits};
 
 impl Query {
     /// Returns this query with further options, which replace its own.
@@ -34,10 +34,22 @@ impl Searches {
             if page.hits.is_empty() {
                 return Ok(page);
             }
-            let keys = page.hits.iter().map(|hit| patterns::of_key(hit.key())).collect();
-            let for_content =
-                query.with(&[b"LIMIT", b"0", page.hits.len().to_string().as_bytes()], Some(keys))?;
-            let hits = gather(&for_content)?.hits;
+            let (keys, len) = (page.hits.iter().map(Hit::key), page.hits.len().to_string());
+            let limit: &[&[u8]] = &[b"LIMIT", b"0", len.as_bytes()];
+            let in_keys = Vec::from_iter(
+                limit.iter().copied().chain([&b"INKEYS"[..], len.as_bytes()]).chain(keys.clone()),
+            );
+            let mut loaded = match gather(&query.with(&in_keys, None)?) {
+                // A node of an earlier release has no INKEYS. It tests the key of each match.
+                Err(SearchError::Refused { .. }) => {
+                    gather(&query.with(limit, Some(keys.map(patterns::of_key).collect()))?)?
+                }
+                result => result?,
+            };
+            // A normalized score depends on the other matches.
+            loaded.take_scores(&page);
+            let mut hits = loaded.hits;
+            query.request.sort(&mut hits);
             let gone = (page.hits.len() - hits.len()) as u64;
             if gone == 0 || repetitions.next().is_none() {
                 return Ok(Hits { total: page.total.saturating_sub(gone), hits, ..page });

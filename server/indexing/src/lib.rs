@@ -25,6 +25,8 @@ mod turns;
 mod purge;
 mod shards;
 mod late_page;
+mod vocabulary;
+mod profile;
 mod aggregation;
 mod cursors;
 
@@ -34,6 +36,7 @@ pub use deadline::Deadline;
 pub use error::SearchError;
 pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
+pub use profile::Profile;
 pub use question::{Place, Query, Question, Scope};
 
 use cluster::Cluster;

@@ -47,6 +47,7 @@ pub fn matches(input: &[u8]) -> Option<u64> {
     let hits = index.search(&request, None, &|_| None, &|| false).expect("hits");
     assert!(hits.hits.len() as u64 <= hits.total && hits.total <= index.len() as u64);
     assert_eq!(Hits::decode(&hits.encode()).as_ref(), Some(&hits));
+    request.explain(definition, &|| false).expect("no timeout");
     let page = request.page(vec![hits]);
     request.reply(&page, &mut Vec::new(), input.len().is_multiple_of(2));
     Some(page.total)

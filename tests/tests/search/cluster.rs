@@ -141,3 +141,36 @@ fn shards_send_only_the_content_that_is_on_a_late_page() {
     }
     assert!(shard.info_number("total_net_output_bytes") - before < 500_000);
 }
+
+#[test]
+fn tags_spelling_and_profiles_come_from_the_readable_keys_of_all_shards() {
+    let cluster = start(&["user ann on nopass ~doc:{a} ~doc:{c} +@all"]);
+    let client = &mut cluster.nodes[0].client();
+    run(client, "FT.ALTER idx SCHEMA ADD t TEXT");
+    for (at, word) in ["help", "hello", "hello"].into_iter().enumerate() {
+        run(
+            &mut cluster.nodes[at].client(),
+            &format!("HSET {} tag {word} t {word},{}", KEYS[at], "x,".repeat(at)),
+        );
+    }
+    let mut ask = |line: &str| client.call_line(line).to_string().replace('\n', " ");
+    assert_eq!(ask("FT.TAGVALS idx tag"), "hello help");
+    assert_eq!(
+        ask("FT.SPELLCHECK idx helo|help"),
+        "TERM helo 0.6666666666666666 hello 0.3333333333333333 help"
+    );
+    let profile = ask("FT.PROFILE idx SEARCH QUERY hello LIMIT 0 0");
+    assert_eq!(
+        profile.matches("Term hello Size 1 Posting lists 1 Candidates 1 Counter 1").count(),
+        2,
+        "{profile}"
+    );
+    let search = "FT.SEARCH idx hel*|x SCORER BM25STD.NORM WITHSCORES HIGHLIGHT RETURN 1 t";
+    let (all, last) = (ask(search), ask(&format!("{search} LIMIT 2 1")));
+    assert!(last.ends_with("<b>help</b>,") && all.ends_with(&last[2..]), "{all}\n{last}");
+
+    ask("AUTH ann x");
+    assert_eq!(ask("FT.TAGVALS idx tag"), "hello");
+    assert_eq!(ask("FT.SPELLCHECK idx help DISTANCE 2"), "TERM help 1 hello");
+    assert!(ask("FT.PROFILE idx SEARCH QUERY help").starts_with("-NOPERM"));
+}

@@ -211,3 +211,20 @@ fn libraries_recognize_a_missing_index_and_the_positions_in_its_figures() {
     let names = [8, 40, 44, 46].map(|at| info.items()[at].to_string());
     assert_eq!(names, ["num_docs", "indexing", "gc_stats", "cursor_stats"]);
 }
+
+#[test]
+fn queries_use_synonyms_and_dictionaries() {
+    let (server, mut client) = start(&[]);
+    run(
+        &mut client,
+        "FT.ALTER idx SCHEMA ADD t TEXT\n HSET doc:1 t car\n FT.SYNUPDATE idx g Auto car\n FT.DICTADD d cab",
+    );
+    for (line, reply) in [
+        ("FT.SEARCH idx auto HIGHLIGHT", "1 doc:1 t <b>car</b>"),
+        ("FT.SEARCH idx auto VERBATIM", "0"),
+        ("FT.SPELLCHECK idx cat|cab TERMS INCLUDE d TERMS EXCLUDE d", "TERM cat 1 car 0 cab"),
+        ("FT.SPELLCHECK idx cat TERMS INCLUDE none", "-Dict does not exist: none"),
+    ] {
+        assert_eq!(server.ask_line(line).replace('\n', " "), reply);
+    }
+}

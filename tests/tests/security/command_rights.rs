@@ -12,7 +12,7 @@ const WHOLE_SERVER: &str = "-flushall -flushdb -swapdb -debug -monitor";
 /// As in Redis, these commands of `@read` need no right to read. They tell names, sizes, or whether something exists. Searches
 /// leave keys out instead.
 const WITHOUT_VALUES: &str = "strlen exists type touch object memory keys scan clusterscan randomkey dbsize llen sismember scard \
-    zcard hlen hexists hstrlen xlen lolwut ft.aggregate ft.cursor ft.hybrid ft.search";
+    zcard hlen hexists hstrlen xlen lolwut ft.aggregate ft.cursor ft.hybrid ft.search ft.tagvals";
 
 /// A user, and what it may do with the dataset. Most can use the key `own`, to which commands can copy values.
 struct User {

@@ -3,10 +3,12 @@
 use super::common::{deadline, find, query, refusal, run};
 use super::rights::{Use, readable_patterns};
 use crate::common::prelude::*;
-use indexing::{Cursor, Deadline, Query, SearchError};
+use indexing::{Cursor, Deadline, Place, Query, SearchError, Searches};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Hybrid, Table};
+use std::sync::Arc;
+use store::LiveIndex;
 
 fn aggregate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (query, user, resp) =
@@ -33,27 +35,42 @@ fn reply_page(
     Ok(())
 }
 
-fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (index, patterns) = (find(cx, args, Use::Search)?, readable_patterns(cx, args));
+pub fn hybrid_query(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    index: Arc<LiveIndex>,
+) -> Result<Query<Hybrid>, ReplyError> {
+    let patterns = readable_patterns(cx, args);
     let request = Hybrid::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
-    let query = Query {
+    Ok(Query {
         deadline: deadline(cx, request.timeout_ms),
         index,
         request,
         args: ArgVec::default(),
         patterns,
-    };
-    let (user, resp, start) = (cx.session.user_name().to_vec(), cx.reply.resp, clock::monotonic());
+    })
+}
+
+pub fn reply_hybrid(
+    searches: &Searches,
+    query: &Query<Hybrid>,
+    place: Place,
+    out: &mut Vec<u8>,
+    resp: Resp,
+) -> Result<(), SearchError> {
+    let (start, table) = (clock::monotonic(), searches.hybrid(query, place)?);
+    let time_ms = (clock::monotonic() - start).as_secs_f64() * 1e3;
+    Ok(table.reply_as_hybrid(time_ms, out, resp, &|| query.deadline.has_passed())?)
+}
+
+fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let index = find(cx, args, Use::Search)?;
+    let query = hybrid_query(cx, args, index)?;
+    let (user, resp) = (cx.session.user_name().to_vec(), cx.reply.resp);
     run(cx, &query.index.clone(), move |searches, place, out| {
         let is_late = &|| query.deadline.has_passed();
         let Some(options) = query.request.cursor else {
-            let table = searches.hybrid(&query, place)?;
-            return Ok(table.reply_as_hybrid(
-                (clock::monotonic() - start).as_secs_f64() * 1e3,
-                out,
-                resp,
-                is_late,
-            )?);
+            return reply_hybrid(searches, &query, place, out, resp);
         };
         // As in Redis, each search gets a cursor, and nothing is fused.
         let (pages, mut reply) = (searches.search_both(&query, place)?, Reply::new(out, resp));

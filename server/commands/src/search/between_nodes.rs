@@ -4,10 +4,10 @@ use super::common::{NOT_IN_TRANSACTION, delete_documents, find, merge, refusal, 
 use super::rights::Use;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use indexing::{Deadline, Query, Question, Reach, SearchError};
+use indexing::{Deadline, Profile, Query, Question, Reach, SearchError};
 use persistence::index_catalog::Catalog;
 use protocol::ArgVec;
-use search::{Aggregation, Request};
+use search::{Aggregation, Request, SpellCheck, TagValues};
 use std::sync::Arc;
 use store::{Access, LiveIndex};
 
@@ -29,6 +29,9 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         "INFO" => answer_info,
         Aggregation::NAME => answer::<Aggregation>,
         Request::NAME => answer::<Request>,
+        TagValues::NAME => answer::<TagValues>,
+        SpellCheck::NAME => answer::<SpellCheck>,
+        Profile::NAME => answer::<Profile>,
         _ => return Err(ReplyError::SYNTAX),
     };
     let (name, version) = (args.bytes()?, args.u64()?);

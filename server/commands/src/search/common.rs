@@ -39,6 +39,15 @@ pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIn
 /// Reads the name of an index and all other arguments.
 pub fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
     let index = find(cx, args, Use::Search)?;
+    query_of(cx, args, index)
+}
+
+/// Reads all remaining arguments.
+pub fn query_of<Q: Question>(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    index: Arc<LiveIndex>,
+) -> Result<Query<Q>, ReplyError> {
     let (patterns, mut words) = (rights::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
     let dialect = [b'0' + cx.settings.search_default_dialect as u8];
     if Q::HAS_DIALECT && dialect != *b"1" && !words.is_empty() {

@@ -1,17 +1,115 @@
-//! FT.SEARCH and FT.INFO. Other threads run them, except in a transaction or script.
+//! The commands that read an index, except for aggregations. Other threads run them, except in a transaction or script.
 
-use super::common::{find, query, run};
+use super::aggregations::{hybrid_query, reply_hybrid};
+use super::common::{find, query, query_of, refusal, run};
 use super::rights::Use;
 use crate::common::prelude::*;
-use indexing::{Deadline, Place};
-use protocol::Resp;
-use search::Request;
+use indexing::{Deadline, Place, Query, SearchError, Searches};
+use persistence::index_catalog::Kind;
+use protocol::{Reply, Resp};
+use search::{Aggregation, Request, SpellCheck, TagValues};
+use std::slice;
 
 fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, is_resp3) = (query::<Request>(cx, args)?, cx.reply.resp == Resp::V3);
-    run(cx, &query.index.clone(), move |searches, place, out| {
-        query.request.reply(&searches.search(&query, place)?, out, is_resp3);
+    let (query, resp) = (query::<Request>(cx, args)?, cx.reply.resp);
+    run(cx, &query.index.clone(), move |searches, place, out| reply_page(searches, &query, place, out, resp))
+}
+
+fn reply_page(
+    searches: &Searches,
+    query: &Query,
+    place: Place,
+    out: &mut Vec<u8>,
+    resp: Resp,
+) -> Result<(), SearchError> {
+    let mut page = searches.search(query, place)?;
+    query.request.mark_up(&query.index.definition, &mut page, &|| query.deadline.has_passed())?;
+    query.request.reply(&page, out, resp == Resp::V3);
+    Ok(())
+}
+
+fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (query, resp) = (query::<Request>(cx, args)?, cx.reply.resp);
+    run(cx, &query.index.clone(), move |_, _, out| {
+        let text = query.request.explain(&query.index.definition, &|| query.deadline.has_passed())?;
+        let mut reply = Reply::new(out, resp);
+        if AS_LINES {
+            reply.array(text.split(['\r', '\n']).count());
+            text.split(['\r', '\n']).for_each(|line| reply.simple(line));
+        } else {
+            reply.bulk(text.as_bytes());
+        }
         Ok(())
+    })
+}
+
+fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (index, resp) = (find(cx, args, Use::Inspect)?, cx.reply.resp);
+    let kind = args.bytes()?.to_ascii_uppercase();
+    // No profile lists the words of a pattern.
+    args.flag("LIMITED");
+    if !args.flag("QUERY") {
+        return Err(ReplyError::fixed("The QUERY keyword is expected"));
+    }
+    let no_cursor = || Err(refusal(search::Error::Unsupported("WITHCURSOR in FT.PROFILE".into())));
+    match &kind[..] {
+        b"SEARCH" => {
+            let query = query_of(cx, args, index.clone())?;
+            run(cx, &index, move |searches, place, out| {
+                searches.profile::<Request>(&query, slice::from_ref(&query.args), place, (out, resp), |out| {
+                    reply_page(searches, &query, place, out, resp)
+                })
+            })
+        }
+        b"AGGREGATE" => match query_of::<Aggregation>(cx, args, index.clone())? {
+            query if query.request.cursor.is_some() => no_cursor(),
+            query => run(cx, &index, move |searches, place, out| {
+                searches.profile::<Aggregation>(
+                    &query,
+                    slice::from_ref(&query.args),
+                    place,
+                    (out, resp),
+                    |out| {
+                        Ok(searches
+                            .aggregate(&query, place)?
+                            .reply(out, resp == Resp::V3, &|| query.deadline.has_passed())?)
+                    },
+                )
+            }),
+        },
+        b"HYBRID" => match hybrid_query(cx, args, index.clone())? {
+            query if query.request.cursor.is_some() => no_cursor(),
+            query => run(cx, &index, move |searches, place, out| {
+                searches.profile::<Request>(&query, &query.request.searches, place, (out, resp), |out| {
+                    reply_hybrid(searches, &query, place, out, resp)
+                })
+            }),
+        },
+        _ => Err(ReplyError::fixed("No `SEARCH`, `AGGREGATE` or `HYBRID` provided")),
+    }
+}
+
+fn tag_values(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (query, is_resp3) = (query::<TagValues>(cx, args)?, cx.reply.resp == Resp::V3);
+    run(cx, &query.index.clone(), move |searches, place, out| {
+        searches.ask(&query, place).map(|shards| TagValues::reply(shards, out, is_resp3))
+    })
+}
+
+fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (query, is_resp3) = (query::<SpellCheck>(cx, args)?, cx.reply.resp == Resp::V3);
+    let set = cx.server.data.indexes.current();
+    let dictionary = |name: &Vec<u8>| {
+        let list = Some(set.catalog.list(Kind::Dictionary, name)).filter(|list| !list.is_empty());
+        list.ok_or_else(|| ReplyError::new([b"Dict does not exist: ", &name[..]].concat()))
+    };
+    let included = query.request.included.iter().map(dictionary).collect::<Result<Vec<_>, _>>()?;
+    let excluded = query.request.excluded.iter().map(dictionary).collect::<Result<Vec<_>, _>>()?;
+    run(cx, &query.index.clone(), move |searches, place, out| {
+        let (shards, is_late) = (searches.ask(&query, place)?, || query.deadline.has_passed());
+        let included = Vec::from_iter(included.iter().flat_map(|list| list.terms()));
+        let is_excluded = |word: &[u8]| excluded.iter().any(|list| list.contains(word));
+        Ok(query.request.reply(shards, &included, &is_excluded, &is_late, out, is_resp3)?)
     })
 }
 
@@ -35,6 +133,33 @@ pub const COMMANDS: &[CommandSpec] = &[
         .since("1.0.0")
         .summary("Finds the keys of an index that match a query.")
         .complexity("O(N) where N is the number of matches")
+        .syntax("index query [option...]"),
+    row::search("ft.explain", -3, flags!(READONLY | WALKS), explain::<false>)
+        .since("1.0.0")
+        .summary("Shows how a query is read.")
+        .complexity("O(N) where N is the length of the query")
+        .syntax("index query [option...]"),
+    row::search("ft.explaincli", -3, flags!(READONLY | WALKS), explain::<true>)
+        .since("1.0.0")
+        .summary("Shows how a query is read, as a list of lines.")
+        .complexity("O(N) where N is the length of the query")
+        .syntax("index query [option...]"),
+    row::search("ft.profile", -5, flags!(READONLY | WALKS), profile)
+        .acl(acl!(SEARCH | READ))
+        .since("2.2.0")
+        .summary("Runs a search or an aggregation, and tells what each shard has done.")
+        .complexity("O(N) where N is the number of matches")
+        .syntax("index kind option..."),
+    row::search("ft.tagvals", 3, flags!(READONLY | WALKS), tag_values)
+        .acl(acl!(SEARCH | READ | DANGEROUS))
+        .since("1.0.0")
+        .summary("Returns the distinct tags of a field.")
+        .complexity("O(N) where N is the number of tags")
+        .syntax("index field"),
+    row::search("ft.spellcheck", -3, flags!(READONLY | WALKS), spell_check)
+        .since("1.4.0")
+        .summary("Suggests corrections for the unknown words of a query.")
+        .complexity("O(N) where N is the number of words in the index")
         .syntax("index query [option...]"),
     row::search("ft.info", 2, flags!(READONLY | WALKS), info)
         .since("1.0.0")

@@ -1,0 +1,110 @@
+//! FT.PROFILE. After the command itself, each shard runs its query once more, and counts what the plan does.
+
+use crate::question::{Place, Query, Question, Scope};
+use crate::{Result, Searches};
+use os::clock;
+use protocol::{ArgVec, Reply, Resp};
+use search::{Aggregation, Args, Definition, Request};
+use std::time::Duration;
+use store::Access;
+
+/// Its arguments are the version of RESP, the name of a question, and the arguments of that.
+pub struct Profile {
+    request: Request,
+    resp: Resp,
+    parsing: Duration,
+}
+
+fn write_time(name: &str, time: Duration, reply: &mut Reply<'_>) {
+    reply.simple(name);
+    reply.double_text((time.as_micros() as f64 / 1e3).to_string().as_bytes());
+}
+
+impl Question for Profile {
+    const NAME: &str = "PROFILE";
+    /// The shard's element of the reply.
+    type Part = Vec<u8>;
+
+    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Profile, search::Error> {
+        let [resp, name, args @ ..] = args else { return Err(search::Error::MissingArgument("PROFILE")) };
+        let (resp, start) = (if resp == b"3" { Resp::V3 } else { Resp::V2 }, clock::monotonic());
+        let request = if *name == Aggregation::NAME.as_bytes() {
+            Aggregation::parse(definition, args)?.request().clone()
+        } else {
+            Request::parse(definition, args)?
+        };
+        Ok(Profile { request, resp, parsing: clock::monotonic() - start })
+    }
+
+    fn answer(
+        searches: &Searches,
+        query: &Query<Self>,
+        scope: Option<&Scope<'_>>,
+        access: Access,
+    ) -> Result<Vec<u8>> {
+        let Profile { ref request, resp, parsing } = query.request;
+        let (mut steps, mut times, mut out) = (Vec::new(), Vec::new(), Vec::new());
+        let (matches, _) = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+            let start = clock::monotonic();
+            let end_phase = &mut || times.push(clock::monotonic() - start);
+            index.profile(request, is_visible, is_late, end_phase, &mut Reply::new(&mut steps, resp))
+        })?;
+        let reply = &mut Reply::new(&mut out, resp);
+        reply.map(6);
+        write_time("Total profile time", parsing + times[1], reply);
+        write_time("Parsing time", parsing, reply);
+        write_time("Pipeline creation time", times[0], reply);
+        ["Warning", "None", "Iterators profile"].into_iter().for_each(|word| reply.simple(word));
+        reply.raw(&steps);
+        reply.simple("Result processors profile");
+        reply.array(1);
+        reply.map(3);
+        reply.simple("Type");
+        reply.simple("Index");
+        write_time("Time", times[1] - times[0], reply);
+        reply.simple("Counter");
+        reply.integer(matches as i64);
+        Ok(out)
+    }
+
+    fn encode(part: &Vec<u8>) -> Vec<u8> {
+        part.clone()
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        Some(bytes.to_vec())
+    }
+}
+
+impl Searches {
+    /// Appends the reply of FT.PROFILE. `command` appends its own, for which it asks `questions` of the kind `Q`.
+    pub fn profile<Q: Question>(
+        &self,
+        query: &Query<impl Sized>,
+        questions: &[ArgVec],
+        place: Place,
+        (out, resp): (&mut Vec<u8>, Resp),
+        command: impl FnOnce(&mut Vec<u8>) -> Result<()>,
+    ) -> Result<()> {
+        let start = clock::monotonic();
+        out.extend(if resp == Resp::V3 { "%2\r\n+Results\r\n" } else { "*2\r\n" }.bytes());
+        command(out)?;
+        let (time, version, mut shards) = (clock::monotonic() - start, resp.number().to_string(), Vec::new());
+        for args in questions {
+            let args = [version.as_bytes(), Q::NAME.as_bytes()].into_iter().chain(args.as_argv().iter());
+            shards.extend(self.ask(&query.other::<Profile>(args.collect())?, place)?);
+        }
+        let reply = &mut Reply::new(out, resp);
+        if resp == Resp::V3 {
+            reply.simple("Profile");
+        }
+        reply.map(2);
+        reply.simple("Shards");
+        reply.array(shards.len());
+        shards.iter().for_each(|shard| reply.raw(shard));
+        reply.simple("Coordinator");
+        reply.map(1);
+        write_time("Total Coordinator time", time, reply);
+        Ok(())
+    }
+}
