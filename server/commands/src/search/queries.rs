@@ -29,7 +29,9 @@ fn reply_page(
 }
 
 fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, resp) = (query::<Request>(cx, args)?, cx.reply.resp);
+    // The tree shows synonyms.
+    let index = find(cx, args, Use::Inspect)?;
+    let (query, resp) = (query_of::<Request>(cx, args, index)?, cx.reply.resp);
     run(cx, &query.index.clone(), move |_, _, out| {
         let text = query.request.explain(&query.index.definition, &|| query.deadline.has_passed())?;
         let mut reply = Reply::new(out, resp);
