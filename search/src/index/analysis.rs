@@ -1,6 +1,7 @@
 //! Turns the values of a document into segments, numbers and vectors. It changes nothing, so it may fail and needs no lock.
 
 use super::Index;
+use super::summaries::{GAP, Head, Summary};
 use crate::definition::{Field, Kind};
 use crate::document::{Document, Raw};
 use crate::error::Misfit;
@@ -15,37 +16,8 @@ use keyspace::types::geo::Point;
 use keyspace::types::number::parse_double;
 use std::hash::{BuildHasher, Hash, Hasher};
 
-/// The unused positions between the strings of a JSON array, as in Redis.
-const GAP: u32 = 100;
-/// The index has so many bytes of a string that is not SORTABLE.
-pub const START_BYTES: usize = 7;
 /// The analysis of a text takes about so many times its size.
 const MEMORY_FACTOR: usize = 12;
-
-/// What the index knows about the value of a TEXT or TAG field, besides its terms.
-#[derive(Clone, Copy, Default)]
-pub struct Summary {
-    /// Tells whether a change has left the value as it is.
-    hash: u64,
-    start: [u8; START_BYTES],
-    start_len: u8,
-    pub words: u32,
-    pub distinct_terms: u32,
-    pub segment_bytes: u32,
-    pub max_frequency: u16,
-    gaps: u16,
-}
-
-impl Summary {
-    pub fn start(&self) -> &[u8] {
-        &self.start[..self.start_len.into()]
-    }
-
-    /// Returns the position behind the last word.
-    pub fn end(&self) -> u32 {
-        self.words + u32::from(self.gaps) * GAP
-    }
-}
 
 pub enum Value {
     Missing,
@@ -128,8 +100,12 @@ impl Analyzer<'_> {
     fn strings(&self, place: usize, strings: &[SharedBytes]) -> Option<Value> {
         let (field, mut hasher) = (&self.index.definition.fields[place], self.index.hasher.build_hasher());
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));
-        let mut summary = Summary { hash: hasher.finish(), ..Summary::default() };
-        if self.index.columns[place].summaries.get(self.doc).is_some_and(|known| known.hash == summary.hash) {
+        let mut summary = Summary { head: Head::new(hasher.finish(), &strings[0]), ..Summary::default() };
+        if self.index.columns[place]
+            .summaries
+            .head(self.doc)
+            .is_some_and(|known| known.hash == summary.head.hash)
+        {
             return Some(Value::Unchanged);
         }
         let bytes = Some(strings.iter().map(|text| text.len()).sum::<usize>())
@@ -143,10 +119,7 @@ impl Analyzer<'_> {
             _ => self.invert_words(field, self.words(field, strings)?, &mut summary),
         };
         let first = &strings[0];
-        let start_len = first.len().min(START_BYTES);
-        summary.start[..start_len].copy_from_slice(&first[..start_len]);
-        summary.start_len = start_len as u8;
-        summary.gaps = u16::try_from(strings.len() - 1).unwrap_or(u16::MAX);
+        summary.gaps = (strings.len() - 1).min(limits::WORDS as usize) as u32;
         summary.distinct_terms = segment.len() as u32;
         summary.segment_bytes = u32::try_from(segment.memory_bytes()).ok()?;
         let sort_text = field.is_sortable.then(|| {
@@ -181,7 +154,7 @@ impl Analyzer<'_> {
         let mut writer = SegmentWriter::default();
         for equal in words.chunk_by(|a, b| a.0 == b.0) {
             let text = &equal[0].0;
-            summary.max_frequency = summary.max_frequency.max(u16::try_from(equal.len()).unwrap_or(u16::MAX));
+            summary.max_frequency = summary.max_frequency.max(equal.len() as u32);
             writer.list.push(self.doc, equal.iter().map(|&(_, position)| position));
             let term = writer.add_term(Term { text, language: self.language.0 });
             let stem = (is_stemmed && text.len() >= MIN_STEMMED_BYTES).then(|| self.language.stem(text));

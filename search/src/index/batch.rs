@@ -50,7 +50,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Visits the documents that are also in a list, by their places.
-    #[inline]
+    #[inline(always)]
     pub fn join<'l>(
         &self,
         list: &List<'l>,

@@ -1,7 +1,8 @@
 //! The index of one field.
 
-use super::analysis::{Summary, Value};
+use super::analysis::Value;
 use super::records::Records;
+use super::summaries::Summaries;
 use crate::definition::{Field, Kind};
 use crate::doc_set::DocSet;
 use crate::hits::SortValue;
@@ -53,7 +54,7 @@ impl<T: Copy + Default> Values<T> {
 #[derive(Clone, Default)]
 pub struct Column {
     pub terms: Inverted,
-    pub summaries: Slab<Summary>,
+    pub summaries: Summaries,
     /// The sums of all summaries.
     pub words: u64,
     distinct_terms: usize,
@@ -215,7 +216,7 @@ impl Column {
         } else if let Some(number) = self.numbers.of(doc).first() {
             SortValue::Number(number + 0.0)
         } else {
-            self.summaries.get(doc).map_or(SortValue::Missing, |summary| SortValue::Text(summary.start()))
+            self.summaries.head(doc).map_or(SortValue::Missing, |head| SortValue::Text(head.start()))
         }
     }
 }

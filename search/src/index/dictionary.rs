@@ -45,7 +45,9 @@ impl<'a> Fields<'a> {
     }
 
     fn lists<I: Iterator<Item = List<'a>>>(&self, find: impl Fn(&'a Column) -> I) -> Vec<FieldList<'a>> {
-        self.0.iter().flat_map(|field| find(field.column).map(|list| field.own(list))).collect()
+        let mut lists = Vec::new();
+        self.0.iter().for_each(|field| find(field.column).for_each(|list| lists.push(field.own(list))));
+        lists
     }
 
     pub fn exact(&self, text: &[u8]) -> Term<'a> {

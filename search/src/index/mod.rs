@@ -2,6 +2,7 @@
 
 mod lengths;
 mod records;
+mod summaries;
 mod analysis;
 mod column;
 mod graphs;
@@ -98,7 +99,7 @@ impl Index {
         let Ok(Some(Content { values, score, payload })) = content else { return self.remove(key) };
         let length = self.weigh(|field| match values.get(field.place) {
             Some(Value::Strings { summary, .. }) => summary.words.into(),
-            Some(Value::Unchanged) => field.column.summaries[doc].words.into(),
+            Some(Value::Unchanged) => field.column.summaries.get(doc).map_or(0, |known| known.words.into()),
             _ => 0,
         });
         if self.records.all.contains(doc) {

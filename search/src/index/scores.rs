@@ -2,10 +2,11 @@
 
 use super::batch::{Batch, Context};
 use super::plan::{Plan, Step};
-use super::term::Term;
+use super::term::{FieldList, Term};
 use crate::error::Error;
 use crate::postings::DocId;
 use crate::scoring::{Figures, Scorer, spread};
+use multiversion::multiversion;
 
 pub struct Scores<'a> {
     cx: Context<'a>,
@@ -123,9 +124,7 @@ impl<'a> Scores<'a> {
     fn add_term(&mut self, term: &Term<'_>, batch: &Batch<'_>) -> Result<(), Error> {
         let start = self.summands.len();
         for own in &term.lists {
-            batch.join(&own.list, |place, cursor| {
-                self.summands.push((place as u32, own.weight * f64::from(cursor.frequency())))
-            })?;
+            add_frequencies(*own, batch, &mut self.summands)?;
         }
         if !term.is_disjoint {
             self.combine(start, |a, b| a + b);
@@ -136,7 +135,11 @@ impl<'a> Scores<'a> {
 
     /// Turns the summands from `start` on, which are frequencies, into scores.
     fn score_frequencies(&mut self, start: usize, idf: f64) {
-        for (place, value) in &mut self.summands[start..] {
+        let rest = &mut self.summands[start..];
+        if self.scorer.is_bm25std() {
+            return score_bm25(rest, idf, &self.lengths, self.mean_length);
+        }
+        for (place, value) in rest {
             *value = self.scorer.term(idf, *value, self.lengths[*place as usize], self.mean_length);
         }
     }
@@ -156,5 +159,27 @@ impl<'a> Scores<'a> {
             }
         }
         self.summands.truncate(start + kept);
+    }
+}
+
+#[multiversion(targets("x86_64+avx2+bmi2+popcnt"))]
+fn add_frequencies(own: FieldList<'_>, batch: &Batch<'_>, out: &mut Vec<(u32, f64)>) -> Result<(), Error> {
+    batch
+        .join(&own.list, |place, cursor| out.push((place as u32, own.weight * f64::from(cursor.frequency()))))
+}
+
+/// Copies the figures to arrays, so that the divisions are vectorized.
+#[multiversion(targets("x86_64+avx2"))]
+fn score_bm25(all: &mut [(u32, f64)], idf: f64, lengths: &[f64], mean_length: f64) {
+    const STEP: usize = 64;
+    let (mut values, mut own_lengths) = ([0.0; STEP], [0.0; STEP]);
+    for summands in all.chunks_mut(STEP) {
+        for ((&(place, frequency), value), length) in summands.iter().zip(&mut values).zip(&mut own_lengths) {
+            (*value, *length) = (frequency, lengths[place as usize]);
+        }
+        for (value, &length) in values[..summands.len()].iter_mut().zip(&own_lengths) {
+            *value = Scorer::Bm25Std.term(idf, *value, length, mean_length);
+        }
+        summands.iter_mut().zip(&values).for_each(|(summand, &score)| summand.1 = score);
     }
 }

@@ -1,9 +1,9 @@
 //! Runs a request on an index.
 
-use super::analysis::START_BYTES;
 use super::batch::Context;
 use super::matches::{Candidates, Match, Search};
 use super::plan::Step;
+use super::summaries::START_BYTES;
 use super::top::Top;
 use super::{Index, Visibility};
 use crate::deadline::Deadline;

@@ -271,7 +271,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Visits the documents below `end`. `visit` gets the cursor to read their frequencies and positions.
-    #[inline]
+    #[inline(always)]
     pub fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
         while self.doc < end {
             // These stay in registers.

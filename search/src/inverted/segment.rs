@@ -83,7 +83,12 @@ impl Segment {
         let steps = 1 + gallop(&self.guides[first..], |&guide| guide == key);
         let near = &self.offsets[first * GUIDE_STEP..self.len().min((first + steps) * GUIDE_STEP)];
         // Most terms differ in their first bytes, which a loop compares faster than `memcmp`.
-        first * GUIDE_STEP + near.partition_point(|&offset| self.entry_at(offset).0.text.iter().lt(text))
+        let is_before = |&offset: &u32| self.entry_at(offset).0.text.iter().lt(text);
+        // This loads the entries at once, and the binary search would load one after the other.
+        std::hint::black_box(
+            near.iter().take(GUIDE_STEP).fold(0, |all, &offset| all | self.entries[offset as usize]),
+        );
+        first * GUIDE_STEP + near.partition_point(is_before)
     }
 
     pub(super) fn with_form(&self, key: u64) -> impl Iterator<Item = usize> {
