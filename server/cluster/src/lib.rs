@@ -206,11 +206,12 @@ impl Cluster {
     }
 
     /// Publishes the routing table of the state machine.
-    pub(crate) fn refresh_routing(&self, _: ExclusiveProof<'_>) {
+    pub(crate) fn refresh_routing(&self, proof: ExclusiveProof<'_>) {
         let table = self.core.lock().machine.routing();
         // While the cluster is down, writes fail instead of waiting.
         self.data.holds.set_writes_held(HoldOwner::Lease, table.needs_lease && table.state_ok);
         if table.myself().is_master && table.state_ok {
+            self.replication.note_serving(proof);
             self.data.holds.hold(HoldOwner::Members, PauseScope::Keys, UNTIL_RELEASED);
         } else {
             self.data.holds.release(HoldOwner::Members);

@@ -41,6 +41,8 @@ pub(crate) struct Recorder {
 struct Notes {
     /// The value of [`Dataset::changes`](store::Dataset::changes) after the start.
     changes: u64,
+    /// This node has served as a master of a cluster.
+    has_served: bool,
     is_complete: bool,
     /// The last part of the stream in the files, if it has no writes.
     quiet: Option<Range<u64>>,
@@ -174,7 +176,11 @@ impl Replication {
     }
 
     pub(crate) fn lineage(&self) -> Lineage {
-        self.data.lineage(self.has_data())
+        self.data.lineage(if self.awaits_replicas() {
+            !self.data.keyspace.is_empty()
+        } else {
+            self.has_data()
+        })
     }
 
     /// Whether there are keys, search indexes or functions.
@@ -186,7 +192,23 @@ impl Replication {
 
     /// Whether clients have written since the start.
     pub fn has_written(&self) -> bool {
-        self.data.changes() != self.recorder.notes.lock().changes
+        !self.awaits_replicas() && self.data.changes() != self.recorder.notes.lock().changes
+    }
+
+    /// Whether this master of a cluster has not served since its start. It already accepts functions and definitions of
+    /// indexes, but no replica may give up its keys for these.
+    fn awaits_replicas(&self) -> bool {
+        self.data.history.is_provisional()
+            && !self.is_replica()
+            && self.data.settings().cluster_enabled
+            && !self.recorder.notes.lock().has_served
+    }
+
+    /// Must be called before a master of a cluster serves its slots.
+    pub fn note_serving(&self, _: ExclusiveProof<'_>) {
+        let changes = self.awaits_replicas().then(|| self.data.changes());
+        let notes = &mut *self.recorder.notes.lock();
+        (notes.changes, notes.has_served) = (changes.unwrap_or(notes.changes), true);
     }
 
     /// Handles FLUSHALL. The keys that replicas have are missing here on purpose.

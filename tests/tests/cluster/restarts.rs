@@ -102,6 +102,10 @@ fn a_replica_takes_over_from_a_master_that_has_lost_its_data() {
     let _ = fs::remove_file(cluster.nodes[0].folder.join("dump.rdb"));
     cluster.nodes[0].restart();
     assert!(cluster.nodes[0].ask(&["GET", "{b}1"]).starts_with("-CLUSTERDOWN"));
+    // Writes without keys are accepted meanwhile, and do not count against the replica.
+    let library = "#!lua name=early\nredis.register_function('f', function() end)";
+    assert_eq!(cluster.nodes[0].ask(&["FUNCTION", "LOAD", library]), "early");
+    assert!(!cluster.nodes[1].ask_line("FT.CREATE idx SCHEMA n NUMERIC").starts_with('-'));
     cluster.nodes[3].resume();
     cluster.wait_promoted(3, SOON);
     cluster.wait_ok();
