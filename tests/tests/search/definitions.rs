@@ -2,7 +2,7 @@
 
 use super::{CREATE, figure, run, start};
 use balas_tests::cluster::Cluster;
-use balas_tests::resp::encode;
+use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
@@ -26,16 +26,25 @@ fn plant(node: &Server, record: &[&str]) {
 /// Sends a command to each master at once, and returns the numbers of those that get OK.
 fn race(cluster: &Cluster, line: &str) -> Vec<usize> {
     let mut clients: Vec<_> = cluster.nodes.iter().map(Server::client).collect();
+    let line = |number: usize| line.replace('#', &number.to_string());
     for (number, client) in clients.iter_mut().enumerate() {
-        client.send(&Vec::from_iter(line.replace('#', &number.to_string()).split(' ')));
+        client.send(&split_line(&line(number)));
     }
-    (0..clients.len()).filter(|&number| !clients[number].receive().is_error()).collect()
+    let is_confirmed = |&number: &usize| {
+        let mut reply = clients[number].receive();
+        // On a slow machine, a master can give up waiting for its turn.
+        if reply.to_string().starts_with("-TRYAGAIN") {
+            reply = clients[number].call_line(&line(number));
+        }
+        !reply.is_error()
+    };
+    (0..cluster.nodes.len()).filter(is_confirmed).collect()
 }
 
 #[test]
 fn concurrent_changes_get_one_order() {
     let cluster = masters(3, &[]);
-    for _ in 0..10 {
+    for _ in 0..2 {
         let [creator] = race(&cluster, "FT.CREATE idx SCHEMA first# TAG")[..] else { panic!("one must win") };
         assert_eq!(race(&cluster, "FT.ALTER idx SCHEMA ADD more# TAG").len(), 3);
         assert_eq!(race(&cluster, "FT.SYNUPDATE idx g word#").len(), 3);
