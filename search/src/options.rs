@@ -74,6 +74,7 @@ impl<'a> Options<'a> {
             "WITHSCORES" => self.with_scores = true,
             "WITHSORTKEYS" => self.with_sort_keys = true,
             "VERBATIM" => self.context.is_verbatim = true,
+            "_UNSCORED_TAGS" => self.context.has_unscored_tags = true,
             "NOSTOPWORDS" => self.context.keeps_stop_words = true,
             "WITHPAYLOADS" => self.with_payloads = true,
             "EXPLAINSCORE" => self.explains_score = true,

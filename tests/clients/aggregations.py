@@ -123,7 +123,7 @@ def open_database():
     return database
 
 
-def write(database, clients):
+def write_one(database, pipelines):
     key = f"doc:{rng.randrange(200)}"
     fields = {
         "color": rng.choice(["red", "green", "blue"]),
@@ -134,9 +134,17 @@ def write(database, clients):
         "rare": rng.choice([1, 2, None]),
     }
     database.execute("REPLACE INTO docs VALUES (?, ?, ?, ?, ?, ?, ?)", [key, *fields.values()])
-    for client in clients:
-        client.delete(key)
-        client.hset(key, mapping={name: value for name, value in fields.items() if value is not None})
+    for pipeline in pipelines:
+        pipeline.delete(key)
+        pipeline.hset(key, mapping={name: value for name, value in fields.items() if value is not None})
+
+
+def write(database, clients, count):
+    pipelines = [client.pipeline(transaction=False) for client in clients]
+    for _ in range(count):
+        write_one(database, pipelines)
+    for pipeline in pipelines:
+        pipeline.execute()
 
 
 def aggregate(node, args):
@@ -150,7 +158,7 @@ def aggregate(node, args):
     if rng.random() < 0.7:
         rows = node.execute_command("FT.AGGREGATE", "idx", *args)[1:]
     else:
-        (_, *rows), cursor = node.execute_command("FT.AGGREGATE", "idx", *args, "WITHCURSOR", "COUNT", 25)
+        (_, *rows), cursor = node.execute_command("FT.AGGREGATE", "idx", *args, "WITHCURSOR", "COUNT", 50)
         while cursor:
             page, cursor = node.execute_command("FT.CURSOR", "READ", "idx", cursor)
             rows += page[1:]
@@ -176,10 +184,9 @@ def main(ports):
     for node in single, shards[0]:
         node.execute_command("FT.CREATE", "idx", *SCHEMA.split())
     wait_until("all shards have the index", lambda: all(shard.execute_command("FT._LIST") for shard in shards))
-    for _ in range(150):
-        write(database, clients)
-    for _ in range(ROUNDS):
-        write(database, clients)
+    for number in range(ROUNDS):
+        if number % 20 == 0:
+            write(database, clients, 60)
         pipeline = Pipeline()
         expected = [dict(row) for row in database.execute(pipeline.sql)]
         for node in single, rng.choice(shards):

@@ -94,6 +94,7 @@ impl Hybrid {
     fn parse_text(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
         expect(cursor, "SEARCH")?;
         self.searches[TEXT].push(cursor.value("SEARCH")?);
+        self.searches[TEXT].push(b"_UNSCORED_TAGS");
         loop {
             if cursor.flag("SCORER") {
                 self.searches[TEXT].push(b"SCORER");

@@ -114,7 +114,12 @@ impl<'a> Parser<'a> {
             if !self.input.token("|") {
                 self.input.expect("}")?;
                 while self.context.is_dialect_1 && self.input.token("}") {}
-                return Ok(found.map_or(Node::Nothing, |(field, _)| Node::Tags { field, patterns }));
+                let node = found.map_or(Node::Nothing, |(field, _)| Node::Tags { field, patterns });
+                return Ok(if self.context.has_unscored_tags {
+                    Node::Weighted(Box::new(node), 0.0)
+                } else {
+                    node
+                });
             }
         }
     }

@@ -25,6 +25,8 @@ pub struct Context<'a> {
     pub is_dialect_1: bool,
     pub is_verbatim: bool,
     pub keeps_stop_words: bool,
+    /// In FT.HYBRID, tags only filter.
+    pub has_unscored_tags: bool,
     pub language: Option<Language>,
     /// INFIELDS.
     pub fields: Option<TextFields>,

@@ -36,6 +36,7 @@ const CALLS: &str = "
     FT.HYBRID idx SEARCH @tag:{blue} VSIM @v $v COMBINE RRF 2 CONSTANT 1 LIMIT 0 2 PARAMS 2 v AAAA -> total_results 3 results __key a __score 0.75 __key b __score 0.5
     FT.HYBRID idx SEARCH none VSIM @v AAAA KNN 2 K 1 FILTER cats LOAD 1 @tag -> total_results 1 results tag Red
     FT.HYBRID idx SEARCH none VSIM @v AAAB RANGE 2 RADIUS 1 YIELD_SCORE_AS s COMBINE LINEAR 2 BETA 3 -> total_results 1 results __key c __score 3 s 1
+    FT.HYBRID idx SEARCH @tag:{blue} VSIM @v AAAC KNN 2 K 1 COMBINE LINEAR 0 -> total_results 1 results __key a __score 0.7
     FT.HYBRID idx SEARCH cats VSIM @v AAAB KNN 2 K 1 GROUPBY 0 REDUCE SUM 1 @n AS s -> total_results 1 results s 6";
 
 /// Returns a reply in one line, without the end of that of FT.HYBRID.
@@ -94,9 +95,9 @@ fn shards_send_only_groups() {
     let (client, mut router, tag) =
         (&mut cluster.nodes[0].client(), Router::new(cluster.ports()), "x".repeat(10_000));
     run(client, CREATE);
-    (0..200).for_each(|n| drop(router.call("c", &["HSET", &format!("{{c}}{n}"), "tag", &tag])));
+    (0..50).for_each(|n| drop(router.call("c", &["HSET", &format!("{{c}}{n}"), "tag", &tag])));
     let before = cluster.nodes[1].info_number("total_net_output_bytes");
-    assert!(ask(client, "FT.AGGREGATE idx * GROUPBY 1 @tag REDUCE COUNT 0 AS c").ends_with(" c 200"));
+    assert!(ask(client, "FT.AGGREGATE idx * GROUPBY 1 @tag REDUCE COUNT 0 AS c").ends_with(" c 50"));
     assert!(cluster.nodes[1].info_number("total_net_output_bytes") - before < 200_000);
 }
 
@@ -142,8 +143,8 @@ fn cursors_have_a_limit_and_expire() {
 #[test]
 fn cursors_evict_nothing_and_load_only_their_pages() {
     let (server, mut client) = start(&["maxmemory 16mb", "maxmemory-policy allkeys-lru"]);
-    let (client, body) = (&mut client, "x".repeat(4000));
-    (0..500).for_each(|n| run(client, &format!("HSET doc:{n} n {n} body {body}")));
+    let (client, body) = (&mut client, "x".repeat(20_000));
+    (0..100).for_each(|n| run(client, &format!("HSET doc:{n} n {n} body {body}")));
     (0..20).for_each(|_| run(client, "FT.AGGREGATE idx * LOAD * WITHCURSOR COUNT 1"));
     assert!((0..20).any(|_| {
         ask(client, "FT.AGGREGATE idx * LOAD * SORTBY 1 @n WITHCURSOR COUNT 1").starts_with("-OOM")
