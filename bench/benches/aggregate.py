@@ -66,7 +66,7 @@ def main() -> None:
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         socket = Path(folder, "socket")
-        options = ["--port", "0", "--unixsocket", socket, "--save", "", "--search-timeout", "0"]
+        options = ["--port", "0", "--unixsocket", str(socket), "--save", "", "--search-timeout", "0"]
         server = subprocess.Popen([args.balas.resolve(), *options], cwd=folder, stdout=subprocess.DEVNULL)
         try:
             while not socket.exists() and server.poll() is None:
