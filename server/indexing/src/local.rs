@@ -203,9 +203,10 @@ impl Searches {
 
     /// Returns the figures of an index, and the share of the existing keys that it has.
     pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
-        // The figures show how far the index is.
-        let _ = self.catch_up(live, Fields::All, access, &Deadline::after(STATS_PATIENCE_MS));
-        (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned())
+        let result = self.catch_up(live, Fields::All, access, &Deadline::after(STATS_PATIENCE_MS));
+        // Clients trust the figures when the share is 1, so it stays below while earlier writes are queued.
+        let most = if result.is_ok() { 1.0 } else { 0.99 };
+        (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))
     }
 
     /// Returns all keys in an index.
