@@ -46,8 +46,8 @@ fn a_node_is_ready_when_all_indexes_have_read_the_loaded_keys() {
     server.kill();
     server.restart();
     wait_until("the node is ready", SOON, || get(port, "/readyz").status == 200);
+    assert_eq!(server.info("search_scanning_indexes"), "0");
     for index in ["i0", "i1", "i2"] {
-        assert!(server.ask(&["FT.INFO", index]).contains("\nindexing\n0\n"));
         assert_eq!(server.ask(&["FT.SEARCH", index, "*", "LIMIT", "0", "0"]), "10000");
     }
 }
