@@ -124,7 +124,10 @@ impl Language {
     pub fn stem(self, word: &[u8]) -> Vec<u8> {
         match str::from_utf8(word) {
             Ok(text) if word.len() <= MAX_ANALYZED_BYTES => {
-                Stemmer::create(LANGUAGES[usize::from(self.0)].1).stem(text).as_bytes().to_vec()
+                let algorithm = LANGUAGES[usize::from(self.0)].1;
+                // The Greek stemmer panics for some words, such as "αντιθετε". The server's hook lets that unwind.
+                std::panic::catch_unwind(|| Stemmer::create(algorithm).stem(text).as_bytes().to_vec())
+                    .unwrap_or_else(|_| word.to_vec())
             }
             _ => word.to_vec(),
         }

@@ -13,6 +13,10 @@ static REPORTED: AtomicBool = AtomicBool::new(false);
 /// otherwise by SIGABRT.
 pub fn report_panics(exit_on_panic: bool) {
     std::panic::set_hook(Box::new(move |info| {
+        // A stemmer has no state, and its only caller catches the panic.
+        if info.location().is_some_and(|location| location.file().contains("rust-stemmers")) {
+            return;
+        }
         report(&describe(info));
         if exit_on_panic {
             std::process::exit(1);

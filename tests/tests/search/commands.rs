@@ -228,3 +228,10 @@ fn queries_use_synonyms_and_dictionaries() {
         assert_eq!(server.ask_line(line).replace('\n', " "), reply);
     }
 }
+
+#[test]
+fn a_word_on_which_its_stemmer_panics_is_found_as_it_is() {
+    let (_server, mut client) = start(&[]);
+    run(&mut client, "FT.CREATE greek LANGUAGE greek SCHEMA t TEXT\n HSET key t αντιθετε");
+    assert_eq!(found(&mut client, "greek", "αντιθετε"), "1 key");
+}
