@@ -192,8 +192,8 @@ impl Request {
         self.offset + self.limit
     }
 
-    /// Copies the returned fields from the value of the hit's key.
-    pub fn load(&self, hit: &mut Hit, source: Source<'_>) {
+    /// Copies the returned fields from the value of the hit's key. Some are missing if it is too late.
+    pub fn load(&self, hit: &mut Hit, source: Source<'_>, is_late: &dyn Fn() -> bool) {
         let value_at = |location: &Location| match source {
             Source::Hash { hash, now_ms } => {
                 Some(Some(hash.live(now_ms).get(&location.identifier)?.to_vec()))
@@ -202,11 +202,11 @@ impl Request {
         };
         hit.payload = self.payload.as_ref().filter(|_| self.with_payloads).and_then(value_at).flatten();
         let Some(content) = &self.content else { return };
-        let stored =
-            content.stored.iter().filter_map(|(name, location)| Some((name.clone(), value_at(location)?)));
-        hit.fields = stored.collect();
+        let stored = content.stored.iter().take_while(|_| !is_late());
+        hit.fields =
+            stored.filter_map(|(name, location)| Some((name.clone(), value_at(location)?))).collect();
         match source {
-            _ if !content.has_all => {}
+            _ if !content.has_all || is_late() => {}
             Source::Hash { hash, now_ms } => {
                 let is_taken = |name: &Vec<u8>| {
                     content.stored.iter().any(|(taken, _)| taken == name)

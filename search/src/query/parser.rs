@@ -42,6 +42,8 @@ pub(super) struct Parser<'a> {
     pub scope: Option<TextFields>,
     pub stemmed: TextFields,
     pub phonetic: TextFields,
+    /// Those of the words so far. A lookup reads all groups of a word, which can be far more than its result.
+    pub synonyms: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
     depth: usize,
     clauses: usize,
     parameter_bytes: usize,
@@ -59,6 +61,7 @@ pub fn parse(text: &[u8], definition: &Definition, context: &Context<'_>) -> Res
         scope: None,
         stemmed: definition.stemmed_fields(),
         phonetic: definition.text_fields(|field| field.is_phonetic),
+        synonyms: BTreeMap::new(),
         depth: 0,
         clauses: 0,
         parameter_bytes: 0,

@@ -55,7 +55,12 @@ impl<'a> Parser<'a> {
                 words::sound(&word).map(|sound| Node::Sounds { fields: fields & self.phonetic, sound }),
             );
         }
-        for synonym in self.definition.synonyms.of(&word) {
+        let synonyms =
+            self.synonyms.get(&word).cloned().unwrap_or_else(|| self.definition.synonyms.of(&word));
+        if !synonyms.is_empty() {
+            self.synonyms.insert(word.clone(), synonyms.clone());
+        }
+        for synonym in synonyms {
             self.count_clause()?;
             self.count_copy(&synonym)?;
             parts.push(exact(synonym));

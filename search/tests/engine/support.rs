@@ -125,7 +125,7 @@ impl Shard {
         let request = self.request(query, options, vector).expect("a request");
         let mut page = request.page(vec![self.search(&request)]);
         for hit in page.hits.iter_mut().filter(|_| request.wants_content()) {
-            request.load(hit, self.keys[hit.key()].source());
+            request.load(hit, self.keys[hit.key()].source(), &|| false);
         }
         assert_eq!(Hits::decode(&page.encode()).as_ref(), Some(&page));
         request.mark_up(&self.definition, &mut page, &|| false).expect("no timeout");

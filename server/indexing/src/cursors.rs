@@ -64,7 +64,7 @@ impl Cursor {
 
     fn shrink(&mut self) {
         let unread_bytes = self.unread.as_mut().map_or(0, |(keys, args)| {
-            keys.shrink() + args.as_argv().iter().map(|arg| size_of_val(&arg) + arg.len()).sum::<usize>()
+            keys.shrink() + args.as_argv().iter().map(|arg| size_of::<&[u8]>() + arg.len()).sum::<usize>()
         });
         self.memory.set(size_of::<Cursor>() + self.rows.shrink() + unread_bytes);
     }
@@ -117,9 +117,9 @@ impl Searches {
         }
     }
 
-    /// Returns the ID. Only a new cursor can be refused.
+    /// Returns the ID. Only a cursor that is new or has grown can be refused.
     pub fn keep_cursor(&self, mut cursor: Cursor) -> Result<u64> {
-        let settings = self.data.settings();
+        let (settings, old_bytes) = (self.data.settings(), cursor.memory.bytes());
         cursor.shrink();
         cursor.used_ms = clock::steady_ms();
         cursor.max_idle_ms = cursor.max_idle_ms.min(settings.search_cursor_max_idle_ms);
@@ -130,6 +130,8 @@ impl Searches {
             if others.count() >= settings.search_index_cursor_limit {
                 return Err(SearchError::TooManyCursors(settings.search_index_cursor_limit));
             }
+        }
+        if cursor.memory.bytes() > old_bytes {
             let bytes: usize = cursors.values().chain([&cursor]).map(|cursor| cursor.memory.bytes()).sum();
             if bytes as u64 > MemoryLimit::new(&settings, 0).all_bytes {
                 return Err(SearchError::NoRoomForCursor);

@@ -171,16 +171,13 @@ impl Searches {
         let (definition, now_ms) = (&query.index.definition, clock::now_ms());
         let mut matches = Vec::with_capacity(hits.len());
         while matches.len() < hits.len() {
-            if query.deadline.has_passed() {
-                return Err(SearchError::TIMEOUT);
-            }
             let mut changed = Vec::new();
             self.data.beside_commands(access, || {
                 for hit in hits[matches.len()..].iter_mut().take(STEP_HITS) {
                     let Some(slot) = self.data.lock_indexed(Slot::of(hit.key())) else { break };
                     let entry = slot.get(hit.key());
                     let read = |source: Source<'_>| {
-                        query.request.load(hit, source);
+                        query.request.load(hit, source, &|| query.deadline.has_passed());
                         if query.index.may_have_changed(hit.key(), changes) {
                             changed.push((matches.len(), Document::extract(definition, source)));
                         }
@@ -189,6 +186,9 @@ impl Searches {
                     matches.push(found.is_some());
                 }
             });
+            if query.deadline.has_passed() {
+                return Err(SearchError::TIMEOUT);
+            }
             for (at, document) in changed {
                 let mut alone = Index::new(definition.clone(), 0);
                 alone.put(hits[at].key(), document.clone());

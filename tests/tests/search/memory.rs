@@ -152,6 +152,8 @@ fn a_search_above_its_memory_limit_fails_and_leaves_nothing() {
     (0..1000).for_each(|n| run(&mut client, &format!("HSET doc:{n} n {n} body {body}")));
     let page = |len| server.ask(&["FT.SEARCH", "idx", "*", "LIMIT", "0", len]);
     assert!(page("1000").contains("OOM The search needs more memory"));
+    let aliases: String = (0..500).map(|n| format!(" body AS b{n}")).collect();
+    assert!(server.ask_line(&format!("FT.SEARCH idx * LIMIT 0 1 RETURN 1500{aliases}")).contains("OOM"));
     assert!(page("10").starts_with("1000"));
     server.ok(&["CONFIG", "SET", "search-max-memory", "0"]);
     assert!(page("1000").len() > 10_000_000);

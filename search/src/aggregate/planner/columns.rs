@@ -22,6 +22,8 @@ pub struct Columns<'a> {
     loads_all: bool,
     /// Whether the rows are groups, and no documents.
     is_grouped: bool,
+    /// The number of fields of all COLLECT reducers.
+    pub collected: usize,
 }
 
 impl<'a> Columns<'a> {
@@ -35,6 +37,7 @@ impl<'a> Columns<'a> {
             special: BTreeMap::from([(&b"__key"[..], FromIndex::Key)]),
             loads_all: false,
             is_grouped: false,
+            collected: 0,
         }
     }
 

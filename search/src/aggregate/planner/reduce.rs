@@ -7,6 +7,7 @@ use crate::aggregate::table::Column;
 use crate::aggregate::top::{Selection, SortKey};
 use crate::arguments::{Cursor, keyword};
 use crate::error::Error;
+use crate::limits;
 use std::collections::BTreeSet;
 
 /// COLLECT copies the names into each entry.
@@ -76,6 +77,10 @@ fn collect(cursor: &mut Cursor<'_>, columns: &mut Columns<'_>) -> Result<Reducer
     };
     if names.iter().any(|name| name.len() > COLLECTED_NAME_MAX_BYTES) {
         return Err(Error::Limit { what: "bytes in a name of COLLECT", limit: COLLECTED_NAME_MAX_BYTES });
+    }
+    columns.collected += names.len();
+    if columns.collected > limits::PROPERTIES {
+        return Err(Error::Limit { what: "fields in COLLECT", limit: limits::PROPERTIES });
     }
     let picked = names.iter().map(|name| columns.find(name)).collect::<Result<_, _>>()?;
     let mut selection = Selection::first(usize::MAX, Vec::new());
