@@ -31,6 +31,8 @@ const CALLS: &str = "
     FT.AGGREGATE idx dog|cats APPLY matched_terms() AS m FILTER @n==4 -> 1 m dog cats n 4
     FT.AGGREGATE idx dog ADDSCORES SCORER DOCSCORE GROUPBY 0 REDUCE SUM 1 @__score AS s -> 1 s 2
     FT.AGGREGATE idx * GROUPBY 1 @tag SORTBY 1 @n -> -Property `n` not loaded nor in schema
+    FT.AGGREGATE idx * SORTBY 1 @tag MAX 1 LOAD 1 @tag -> 3 tag Blue
+    FT.HYBRID idx SEARCH none VSIM @v AAAA LOAD 1 @n LIMIT 0 1 SORTBY 2 @n DESC -> total_results 3 results n 4
     FT.AGGREGATE idx * GROUPBY 0 LOAD 1 @n -> -LOAD cannot be applied after projectors or reducers
     FT.AGGREGATE idx * GROUPBY 0 REDUCE MEDIAN 1 @n -> -No such reducer: MEDIAN
     FT.HYBRID idx SEARCH @tag:{blue} VSIM @v $v COMBINE RRF 2 CONSTANT 1 LIMIT 0 2 PARAMS 2 v AAAA -> total_results 3 results __key a __score 0.75 __key b __score 0.5

@@ -14,6 +14,8 @@ pub struct Columns<'a> {
     definition: &'a Definition,
     /// From dialect 3, a reply shows all matches of a path. The pipeline uses the first.
     shows_arrays: bool,
+    /// The columns of the properties that come from the index in lower case.
+    normalized: BTreeMap<Vec<u8>, usize>,
     pub inputs: Inputs,
     pub list: Vec<Column>,
     by_name: BTreeMap<Vec<u8>, usize>,
@@ -31,6 +33,7 @@ impl<'a> Columns<'a> {
         Columns {
             definition,
             shows_arrays: returns_arrays && definition.key_type() == KeyType::Json,
+            normalized: BTreeMap::new(),
             inputs: Inputs::default(),
             list: Vec::new(),
             by_name: BTreeMap::new(),
@@ -63,6 +66,7 @@ impl<'a> Columns<'a> {
 
     /// Returns the column in which APPLY stores a property.
     pub fn assign(&mut self, name: &[u8]) -> Result<usize, Error> {
+        self.normalized.remove(name);
         let shown = self.list.iter().position(|column| column.name().is_some_and(|own| own == name));
         let column = shown.map_or_else(|| self.add(Column::Named(name.to_vec())), Ok)?;
         self.by_name.insert(name.to_vec(), column);
@@ -87,6 +91,10 @@ impl<'a> Columns<'a> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
+        if let Some(column) = self.normalized.remove(name) {
+            self.list[column] = Column::Hidden;
+            self.by_name.remove(name);
+        }
         if self.by_name.contains_key(name) {
             Ok(())
         } else {
@@ -96,6 +104,9 @@ impl<'a> Columns<'a> {
 
     pub fn load_all(&mut self) -> Result<(), Error> {
         self.loads_all = true;
+        for name in self.normalized.clone().into_keys() {
+            self.load(&name, &name)?;
+        }
         self.add_from_key(Column::Pairs, FromKey::All).map(drop)
     }
 
@@ -114,6 +125,9 @@ impl<'a> Columns<'a> {
                     (_, KeyType::Json) => field.is_sortable && field.is_unnormalized && !wants_original,
                 };
                 if is_in_index {
+                    if field.kind != Kind::Numeric && !field.is_unnormalized {
+                        self.normalized.insert(name.to_vec(), self.list.len());
+                    }
                     return self.add_from_index(column, FromIndex::Field(place));
                 }
                 (field.location.clone(), field.kind == Kind::Numeric)

@@ -44,7 +44,15 @@ pub fn plan(definition: &Definition, syntax: &Syntax<'_>) -> Result<Aggregation,
         steps: Vec::new(),
     };
     planner.begin(&request, syntax)?;
-    syntax.clauses.iter().try_for_each(|clause| planner.add(clause))?;
+    let mut clauses = Vec::from_iter(&syntax.clauses);
+    // A LIMIT right before the first SORTBY applies to the sorted rows, although KNN or a fusion has given them an order.
+    if let Some(at @ 1..) = clauses.iter().position(|clause| matches!(clause, Clause::Sort(..)))
+        && matches!(clauses[at - 1], Clause::Limit { .. })
+        && !planner.stages.is_empty()
+    {
+        clauses.swap(at - 1, at);
+    }
+    clauses.into_iter().try_for_each(|clause| planner.add(clause))?;
     if has_default_limit(syntax) {
         planner.limit(0, DEFAULT_LIMIT)?;
     }

@@ -75,10 +75,16 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // As in Redis, each search gets a cursor, and nothing is fused.
         let (pages, mut reply) = (searches.search_both(&query, place)?, Reply::new(out, resp));
         reply.map(3);
+        let mut last_id = None;
         for (search, name) in ["SEARCH", "VSIM"].into_iter().enumerate() {
             let table = query.request.table(search, &pages[search], is_late)?;
             reply.simple(name);
-            reply.integer(searches.keep_cursor(Cursor::new(&query, &user, options, table))? as i64);
+            let close_first =
+                |_: &SearchError| drop(last_id.map(|id| searches.take_cursor(&query, &user, id)));
+            let id =
+                searches.keep_cursor(Cursor::new(&query, &user, options, table)).inspect_err(close_first)?;
+            reply.integer(id as i64);
+            last_id = Some(id);
         }
         reply.simple("warnings");
         reply.array(0);
