@@ -59,6 +59,8 @@ impl LiveIndex {
             self.old_fields = if earlier.scan.lock().is_none() {
                 Some(earlier.definition.field_count())
             } else {
+                // The scan after a load remains one, because saved graphs and readiness wait for it.
+                self.is_new &= earlier.is_new;
                 earlier.old_fields
             };
         }
