@@ -182,10 +182,12 @@ impl Searches {
     ) -> Result<()> {
         let (searches, client, thread) = (self.clone(), session.id, session.thread);
         let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
+        // Such a job changes the catalog, and a later WAIT must cover that.
+        let writes = reach == Reach::OtherNodes && index.is_none();
         pool.run(index.map_or(0, |index| std::ptr::from_ref(index).addr()), move || {
             let (data, mut reply) = (&searches.data, Vec::new());
             let ticket = match job(&searches, &mut reply) {
-                Ok(()) => data.commits.ticket_for_all(&data.log),
+                Ok(()) => Ticket { confirms_write: writes, ..data.commits.ticket_for_all(&data.log) },
                 Err(error) => {
                     let error = error.into();
                     reply.clear();
@@ -194,7 +196,8 @@ impl Searches {
                     Ticket::default()
                 }
             };
-            data.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None, ticket });
+            let write_offset = (writes && data.log.is_active()).then(|| data.log.end());
+            data.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
         })
         .map_err(SearchError::NoThread)
     }

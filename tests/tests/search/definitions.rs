@@ -167,3 +167,15 @@ fn deprecated_commands_read_and_delete_keys() {
     run(&mut client, &format!("FT.DROP idx KEEPDOCS\n {CREATE}"));
     assert_eq!(["DBSIZE", "FT.DROP idx", "DBSIZE"].map(|line| server.ask_line(line)), ["1", "OK", "0"]);
 }
+
+#[test]
+fn wait_covers_a_change() {
+    let cluster = Cluster::start(&[Kind::Balas; 3], &["cluster-node-timeout 60000"]);
+    cluster.form(2);
+    cluster.nodes[2].pause();
+    let client = &mut cluster.nodes[0].client();
+    run(client, CREATE);
+    assert_eq!(client.ask(&["WAIT", "1", "50"]), "0");
+    cluster.nodes[2].resume();
+    assert_eq!(client.ask(&["WAIT", "1", "0"]), "1");
+}
