@@ -3,9 +3,9 @@
 use crate::spread::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, Searches};
 use cluster_bus::RouteNode;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};
 use protocol::{Slot, Value};
-use store::{IndexSet, LiveIndex};
+use store::{IndexSet, LiveIndex, RemovalReason};
 
 /// Fails if another change has replaced the index.
 fn check_unchanged(set: &IndexSet, index: &LiveIndex) -> Result<()> {
@@ -20,18 +20,42 @@ impl Searches {
         others.map(|&owner| claim.routing.node(owner).clone()).collect()
     }
 
-    /// Has the other shards delete the keys of an index, and then drops it. After an error, the index stays, so that the
+    /// Removes the keys of an index that this node serves. Requires: exclusive access.
+    fn purge_here(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
+        let set = self.data.indexes.current();
+        check_unchanged(&set, index)?;
+        let index = set
+            .get(index.definition.name())
+            .filter(|index| why != RemovalReason::Expired || index.is_overdue());
+        let is_served =
+            |key: &[u8]| self.routing().is_none_or(|routing| !routing.hidden.contains(Slot::of(key)));
+        let keys = self.indexed_keys(index.ok_or(SearchError::Unsettled)?);
+        keys.iter().filter(|key| is_served(key)).for_each(|key| self.data.remove_document(key, why));
+        Ok(())
+    }
+
+    fn drop_everywhere(&self, index: &LiveIndex) -> Result<()> {
+        self.change_catalog(|set| {
+            check_unchanged(set, index).map(|()| (set.catalog.dropping(index.definition.name()), ()))
+        })
+    }
+
+    /// Has all shards delete the keys of an index, and then drops it. After an error, the index stays, so that the
     /// command can be repeated.
-    pub fn purge_and_drop(&self, index: &LiveIndex) -> Result<()> {
+    pub fn purge_and_drop(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
         let (name, deadline) =
             (index.definition.name(), Deadline::after(self.data.settings().search_timeout_ms));
-        // The others delete by their own definition, and this node may have missed a change.
+        // Each node deletes by its own definition, and any of them may have missed a change.
         self.change_catalog(|set| check_unchanged(set, index).map(|()| (Vec::new(), ())))?;
+        for node in self.other_owners() {
+            self.send_catalog(&node, &self.data.indexes.current(), &deadline)?;
+        }
+        self.write_here(|| self.purge_here(index, why).map(|()| Catalog::default()))?;
         let command = peers::command(&[b"FT._PURGE", name]);
         let calls: Vec<_> =
             self.other_owners().iter().map(|node| self.send(node, &command, &deadline)).collect();
         calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)?;
-        self.change_catalog(|set| check_unchanged(set, index).map(|()| (set.catalog.dropping(name), ())))
+        self.drop_everywhere(index)
     }
 
     pub(crate) fn drop_idle_indexes(&self) {
@@ -61,18 +85,14 @@ impl Searches {
         if !index.is_overdue() {
             return Ok(());
         }
-        self.write_here(|| {
-            let set = self.data.indexes.current();
-            let index = set.get(name).filter(|index| index.is_overdue()).ok_or(SearchError::Unsettled)?;
-            let is_served =
-                |key: &[u8]| self.routing().is_none_or(|routing| !routing.hidden.contains(Slot::of(key)));
-            self.indexed_keys(index)
-                .iter()
-                .filter(|key| is_served(key))
-                .for_each(|key| self.data.expire_document(key));
-            let edits = if routing.is_none() { set.catalog.dropping(name) } else { Vec::new() };
-            Ok(Catalog::of_edits(edits, self.next_version()))
-        })?;
-        routing.map_or(Ok(()), |_| self.purge_and_drop(index))
+        match routing {
+            // A node has brought the index along, so it was not meant for the keys of this cluster.
+            Some(_) if index.version < FIRST_CLUSTER_VERSION => self.drop_everywhere(index),
+            Some(_) => self.purge_and_drop(index, RemovalReason::Expired),
+            None => self.write_here(|| {
+                self.purge_here(index, RemovalReason::Expired)?;
+                Ok(Catalog::of_edits(self.data.indexes.current().catalog.dropping(name), self.next_version()))
+            }),
+        }
     }
 }

@@ -39,7 +39,7 @@ pub use imports::{SlotImports, encode_syncslots};
 pub use indexes::{Access, Contents, Fields, IndexSet, LiveIndex, with_source};
 pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
 pub use pubsub::{confirm_subscription, shard_channel_gone};
-pub use removed::SlotDeletion;
+pub use removed::{RemovalReason, SlotDeletion};
 pub use room::{make_room, note_removal_by_master};
 pub use search::transient_bytes as transient_index_bytes;
 pub use waiters::{Waiters, error_reply, timeout_reply};

@@ -16,7 +16,9 @@ use protocol::Slot;
 
 /// The reason why the server removed a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum RemovalReason {
+pub enum RemovalReason {
+    /// Together with its search index.
+    Deleted,
     Expired,
     Evicted,
 }
@@ -84,6 +86,7 @@ impl Dataset {
     ) -> bool {
         let settings = self.config.settings();
         let (class, event, is_lazy) = match why {
+            RemovalReason::Deleted => (Classes::GENERIC, "del", true),
             RemovalReason::Expired => (Classes::EXPIRED, "expired", settings.lazyfree_expire),
             RemovalReason::Evicted => (Classes::EVICTED, "evicted", settings.lazyfree_eviction),
         };

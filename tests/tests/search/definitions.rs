@@ -179,3 +179,17 @@ fn wait_covers_a_change() {
     cluster.nodes[2].resume();
     assert_eq!(client.ask(&["WAIT", "1", "0"]), "1");
 }
+
+#[test]
+fn an_outdated_or_foreign_definition_deletes_no_keys() {
+    let cluster = masters(2, &[]);
+    let [first, second] = &cluster.nodes[..] else { panic!("two nodes") };
+    run(&mut first.client(), &format!("{CREATE}\n FT.ALIASADD alias idx\n HSET doc:{{b}} n 1"));
+    plant(first, &["index", "alias", "1", "PREFIX", "1", "other", "SCHEMA", "n", "TAG"]);
+    plant(first, &["index", "brief", "1", "TEMPORARY", "1", "SCHEMA", "n", "TAG"]);
+    wait_until("it has expired", SOON, || !first.ask_line("FT._LIST").contains("brief"));
+    assert_eq!(first.ask_line("FT.SEARCH alias * NOCONTENT"), "1\ndoc:{b}");
+    plant(second, &["index", "idx", FUTURE, "PREFIX", "1", "other", "SCHEMA", "n", "TAG"]);
+    first.ask_line("FT.DROPINDEX idx DD");
+    assert_eq!(first.ask_line("DBSIZE"), "1");
+}

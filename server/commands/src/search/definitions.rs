@@ -66,12 +66,14 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
         if is_everywhere && cx.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok) {
             return Err(ReplyError::CLUSTER_DOWN);
         }
-        delete_documents(cx, &index);
         if is_everywhere {
             return reply_later(cx, Reach::OtherNodes, None, move |searches, out| {
-                searches.purge_and_drop(&index).map(|()| Reply::new(out, Resp::V2).ok())
+                searches
+                    .purge_and_drop(&index, store::RemovalReason::Deleted)
+                    .map(|()| Reply::new(out, Resp::V2).ok())
             });
         }
+        delete_documents(cx, &index);
     }
     let owned = name.to_vec();
     change(cx, args, &[name], move |set| {

@@ -24,7 +24,7 @@ use arc_swap::ArcSwap;
 use live::Scan;
 use os::log;
 use parking_lot::Mutex;
-use persistence::index_catalog::{Catalog, Kind, Record};
+use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Kind, Record};
 use search::Definition;
 use sha1::{Digest, Sha1};
 use std::collections::BTreeMap;
@@ -80,7 +80,11 @@ impl IndexSet {
 
     /// Finds an index by its name or an alias.
     pub fn resolve(&self, name: &[u8]) -> Option<&Arc<LiveIndex>> {
-        self.get(name).or_else(|| self.get(&self.catalog.get(Kind::Alias, name)?.words[0]))
+        // An index that a new node has brought along does not hide an alias of the cluster.
+        let of_cluster = self.get(name).filter(|index| index.version >= FIRST_CLUSTER_VERSION);
+        of_cluster
+            .or_else(|| self.get(&self.catalog.get(Kind::Alias, name)?.words[0]))
+            .or_else(|| self.get(name))
     }
 }
 

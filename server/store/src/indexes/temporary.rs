@@ -37,12 +37,11 @@ impl LiveIndex {
 }
 
 impl Dataset {
-    /// Removes a key of database 0 as if it had expired. Requires: exclusive access.
-    pub fn expire_document(&self, key: &[u8]) {
-        self.remove_expired_key(
-            &mut self.keyspace.dbs()[0].lock(Slot::of(key)),
-            key,
-            &mut Effects::default(),
-        );
+    /// Removes a key of database 0. Requires: exclusive access.
+    pub fn remove_document(&self, key: &[u8], why: crate::RemovalReason) {
+        let slot = &mut self.keyspace.dbs()[0].lock(Slot::of(key));
+        self.write_slot(slot, &mut Effects::default(), |slot, effects| {
+            _ = self.remove(slot, key, why, effects)
+        });
     }
 }
