@@ -308,16 +308,11 @@ fn quit_closes_the_connection_after_the_replies_to_writes() {
             let stream = client.socket();
             stream.write_all(format!("SET a 1\r\n{last}").as_bytes()).expect("the server reads");
             if last.is_empty() {
-                // `nc` also closes its side only after the reply.
-                let mut start = [0; 5];
-                stream.read_exact(&mut start).expect("a reply");
-                assert_eq!(&start, b"+OK\r\n");
                 stream.shutdown(Shutdown::Write).expect("the connection is open");
-                continue;
             }
             let mut replies = String::new();
             stream.read_to_string(&mut replies).expect("the connection ends");
-            assert_eq!(replies, "+OK\r\n+OK\r\n", "{sync}");
+            assert_eq!(replies, "+OK\r\n".repeat(1 + last.lines().count()), "{sync}");
         }
     }
 }

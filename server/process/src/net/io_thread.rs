@@ -335,13 +335,14 @@ impl IoThread {
         turn.state().put(conn.token, conn);
     }
 
-    /// Whether a connection stays open for replies that wait for a commit. A peer that has closed only its sending half, like
+    /// Whether a connection stays open for replies that wait for the AOF or a commit. A peer that has closed only its sending half, like
     /// `printf … | nc`, still reads.
     #[cold]
     fn lingers(&self, conn: &mut Conn) -> bool {
         let is_sound =
             conn.peer_closed && conn.waiting.is_none() && self.worker.outbox.replies.bytes.is_empty();
-        let lingers = is_sound && conn.end == LinkEnd::Closed && !conn.uncommitted.is_empty();
+        let lingers =
+            is_sound && conn.end == LinkEnd::Closed && (conn.held_until > 0 || !conn.uncommitted.is_empty());
         if lingers {
             conn.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
         }
