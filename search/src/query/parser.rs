@@ -110,9 +110,6 @@ impl<'a> Parser<'a> {
 
     /// Parses a clause whose words are in these fields.
     pub fn in_fields(&mut self, fields: TextFields) -> Parsed {
-        if !self.context.is_dialect_1 && { self.input }.token("@") {
-            return Err(self.input.syntax_error());
-        }
         let outer = self.scope;
         self.scope = Some(fields & outer.unwrap_or(TextFields::MAX));
         let node = if self.context.is_dialect_1 { self.alternatives(true) } else { self.unary() };
@@ -158,14 +155,14 @@ impl<'a> Parser<'a> {
         if self.context.is_dialect_1 && self.is_at_plain_word() { self.plain_words() } else { self.words() }
     }
 
-    /// Whether `$name` and `(*)` are errors. Redis has no PARAMS in dialect 1; with them, a query for KNN works in any dialect.
+    /// Whether `$name` is an error. Redis has no PARAMS in dialect 1; with them, a query for KNN works in any dialect.
     fn is_pure_dialect_1(&self) -> bool {
         self.context.is_dialect_1 && self.context.parameters.is_empty()
     }
 
     /// Whether `*` can stand for all documents here.
     pub fn allows_asterisk(&self) -> bool {
-        self.scope.is_none() && (self.depth == 1 || !self.is_pure_dialect_1())
+        self.scope.is_none()
     }
 
     pub fn count_clause(&mut self) -> Result<(), Error> {
