@@ -55,7 +55,8 @@ fn many_indexes_together_stay_near_maxmemory() {
 
 #[test]
 fn a_migration_fails_if_the_target_has_room_for_the_keys_but_not_for_their_index() {
-    let cluster = Cluster::start(&[Kind::Balas; 2], &["maxmemory-policy volatile-lru"]);
+    let cluster =
+        Cluster::start(&[Kind::Balas; 2], &["maxmemory-policy volatile-lru", "cluster-node-timeout 10000"]);
     cluster.form(2);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     run(&mut target.client(), &format!("{CREATE}\n SET a own"));

@@ -20,7 +20,7 @@ const STEP_KEYS: usize = 128;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
 /// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
-const BEHIND_BYTES: usize = 2 << 20;
+const BEHIND_BYTES: usize = 768 << 10;
 /// With full memory, all indexes together may lag by 1/20 of `maxmemory`: in deleted keys that they keep, and in new ones that
 /// they lack.
 const LAG_DIVISOR: u64 = 20;
