@@ -196,7 +196,7 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
             "CONFIG",
             "SET",
             "maxmemory",
-            &(server.info_number("used_memory") + 6_000_000).to_string(),
+            &(server.info_number("used_memory") + 3_000_000).to_string(),
         ]);
     }
     assert_output(restore(&with_index, &source, "--merge --dry-run"), 0, "Overwrites 500 keys");
