@@ -59,10 +59,15 @@ impl Task<'_> {
     pub(crate) fn admit(&self, announced: Size) -> Result<(), Failure> {
         self.job.announced_bytes.store(announced.bytes, Relaxed);
         let has_limit = self.data.lacks_room_for(u64::MAX);
-        if announced.bytes == 0 || !has_limit || !self.can_evict() {
+        let settings = self.data.settings();
+        let is_volatile = settings.maxmemory_policy.is_volatile();
+        // A new node has no keys with an expiry time, but can evict the imported ones in place of a reserve.
+        let brings_reserve =
+            is_volatile && !settings.import_mode && announced.volatile_bytes >= announced.bytes / 2;
+        if announced.bytes == 0 || !has_limit || !(self.can_evict() || brings_reserve) {
             return Ok(());
         }
-        self.job.evicts_volatile.store(self.data.settings().maxmemory_policy.is_volatile(), Relaxed);
+        self.job.evicts_volatile.store(is_volatile, Relaxed);
         let awaited =
             self.migrations.running().into_iter().map(|job| match job.announced_bytes.load(Relaxed) {
                 bytes if bytes == 0 || job.failure().is_some() => 0,

@@ -427,3 +427,15 @@ fn the_command_of_redis_moves_slots_and_missing_functions() {
         ("1".to_owned(), "10".to_owned())
     );
 }
+
+#[test]
+fn an_empty_target_needs_no_reserve_for_keys_that_it_can_evict() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &["maxmemory-policy volatile-lru"]);
+    cluster.form(2);
+    let (source, target, value) = (&cluster.nodes[0], &cluster.nodes[1], "v".repeat(1000));
+    (0..100).for_each(|n| source.ok(&["SETEX", &format!("{{06S}}{n}"), "100000", &value]));
+    target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") + 1_900_000).to_string()]);
+    start_moving(source, target);
+    assert_ends(source, "success");
+    assert_eq!(keys_of_slot_0(target), 100);
+}
