@@ -26,7 +26,7 @@ rng = random.Random(SEED)
 
 
 class Pipeline:
-    """The same steps as arguments and as SQL. Numbers are multiples of a power of two, so sums are exact in any order."""
+    """The same steps as arguments and as SQL. Numbers are multiples of a power of two, so sums are exact."""
 
     def __init__(self):
         query, condition = rng.choice(list(QUERIES.items()))
@@ -162,7 +162,7 @@ def aggregate(node, args):
         while cursor:
             page, cursor = node.execute_command("FT.CURSOR", "READ", "idx", cursor)
             rows += page[1:]
-    return [dict(zip(row[::2], map(value, row[1::2]))) for row in rows]
+    return [dict(zip(row[::2], map(value, row[1::2]), strict=True)) for row in rows]
 
 
 def compare(pipeline, rows, expected):
@@ -171,10 +171,10 @@ def compare(pipeline, rows, expected):
             table.sort(key=lambda row: [(row.get(name) is None, row.get(name)) for name in pipeline.unique])
     context = f"seed {SEED}: {pipeline.args}\n{pipeline.sql}"
     assert len(rows) == len(expected), f"{len(rows)} rows instead of {len(expected)}, {context}"
-    for row, wanted in zip(rows, expected):
+    for row, wanted in zip(rows, expected, strict=True):
         for name in row | wanted:
             a, b = row.get(name), wanted[name]
-            assert a == b or isinstance(a, float) and math.isclose(a, b, abs_tol=1e-9), f"{row} {wanted}, {context}"
+            assert a == b or (isinstance(a, float) and math.isclose(a, b, abs_tol=1e-9)), f"{row} {wanted}, {context}"
 
 
 def main(ports):
