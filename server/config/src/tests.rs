@@ -127,11 +127,11 @@ fn the_reference_page_describes_every_directive_and_no_other() {
 #[test]
 fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
     let page = include_str!("../../../docs/configuration.md");
-    let harmless = page.lines().find(|line| line.contains("| harmless")).unwrap();
+    let harmless: String = page.lines().filter(|line| line.contains("| harmless")).collect();
     for (row, (param, field)) in PARAMS.iter().zip(FIELDS).enumerate() {
         let (name, old) = (param.name, Values::default());
         assert_eq!(harmless.contains(&format!("`{name}`")), param.flags.harmless, "{name}");
-        let warns = ["yes", "no", "3", "65536", "best-effort"].iter().any(|&value| {
+        let warns = ["yes", "no", "3", "65536", "best-effort", "return"].iter().any(|&value| {
             let mut new = old.clone();
             field.is_empty()
                 && new.set(row, &[value.into()]).is_ok()
