@@ -18,7 +18,7 @@ pub struct FieldList<'a> {
     pub is_asked: bool,
 }
 
-/// What is scored as one term. That can also be all words with one stem or sound.
+/// A term for scoring: one word or tag, or all words with the same stem or sound.
 pub struct Term<'a> {
     /// In the order of their fields.
     pub lists: Vec<FieldList<'a>>,
