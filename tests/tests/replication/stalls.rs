@@ -170,3 +170,24 @@ fn sentinels_replace_a_master_with_a_hung_disk_and_its_clients_wait() {
         master.try_call(&["PING"]).is_ok_and(|reply| reply.to_string() == "PONG")
     });
 }
+
+#[test]
+fn clients_that_give_up_on_a_hung_disk_leave_room_for_others() {
+    let server = Server::start(Kind::Balas, &ALWAYS);
+    let mut observer = server.client();
+    observer.call(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]);
+    let mut wait_for_line = |line: &str| {
+        wait_until(line, SOON, || observer.call(&["INFO", "all"]).to_string().contains(line));
+    };
+    let mut writers = [(); 3].map(|()| server.client());
+    for writer in &mut writers {
+        writer.call(&["PING"]);
+    }
+    writers[0].call(&["CONFIG", "SET", "maxclients", "1"]);
+    for writer in &mut writers {
+        writer.send(&["SET", "key", "held"]);
+    }
+    wait_for_line("cmdstat_set:calls=3");
+    drop(writers);
+    wait_for_line("connected_clients:1");
+}

@@ -67,7 +67,19 @@ fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
 /// Whether a client must be disconnected, because it has done nothing for too long.
 pub fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
     let idle_ms = batch.settings.timeout_seconds as i64 * 1000;
-    is_idle(conn, batch.now_ms, idle_ms) || is_in_the_way(conn, batch.now_ms, is_full)
+    is_idle(conn, batch.now_ms, idle_ms)
+        || is_in_the_way(conn, batch.now_ms, is_full)
+        || has_lingered(conn, batch.now_ms, is_full)
+}
+
+/// Whether a client that has closed its side has waited long enough for its last replies. Most such clients have given up,
+/// and while a disk hangs, their attempts would use up `maxclients`.
+fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
+    const LINGER_MS: i64 = 10_000;
+    conn.peer_closed
+        && conn.session.is(SessionFlags::CLOSE_AFTER_REPLY)
+        && (conn.held_until > 0 || !conn.uncommitted.is_empty())
+        && (is_full || now_ms - conn.session.last_used_ms > LINGER_MS)
 }
 
 /// Whether a client has exceeded `timeout`. Replicas, monitors, subscribers and blocked clients may be idle.

@@ -232,6 +232,8 @@ impl IoThread {
             }
             self.work_on(turn, token, |worker, turn, conn| {
                 if must_leave(conn) || limits::has_timed_out(&turn.batch, conn, is_full) {
+                    // Otherwise, it would stay open for replies that are held.
+                    conn.close_asap |= conn.peer_closed;
                     return Err(Closed);
                 }
                 worker.outbox.commits.release(&server.data.commits, conn, &mut Vec::new());
