@@ -90,12 +90,15 @@ impl Distribution {
     pub fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Distribution {
         let (histograms, mut counts) = (Vec::from_iter(histograms), Vec::new());
         for (group, first) in (0..BUCKETS).step_by(PER_GROUP).enumerate() {
-            let mut sums = None;
-            for used in histograms.iter().filter_map(|histogram| histogram.groups[group].get()) {
-                let sums = sums.get_or_insert([0; PER_GROUP]);
-                sums.iter_mut().zip(used.iter()).for_each(|(sum, count)| *sum += count.get());
+            let mut used = histograms.iter().filter_map(|histogram| histogram.groups[group].get()).peekable();
+            if used.peek().is_none() {
+                continue;
             }
-            counts.extend((first..).zip(sums.into_iter().flatten()).filter(|&(_, sum)| sum > 0));
+            let mut sums = [0_u64; PER_GROUP];
+            for counters in used {
+                sums.iter_mut().zip(counters.iter()).for_each(|(sum, count)| *sum += count.get());
+            }
+            counts.extend((first..).zip(sums.iter().copied()).filter(|&(_, sum)| sum > 0));
         }
         Distribution { total: counts.iter().map(|&(_, count)| count).sum(), counts }
     }

@@ -232,8 +232,10 @@ impl Stats {
 
     /// Returns the calls, the running time in nanoseconds, and the rejected and failed calls of a command.
     pub fn command(&self, id: usize) -> [u64; 4] {
-        let sum = |counter: fn(&CommandStats) -> &Counter| self.sum(|thread| counter(&thread.commands[id]));
-        [sum(|c| &c.calls), sum(|c| &c.nanos), sum(|c| &c.rejected), sum(|c| &c.failed)]
+        self.threads.lock().iter().fold([0; 4], |sums, thread| {
+            let CommandStats { calls, nanos, rejected, failed, .. } = &thread.commands[id];
+            [sums[0] + calls.get(), sums[1] + nanos.get(), sums[2] + rejected.get(), sums[3] + failed.get()]
+        })
     }
 
     /// Turns `latency-tracking` on or off. The collected times stay.
