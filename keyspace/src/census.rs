@@ -63,6 +63,9 @@ impl Census {
     /// Returns the first partition with keys that begins at the slot `from` or later.
     pub fn next(&self, from: usize) -> Option<Slot> {
         let (Counts { each, groups }, from) = (&**self.counts.get()?, self.partitions.index_from(from));
+        if each.get(from)?.load(Relaxed) > 0 {
+            return self.partitions.slot_at(from);
+        }
         let used = (from / GROUP..groups.len()).filter(|&group| groups[group].load(Relaxed) > 0);
         let mut indexes = used.flat_map(|group| from.max(group * GROUP)..each.len().min((group + 1) * GROUP));
         self.partitions.slot_at(indexes.find(|&index| each[index].load(Relaxed) > 0)?)

@@ -248,6 +248,7 @@ impl Db {
     }
 
     /// Returns the counts of keys; `None` if the database never had any.
+    #[inline]
     pub fn keys_census(&self) -> Option<&Census> {
         self.censuses.get().map(|censuses| &censuses.keys)
     }
@@ -450,20 +451,46 @@ impl Db {
         })
     }
 
-    /// Visits the keys of one bucket in the partitions of `slots`, for SCAN. Returns the next cursor, or 0 at the end. The
-    /// guarantees are those of [`Table::scan`].
+    /// Visits whole buckets in the partitions of `slots` until it has seen `count` keys, for SCAN. Returns the next cursor, or 0
+    /// at the end. The guarantees are those of [`Table::scan`].
     ///
     /// The low bits of a cursor are the index of the partition. The others are the [`reversed`] position in its table.
-    pub fn scan(&self, cursor: u64, slots: &RangeInclusive<Slot>, visit: impl FnMut(&Entry)) -> u64 {
+    pub fn scan(
+        &self,
+        cursor: u64,
+        slots: &RangeInclusive<Slot>,
+        count: usize,
+        mut visit: impl FnMut(&Entry),
+    ) -> u64 {
+        /// Other threads wait for about this number of keys.
+        const KEYS_PER_LOCK: usize = 64;
         let (partitions, bits) = (self.partitions, self.partitions.count().ilog2());
         let first = partitions.slot_at(cursor as usize & (partitions.count() - 1)).expect("a partition");
         let mut left = self.visible_slots(first.max(*slots.start())..=*slots.end());
-        let Some(slot) = left.next() else { return 0 };
-        let position = if slot == first { reversed(cursor >> bits, POSITION_BITS) } else { 0 };
-        match self.lock(slot).scan(position, visit) {
-            0 => left.next().map_or(0, |next| partitions.index(next) as u64),
-            position => reversed(position, POSITION_BITS) << bits | partitions.index(slot) as u64,
+        let Some(mut slot) = left.next() else { return 0 };
+        let mut position = if slot == first { reversed(cursor >> bits, POSITION_BITS) } else { 0 };
+        // The number of buckets is limited too, because they can be empty.
+        let (mut seen, mut buckets_left) = (0, count.saturating_mul(10));
+        while seen < count && buckets_left > 0 {
+            let guard = self.lock(slot);
+            let enough = count.min(seen + KEYS_PER_LOCK);
+            guard.prefetch_scan(position, enough - seen);
+            while seen < enough && buckets_left > 0 {
+                buckets_left -= 1;
+                position = guard.scan(position, |entry| {
+                    seen += 1;
+                    visit(entry);
+                });
+                if position == 0 {
+                    break;
+                }
+            }
+            if position == 0 {
+                let Some(next) = left.next() else { return 0 };
+                slot = next;
+            }
         }
+        reversed(position, POSITION_BITS) << bits | partitions.index(slot) as u64
     }
 
     /// Calls `visit` with a random key, for RANDOMKEY. Returns `None` if there is none.

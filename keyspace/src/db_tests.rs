@@ -104,14 +104,14 @@ fn a_scan_visits_each_key_once() {
 
 fn scan_all(keyspace: &Keyspace) {
     let db = keyspace.db(0).unwrap();
-    assert_eq!(db.scan(0, &ALL, |_| unreachable!()), 0);
+    assert_eq!(db.scan(0, &ALL, 1, |_| unreachable!()), 0);
     let keys: HashSet<String> =
         (0..2_000).map(|n| if n % 2 == 0 { format!("{{tag}}{n}") } else { format!("key:{n}") }).collect();
     keys.iter().for_each(|key| set(db, key, "x"));
     let mut seen = HashSet::new();
     let mut cursor = 0;
     loop {
-        cursor = db.scan(cursor, &ALL, |entry| {
+        cursor = db.scan(cursor, &ALL, 1 + seen.len() % 200, |entry| {
             assert!(seen.insert(String::from_utf8(entry.key().to_vec()).unwrap()), "twice: {entry:?}");
         });
         assert!(cursor < 1 << 24);
@@ -122,7 +122,7 @@ fn scan_all(keyspace: &Keyspace) {
     assert_eq!(seen, keys);
     // Invalid cursors from clients do no harm.
     for cursor in [u64::MAX, 1 << 63, 16_383, 1 << 62 | 77] {
-        db.scan(cursor, &ALL, |_| ());
+        db.scan(cursor, &ALL, 1, |_| ());
     }
 }
 
@@ -239,7 +239,7 @@ proptest! {
         let mut held = Model::new();
         let mut cursor = 0;
         loop {
-            cursor = db.scan(cursor, &ALL, |entry| {
+            cursor = db.scan(cursor, &ALL, 1, |entry| {
                 held.insert(entry.key().to_vec(), (text(entry), entry.expire_at_ms()));
             });
             if cursor == 0 {

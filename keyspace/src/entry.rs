@@ -8,7 +8,7 @@
 mod block;
 mod refs;
 
-pub use block::INLINE_MAX;
+pub use crate::types::bytes::INLINE_MAX;
 pub use refs::{Ref, RefMut};
 
 use std::fmt;
@@ -75,18 +75,20 @@ impl<'a> NewValue<'a> {
             0..=INLINE_MAX => Stored::String { bytes, tag },
             _ => Stored::Object(SharedObject::new(Object::string(bytes.to_vec()))),
         };
-        let small;
         let stored = match self {
             NewValue::Str(text) => parse_i64(text).map_or_else(|| string(text, 0), Stored::Int),
             NewValue::Plain(bytes) => string(bytes, 0),
             NewValue::Raw(bytes) => string(bytes, RAW),
             NewValue::Int(n) => Stored::Int(n),
-            NewValue::Object(object) if object.pack().is_some_and(|(_, bytes)| bytes.len() <= INLINE_MAX) => {
-                small = object;
-                let (packing, bytes) = small.pack().expect("checked above");
-                Stored::String { bytes, tag: packing as u8 | if small.is_empty() { EMPTY } else { 0 } }
+            NewValue::Object(object) => {
+                if let Some((packing, bytes)) = object.pack()
+                    && bytes.len() <= INLINE_MAX
+                {
+                    let tag = packing as u8 | if object.is_empty() { EMPTY } else { 0 };
+                    return write(Stored::String { bytes: &bytes, tag });
+                }
+                Stored::Object(SharedObject::new(object))
             }
-            NewValue::Object(object) => Stored::Object(SharedObject::new(object)),
             NewValue::Shared(object) => Stored::Object(object),
         };
         write(stored)
@@ -186,7 +188,7 @@ impl Entry {
 
     /// Returns the encoding and the bytes of a collection that is stored in the entry.
     #[inline]
-    fn packed(&self) -> Option<(Packing, &[u8])> {
+    pub(crate) fn packed(&self) -> Option<(Packing, &[u8])> {
         let Stored::String { bytes, tag } = self.0.parts().value else { return None };
         Some((Packing::of(tag & PACKING)?, bytes))
     }

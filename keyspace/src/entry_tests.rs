@@ -406,3 +406,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_first_expiry_of_a_small_hash_takes_little_memory() {
+    for (value_len, encoding) in [(8, "listpackex"), (100, "hashtable")] {
+        let mut hash = HashValue::new();
+        hash.set(b"field", &vec![b'x'; value_len], &Limits::default());
+        let mut entry = Entry::new(b"key", NewValue::Object(Object::Hash(hash)), None);
+        let before = entry.memory_bytes();
+        entry.collection_mut::<HashValue>().unwrap().expire_at(b"field", 5);
+        assert_eq!(entry.first_field_expiry_ms(), Some(5));
+        assert_eq!(entry.timed_fields().unwrap().encoding_name(), encoding);
+        assert!(entry.memory_bytes() <= before + 32, "{} bytes after {before}", entry.memory_bytes());
+    }
+}

@@ -117,7 +117,11 @@ impl<T> Table<T> {
     }
 
     fn buckets(&self) -> impl Iterator<Item = &Bucket<T>> {
-        self.root.first.iter().chain(self.root.rest.iter().flat_map(|segments| segments.iter().flatten()))
+        self.segments().flatten()
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &Vec<Bucket<T>>> {
+        std::iter::once(&self.root.first).chain(self.root.rest.as_deref().map_or(&[][..], Vec::as_slice))
     }
 
     /// Removes and returns all items.
@@ -143,10 +147,18 @@ impl<T> Table<T> {
 impl<T: Item> Table<T> {
     /// Like [`Table::iter`], for callers that read the items.
     pub fn iter_prefetched(&self) -> impl Iterator<Item = &T> {
-        let segments =
-            std::iter::once(&self.root.first).chain(self.root.rest.iter().flat_map(|rest| rest.iter()));
-        let groups = segments.flat_map(|segment| segment.chunks(PREFETCHED));
+        let groups = self.segments().flat_map(|segment| segment.chunks(PREFETCHED));
         groups.inspect(|group| prefetch_items(group)).flatten().flat_map(Bucket::chain_items)
+    }
+
+    /// Visits the items of [`Table::iter_prefetched`]. For a tiny table, creating that iterator takes as long as the visits.
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&T)) {
+        for segment in self.segments() {
+            for group in segment.chunks(PREFETCHED) {
+                prefetch_items(group);
+                group.iter().flat_map(Bucket::chain_items).for_each(&mut visit);
+            }
+        }
     }
 
     /// Calls `prefetch` for about the next `count` items of a scan.

@@ -14,7 +14,17 @@
 const STARS_MAX: usize = 1000;
 
 /// Whether all of `text` matches `pattern`. The time is at most proportional to the product of their lengths.
-pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+#[inline]
+pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+    // Most patterns begin with plain bytes, in which most texts differ.
+    while let [byte, rest @ ..] = pattern
+        && !matches!(byte, b'*' | b'?' | b'[' | b'\\')
+    {
+        if text.first() != Some(byte) {
+            return false;
+        }
+        (pattern, text) = (rest, &text[1..]);
+    }
     matches_with(pattern, text, false)
 }
 

@@ -31,7 +31,6 @@ use crate::table::{END, Item, Table};
 use crate::types::LARGE_BYTES;
 use crate::types::deadlines::Deadlines;
 use crate::types::stream::StreamValue;
-use timed::first_field_expiry_ms;
 
 /// The data of one slot. It is protected by the slot's lock.
 #[derive(Default)]
@@ -201,7 +200,7 @@ impl SlotData {
         if self.has_timed() {
             self.forget_timed(hash, entry.key());
         }
-        if let Some(first_ms) = first_field_expiry_ms(&entry) {
+        if let Some(first_ms) = entry.first_field_expiry_ms() {
             timed::change_deadline(&mut self.extras, entry.key(), entry.type_of(), None, Some(first_ms));
         }
         if extended_stream(&entry).is_some() {
@@ -243,6 +242,15 @@ impl SlotData {
     #[inline]
     pub fn scan<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a Entry)) -> u64 {
         self.table.scan(cursor, visit)
+    }
+
+    /// Prefetches about the next `count` keys of a scan, unless the slot is too small to gain from it.
+    #[inline]
+    pub(crate) fn prefetch_scan(&self, cursor: u64, count: usize) {
+        const FEW_KEYS: usize = 16;
+        if self.len() > FEW_KEYS {
+            self.table.prefetch_scan(cursor, count, Entry::prefetch);
+        }
     }
 
     /// Like [`SlotData::scan`], for several buckets at once. Returns `None` at the end.
@@ -308,6 +316,11 @@ impl SlotData {
     /// Returns all keys.
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.table.iter_prefetched()
+    }
+
+    /// Visits all keys. For many small slots, this is faster than [`SlotData::iter`].
+    pub fn for_each(&self, visit: impl FnMut(&Entry)) {
+        self.table.for_each(visit);
     }
 
     /// Returns all keys, from a place that depends on their number. So a caller that keeps removing the first few does not pass
@@ -512,9 +525,12 @@ impl SlotData {
         is_done
     }
 
+    #[inline]
     fn finish_slow_save(&mut self) {
-        self.step_slow_save(EVERYTHING);
-        self.step_own_save(EVERYTHING);
+        if self.extras.is_some() {
+            self.step_slow_save(EVERYTHING);
+            self.step_own_save(EVERYTHING);
+        }
     }
 
     /// Must be called before each change, insertion or deletion of a key.

@@ -218,7 +218,9 @@ impl Snapshots {
 
     /// Must be called before two slots that are swapped are unlocked.
     pub(crate) fn note_swap(&self) {
-        self.has_swapped.store(true, SeqCst);
+        if self.running().is_some() {
+            self.has_swapped.store(true, SeqCst);
+        }
     }
 }
 

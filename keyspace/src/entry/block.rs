@@ -25,14 +25,13 @@ use std::slice;
 
 use crate::object::SharedObject;
 use crate::types::allocated;
+use crate::types::bytes::INLINE_MAX;
 
-/// The maximum length of a string in the entry itself. Longer ones are an [`Object`](crate::Object), which a
-/// snapshot can share without copying.
-pub const INLINE_MAX: usize = (1 << STRING_BITS) - 1;
 /// From this length on, the length of a key does not fit into the header, and has a word of its own.
 pub(super) const WIDE_KEY: usize = 1 << (32 - KEY_SHIFT);
 pub(super) const WORD_BYTES: usize = 8;
-const STRING_BITS: u32 = 10;
+const STRING_BITS: u32 = INLINE_MAX.trailing_ones();
+const _: () = assert!(INLINE_MAX >> STRING_BITS == 0);
 /// The place of the highest access bit among the lengths.
 const ACCESS_HIGH: u32 = 1 << STRING_BITS;
 const KEY_SHIFT: u32 = STRING_BITS + 1;

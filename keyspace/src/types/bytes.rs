@@ -8,6 +8,10 @@ use crate::mover::Mover;
 use std::borrow::Cow;
 use std::ops::Deref;
 
+/// The maximum length of a string or a collection in the entry itself. Longer ones are an [`Object`](crate::Object), which
+/// a snapshot can share without copying.
+pub const INLINE_MAX: usize = 1023;
+
 /// An empty collection borrows a constant, so that it needs no memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PackBytes(Cow<'static, [u8]>);

@@ -52,6 +52,7 @@ impl<'a> Element<'a> {
     }
 
     /// Returns the text. `buffer` is used for integers.
+    #[inline]
     pub fn text<'b>(&self, buffer: &'b mut itoa::Buffer) -> &'b [u8]
     where
         'a: 'b,

@@ -86,6 +86,7 @@ optional_index!(u8 u16 u32);
 /// It also gets the last `noted` places of each copy.
 ///
 /// Requires: the length of `seen` is a power of two.
+#[inline(always)]
 fn compress_with<I: OptionalIndex, const N: usize>(
     seen: &mut [I; N],
     noted: usize,
@@ -140,6 +141,12 @@ fn three_bytes(input: &[u8], at: usize) -> u32 {
 
 #[inline(always)]
 fn match_len(input: &[u8], from: usize, at: usize) -> usize {
+    if let (Some(old), Some(new)) = (input[from..].first_chunk::<SHORT>(), input[at..].first_chunk()) {
+        let difference = u128::from_le_bytes(*old) ^ u128::from_le_bytes(*new);
+        if difference != 0 {
+            return difference.trailing_zeros() as usize / 8;
+        }
+    }
     let most = MAX_COPY.min(input.len() - at);
     let (old, new) = (&input[from..from + most], &input[at..at + most]);
     let (old_words, new_words) = (old.as_chunks::<8>().0, new.as_chunks::<8>().0);

@@ -8,6 +8,7 @@ use super::declare::value_types;
 use super::value_type::FromPack;
 use crate::mover::Mover;
 use protocol::Module;
+use std::borrow::Cow;
 
 // A line has the variant of `Type` and `Object`, and the folder and name of the value. `packed as` numbers the encodings in
 // which an entry can contain a small value.
@@ -16,7 +17,7 @@ value_types! {
     List: list::ListValue, packed as List = 1;
     Set: set::SetValue, packed as Intset = 2 | Set = 3;
     ZSet: zset::ZSetValue, packed as ZSet = 4;
-    Hash: hash::HashValue, packed as Hash = 5;
+    Hash: hash::HashValue, packed as Hash = 5 | TimedHash = 6;
     Stream: stream::StreamValue;
     Bloom: bloom::BloomValue;
     Json: json::JsonValue;
@@ -72,7 +73,7 @@ impl Object {
         with_value!(self, value => value.defragment(mover))
     }
 
-    pub(crate) fn pack(&self) -> Option<(Packing, &PackBytes)> {
+    pub(crate) fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         with_value!(self, value => value.pack())
     }
 }

@@ -4,6 +4,7 @@ use super::bytes::PackBytes;
 use super::object::{Object, Packing, Type};
 use crate::mover::Mover;
 use protocol::Module;
+use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// A type of value. The list of all types is in [`super::object`].
@@ -37,10 +38,10 @@ pub trait ValueType: Clone + Debug + Default {
     /// Moves the blocks of the value out of sparse pages.
     fn defragment(&mut self, mover: &mut Mover);
 
-    /// Returns the encoding and the bytes of a value that is one block of memory, so that its entry can contain it.
+    /// Returns the encoding and the bytes of a small value, so that its entry can contain it.
     /// A type that returns some also implements [`FromPack`].
     #[inline]
-    fn pack(&self) -> Option<(Packing, &PackBytes)> {
+    fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         None
     }
 }

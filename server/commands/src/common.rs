@@ -22,6 +22,7 @@ pub mod prelude {
 }
 
 use crate::common::prelude::*;
+use crate::exec::rights::{database_scope, restricted_user};
 use keyspace::listpack::Element;
 use keyspace::types::number::{append_double, parse_double};
 use os::clock;
@@ -167,6 +168,12 @@ pub fn random_rounds(reply: &mut Reply<'_>, count: usize, mut write: impl FnMut(
     }
 }
 
+/// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
+pub fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
+    let scope = database_scope(&cx.server.config, cx.session);
+    restricted_user(cx.session)?.rules().readable_patterns(&acl::Call::new(cx.command, args.argv(), scope))
+}
+
 /// Reads the cursor of a SCAN command. Accepts what C's `strtoul` accepts, except leading white space.
 pub fn scan_cursor(args: &mut Args<'_>) -> Result<u64, ReplyError> {
     let text = args.bytes()?;
@@ -251,20 +258,6 @@ impl<'a> ScanOptions<'a> {
     pub fn admits(&self, name: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
     }
-
-    /// Calls `step` until `count` elements have been visited or the scan is complete. `step` visits the
-    /// elements at a cursor, adds their number to its second argument, and returns the next cursor.
-    pub fn run(&self, mut cursor: u64, mut step: impl FnMut(u64, &mut usize) -> u64) -> u64 {
-        let mut seen = 0;
-        // The number of steps is limited, because a table with few elements has many empty buckets.
-        for _ in 0..self.count.saturating_mul(10) {
-            cursor = step(cursor, &mut seen);
-            if cursor == 0 || seen >= self.count {
-                break;
-            }
-        }
-        cursor
-    }
 }
 
 /// Reads the argument of SCAN's TYPE. Redis finds no keys of an unknown type, Valkey refuses it.
@@ -308,16 +301,18 @@ impl Scanned<'_> {
 pub fn reply_scan(
     reply: &mut Reply<'_>,
     options: &ScanOptions<'_>,
-    cursor: u64,
+    mut cursor: u64,
     mut visit: impl FnMut(u64, &mut Scanned<'_>) -> u64,
 ) {
     let mut found = Scanned { options, visited: 0, items: 0, encoded: Vec::new() };
-    let next = options.run(cursor, |cursor, seen| {
-        let next = visit(cursor, &mut found);
-        *seen = found.visited;
-        next
-    });
-    reply_cursor(reply, next, found.items, &found.encoded);
+    // The number of steps is limited, because a table with few elements has many empty buckets.
+    for _ in 0..options.count.saturating_mul(10) {
+        cursor = visit(cursor, &mut found);
+        if cursor == 0 || found.visited >= options.count {
+            break;
+        }
+    }
+    reply_cursor(reply, cursor, found.items, &found.encoded);
 }
 
 /// Writes the reply of a SCAN command: the next cursor, and an array of the `items` replies encoded in

@@ -337,7 +337,7 @@ impl<'a> Keys<'a> {
     /// Stores an entry with its access bits, and replaces any other with the same key.
     pub fn insert_entry(&mut self, db: usize, entry: Entry) {
         let key: Box<[u8]> = entry.key().into();
-        if entry.expire_at_ms().is_some() || entry.timed_fields().is_some() {
+        if entry.expire_at_ms().is_some() || entry.first_field_expiry_ms().is_some() {
             self.note_own_expiry(db, &key);
         }
         self.note_write(db, &key);

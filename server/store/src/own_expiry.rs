@@ -86,7 +86,7 @@ impl Dataset {
             let mut slot = database.lock_write(Slot::of(key));
             let entry = slot.get(key);
             let key_ms = entry.and_then(|entry| entry.expire_at_ms());
-            let field_ms = entry.and_then(|entry| entry.timed_fields()?.first_expiry_ms());
+            let field_ms = entry.and_then(|entry| entry.first_field_expiry_ms());
             if key_ms.is_none() && field_ms.is_none() {
                 self.own_expiries.remove(noted);
                 return true;

@@ -5,28 +5,41 @@
 use std::ops::{Deref, DerefMut};
 
 use super::{EntryMut, Extras, SlotData};
-use crate::entry::{Entry, RefMut};
-use crate::object::{Object, Type};
+use crate::entry::{Entry, Ref, RefMut};
+use crate::object::{Object, Packing, Type};
 use crate::table::Item;
 use crate::types::Timed;
 use crate::types::deadlines::Deadline;
-use crate::types::hash::HashValue;
+use crate::types::hash::{HashValue, first_packed_ms};
 use crate::{Db, Keyspace};
 
 impl Entry {
-    /// Returns the fields of a hash or set, if one of them has an expiry. Such a value is never a part of its entry.
+    /// Returns the fields of a hash or set, if one of them has an expiry.
     #[inline]
-    pub fn timed_fields(&self) -> Option<&HashValue> {
+    pub fn timed_fields(&self) -> Option<Ref<'_, HashValue>> {
+        match self.packed() {
+            Some((Packing::TimedHash, _)) => self.collection(),
+            _ => self.timed_object().map(Ref::outside),
+        }
+    }
+
+    /// Returns the earliest expiry of a field. Unlike [`Entry::timed_fields`], it does not copy a small hash.
+    #[inline]
+    pub fn first_field_expiry_ms(&self) -> Option<i64> {
+        match self.packed() {
+            Some((Packing::TimedHash, bytes)) => first_packed_ms(bytes),
+            _ => self.timed_object()?.first_expiry_ms(),
+        }
+    }
+
+    #[inline]
+    fn timed_object(&self) -> Option<&HashValue> {
         match &**self.object_arc()? {
             Object::Hash(hash) => hash.timed_fields(),
             Object::Set(set) => set.timed_fields(),
             _ => None,
         }
     }
-}
-
-pub(super) fn first_field_expiry_ms(entry: &Entry) -> Option<i64> {
-    entry.timed_fields()?.first_expiry_ms()
 }
 
 #[cold]
@@ -98,7 +111,7 @@ impl SlotData {
         // The key comes first, because the values of the other entries are rarely in the CPU's cache.
         self.table.bucket_items(deadline.bucket_hash()).filter(move |entry| {
             deadline.is_of(deadline.at_ms(), entry.key())
-                && first_field_expiry_ms(entry) == Some(deadline.at_ms())
+                && entry.first_field_expiry_ms() == Some(deadline.at_ms())
         })
     }
 
@@ -106,7 +119,7 @@ impl SlotData {
     #[inline(never)]
     pub(super) fn forget_timed(&mut self, hash: u64, key: &[u8]) {
         if let Some(entry) = self.table.find(hash, key)
-            && let Some(first_ms) = first_field_expiry_ms(entry)
+            && let Some(first_ms) = entry.first_field_expiry_ms()
         {
             change_deadline(&mut self.extras, key, entry.type_of(), Some(first_ms), None);
         }

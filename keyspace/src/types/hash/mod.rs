@@ -17,6 +17,7 @@ mod timed_flat;
 mod timed_table;
 
 pub use live::LiveFields;
+pub(crate) use timed_flat::first_packed_ms;
 
 use super::{Corrupt, Limits};
 use crate::mover::Mover;
@@ -27,7 +28,9 @@ use crate::types::object::Packing;
 use crate::types::packed;
 use crate::types::value_type::{FromPack, ValueType};
 use plain::PlainHash;
+use std::borrow::Cow;
 use timed::TimedHash;
+use timed_flat::TimedFlat;
 
 #[derive(Clone, Debug)]
 pub struct HashValue {
@@ -187,17 +190,22 @@ impl ValueType for HashValue {
         }
     }
 
-    /// Returns the bytes of a small hash without expiries.
-    fn pack(&self) -> Option<(Packing, &PackBytes)> {
+    fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         match &self.repr {
-            Repr::Plain(fields) => Some((Packing::Hash, fields.pack()?)),
-            Repr::Timed(_) => None,
+            Repr::Plain(fields) => Some((Packing::Hash, Cow::Borrowed(fields.pack()?))),
+            Repr::Timed(timed) => match &**timed {
+                TimedHash::Flat(flat) => Some((Packing::TimedHash, Cow::Owned(flat.pack()?))),
+                TimedHash::Table(_) => None,
+            },
         }
     }
 }
 
 impl FromPack for HashValue {
-    fn from_pack(_: Packing, bytes: PackBytes) -> Self {
+    fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
+        if packing == Packing::TimedHash {
+            return HashValue { repr: Repr::Timed(Box::new(TimedHash::Flat(TimedFlat::from_pack(bytes)))) };
+        }
         HashValue::plain(PlainHash::from_pack(bytes))
     }
 }

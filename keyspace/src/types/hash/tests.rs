@@ -194,6 +194,11 @@ proptest! {
         let limits = tight();
         let (mut hash, mut model) = (HashValue::new(), Model::<Vec<u8>, (Vec<u8>, Option<i64>)>::new());
         for op in ops {
+            if let Some((packing, bytes)) = hash.pack().map(|(packing, bytes)| (packing, bytes.into_owned())) {
+                let encoding = hash.encoding_name();
+                hash = HashValue::from_pack(packing, bytes.into());
+                prop_assert_eq!(hash.encoding_name(), encoding);
+            }
             match op {
                 TimedOp::Set(name, value) => {
                     let is_new = model.insert(name.clone(), (value.clone(), None)).is_none();

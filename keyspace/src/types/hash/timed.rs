@@ -6,6 +6,12 @@ use super::timed_flat::TimedFlat;
 use super::timed_table::TimedTable;
 use crate::mover::Mover;
 use crate::types::Limits;
+use crate::types::packed::Packed;
+
+/// Whether a `hashtable` is stored flat, because the tables would take about as much memory as its fields.
+fn is_tiny(len: usize, bytes: usize) -> bool {
+    len <= 8 && bytes <= 1024
+}
 
 #[derive(Clone, Debug)]
 pub enum TimedHash {
@@ -23,6 +29,14 @@ impl TimedHash {
     pub fn of(plain: PlainHash) -> TimedHash {
         match plain {
             PlainHash::Flat(flat) => TimedHash::Flat(TimedFlat::of(flat)),
+            PlainHash::Table(table) if is_tiny(table.len(), table.memory_bytes()) => {
+                let mut flat = TimedFlat::default();
+                flat.is_named_table = true;
+                for [name, value] in table.iter() {
+                    flat.set(name, value, None);
+                }
+                TimedHash::Flat(flat)
+            }
             PlainHash::Table(table) => TimedHash::Table(Box::new(TimedTable::of(*table))),
         }
     }
@@ -30,6 +44,13 @@ impl TimedHash {
     /// Requires: no field has an expiry.
     pub fn take_plain(&mut self) -> PlainHash {
         match self {
+            TimedHash::Flat(flat) if flat.is_named_table => {
+                let mut table = Box::<Packed<2>>::default();
+                for Field { name, value, .. } in flat.iter() {
+                    table.insert([&name.to_text(), &value.to_text()]);
+                }
+                PlainHash::Table(table)
+            }
             TimedHash::Flat(flat) => PlainHash::Flat(flat.take_records()),
             TimedHash::Table(table) => PlainHash::Table(Box::new(table.take_lasting())),
         }
@@ -37,8 +58,8 @@ impl TimedHash {
 
     pub fn encoding_name(&self) -> &'static str {
         match self {
-            TimedHash::Flat(_) => "listpackex",
-            TimedHash::Table(_) => "hashtable",
+            TimedHash::Flat(flat) if !flat.is_named_table => "listpackex",
+            _ => "hashtable",
         }
     }
 
@@ -138,9 +159,11 @@ impl TimedHash {
 // ---- Changes ---------------------------------------------------------------------------------------------
 
 impl TimedHash {
-    fn convert_if(&mut self, is_too_large: impl FnOnce(&TimedFlat) -> bool) {
+    /// `extra_bytes` are about to be added.
+    fn convert_if(&mut self, extra_bytes: usize, is_too_large: impl FnOnce(&TimedFlat) -> bool) {
         let TimedHash::Flat(flat) = self else { return };
-        if is_too_large(flat) {
+        flat.is_named_table |= is_too_large(flat);
+        if flat.is_named_table && !is_tiny(flat.len(), flat.record_bytes() + extra_bytes) {
             let mut table = Box::<TimedTable>::default();
             for Field { name, value, expires_at_ms } in flat.iter() {
                 table.set(&name.to_text(), &value.to_text(), expires_at_ms);
@@ -151,20 +174,20 @@ impl TimedHash {
 
     /// Chooses the encoding before `count` fields are set.
     pub fn expect(&mut self, count: usize, limits: &Limits) {
-        self.convert_if(|_| count > limits.hash_max_listpack_entries);
+        self.convert_if(0, |_| count > limits.hash_max_listpack_entries);
     }
 
     /// Sets a field with its expiry. Returns `true` if it is new.
     pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
-        let longest = name.len().max(value.len());
-        self.convert_if(|flat| {
-            longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
+        let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
+        self.convert_if(bytes, |flat| {
+            longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(bytes)
         });
         let is_new = match self {
             TimedHash::Flat(flat) => flat.set(name, value, at_ms),
             TimedHash::Table(table) => table.set(name, value, at_ms),
         };
-        self.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
+        self.convert_if(0, |flat| flat.len() > limits.hash_max_listpack_entries);
         is_new
     }
 

@@ -1,8 +1,15 @@
 //! A small hash with expiring fields: the flat records of a plain hash, and the expiries beside them. So the records need
 //! no conversion for the first expiry or after the last one, and no search for the earliest one.
+//!
+//! In an entry, it is packed like this:
+//!
+//! ```text
+//!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │ is named a table (1) │
+//! ```
 
 use super::Field;
 use crate::mover::Mover;
+use crate::types::bytes::{INLINE_MAX, PackBytes};
 use crate::types::flat::Flat;
 use crate::types::listpack::Element;
 use crate::types::usable;
@@ -14,6 +21,8 @@ pub struct TimedFlat {
     expiries: Vec<Expiry>,
     /// The earliest of them, if there are any.
     first_ms: i64,
+    /// Whether it has exceeded the limits of a listpack, so that users see it as `hashtable`.
+    pub is_named_table: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +33,52 @@ struct Expiry {
     at_ms: i64,
 }
 
+const PACKED_EXPIRY_BYTES: usize = 10;
+
+/// Splits the result of [`TimedFlat::pack`] into the records, the expiries and `is_named_table`.
+fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>, bool) {
+    let (rest, &[count, is_named_table]) = bytes.split_last_chunk().expect("a packed hash");
+    let (records, expiries) = rest.split_at(rest.len() - usize::from(count) * PACKED_EXPIRY_BYTES);
+    let expiries = expiries.as_chunks::<PACKED_EXPIRY_BYTES>().0.iter().map(|&[low, high, at_ms @ ..]| {
+        Expiry { record: u16::from_le_bytes([low, high]).into(), at_ms: i64::from_le_bytes(at_ms) }
+    });
+    (records, expiries, is_named_table != 0)
+}
+
+/// Returns the earliest expiry of a hash that is packed in its entry, without copying it.
+pub fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
+    split_pack(bytes).1.map(|expiry| expiry.at_ms).min()
+}
+
 impl TimedFlat {
+    /// Returns the bytes for an entry, if they fit into one.
+    pub fn pack(&self) -> Option<Vec<u8>> {
+        let len = self.record_bytes() + self.expiries.len() * PACKED_EXPIRY_BYTES + 2;
+        let mut bytes = (len <= INLINE_MAX).then(|| Vec::with_capacity(len))?;
+        bytes.extend_from_slice(self.records.pack_bytes());
+        for &Expiry { record, at_ms } in &self.expiries {
+            bytes.extend((record as u16).to_le_bytes());
+            bytes.extend(at_ms.to_le_bytes());
+        }
+        bytes.extend([self.expiries.len() as u8, self.is_named_table.into()]);
+        Some(bytes)
+    }
+
+    pub fn from_pack(bytes: PackBytes) -> TimedFlat {
+        let (record_bytes, expiries, is_named_table) = {
+            let (records, expiries, is_named_table) = split_pack(&bytes);
+            (records.len(), expiries.collect(), is_named_table)
+        };
+        let first_ms = first_packed_ms(&bytes).unwrap_or(i64::MAX);
+        let mut records = bytes.into_vec();
+        records.truncate(record_bytes);
+        TimedFlat { records: Flat::from_valid(records.into()), expiries, first_ms, is_named_table }
+    }
+
+    pub fn record_bytes(&self) -> usize {
+        self.records.pack_bytes().len()
+    }
+
     pub fn of(records: Flat<2>) -> TimedFlat {
         TimedFlat { records, ..TimedFlat::default() }
     }

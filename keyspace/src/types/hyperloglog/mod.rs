@@ -181,9 +181,13 @@ impl Registers {
             Some(Encoding::Dense) => dense::merge(&mut self.0, &hll[HEADER_BYTES..]),
             Some(Encoding::Sparse) => sparse::each_run(hll, |first, run| {
                 if run.rank > 0 {
-                    for place in (first..first + run.len).map(dense::place_of) {
-                        self.0[place] = run.rank.max(self.0[place]);
-                    }
+                    let mut raise = |index| {
+                        let register = &mut self.0[dense::place_of(index)];
+                        *register = run.rank.max(*register);
+                    };
+                    // Nearly all runs have one register, which takes much less time without a loop.
+                    raise(first);
+                    (first + 1..first + run.len).for_each(raise);
                 }
             })?,
             None => return Err(Corrupt { offset: 0 }),

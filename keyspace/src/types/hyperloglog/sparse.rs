@@ -112,7 +112,10 @@ pub fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
 pub fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
     let (mut at, mut first) = (HEADER_BYTES, 0);
     while at < hll.len() {
-        let run = run_at(hll, at).filter(|run| first + run.len <= REGISTERS).ok_or(Corrupt { offset: at })?;
+        let Some(run) = run_at(hll, at) else { return Err(Corrupt { offset: at }) };
+        if first + run.len > REGISTERS {
+            return Err(Corrupt { offset: at });
+        }
         visit(first, run);
         first += run.len;
         at += run.bytes();

@@ -19,6 +19,7 @@ use crate::types::listpack::{Element, Listpack};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
 use node::NodeIter;
+use std::borrow::Cow;
 use std::ops::{ControlFlow, Range};
 
 /// An end of a list.
@@ -135,9 +136,9 @@ impl ValueType for ListValue {
         }
     }
 
-    fn pack(&self) -> Option<(Packing, &PackBytes)> {
+    fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         match &self.repr {
-            Repr::Listpack(pack) => Some((Packing::List, pack.pack_bytes())),
+            Repr::Listpack(pack) => Some((Packing::List, Cow::Borrowed(pack.pack_bytes()))),
             Repr::Quicklist(_) => None,
         }
     }

@@ -26,6 +26,7 @@ use crate::types::intset::Intset;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES, int_entry_len};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
+use std::borrow::Cow;
 
 #[derive(Clone, Debug)]
 pub struct SetValue {
@@ -136,10 +137,10 @@ impl ValueType for SetValue {
         }
     }
 
-    fn pack(&self) -> Option<(Packing, &PackBytes)> {
+    fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         match &self.repr {
-            Repr::Intset(ints) => Some((Packing::Intset, ints.pack_bytes())),
-            Repr::Flat(flat) => Some((Packing::Set, flat.pack_bytes())),
+            Repr::Intset(ints) => Some((Packing::Intset, Cow::Borrowed(ints.pack_bytes()))),
+            Repr::Flat(flat) => Some((Packing::Set, Cow::Borrowed(flat.pack_bytes()))),
             Repr::Table(_) | Repr::Fields(_) => None,
         }
     }

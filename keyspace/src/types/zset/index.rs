@@ -126,6 +126,7 @@ impl Index {
         self.buckets.len()
     }
 
+    #[inline]
     fn bucket(&self, index: usize) -> &Bucket {
         &self.buckets[index]
     }
@@ -140,6 +141,7 @@ impl Index {
     }
 
     /// Prefetches the bucket for a hash.
+    #[inline]
     pub fn prefetch(&self, hash: u32) {
         if !self.buckets.is_empty() {
             prefetch(self.bucket(self.index_of(hash)));
@@ -230,6 +232,7 @@ impl Index {
 
     /// A bucket contains all hashes with certain low bits. With reversed bits, they are an interval, and the cursor is a
     /// position in this order.
+    #[inline]
     fn cursor_after(&self, cursor: u64) -> u64 {
         let width = 1u64 << (POSITION_BITS - depth_of(self.index_of(cursor as u32), self.bucket_count()));
         reversed((reversed(cursor, POSITION_BITS) & !(width - 1)) + width, POSITION_BITS)

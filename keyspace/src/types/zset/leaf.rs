@@ -112,6 +112,7 @@ impl Leaf {
     }
 
     /// Prefetches what [`Leaf::find`] reads first.
+    #[inline]
     pub fn prefetch(&self) {
         prefetch_all(&self.hashes);
     }

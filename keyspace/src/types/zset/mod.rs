@@ -177,9 +177,9 @@ impl ValueType for ZSetValue {
         }
     }
 
-    fn pack(&self) -> Option<(Packing, &PackBytes)> {
+    fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         match &self.repr {
-            Repr::Listpack(pack) => Some((Packing::ZSet, pack.pack_bytes())),
+            Repr::Listpack(pack) => Some((Packing::ZSet, Cow::Borrowed(pack.pack_bytes()))),
             Repr::Tree(_) => None,
         }
     }

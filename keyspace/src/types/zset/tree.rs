@@ -271,7 +271,10 @@ impl Tree {
             }
         }
         for &(leaf, _) in &entries {
-            (0..2).for_each(|line| prefetch(std::ptr::from_ref(leaf).wrapping_byte_add(line * CACHE_LINE)));
+            // A leaf is not aligned, so it can reach into a third cache line.
+            for offset in [0, CACHE_LINE, size_of::<Leaf>() - 1] {
+                prefetch(std::ptr::from_ref(leaf).wrapping_byte_add(offset));
+            }
         }
         self.index.prefetch_scan(cursor, BUCKETS);
         entries.iter().for_each(|(leaf, _)| leaf.prefetch());
@@ -540,6 +543,7 @@ struct Leaves {
 }
 
 impl Leaves {
+    #[inline]
     fn get(&self, id: LeafId) -> &Leaf {
         &self.leaves[id as usize - 1]
     }

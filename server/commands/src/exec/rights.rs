@@ -10,6 +10,10 @@ use session::{Session, SessionFlags, View};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub fn restricted_user(session: &Session) -> Option<&User> {
+    session.user.as_deref().filter(|_| session.is(SessionFlags::RESTRICTED))
+}
+
 /// A login has failed.
 pub struct WrongPassword {
     /// How long the reply must wait.

@@ -3,7 +3,7 @@
 //! first release the slots that the transaction has locked.
 
 use crate::common::prelude::*;
-use crate::common::{ScanOptions, ScanTarget, reply_cursor, scan_cursor};
+use crate::common::{ScanOptions, ScanTarget, readable_patterns, reply_cursor, scan_cursor};
 use keyspace::table::Item;
 use protocol::{Reply, Resp, Slot, glob};
 use std::ops::RangeInclusive;
@@ -29,7 +29,7 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let rules = cx.keys.rules;
     let Some(db) = cx.server.data.keyspace.db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
     for slot in db.visible_slots(slots_of(Some(pattern))) {
-        db.lock(slot).iter().for_each(|entry| {
+        db.lock(slot).for_each(|entry| {
             let hidden = !rules.ignores_expiry && entry.is_expired(rules.now_ms);
             if !hidden && glob::matches(pattern, entry.key()) {
                 cx.reply.bulk(entry.key());
@@ -43,14 +43,70 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let cursor = scan_cursor(args)?;
+    let sample = args.flag("USAGE").then(|| UsageSample::parse(cx, args)).transpose()?;
     let options = ScanOptions::parse(args, ScanTarget::Keys, cx.settings.identity)?;
     if cursor == 0 {
         // Only the first call can be a whole scan. Between two calls, keys change with any number of threads.
         cx.stop_other_threads()?;
     }
-    let found = scan_keys(cx, cursor, slots_of(options.pattern), &options)?;
+    let slots = slots_of(options.pattern);
+    let found = match sample {
+        Some(mut sample) => {
+            scan_with(cx, cursor, slots, &options, |entry, reply| sample.write(entry, reply))?
+        }
+        None => scan_keys(cx, cursor, slots, &options)?,
+    };
     reply_cursor(&mut cx.reply, found.cursor, found.count, &found.replies);
     Ok(())
+}
+
+/// The option `USAGE one-in bytes`, with which `balas memory` learns about keys without counting hits. The larger a key
+/// is, the more likely it is in the reply.
+struct UsageSample {
+    /// The smallest keys have a chance of one in this number.
+    one_in: u64,
+    /// A key of this size is always in the reply.
+    certain_bytes: u64,
+    /// `None` if the client may read all keys.
+    readable: Option<Vec<Box<[u8]>>>,
+    rng: fastrand::Rng,
+}
+
+impl UsageSample {
+    /// Longer names are cut off.
+    const NAME_BYTES_MAX: usize = 1024;
+
+    fn parse(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<UsageSample, ReplyError> {
+        let mut number = || args.i64_in(1..=i64::MAX, ReplyError::SYNTAX).map(|number| number as u64);
+        let (one_in, certain_bytes) = (number()?, number()?);
+        let readable = readable_patterns(cx, args);
+        Ok(UsageSample { one_in, certain_bytes, readable, rng: cx.keys.rng.fork() })
+    }
+
+    /// If a key is drawn, writes its name, type, bytes, expiry time, and the number of keys that it stands for. Writes
+    /// an empty array for one that the client may not read.
+    fn write(&mut self, entry: &Entry, reply: &mut Reply<'_>) -> bool {
+        let (name, bytes) = (entry.key(), entry.memory_bytes() as u64);
+        let is_readable =
+            self.readable.as_ref().is_none_or(|all| all.iter().any(|pattern| glob::matches(pattern, name)));
+        // The chance of a hidden key does not depend on its size, which it would reveal.
+        let weight =
+            if is_readable { (self.certain_bytes / bytes.max(1)).clamp(1, self.one_in) } else { self.one_in };
+        if self.rng.u64(..weight) != 0 {
+            return false;
+        }
+        if is_readable {
+            reply.array(5);
+            reply.bulk(&name[..name.len().min(Self::NAME_BYTES_MAX)]);
+            reply.simple(entry.type_of().name());
+            reply.integer(bytes as i64);
+            reply.integer(entry.expire_at_ms().unwrap_or(-1));
+            reply.integer(weight as i64);
+        } else {
+            reply.array(0);
+        }
+        true
+    }
 }
 
 /// The result of one call of SCAN.
@@ -69,29 +125,38 @@ pub fn scan_keys(
     slots: RangeInclusive<Slot>,
     options: &ScanOptions<'_>,
 ) -> Result<FoundKeys, ReplyError> {
+    scan_with(cx, cursor, slots, options, |entry, reply| {
+        reply.bulk(entry.key());
+        true
+    })
+}
+
+/// Calls `write` for each key that matches the options. It returns whether it has written an item.
+fn scan_with(
+    cx: &mut Cx<'_>,
+    cursor: u64,
+    slots: RangeInclusive<Slot>,
+    options: &ScanOptions<'_>,
+    mut write: impl FnMut(&Entry, &mut Reply<'_>) -> bool,
+) -> Result<FoundKeys, ReplyError> {
     let is_valkey = cx.settings.identity == Identity::Valkey;
     cx.keys.unlock();
     let (mut found, mut items, mut expired_keys) = (Vec::new(), 0, Vec::new());
     let rules = cx.keys.rules;
     let Some(db) = cx.server.data.keyspace.db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
-    let next = options.run(cursor, |cursor, seen| {
-        db.scan(cursor, &slots, |entry| {
-            *seen += 1;
-            let of_type = options
-                .type_name
-                .is_none_or(|name| name.eq_ignore_ascii_case(entry.type_of().name().as_bytes()));
-            if !rules.ignores_expiry && entry.is_expired(rules.now_ms) {
-                // Valkey leaves expired keys of other types alone.
-                if rules.removes_expired && (of_type || !is_valkey) && options.admits(entry.key()) {
-                    expired_keys.push(entry.key().to_vec());
-                }
-                return;
+    let next = db.scan(cursor, &slots, options.count, |entry| {
+        let of_type =
+            options.type_name.is_none_or(|name| name.eq_ignore_ascii_case(entry.type_of().name().as_bytes()));
+        if !rules.ignores_expiry && entry.is_expired(rules.now_ms) {
+            // Valkey leaves expired keys of other types alone.
+            if rules.removes_expired && (of_type || !is_valkey) && options.admits(entry.key()) {
+                expired_keys.push(entry.key().to_vec());
             }
-            if of_type && options.admits(entry.key()) {
-                Reply::new(&mut found, Resp::V2).bulk(entry.key());
-                items += 1;
-            }
-        })
+            return;
+        }
+        if of_type && options.admits(entry.key()) {
+            items += usize::from(write(entry, &mut Reply::new(&mut found, Resp::V2)));
+        }
     });
     for key in expired_keys {
         cx.keys.exists_for_scan(&key).map_err(|_| cx.server.data.busy.refusal())?;

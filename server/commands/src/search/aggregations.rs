@@ -1,8 +1,9 @@
 //! FT.AGGREGATE, FT.HYBRID and FT.CURSOR.
 
 use super::common::{deadline, find, query, refusal, run};
-use super::rights::{Use, readable_patterns};
+use super::rights::Use;
 use crate::common::prelude::*;
+use crate::common::readable_patterns;
 use indexing::{Cursor, Deadline, Place, Query, SearchError, Searches};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};

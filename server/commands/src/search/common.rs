@@ -48,7 +48,7 @@ pub fn query_of<Q: Question>(
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
 ) -> Result<Query<Q>, ReplyError> {
-    let (patterns, mut words) = (rights::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
+    let (patterns, mut words) = (crate::common::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
     let dialect = [b'0' + cx.settings.search_default_dialect as u8];
     if Q::HAS_DIALECT && dialect != *b"1" && !words.is_empty() {
         // As an argument, the default reaches all shards. A later DIALECT replaces it.

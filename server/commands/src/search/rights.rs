@@ -1,14 +1,14 @@
 //! The rights on an index. They follow from the rights on all keys that it can have, which its prefixes tell.
 
 use crate::common::prelude::*;
-use crate::exec::rights::{database_scope, deny};
-use acl::{Context, DenialReason, User, no_perm};
+use crate::exec::rights::{database_scope, deny, restricted_user};
+use acl::{Context, DenialReason, no_perm};
 use search::Definition;
 
 /// What a command does with an index.
 #[derive(Clone, Copy)]
 pub enum Use {
-    /// Finds only keys that match [`readable_patterns`].
+    /// Finds only keys that the client may read.
     Search,
     /// Shows something of any key.
     Inspect,
@@ -16,16 +16,12 @@ pub enum Use {
     Change,
 }
 
-fn restricted_user<'c>(cx: &'c Cx<'_>) -> Option<&'c User> {
-    cx.session.user.as_deref().filter(|_| cx.session.is(SessionFlags::RESTRICTED))
-}
-
 pub fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
     check_prefixes(cx, args, definition.prefixes(), purpose)
 }
 
 pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpose: Use) -> HandlerResult {
-    let (user, flags) = match (restricted_user(cx), purpose) {
+    let (user, flags) = match (restricted_user(cx.session), purpose) {
         (None, _) | (_, Use::Search) => return Ok(()),
         (Some(user), Use::Inspect) => (user, key!(ACCESS)),
         (Some(user), Use::Change) => (user, key!(UPDATE)),
@@ -50,10 +46,4 @@ pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpos
         context,
         (DenialReason::AllKeys, &pattern),
     )))
-}
-
-/// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
-pub fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
-    let scope = database_scope(&cx.server.config, cx.session);
-    restricted_user(cx)?.rules().readable_patterns(&acl::Call::new(cx.command, args.argv(), scope))
 }

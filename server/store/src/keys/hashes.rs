@@ -142,5 +142,5 @@ impl Keys<'_> {
 
 #[inline]
 pub(super) fn has_overdue_fields(entry: &Entry, now_ms: i64) -> bool {
-    entry.timed_fields().and_then(HashValue::first_expiry_ms).is_some_and(|first_ms| first_ms < now_ms)
+    entry.first_field_expiry_ms().is_some_and(|first_ms| first_ms < now_ms)
 }
