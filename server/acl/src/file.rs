@@ -1,7 +1,7 @@
 //! Users and roles in files: the `user` and `role` lines of redis.conf, and the file that `aclfile` names.
 
 use crate::role::{self, Roles, Subject};
-use crate::{Acl, Replaced, RuleError, Rules, has_space_or_nul, merge_selectors};
+use crate::{Acl, Replaced, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors};
 use command_table::secrets::REDACTED;
 use config::text_file::{self, Pitfall, Syntax, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
@@ -26,6 +26,7 @@ impl Acl {
         }
         if settings.aclfile.is_empty() {
             self.warn_if_password_is_overridden(settings, "the configuration file");
+            *self.saved.write() = self.snapshot();
         } else {
             self.load_file(settings)
                 .map_err(|errors| format!("Aborting Redis startup because of ACL errors: {errors}"))?;
@@ -40,7 +41,9 @@ impl Acl {
             () if settings.requirepass.is_empty() || !rules.is_on => return,
             () if rules.needs_no_password => "clients need NO password",
             () if !rules.accepts(&bytes_of(&settings.requirepass)) => "only the passwords of that line work",
-            () if rules.passwords.len() > 1 => "other passwords work, too",
+            () if rules.passwords.len() > initial_default(settings).passwords.len() => {
+                "other passwords work, too"
+            }
             () => return,
         };
         log::warning(&format!(
@@ -113,6 +116,7 @@ impl Acl {
             let users = users.into_iter().map(|(_, name, rules)| (name, rules)).collect();
             let replaced = self.replace_all(settings, users);
             self.warn_if_password_is_overridden(settings, name);
+            *self.saved.write() = self.snapshot();
             return Ok(replaced);
         }
         errors += "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
@@ -130,12 +134,12 @@ impl Acl {
         let lines = self.saved_lines().into_values().map(|words| words.join(&b' '));
         let mut text = lines.collect::<Vec<_>>().join(&b'\n');
         text.push(b'\n');
-        config::replace_file(path, &text)
+        config::replace_file(path, &text).inspect(|()| *self.saved.write() = self.snapshot())
     }
 
     /// Returns the lines for redis.conf or sentinel.conf: none if there is an ACL file. A user or role of an included file
     /// gets a line only if it was changed. If it was deleted, the line takes all its rights.
-    pub fn conf_lines(&self, config: &Config) -> Vec<String> {
+    pub(crate) fn conf_lines(&self, config: &Config) -> Vec<String> {
         let settings = config.settings();
         if !settings.aclfile.is_empty() {
             return Vec::new();
@@ -169,7 +173,7 @@ fn split_declaration(line: &[String]) -> Declaration<'_> {
 }
 
 /// Returns the words of a line in the ACL file.
-fn saved_words(subject: Subject, name: &[u8], rules: &Rules) -> Words {
+pub(crate) fn saved_words(subject: Subject, name: &[u8], rules: &Rules) -> Words {
     // In a selector, quotes are interpreted, and a word that ends with a parenthesis is the last one.
     let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
     let parts = rules.parts(

@@ -21,6 +21,7 @@ mod limits;
 mod log;
 mod role;
 mod selector;
+mod unsaved;
 mod usage;
 mod user;
 
@@ -43,6 +44,7 @@ use parking_lot::RwLock;
 use role::{Roles, Subject};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 
 const DEFAULT: &[u8] = b"default";
 
@@ -63,10 +65,13 @@ pub struct Replaced {
 pub struct Acl {
     users: RwLock<BTreeMap<Box<[u8]>, Arc<User>>>,
     roles: RwLock<Roles>,
+    saved: RwLock<unsaved::Entries>,
     /// The user of connections that have not authenticated. It is never removed, but its rules can change.
     pub default: Arc<User>,
     pub log: Log,
     pub failures: Failures,
+    /// Until this time, INFO reports a Sentinel whose password has been removed.
+    pub sentinel_outdated_until_ms: AtomicI64,
 }
 
 impl Acl {
@@ -74,7 +79,15 @@ impl Acl {
     pub fn new(settings: &Settings) -> Acl {
         let default = Arc::new(User::new(DEFAULT, initial_default(settings)));
         let users = RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())]));
-        Acl { users, roles: RwLock::default(), default, log: Log::default(), failures: Failures::default() }
+        Acl {
+            users,
+            roles: RwLock::default(),
+            saved: RwLock::default(),
+            default,
+            log: Log::default(),
+            failures: Failures::default(),
+            sentinel_outdated_until_ms: AtomicI64::new(i64::MIN),
+        }
     }
 
     pub fn user(&self, name: &[u8]) -> Option<Arc<User>> {
@@ -195,6 +208,9 @@ impl Acl {
 fn initial_default(settings: &Settings) -> Rules {
     let mut rules = Rules::of_default();
     rules.require_password(&settings.requirepass);
+    if !settings.requirepass.is_empty() && !settings.requirepass_extra.is_empty() {
+        rules.add_password(Hash::of(&config::bytes_of(&settings.requirepass_extra)));
+    }
     rules
 }
 

@@ -79,6 +79,11 @@ impl Hash {
         Hash(hashes.fold([0; 32], |sum, hash| std::array::from_fn(|at| sum[at] ^ hash[at])))
     }
 
+    /// Returns enough of the hash to tell the passwords of one user apart.
+    pub fn fingerprint(&self) -> u32 {
+        u32::from_le_bytes(std::array::from_fn(|at| self.0[at]))
+    }
+
     pub fn text(&self) -> String {
         base16ct::lower::encode_string(&self.0)
     }
@@ -218,7 +223,7 @@ impl Rules {
         self.passwords.clear();
     }
 
-    fn add_password(&mut self, hash: Hash) {
+    pub(crate) fn add_password(&mut self, hash: Hash) {
         if !self.passwords.iter().any(|known| known.is(&hash)) {
             self.passwords.push(hash);
         }

@@ -67,6 +67,15 @@ pub struct Values {
     /// because no stock server could read the file then.
     given_identity: Identity,
     pub included: Included,
+    pub arguments: Arguments,
+}
+
+/// What the command line and standard input have set. At the next start, they override what CONFIG REWRITE has saved.
+#[derive(Clone, Default)]
+pub struct Arguments {
+    pub rows: BTreeSet<usize>,
+    /// The names of users and roles.
+    pub acl_names: Vec<String>,
 }
 
 /// What the included files of redis.conf have set. CONFIG REWRITE does not change them, so it must override them.
@@ -86,6 +95,7 @@ impl Default for Values {
             presets: HashMap::default(),
             given_identity: Identity::Redis,
             included: Included::default(),
+            arguments: Arguments::default(),
         }
     }
 }
@@ -193,6 +203,8 @@ pub fn row_of(name: &str) -> Option<usize> {
 pub struct Config {
     settings: ArcSwap<Settings>,
     values: Mutex<Values>,
+    /// The value that each row gets at the next start, unless the file is edited.
+    saved: Mutex<Vec<Value>>,
     /// The file the server was started with, for CONFIG REWRITE.
     pub file: Option<PathBuf>,
     /// The `sentinel` lines of the file. `None` unless the process is a Sentinel.
@@ -204,7 +216,29 @@ pub struct Config {
 impl Config {
     pub fn new(values: Values, file: Option<PathBuf>) -> Config {
         let settings = ArcSwap::from_pointee(Settings::from_values(&values));
-        Config { settings, values: Mutex::new(values), file, sentinel: None, switches: Default::default() }
+        let (saved, values) = (Mutex::new(values.rows.clone()), Mutex::new(values));
+        Config { settings, values, saved, file, sentinel: None, switches: Default::default() }
+    }
+
+    /// Records that these values have been written to the file.
+    pub fn note_saved(&self, values: &Values) {
+        let mut saved = self.saved.lock();
+        for row in (0..PARAMS.len()).filter(|row| !values.arguments.rows.contains(row)) {
+            saved[row] = values.rows[row].clone();
+        }
+    }
+
+    /// Returns the directives whose changes a restart would lose.
+    pub fn unsaved(&self) -> Vec<&'static str> {
+        // The first two change without CONFIG SET. The password is a part of the user `default`.
+        const IGNORED: [&str; 3] = ["dir", "replicaof", "requirepass"];
+        let (values, saved) = (self.values.lock(), self.saved.lock());
+        let differs = |&row: &usize| {
+            let (param, present, saved) = (&PARAMS[row], &values.rows[row], &saved[row]);
+            present != saved && present.to_saved_text(param) != saved.to_saved_text(param)
+        };
+        let names = (0..PARAMS.len()).filter(differs).map(|row| PARAMS[row].name);
+        names.filter(|name| !IGNORED.contains(name)).collect()
     }
 
     /// Returns `standalone`, `cluster` or `sentinel`.

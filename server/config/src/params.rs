@@ -151,6 +151,9 @@ table! {
     Param::text("locale-collate", "");
     Param::text("masterauth", "").alias("primaryauth").sensitive() => masterauth: String;
     Param::text("requirepass", "").sensitive().on_change(&[SetDefaultPassword]) => requirepass: String;
+    Param::text("requirepass-extra", "").immutable().hidden().sensitive() =>
+        /// A second password with which the user `default` starts.
+        requirepass_extra: String;
     Param::choice("supervised", &["upstart", "systemd", "auto", "no"], "no").immutable() =>
         supervised: String;
     Param::choice("syslog-facility", SYSLOG_FACILITIES, "local0").immutable() => syslog_facility: String;

@@ -99,6 +99,8 @@ pub struct Replication {
     failovers: Mutex<cluster_bus::Failovers>,
     pub full_syncs: full_sync::FullSyncs,
     backup_pause: Mutex<Option<backup_pause::Pause>>,
+    /// The Unix time of the newest backup that `balas backup` has reported to this process.
+    pub last_backup_ms: Mutex<Option<i64>>,
 }
 
 /// The state of the connection to the master.
@@ -151,6 +153,7 @@ impl Replication {
             failovers: Mutex::default(),
             full_syncs: Default::default(),
             backup_pause: Mutex::default(),
+            last_backup_ms: Mutex::default(),
         }
     }
 

@@ -75,6 +75,8 @@ pub struct Session {
     pub flags: SessionFlags,
     /// The authenticated user; `None` for the master and the AOF, which may do everything.
     pub user: Option<std::sync::Arc<User>>,
+    /// The [fingerprint](acl::Hash::fingerprint) of the password of the last AUTH.
+    pub password_fingerprint: Option<u32>,
     /// Counts the connection for its user. `None` before authentication.
     pub membership: Option<Membership>,
     pub db: usize,
@@ -307,6 +309,18 @@ impl Session {
         self.user = Some(user);
         self.recognize_sentinel();
         true
+    }
+
+    /// Whether a new connection with the same credentials would be refused.
+    pub fn has_outdated_login(&self) -> bool {
+        let Some(user) = &self.user else { return false };
+        let rules = user.rules();
+        let is_accepted = match self.password_fingerprint {
+            Some(own) => rules.passwords.iter().any(|hash| hash.fingerprint() == own),
+            // Without AUTH, only a certificate leads to another user.
+            None => *user.name != *b"default",
+        };
+        !(rules.is_on && (rules.needs_no_password || is_accepted))
     }
 
     /// Updates [`SessionFlags::SENTINEL`] after a change of the name, the user or its rules.

@@ -186,7 +186,9 @@ fn config_rewrite(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 pub(super) fn rewrite_file(server: &Server, file: &Path) -> io::Result<()> {
     static REWRITING: Mutex<()> = Mutex::new(());
     let _alone = REWRITING.lock();
-    config::rewrite(file, &server.config.values(), &server.acl.conf_lines(&server.config))
+    server
+        .acl
+        .rewrite_conf(&server.config, |values, users| config::rewrite(file, values, users))
         .inspect(|()| os::log::notice("CONFIG REWRITE executed with success."))
         .inspect_err(|error| os::log::warning(&format!("CONFIG REWRITE failed: {}", config::strerror(error))))
 }

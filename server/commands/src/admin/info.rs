@@ -4,7 +4,7 @@ mod text;
 
 use crate::exec::Cx;
 use crate::figures::{Reader, Source, clients, cluster, commands, keyspace, memory, migration, persistence};
-use crate::figures::{history, replication, search, sentinel, server, stats, tls, users};
+use crate::figures::{history, replication, search, sentinel, server, setup, stats, tls, users};
 use protocol::ReplyError;
 use session::SessionFlags;
 use text::Text;
@@ -58,11 +58,12 @@ const SECTIONS: &[Section] = &[
     section(&["debug"], Shown::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
     section(&["history"], Shown::ByName, "History", |text, source| text.show(history::Sample::all(source))),
     section(&["dashboard"], Shown::ByName, "Dashboard", |text, source| text.show([history::Dashboard::read(source)])),
+    section(&["setup"], Shown::ByName, "Setup", |text, source| text.show([setup::Setup::read(source)])),
     section(&["users"], Shown::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
 ];
 
 /// The sections that a Sentinel has.
-const OF_SENTINEL: [&str; 6] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard"];
+const OF_SENTINEL: [&str; 7] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard", "setup"];
 
 /// Returns the text of the requested sections; of the default ones if none is requested.
 pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Result<String, ReplyError> {

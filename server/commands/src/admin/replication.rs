@@ -295,6 +295,9 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if is("backup-pause") {
             return backup_pause(cx, value);
         }
+        if is("backup-time") {
+            return backup_time(cx, value);
+        }
         let handshake = cx.session.replica.get_or_insert_default();
         if is("listening-port") {
             let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
@@ -364,6 +367,17 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     cx.reply.array(2);
     cx.reply.text(&server.data.history.ids().replid);
     cx.reply.integer(server.data.log.end() as i64);
+    Ok(())
+}
+
+/// REPLCONF BACKUP-TIME: notes the Unix time of a complete backup, in milliseconds. 0 says only that backups are expected.
+fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
+    let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
+    let server = cx.server;
+    let mut last_ms = server.replication.last_backup_ms.lock();
+    // A time in the future would silence the alert.
+    *last_ms = Some(unix_ms.min(cx.now_ms).max(last_ms.unwrap_or(0)));
+    cx.reply.ok();
     Ok(())
 }
 

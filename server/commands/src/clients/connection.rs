@@ -79,6 +79,7 @@ fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -
         let text = [b"ERR max number of connections reached for user '", name, b"'"].concat();
         return Err(ReplyError::new(text));
     }
+    cx.session.password_fingerprint = Some(acl::Hash::of(password).fingerprint());
     cx.session.request = Some(Box::new(Request::UserChanged));
     Ok(())
 }

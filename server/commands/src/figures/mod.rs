@@ -27,6 +27,7 @@ pub mod replication;
 pub mod search;
 pub mod sentinel;
 pub mod server;
+pub mod setup;
 pub mod stats;
 pub mod tls;
 pub mod users;

@@ -78,6 +78,9 @@ figures! {
         module_fork_in_progress: bool = false => gauge("redis_module_fork_in_progress");
         /// Always 0, because there are no modules.
         module_fork_last_cow_size: u64 = 0 => gauge("redis_module_fork_last_cow_size");
+        /// The Unix time at which the last complete backup began. 0 if a series of backups has had no success since the start.
+        last_backup_time: Option<i64> = server.replication.last_backup_ms.lock().map(|ms| ms / 1000)
+            => gauge("balas_last_backup_timestamp_seconds");
         #[serde(flatten)]
         append_only_file: Option<Aof> = aof_enabled.then(|| Aof::read(source));
         #[serde(flatten)]

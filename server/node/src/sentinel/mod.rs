@@ -220,16 +220,17 @@ impl Sentinel {
 
     /// Writes the state and the settings of the server to sentinel.conf.
     fn write_file(&self, machine: &Machine) -> io::Result<()> {
-        let users = self.acl.conf_lines(&self.data.config);
-        let with_settings = rewritten_file(&self.file, &self.data.config.values(), &users)?;
-        let text = machine.conf().rewrite(&with_settings);
-        match replace_file(&self.file, &bytes_of(&text)) {
-            // A file that is a mount of its own, as in containers, can only be overwritten.
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
-                overwrite(&self.file, &bytes_of(&text))
+        self.acl.rewrite_conf(&self.data.config, |values, users| {
+            let with_settings = rewritten_file(&self.file, values, users)?;
+            let text = machine.conf().rewrite(&with_settings);
+            match replace_file(&self.file, &bytes_of(&text)) {
+                // A file that is a mount of its own, as in containers, can only be overwritten.
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                    overwrite(&self.file, &bytes_of(&text))
+                }
+                result => result,
             }
-            result => result,
-        }
+        })
     }
 }
 

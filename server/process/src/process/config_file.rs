@@ -219,6 +219,7 @@ impl Loaded {
                 if let (Location::Line { line, .. }, "sentinel") = (&place, name) {
                     self.sentinel_lines.push((text_of(line), place.clone()));
                 }
+                self.values.arguments.rows.extend(row_of(name).filter(|_| origin == Origin::Arguments));
                 if let (Some(row), Origin::Included(_)) = (row_of(name), origin) {
                     let value = self.values.get(row).clone();
                     self.values.included.rows.insert(row, value);
@@ -231,6 +232,9 @@ impl Loaded {
     /// Adds a `user` or `role` line. Each can be defined only once, but a line of CONFIG REWRITE replaces that of an included file,
     /// and is itself replaced by an argument.
     fn add_acl_line(&mut self, line: &[String], place: &Location, origin: Origin) -> Result<(), String> {
+        if origin == Origin::Arguments {
+            self.values.arguments.acl_names.push(line[1].clone());
+        }
         let (keyword, name, included) = (&line[0], &line[1], &mut self.values.included.acl_lines);
         let duplicate = || {
             format!(

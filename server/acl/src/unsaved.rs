@@ -1,0 +1,49 @@
+//! Remembers the users and roles that the next start would have, to tell which changes a restart would lose.
+
+use crate::file::saved_words;
+use crate::role::Subject;
+use crate::{Acl, Rules};
+use config::{Config, Values, bytes_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+pub(crate) type Entries = BTreeMap<(Subject, Box<[u8]>), Arc<Rules>>;
+
+impl Acl {
+    pub(crate) fn snapshot(&self) -> Entries {
+        self.entries().map(|(subject, name, rules)| ((subject, name), rules)).collect()
+    }
+
+    /// Calls `write` with the values and the ACL lines for the configuration file. If it succeeds, they count as saved.
+    pub fn rewrite_conf(
+        &self,
+        config: &Config,
+        write: impl FnOnce(&Values, &[String]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (values, mut written) = (config.values(), self.snapshot());
+        write(&values, &self.conf_lines(config))?;
+        config.note_saved(&values);
+        if config.settings().aclfile.is_empty() {
+            let is_argument =
+                |name: &[u8]| values.arguments.acl_names.iter().any(|given| *bytes_of(given) == *name);
+            let mut saved = self.saved.write();
+            written
+                .extend(std::mem::take(&mut *saved).into_iter().filter(|((_, name), _)| is_argument(name)));
+            *saved = written;
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the users and roles that were created, changed or deleted, and not saved.
+    pub fn unsaved(&self) -> BTreeSet<Box<[u8]>> {
+        let (present, saved) = (self.snapshot(), self.saved.read());
+        let differs = |key: &&(Subject, Box<[u8]>)| match (present.get(*key), saved.get(*key)) {
+            (Some(a), Some(b)) => {
+                !Arc::ptr_eq(a, b) && saved_words(key.0, &key.1, a) != saved_words(key.0, &key.1, b)
+            }
+            _ => true,
+        };
+        present.keys().chain(saved.keys()).filter(differs).map(|(_, name)| name.clone()).collect()
+    }
+}
