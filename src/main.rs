@@ -51,9 +51,8 @@ fn run() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     match role {
-        "backup" | "check-move" | "cluster" | "completions" | "copy-indexes" | "restore" | "top" => {
-            administer(role, args)
-        }
+        "backup" | "change" | "check-move" | "cluster" | "completions" | "copy-indexes" | "memory"
+        | "restore" | "top" => administer(role, args),
         "cli" => cli::run(tool_args(&args), BUILTIN),
         "benchmark" => benchmark::run(tool_args(&args)),
         // Otherwise, the argument is the configuration file of a Sentinel.
@@ -114,18 +113,20 @@ fn role_by_name(called: &str) -> Option<&'static str> {
 
 /// Returns the role in the first argument, and removes the argument.
 fn role_by_word(args: &mut Vec<String>) -> Option<&'static str> {
-    const ROLES: [&str; 13] = [
+    const ROLES: [&str; 15] = [
         "server",
         "sentinel",
         "check-rdb",
         "check-aof",
         "check-move",
+        "change",
         "cli",
         "benchmark",
         "cluster",
         "completions",
         "copy-indexes",
         "top",
+        "memory",
         "backup",
         "restore",
     ];

@@ -93,7 +93,7 @@ impl Kind {
 }
 
 /// The folder into which `tests/run` installs stock servers.
-fn peers() -> PathBuf {
+pub fn peers() -> PathBuf {
     let default = || concat!(env!("CARGO_MANIFEST_DIR"), "/../target/peers").into();
     std::env::var_os("BALAS_PEERS").map_or_else(default, PathBuf::from)
 }

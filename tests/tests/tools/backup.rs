@@ -10,7 +10,7 @@ use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub const LIBRARY: &str =
@@ -24,7 +24,11 @@ pub struct Tool(Option<Child>);
 
 impl Tool {
     pub fn start(line: &str) -> Tool {
-        Tool(Some(command(Kind::Balas, line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
+        Tool::spawn(command(Kind::Balas, line))
+    }
+
+    pub fn spawn(mut command: Command) -> Tool {
+        Tool(Some(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
     }
 
     pub fn finish(mut self) -> (Option<i32>, String) {
@@ -46,7 +50,7 @@ pub fn formed(kind: Kind, masters: usize) -> Cluster {
     cluster
 }
 
-fn fill_cluster(cluster: &Cluster, count: usize) -> Dataset {
+pub fn fill_cluster(cluster: &Cluster, count: usize) -> Dataset {
     let mut router = Router::new(cluster.ports());
     fill("data", count, |key, argv| router.call(key, argv));
     cluster_dataset(cluster)
@@ -258,7 +262,7 @@ fn a_backup_writes_no_file_on_a_stock_server_and_needs_a_directory() {
 fn a_url_is_no_directory() {
     let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
     for line in
-        ["backup NODE s3://a/b", "backup NODE file:///b", "backup --verify gs://a", "restore s3://a/b NODE"]
+        ["backup NODE gs://a/b", "backup NODE file:///b", "backup --verify gs://a", "restore gs://a/b NODE"]
     {
         let mut tool = command(Kind::Balas, &line.replace("NODE", &server.address()));
         assert_output(text(tool.current_dir(folder.join("")).output().unwrap()), 1, "begins a URL");

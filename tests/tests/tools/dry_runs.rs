@@ -5,14 +5,14 @@ use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
 use balas_tests::resp::Client;
-use balas_tests::server::{Kind, free_ports};
+use balas_tests::server::{Kind, Server, free_ports};
 use std::collections::BTreeSet;
 
 /// The subcommands that only read, or change only what they have started themselves.
 #[rustfmt::skip]
 const WITHOUT_PLAN: &[&str] = &[
-    "backup", "check-move", "completions", "top", "cluster check", "cluster run", "cluster status",
-    "sentinel check", "sentinel status",
+    "backup", "check-move", "completions", "memory", "top", "cluster check", "cluster run", "cluster status",
+    "cluster control", "sentinel check", "sentinel status",
 ];
 
 /// The subcommands that have the options of a program of Redis.
@@ -37,6 +37,8 @@ fn state(port: u16) -> Vec<String> {
         "number_of_libraries",
         "cmdstat_set:",
         "cmdstat_flushall",
+        "cmdstat_config|set",
+        "cmdstat_config|rewrite",
         "cmdstat_client|pause",
         "cmdstat_cluster|meet",
         "cmdstat_cluster|reset",
@@ -49,7 +51,10 @@ fn state(port: u16) -> Vec<String> {
     let (info, view) = (client.ask(&["INFO", "everything"]), client.ask(&["CLUSTER", "NODES"]));
     let info = info.lines().filter(|line| fields.iter().any(|field| line.starts_with(field)));
     let slots = view.lines().filter(|line| line.contains("myself")).flat_map(|line| line.split(' ').skip(8));
-    info.chain(slots).map(str::to_owned).chain([client.ask(&["GET", "b"])]).collect()
+    info.chain(slots)
+        .map(str::to_owned)
+        .chain([client.ask(&["GET", "b"]), client.ask(&["ACL", "LIST"])])
+        .collect()
 }
 
 /// Runs the examples in a folder, and stops what `up` has started there when it is dropped.
@@ -103,6 +108,24 @@ impl Examples {
         self.check("sentinel failover-test --dir balas-sentinel --no-pause --yes", "unreplicated writes");
         self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("sentinel down"), 0, "Stopped 6");
+    }
+
+    fn of_changes(&mut self) {
+        let server = Server::start(Kind::Balas, &["user shop on >a >b"]);
+        self.ports = vec![server.port];
+        std::fs::write(self.folder.join("password"), "b").unwrap();
+        std::fs::write(self.folder.join("library"), "#!lua name=new").unwrap();
+        for (line, step) in [
+            ("set timeout 900", "+ 900"),
+            ("set-user shop off", "+ off"),
+            ("delete-user shop", "(2 passwords)"),
+            ("add-password shop --password-file library", "stay valid"),
+            ("keep-password shop --password-file password", "1 of 2 passwords"),
+            ("load-library library", "is new"),
+            ("save", "Save the users"),
+        ] {
+            self.check(&format!("change {line} {}", server.address()), step);
+        }
     }
 
     fn of_running_nodes(&mut self) {
@@ -166,5 +189,6 @@ fn each_subcommand_that_changes_a_deployment_has_a_dry_run() {
     }
     examples.of_local_deployments();
     examples.of_running_nodes();
+    examples.of_changes();
     assert!(examples.missing.is_empty(), "these subcommands have no example: {:?}", examples.missing);
 }

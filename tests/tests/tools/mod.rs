@@ -1,8 +1,11 @@
 //! The tools of Balas: `backup`, `restore`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
 
 mod backup;
+mod backup_s3;
+mod backup_series;
 mod benchmark;
 mod benchmark_cluster;
+mod changes;
 mod check_move;
 mod cli;
 mod cluster;
@@ -10,6 +13,7 @@ mod dry_runs;
 mod local_cluster;
 mod losses;
 mod manager;
+mod memory;
 mod problems;
 mod pty;
 mod resizing;

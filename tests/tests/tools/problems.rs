@@ -20,6 +20,12 @@ fn run(args: &[&str], mut meanwhile: impl FnMut()) -> (Option<i32>, String) {
     text(child.wait_with_output().unwrap())
 }
 
+/// Sets directives, and saves them, because unsaved ones are a warning.
+fn configure(node: &Server, settings: &str) {
+    assert_eq!(node.ask_line(&format!("CONFIG SET {settings}")), "OK");
+    node.ok(&["CONFIG", "REWRITE"]);
+}
+
 fn texts(list: &Value) -> Vec<String> {
     list.as_array().expect("a list").iter().map(|text| text.as_str().unwrap().to_owned()).collect()
 }
@@ -61,7 +67,7 @@ fn refused_writes_are_a_problem_with_their_cause() {
         cluster.form(1);
         let node = &cluster.nodes[0];
         node.ok(&["SET", "kept", "x"]);
-        assert_eq!(node.ask_line(&format!("CONFIG SET {settings}")), "OK");
+        configure(node, settings);
         if code == "MISCONF" {
             // Nothing can be renamed to the name of a folder.
             std::fs::create_dir_all(node.folder.join("dump.rdb/in-the-way")).unwrap();
@@ -102,7 +108,7 @@ fn a_storm_of_evictions_is_a_warning_while_it_lasts() {
     let cluster = Cluster::start(&[Kind::Balas], &["maxmemory-policy allkeys-random"]);
     cluster.form(1);
     let node = &cluster.nodes[0];
-    node.ok(&["CONFIG", "SET", "maxmemory", &(node.info_number("used_memory") + 2_000_000).to_string()]);
+    configure(node, &format!("maxmemory {}", node.info_number("used_memory") + 2_000_000));
     let (value, mut written) = ("x".repeat(10_000), 0);
     let mut client = node.client();
     let mut write = || {
@@ -152,17 +158,14 @@ fn redirects_that_clients_cannot_follow_are_a_problem() {
     let cluster = Cluster::start(&[Kind::Stock, Kind::Balas, Kind::Balas], &[]);
     cluster.form(3);
     let [stock, second, third] = &cluster.nodes[..] else { unreachable!() };
-    third.ok(&["CONFIG", "SET", "cluster-preferred-endpoint-type", "hostname"]);
+    configure(third, "cluster-preferred-endpoint-type hostname");
     wait_for_one_problem(stock, &[r#"redirected to the host "?""#, &second.address()]);
-    cluster
-        .nodes
-        .iter()
-        .for_each(|node| node.ok(&["CONFIG", "SET", "cluster-announce-hostname", "localhost"]));
+    cluster.nodes.iter().for_each(|node| configure(node, "cluster-announce-hostname localhost"));
     wait_until("a host name is as good as its address", SOON, || check(stock, || ()) == [[""; 0]; 2]);
 
     // Redis does not know this directive of Valkey, so the nodes give different addresses.
-    third.ok(&["CONFIG", "SET", "cluster-preferred-endpoint-type", "ip"]);
-    second.ok(&["CONFIG", "SET", "cluster-announce-client-ipv4", "127.0.0.2"]);
+    configure(third, "cluster-preferred-endpoint-type ip");
+    configure(second, "cluster-announce-client-ipv4 127.0.0.2");
     wait_for_one_problem(
         stock,
         &[&format!("{} names 127.0.0.2:{} for the master", third.address(), second.port)],

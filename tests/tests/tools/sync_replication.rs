@@ -151,7 +151,9 @@ fn add_shard_with(directives: [&str; 2]) {
 fn the_tools_name_an_asynchronous_master_among_synchronous_ones() {
     let (tools, cluster, new) = (Tools::new(), Cluster::of_six(&[SYNC]), Cluster::start(&[Kind::Balas], &[]));
     let (seed, master) = (cluster.nodes[0].address(), new.nodes[0].address());
-    let added = tools.run(&format!("cluster add-node {master} {seed}"));
+    let plan = tools.run(&format!("cluster add-node {master} {seed} --dry-run"));
+    assert_output(plan, 0, &format!("Give {master} replication-mode 'sync'"));
+    let added = tools.run(&format!("cluster add-node {master} {seed} --keep-settings"));
     assert_output(added, 0, &format!("{master} lacks 'replication-mode sync'"));
     tools.wait_for(&format!("cluster check {seed}"), 0, &format!("replication-mode is async on {master}"));
 }

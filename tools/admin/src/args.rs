@@ -3,9 +3,12 @@
 
 mod connection;
 pub mod backup;
+pub mod control;
+pub mod change;
 pub mod resize;
 pub mod roles;
 mod sentinel;
+pub mod memory;
 pub mod top;
 
 use crate::approval::Consent;
@@ -35,9 +38,14 @@ pub enum Command {
         override_usage = "balas sentinel FILE [--DIRECTIVE VALUE]...\n       balas sentinel <COMMAND>"
     )]
     Sentinel(SentinelCommand),
+    /// Changes a directive, a user, a password or a function library on all nodes
+    #[command(subcommand)]
+    Change(change::ChangeCommand),
     /// Shows a node, a cluster or a Sentinel group live: load, memory, lag, problems
     Top(top::Top),
-    /// Saves a server, a Sentinel group or a cluster as RDB files, or verifies such a backup
+    /// Shows which keys fill the memory of a deployment, a backup or a dump
+    Memory(memory::Memory),
+    /// Saves a server, a Sentinel group or a cluster to a directory or to S3. Lists, verifies and prunes backups
     Backup(backup::Backup),
     /// Loads a backup or RDB files into a running server or cluster
     Restore(backup::Restore),
@@ -89,6 +97,8 @@ pub enum ClusterCommand {
     Up(Up),
     /// Runs a command beside a temporary cluster on free ports, and returns its exit code
     Run(Run),
+    /// Starts a temporary cluster, server or Sentinel group, which a test controls with lines of JSON
+    Control(control::Control),
     /// Removes the cluster of 'run' when the standard input ends or DIR is gone
     #[command(hide = true)]
     CleanUp { dir: PathBuf },
@@ -127,7 +137,7 @@ pub struct NewCluster {
     pub nodes: Option<u16>,
     /// Replicas of each master [default: 1]
     #[arg(long)]
-    replicas: Option<u16>,
+    pub replicas: Option<u16>,
     /// Replicate synchronously, so that a failover loses no acknowledged write
     #[arg(long)]
     pub sync: bool,
@@ -306,6 +316,14 @@ pub fn parse(args: Vec<OsString>) -> Result<Command, ExitCode> {
         }
     });
     parsed.map_err(|error| {
+        let quotes_argument = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::ValueValidation);
+        if quotes_argument && args.first().is_some_and(|word| word == "change") {
+            print_error!(
+                "error: an argument is unexpected or invalid. It is not shown, because it may be a password.\n\
+                 Put the rules of a user, or a value with spaces, in quotes. For more information, try '--help'."
+            );
+            return ExitCode::FAILURE;
+        }
         if error.use_stderr() {
             print_error!("{}", error.to_string().trim_end());
             return ExitCode::FAILURE;

@@ -4,8 +4,8 @@ mod inspect;
 mod keys;
 
 use crate::args::CheckMove;
-use crate::backup::in_parallel;
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use crate::survey::{Kind, Node, Role, Survey, by_text};
 use client::printable;
 use inspect::{Weight, inspect};

@@ -44,6 +44,11 @@ pub fn pause(ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
     }
 }
 
+/// Sleeps between two checks of a condition. The pauses grow with the wait, so that a short wait stays short.
+pub fn pause_since(start: Stopwatch, interrupt: &Interrupt) -> Result<(), Error> {
+    pause((start.elapsed_ms() / 8).clamp(1, POLL_MS), interrupt)
+}
+
 /// Calls `done` repeatedly until it returns a value or an error. `condition` describes it in the timeout error.
 pub fn wait_for<T>(
     condition: &str,
@@ -59,7 +64,7 @@ pub fn wait_for<T>(
         if watch.elapsed_ms() >= timeout_ms {
             return Err(Error::TimedOut { waited_for: condition.to_owned(), waited_s: timeout_ms / 1000 });
         }
-        pause(POLL_MS, interrupt)?;
+        pause_since(watch, interrupt)?;
     }
 }
 

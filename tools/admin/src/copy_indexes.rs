@@ -67,7 +67,7 @@ fn texts(list: &Value) -> Vec<Vec<u8>> {
 
 /// Returns the name of the index that has an alias.
 fn resolve(client: &mut Client, alias: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    let info = ask(client, &[b"FT.INFO", alias])?.ok();
+    let info = ask(client, &[&b"FT.INFO"[..], alias])?.ok();
     Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
 }
 
@@ -108,14 +108,14 @@ impl Copier {
 
     /// The inner error tells why the index cannot be copied.
     fn index(&mut self, name: &[u8]) -> Result<Result<(), String>, Error> {
-        let info = ask(&mut self.source, &[b"FT.INFO", name])?.map_err(|error| error.to_string());
+        let info = ask(&mut self.source, &[&b"FT.INFO"[..], name])?.map_err(|error| error.to_string());
         let definition = match info
             .and_then(|info| index_info::definition(name, &info).map_err(|error| error.to_string()))
         {
             Ok(definition) => definition,
             Err(reason) => return Ok(Err(reason)),
         };
-        match ask(&mut self.target, &[b"FT.INFO", name])? {
+        match ask(&mut self.target, &[&b"FT.INFO"[..], name])? {
             Ok(info) if !index_info::describes(&info, &definition) => {
                 return Ok(Err("the target has another one with this name".into()));
             }

@@ -36,6 +36,7 @@ mod error;
 mod prompt;
 mod interrupt;
 mod clock;
+mod parallel;
 mod approval;
 mod args;
 mod problems;
@@ -44,14 +45,17 @@ mod node;
 mod locate;
 mod migration;
 mod plan;
+mod setup;
 pub mod survey;
 mod operations;
-mod cluster;
 mod sentinel;
+mod cluster;
 mod index_info;
 mod backup;
+mod change;
 mod copy_indexes;
 mod check_move;
+pub mod usage;
 pub mod manager;
 
 use args::Command;
@@ -78,8 +82,10 @@ pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode, abilities: Abilities)
         Ok(Command::Sentinel(command)) => sentinel::run(command).map(|()| ExitCode::SUCCESS),
         Ok(Command::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
+        Ok(Command::Change(command)) => change::run(command).map(|()| ExitCode::SUCCESS),
         Ok(Command::CheckMove(args)) => check_move::run(&args, abilities).map(|()| ExitCode::SUCCESS),
         Ok(Command::CopyIndexes(args)) => copy_indexes::run(args).map(|()| ExitCode::SUCCESS),
+        Ok(Command::Memory(args)) => usage::run(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Top(args)) => return top(&args),
         Ok(Command::Completions { shell }) => {
             print_line!("{}", args::completion_script(shell).trim_end());

@@ -16,9 +16,17 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
         Command::Cluster(command) => of_cluster_command(command)?,
         Command::Sentinel(SentinelCommand::Status(seed) | SentinelCommand::Check(seed)) => sentinel(seed)?,
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => sentinel(&mut args.seed)?,
+        Command::Memory(args) => {
+            let place = Place::instead_of(&args.sources, args.place.clone())?;
+            args.node = place.map(|place| any_node(&place, &mut args.login.servers)).transpose()?;
+        }
         Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
+        Command::Change(command) => {
+            let target = command.target();
+            target.node = any_node(&target.place, &mut target.login.servers)?;
+        }
         Command::CheckMove(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
-        Command::Backup(args) if args.verify => {}
+        Command::Backup(args) if args.verify || args.list || args.prune => {}
         Command::Backup(args) => {
             if !args.place.is_given() && Place::address_in(&args.directory).is_some() {
                 return Err(Error::Usage("give a directory after the address".into()));
@@ -48,7 +56,7 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
 
 fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     use ClusterCommand::{Check, CleanUp, Create, Down, FailoverTest, Recover, Resize, Restart};
-    use ClusterCommand::{Run, Status, Test, TiedNode, Up};
+    use ClusterCommand::{Control, Run, Status, Test, TiedNode, Up};
     let seed = match command {
         Resize(ResizeCommand::RemoveNode(args)) => match args.node.parse() {
             Ok(address) if !args.change.seed.place.is_given() => {
@@ -64,7 +72,14 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
         Restart(args) => &mut args.seed,
         Check(args) | Status(args) => &mut args.seed,
         Test(args) => &mut args.seed,
-        Up(_) | Run(_) | CleanUp { .. } | TiedNode { .. } | Down(_) | Create(_) | FailoverTest(_) => {
+        Up(_)
+        | Run(_)
+        | Control(_)
+        | CleanUp { .. }
+        | TiedNode { .. }
+        | Down(_)
+        | Create(_)
+        | FailoverTest(_) => {
             return Ok(());
         }
     };

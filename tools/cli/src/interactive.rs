@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::words::{self, is_any, leading_number};
 use client::{Address, Endpoint};
 use input::Input;
-use std::num::IntErrorKind;
+use std::num::{IntErrorKind, ParseIntError};
 use std::time::Duration;
 
 pub use input::ask_password;
@@ -118,10 +118,10 @@ impl<'a, 'b> Repl<'a, 'b> {
 
     /// Runs a command, which can start with the number of its repetitions.
     fn run_command(&mut self, words: &[Vec<u8>]) -> Result {
-        let count = String::from_utf8_lossy(&words[0]).parse::<i64>().map_err(|error| *error.kind());
-        let (times, command) = match count {
+        let count = String::from_utf8_lossy(&words[0]).parse::<i64>();
+        let (times, command) = match count.as_ref().map_err(ParseIntError::kind) {
             _ if words.len() == 1 => (1, words),
-            Ok(times @ 1..) => (times, &words[1..]),
+            Ok(&times) if times > 0 => (times, &words[1..]),
             Ok(_) | Err(IntErrorKind::PosOverflow | IntErrorKind::NegOverflow) => {
                 return self.session.console.println("Invalid redis-cli repeat command option value.");
             }

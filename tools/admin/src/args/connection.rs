@@ -61,6 +61,19 @@ impl Place {
         Ok(place)
     }
 
+    /// For a command that takes either paths or an address. Returns `None` for paths.
+    pub fn instead_of(paths: &[PathBuf], options: PlaceOptions) -> Result<Option<Place>, Error> {
+        let place = Place { seed_address: None, options };
+        match paths {
+            [] => Ok(Some(place)),
+            _ if place.is_given() => Err(Error::Usage("give either one address or files".into())),
+            [only] => {
+                Ok(Place::address_in(only).map(|address| Place { seed_address: Some(address), ..place }))
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Returns the address that stands in the place of a path. A file that exists is none.
     pub fn address_in(path: &Path) -> Option<Access> {
         let text = path.to_str().filter(|text| text.contains("://") || !text.contains('/'))?;

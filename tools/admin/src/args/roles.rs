@@ -32,6 +32,9 @@ pub struct Restart {
     /// Restart a node even if its shard refuses commands meanwhile, because it has too few replicas
     #[arg(long)]
     pub allow_outage: bool,
+    /// Continue even if nodes return with other users or directives, or have not saved theirs
+    #[arg(long)]
+    pub allow_changes: bool,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]

@@ -104,7 +104,7 @@ pub struct SentinelFailoverTest {
 /// How to connect to Sentinels, and to the servers that they monitor.
 #[derive(Args)]
 pub struct SentinelLogin {
-    /// The Sentinels' password [default: that of the nodes]
+    /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or that of the nodes]
     #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
     sentinel_pass: Option<String>,
     /// The ACL user of the Sentinels [default: default]
@@ -131,7 +131,9 @@ impl Logins {
 impl SentinelLogin {
     pub fn load(&self) -> Result<Logins, Error> {
         let servers = self.servers.auth()?;
-        let password = self.sentinel_pass.clone().map(String::into_bytes).or(servers.password.clone());
+        let variable = std::env::var("BALASCLI_SENTINEL_AUTH").ok().filter(|text| !text.is_empty());
+        let password =
+            self.sentinel_pass.clone().or(variable).map(String::into_bytes).or(servers.password.clone());
         let sentinels = Auth { password, ..servers.clone() }.with_user(self.sentinel_user.clone());
         Ok(Logins { servers, sentinels })
     }

@@ -1,18 +1,17 @@
 //! The files to verify or restore: those of a backup, or plain RDB files.
 
-use super::manifest::{Listed, Manifest};
+use super::manifest::{self, Listed, Manifest};
 use super::progress::counted;
 use super::records::{self, End, ReadError, Record, SlotSet};
+use super::storage::{Location, OpenFile, Section, if_found};
+use crate::args::backup::DatabaseMap;
 use crate::error::Error;
 use crate::table;
-use client::{Uri, UriError, printable};
+use client::printable;
 use protocol::SLOT_COUNT;
-use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
-use time::OffsetDateTime;
+use std::path::PathBuf;
 
 pub struct Archive {
     pub manifest: Option<Manifest>,
@@ -27,44 +26,33 @@ pub struct RdbFile {
     /// A manifest tells reliably which slots the file stands for.
     has_certain_slots: bool,
     is_of_cluster: bool,
-    file: File,
-}
-
-/// Refuses a URL, which the file system would take for a directory with a name such as `s3:`.
-pub fn check_is_local(path: &Path) -> Result<(), Error> {
-    let text = path.to_string_lossy();
-    let Some((scheme, _)) = text.split_once(":/").filter(|(scheme, _)| !scheme.contains('/')) else {
-        return Ok(());
-    };
-    Err(Error::Usage(match text.parse::<Uri>() {
-        Ok(_) | Err(UriError::Scheme) => format!(
-            "a backup must be on a local or mounted file system, and {}:// begins a URL. Copy the directory with the tool of \
-             that storage",
-            printable(scheme)
-        ),
-        Err(error) => error.to_string(),
-    }))
+    map: Option<DatabaseMap>,
+    file: OpenFile,
 }
 
 impl Archive {
-    pub fn open(sources: &[PathBuf]) -> Result<Archive, Error> {
-        sources.iter().try_for_each(|path| check_is_local(path))?;
+    pub fn open(sources: &[Location]) -> Result<Archive, Error> {
         match sources {
-            [directory] if directory.is_dir() => Archive::of_backup(directory),
-            paths => {
-                let files = paths.iter().map(|path| RdbFile::named(path));
-                Ok(Archive { manifest: None, files: files.collect::<Result<_, _>>()? })
-            }
+            [one] if one.is_directory().map_err(|error| one.error("read", error))? => Archive::of_backup(one),
+            _ => Ok(Archive {
+                manifest: None,
+                files: sources.iter().map(RdbFile::named).collect::<Result<_, _>>()?,
+            }),
         }
     }
 
-    pub fn of_backup(directory: &Path) -> Result<Archive, Error> {
+    pub fn of_backup(directory: &Location) -> Result<Archive, Error> {
         let manifest = Manifest::read(directory)?;
         let files = manifest
             .files
             .iter()
-            .map(|file| RdbFile::open(directory.join(&file.name), Some((&manifest, file))));
+            .map(|listed| RdbFile::open(&directory.join(&listed.name))?.listed_in(&manifest, listed));
         Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest) })
+    }
+
+    /// From now on, all readers get [mapped](Record::mapped) records.
+    pub fn map(&mut self, map: Option<DatabaseMap>) {
+        self.files.iter_mut().for_each(|file| file.map = map);
     }
 
     pub fn bytes(&self) -> u64 {
@@ -90,9 +78,7 @@ impl Archive {
         let files = counted(self.files.len() as u64, "RDB file", "RDB files");
         let files = format!("{files}, {}", table::bytes(self.bytes()));
         let Some(manifest) = &self.manifest else { return format!("{files}.") };
-        let at = OffsetDateTime::from_unix_timestamp(manifest.created_unix_ms / 1000)
-            .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let at = format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second());
+        let at = manifest.created();
         let mut text = format!("A backup of {} from {at}: {files}.", printable(&manifest.source));
         if !manifest.one_moment {
             text += " Its shards are not of one moment.";
@@ -106,38 +92,47 @@ impl Archive {
 
 impl RdbFile {
     /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
-    fn named(path: &Path) -> Result<RdbFile, Error> {
-        let real = path.canonicalize().map_err(|error| Error::file("read", path, error))?;
-        let manifest = real.parent().and_then(|directory| Manifest::read(directory).ok());
-        let is_it = |listed: &&Listed| {
-            real.ends_with(&listed.name) && real.metadata().is_ok_and(|file| file.len() == listed.bytes)
+    fn named(location: &Location) -> Result<RdbFile, Error> {
+        let file = RdbFile::open(location)?;
+        let Some((directory, name)) = location.split() else { return Ok(file) };
+        let text = match if_found(manifest::text_in(&directory)) {
+            // After a passing error of a store, the file of one shard must not count for all slots.
+            Err(error) if !directory.is_local() => return Err(directory.error("read the manifest in", error)),
+            text => text.ok().flatten(),
         };
-        let listed = manifest.iter().flat_map(|manifest| &manifest.files).find(is_it);
-        RdbFile::open(path.to_owned(), manifest.as_ref().zip(listed))
+        let Some(manifest) = text.and_then(|text| Manifest::parse(&text).ok()) else { return Ok(file) };
+        match manifest.files.iter().find(|listed| listed.name == name && listed.bytes == file.bytes) {
+            Some(listed) => file.listed_in(&manifest, listed),
+            None => Ok(file),
+        }
     }
 
-    fn open(path: PathBuf, backup: Option<(&Manifest, &Listed)>) -> Result<RdbFile, Error> {
-        let failed = |error| Error::file("read", &path, error);
-        // Opening a pipe would wait for its writer.
-        if !std::fs::metadata(&path).map_err(failed)?.is_file() {
-            return Err(failed(io::Error::other("it is not a regular file")));
-        }
-        let file = File::open(&path).map_err(failed)?;
-        let file = RdbFile {
-            bytes: file.metadata().map_err(failed)?.len(),
+    fn open(location: &Location) -> Result<RdbFile, Error> {
+        let file = location.open().map_err(|error| location.error("read", error))?;
+        let (path, bytes) = (location.path.clone(), file.bytes);
+        Ok(RdbFile {
             path,
-            listed: backup.map(|(_, listed)| listed.clone()),
-            has_certain_slots: backup.is_some_and(|(manifest, _)| manifest.has_certain_slots()),
-            is_of_cluster: backup.is_some_and(|(manifest, _)| manifest.is_of_cluster()),
+            bytes,
+            listed: None,
+            has_certain_slots: false,
+            is_of_cluster: false,
+            map: None,
             file,
-        };
-        match &file.listed {
-            Some(listed) if listed.bytes != file.bytes => {
-                Err(file
-                    .fault(format!("it has {} bytes, and the manifest says {}", file.bytes, listed.bytes)))
-            }
-            _ => Ok(file),
+        })
+    }
+
+    fn listed_in(self, manifest: &Manifest, listed: &Listed) -> Result<RdbFile, Error> {
+        if listed.bytes != self.bytes {
+            return Err(
+                self.fault(format!("it has {} bytes, and the manifest says {}", self.bytes, listed.bytes))
+            );
         }
+        Ok(RdbFile {
+            listed: Some(listed.clone()),
+            has_certain_slots: manifest.has_certain_slots(),
+            is_of_cluster: manifest.is_of_cluster(),
+            ..self
+        })
     }
 
     fn slots(&self) -> SlotSet {
@@ -156,7 +151,7 @@ impl RdbFile {
     }
 
     pub fn section(&self, range: Range<u64>) -> Section<'_> {
-        Section { file: &self.file, range }
+        self.file.section(range)
     }
 
     pub fn whole(&self) -> Section<'_> {
@@ -167,23 +162,9 @@ impl RdbFile {
     pub fn read(
         &self,
         input: &mut dyn Read,
-        visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+        mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
+        let visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
         records::read(input, self.slots(), visit).map_err(|error| self.error(error))
-    }
-}
-
-/// Reads a part of a file, independently of other readers.
-pub struct Section<'f> {
-    file: &'f File,
-    range: Range<u64>,
-}
-
-impl Read for Section<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let most = (self.range.end - self.range.start).min(buffer.len() as u64) as usize;
-        let len = self.file.read_at(&mut buffer[..most], self.range.start)?;
-        self.range.start += len as u64;
-        Ok(len)
     }
 }

@@ -1,9 +1,10 @@
 //! Verifies the files of an archive, and finds what a target needs for their keys.
 
-use super::archive::{Archive, RdbFile, Section};
+use super::archive::{Archive, RdbFile};
 use super::manifest::hex;
 use super::progress;
 use super::records::{Key, ReadError, Record, Selection, SlotSet};
+use super::storage::Section;
 use crate::error::Error;
 use client::printable;
 use indicatif::ProgressBar;
@@ -174,7 +175,7 @@ impl Contents {
 }
 
 /// Decodes a value if Balas has its type, and if it needs little memory for that. Returns `None` if it is empty.
-fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
+pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
     let check = |value: &[u8], supplement: &[u8]| {
         raw.form.check(&raw.key, value, supplement).map_err(|error| {
             let (key, offset) = (printable(&raw.key), raw.range.start);

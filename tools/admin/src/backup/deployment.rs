@@ -201,17 +201,3 @@ pub fn set_timeout(client: &mut Client, timeout: Duration) -> Result<(), Error> 
     let result = client.connection().socket().set_timeout(Some(timeout));
     result.map_err(|error| ClientError::Lost(error).at(client.address()).into())
 }
-
-/// Calls `work` for all items at once, each in a thread. Of the errors, prefers one that is not [`Error::Interrupted`].
-pub fn in_parallel<T: Send, U: Send>(
-    items: impl IntoIterator<Item = T>,
-    work: impl Fn(T) -> Result<U, Error> + Sync,
-) -> Result<Vec<U>, Error> {
-    let mut results: Vec<Result<U, Error>> = std::thread::scope(|scope| {
-        let work = &work;
-        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(move || work(item))).collect();
-        threads.into_iter().map(|thread| thread.join().expect("a thread does not panic")).collect()
-    });
-    results.sort_by_key(|result| matches!(result, Err(Error::Interrupted)));
-    results.into_iter().collect()
-}

@@ -3,15 +3,18 @@
 //! **Invariant:** every release reads the formats of all earlier ones. A new field that a reader may ignore keeps the number of
 //! the format; any other change increases it.
 
+use super::storage::Location;
 use crate::error::Error;
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
 use serde::{Deserialize, Serialize};
 use std::io;
-use std::path::Path;
+use time::OffsetDateTime;
 
 pub const NAME: &str = "manifest.json";
 pub const FORMAT: u64 = 1;
+/// More than a manifest with a file for each slot has.
+const BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Manifest {
@@ -20,6 +23,8 @@ pub struct Manifest {
     pub created_unix_ms: i64,
     /// The address that the tool was given.
     pub source: String,
+    /// The value of `--master`.
+    pub master: Option<String>,
     /// No write is included without those that were acknowledged before it began.
     pub one_moment: bool,
     /// Whether the files are of a cluster. Earlier releases do not say.
@@ -52,16 +57,30 @@ impl Listed {
 }
 
 impl Manifest {
-    pub fn read(directory: &Path) -> Result<Manifest, Error> {
-        let path = directory.join(NAME);
-        let text = std::fs::read(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound if directory.is_dir() => Error::Usage(format!(
-                "{} has no {NAME}, so it is no complete backup. To restore plain RDB files, name each of them",
-                directory.display()
+    pub fn read(directory: &Location) -> Result<Manifest, Error> {
+        let file = directory.join(NAME);
+        let text = text_in(directory).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound if directory.list().is_ok() => Error::Usage(format!(
+                "{} has no {NAME}, so it is no complete backup. If it holds several backups, give --latest. To restore plain \
+                 RDB files, name each of them",
+                directory.path.display()
             )),
-            _ => Error::file("read", &path, error),
+            _ => file.error("read", error),
         })?;
-        Manifest::parse(&text).map_err(|error| Error::file("use", path, error))
+        Manifest::parse(&text).map_err(|error| file.error("use", error))
+    }
+
+    pub fn created(&self) -> String {
+        let at = utc(self.created_unix_ms);
+        format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second())
+    }
+
+    pub fn keys(&self) -> Option<u64> {
+        self.files.iter().try_fold(0, |sum, file| file.keys?.checked_add(sum))
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().fold(0, |sum, file| file.bytes.saturating_add(sum))
     }
 
     pub fn is_of_cluster(&self) -> bool {
@@ -75,7 +94,7 @@ impl Manifest {
             || self.files.iter().all(|file| file.node == self.source)
     }
 
-    fn parse(text: &[u8]) -> io::Result<Manifest> {
+    pub fn parse(text: &[u8]) -> io::Result<Manifest> {
         #[derive(Deserialize)]
         struct Version {
             format: u64,
@@ -105,6 +124,20 @@ impl Manifest {
         (count != self.slot_count || self.files.is_empty())
             .then_some("its files do not have all of its slots")
     }
+}
+
+pub fn text_in(directory: &Location) -> io::Result<Vec<u8>> {
+    directory.join(NAME).read(BYTES_MAX)
+}
+
+/// Whether a backup gives such a name to the file of a shard.
+pub fn is_of_shard(name: &str) -> bool {
+    name.starts_with("shard-") && name.ends_with(".rdb")
+}
+
+pub fn utc(unix_ms: i64) -> OffsetDateTime {
+    OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000)
+        .unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
 pub fn hex(bytes: &[u8]) -> String {

@@ -1,5 +1,6 @@
 //! Reads the keys and functions of an RDB file, and tells which keys are wanted.
 
+use crate::args::backup::DatabaseMap;
 use crate::error::Error;
 use client::topology::SlotRange;
 use persistence::index_catalog::{self, Catalog};
@@ -77,6 +78,12 @@ pub struct Key<'k> {
     pub raw: RawKey<'k>,
 }
 
+impl Key<'_> {
+    fn is_checkpoint(&self) -> bool {
+        self.db == 0 && self.raw.key == CHECKPOINT_KEY
+    }
+}
+
 pub enum Record<'k> {
     Key(Key<'k>),
     /// The code of a function library.
@@ -85,6 +92,22 @@ pub enum Record<'k> {
     Indexes(Catalog),
     /// The name of a module with data that belongs to no key.
     ModuleData(String),
+}
+
+impl Record<'_> {
+    /// Exchanges the numbers of two databases, so that a selection of the second one gets the keys of the first.
+    pub fn mapped(mut self, map: Option<DatabaseMap>) -> Option<Self> {
+        let Some(DatabaseMap { from, to }) = map.filter(|map| map.from != map.to) else { return Some(self) };
+        match &mut self {
+            // Only database 0 has indexes.
+            Record::Indexes(_) => return None,
+            Record::Key(key) if key.is_checkpoint() => {}
+            Record::Key(key) if key.db == from => key.db = to,
+            Record::Key(key) if key.db == to => key.db = from,
+            _ => {}
+        }
+        Some(self)
+    }
 }
 
 pub enum ReadError {
@@ -157,7 +180,7 @@ impl Selection {
     }
 
     pub fn matches_name(&self, key: &Key<'_>) -> bool {
-        (key.db != 0 || key.raw.key != CHECKPOINT_KEY)
+        !key.is_checkpoint()
             && self
                 .pattern
                 .as_ref()

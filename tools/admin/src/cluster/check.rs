@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::interrupt::Interrupt;
 use crate::problems;
 use crate::survey::rules::cluster as rules;
-use crate::survey::{Migration, Scope, Survey};
+use crate::survey::{Migration, Scope, Survey, by_text};
 use crate::table;
 use client::topology::Node;
 use client::{Address, Auth};
@@ -121,6 +121,9 @@ pub fn run(args: &Inspect) -> Result<(), Error> {
     print_migrations(&survey);
     let result = report(&rules::problems(&survey));
     print_warnings(&survey);
+    let samples = view.members().filter_map(|node| Some((survey.sample(node).ok()?, &node.address)));
+    let notes = samples.flat_map(|(sample, address)| sample.notes.iter().map(move |note| (note, address)));
+    by_text(notes.collect()).for_each(|(note, nodes)| print_line!("  note: {nodes}: {note}"));
     if result.is_ok() {
         print_line!("All nodes agree, the cluster is healthy.");
     }

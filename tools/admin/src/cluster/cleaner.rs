@@ -84,7 +84,8 @@ pub fn run(path: &Path) -> Result<(), Error> {
     while is_needed && path.exists() {
         is_needed = input_end.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout);
         // The folder cannot be read while somebody removes it.
-        if let Ok(Some(folder)) = DeploymentFolder::find(path, Deployment::Cluster) {
+        let find = |deployment| DeploymentFolder::find(path, deployment);
+        if let Ok(Some(folder)) = find(Deployment::Cluster).or_else(|_| find(Deployment::Sentinel)) {
             nodes.extend(folder.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
         }
     }

@@ -1,8 +1,10 @@
 //! The commands `balas cluster …`. Each has its own module, except `down`.
 
 mod change;
+mod align;
 mod check;
 mod cleaner;
+mod control;
 mod counter;
 mod create;
 mod dashboard;
@@ -30,6 +32,7 @@ use std::process::ExitCode;
 pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {
         ClusterCommand::Run(args) => return run::run(&args, &Interrupt::catch_signals()?),
+        ClusterCommand::Control(args) => control::run(&args, &Interrupt::catch_signals()?),
         // It ignores the signals, because it must outlive `run`.
         ClusterCommand::CleanUp { dir } => Interrupt::catch_signals().and_then(|_| cleaner::run(&dir)),
         ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),

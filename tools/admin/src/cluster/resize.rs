@@ -37,6 +37,9 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let member = creator::connect(&args.node, &changer.cluster.auth)?;
     let master = choose_master(changer, args, &member)?;
     let joining = Joining::plan(changer, member, master)?;
+    if joining.is_new {
+        super::align::new_member(changer, joining.member, args.keep_settings)?;
+    }
     match master {
         Some(master) => add_replica(changer, args, &joining, master),
         None => add_master(changer, args, &joining),

@@ -7,6 +7,7 @@
 //!
 //! Each step begins and ends with a cluster that has no [obstacle](handover::obstacle), and looks at the roles anew.
 
+use super::align;
 use super::change::Changer;
 use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Restart;
@@ -16,6 +17,7 @@ use crate::interrupt::Interrupt;
 use crate::node::up::loss_at_stop;
 use crate::operations::cluster::Cluster;
 use crate::operations::{handover, membership, replicas, steady};
+use crate::setup::Setup;
 use client::topology::Node;
 use client::{Address, Info};
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ pub fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
         plan.steps.push(format!("[{step}/{}] Restart the {role} {}.", nodes.len(), node.address));
         plan.losses.extend(rollout.loss(member));
     }
+    rollout.require_saved()?;
     let (steps, permit) =
         (plan.steps.clone(), Permit::to_delete(args.allow_outage.then(|| Data::Keys(Keys::all()))));
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
@@ -74,10 +77,19 @@ impl Rollout<'_> {
         loss_at_stop(&mut member.client, Keys::of_slots(member.node.each_slot()))
     }
 
+    fn require_saved(&mut self) -> Result<(), Error> {
+        if self.args.allow_changes {
+            Ok(())
+        } else {
+            align::require_saved(&mut self.changer.cluster, &self.left)
+        }
+    }
+
     fn step(&mut self, id: &str, approval: &Approval) -> Result<(), Error> {
         self.changer.interrupt.check()?;
         let member = self.member(id)?;
         self.check_redundancy(member)?;
+        self.require_saved()?;
         approval.require(self.loss(member).as_slice())?;
         let successor = self.successor(member);
         if let Some(successor) = successor {
@@ -157,6 +169,7 @@ impl Rollout<'_> {
         let node = self.changer.cluster.as_known(member).clone();
         let before = infos(&mut self.changer.cluster);
         let old = before.get(id).ok_or_else(|| Error::refused(&node.address, "does not answer INFO"))?;
+        let setup = Setup::of(&mut self.changer.cluster.members[member].client)?;
         run_command(&self.args.command, &node, self.timeout_ms, interrupt)?;
         self.changer.wait_at_most(self.timeout_ms, |cluster| {
             let info = cluster.find(id).and_then(|member| cluster.members[member].client.info().ok());
@@ -165,8 +178,11 @@ impl Rollout<'_> {
             }
             handover::obstacle(cluster)
         })?;
-        self.left.retain(|other| other != id);
         let member = self.member(id)?;
+        if !self.args.allow_changes {
+            align::require_kept(&mut self.changer.cluster.members[member], &setup)?;
+        }
+        self.left.retain(|other| other != id);
         let cluster = &mut self.changer.cluster;
         let after = infos(cluster);
         let run_id = |infos: &BTreeMap<String, Info>, id: &str| {

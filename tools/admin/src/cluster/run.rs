@@ -1,6 +1,7 @@
 //! `run`: runs a command beside a temporary cluster, whose addresses it gets in environment variables.
 
-use super::temporary::TemporaryCluster;
+use super::temporary::{Shape, Temporary};
+use super::up;
 use crate::args::Run;
 use crate::clock::pause;
 use crate::error::Error;
@@ -10,7 +11,6 @@ use crate::node::up::LocalDeployment;
 use client::Address;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fs::File;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -23,7 +23,8 @@ const POLL_MS: u64 = 10;
 /// does not exist, and 126 if it cannot be started.
 pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
-    let mut cluster = TemporaryCluster::start(&args.cluster, interrupt)?;
+    let mut cluster =
+        Temporary::start(Shape::Cluster, &args.cluster, &up::settings(&args.cluster)?, interrupt)?;
     interrupt.check()?;
     let mut child =
         match Command::new(program).args(program_args).envs(variables(&cluster.local.folder)).spawn() {
@@ -43,14 +44,11 @@ pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
 fn variables(folder: &DeploymentFolder) -> Vec<(String, String)> {
     let addresses = folder.addresses();
     let first = &addresses[0];
-    let scheme = if folder.has_tls() { "rediss" } else { "redis" };
-    let login =
-        folder.password().map(|password| format!(":{}@", utf8_percent_encode(&password, NON_ALPHANUMERIC)));
     let variables = [
         ("BALAS_NODES", addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",")),
         ("BALAS_HOST", first.host.clone()),
         ("BALAS_PORT", first.port.to_string()),
-        ("BALAS_URL", format!("{scheme}://{}{first}", login.unwrap_or_default())),
+        ("BALAS_URL", folder.url(&folder.nodes[0])),
         ("BALAS_DIR", folder.path.display().to_string()),
         // The defaults of all tools.
         ("BALASCLI_HOST", first.host.clone()),

@@ -91,11 +91,23 @@ fn new_nodes(options: &Up) -> Result<Vec<NewNode>, Error> {
     let last = last.ok_or_else(|| {
         Error::Usage(format!("{nodes} nodes from port {first} on: ports go from 1 to {highest}, each bus is {BUS_PORT_OFFSET} above"))
     })?;
-    nodes_on(&options.cluster, &(first..=last).collect::<Vec<_>>())
+    nodes_on(&options.cluster, &settings(&options.cluster)?, &(first..=last).collect::<Vec<_>>())
+}
+
+pub fn settings(options: &NewCluster) -> Result<conf::Options<'_>, Error> {
+    Ok(conf::Options {
+        is_sync: options.sync,
+        min_sync_replicas: options.min_sync_replicas,
+        ..conf::Options::read(options.config.as_deref(), options.password.given(), options.tls)?
+    })
 }
 
 /// Returns the nodes of a new cluster, if its options are valid and its ports are free.
-pub fn nodes_on(options: &NewCluster, ports: &[u16]) -> Result<Vec<NewNode>, Error> {
+pub fn nodes_on(
+    options: &NewCluster,
+    settings: &conf::Options<'_>,
+    ports: &[u16],
+) -> Result<Vec<NewNode>, Error> {
     let addresses: Vec<Address> = ports.iter().map(|&port| Address::local(port)).collect();
     // Return errors of the plan before anything is created.
     plan::plan(&addresses, options.replicas())?;
@@ -105,12 +117,7 @@ pub fn nodes_on(options: &NewCluster, ports: &[u16]) -> Result<Vec<NewNode>, Err
     for port in ports.iter().flat_map(|&port| Role::ClusterNode.ports(port)) {
         process::check_port_free(port)?;
     }
-    let settings = conf::Options {
-        is_sync: options.sync,
-        min_sync_replicas: options.min_sync_replicas,
-        ..conf::Options::read(options.config.as_deref(), options.password.given(), options.tls)?
-    };
-    let node = |&port| NewNode { role: Role::ClusterNode, port, conf: conf::cluster_node(&settings, port) };
+    let node = |&port| NewNode { role: Role::ClusterNode, port, conf: conf::cluster_node(settings, port) };
     Ok(ports.iter().map(node).collect())
 }
 

@@ -6,7 +6,7 @@ use protocol::request::split_quoted;
 use std::path::Path;
 
 /// The name under which Sentinels monitor the master.
-const MASTER_NAME: &str = "mymaster";
+pub const MASTER_NAME: &str = "mymaster";
 
 /// The default settings of a cluster. They are those of `configs/developers`, without the settings that differ between
 /// nodes, and without `shutdown-on-sigterm failover`, which Redis does not accept.
@@ -58,6 +58,8 @@ const SENTINEL_OPTIONS: [(&str, &str); 3] =
 pub struct Options<'a> {
     /// The redis.conf of the user, instead of the default settings.
     pub settings: Option<String>,
+    /// Further lines for sentinel.conf.
+    pub sentinel_settings: String,
     pub password: Option<&'a str>,
     /// The nodes accept no connections without TLS. Clients need no certificate, unless the user's settings require
     /// one. Other nodes always need one.
@@ -128,7 +130,7 @@ pub fn sentinel(options: &Options<'_>, port: u16, master: u16, quorum: u16) -> S
         // Clients need it, and Sentinels also use it for connections to each other.
         conf.set("requirepass", &[password]);
     }
-    conf.text
+    conf.text + &options.sentinel_settings
 }
 
 /// The text of a configuration file.

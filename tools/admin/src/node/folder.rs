@@ -15,6 +15,7 @@ use super::conf;
 use super::process::BUS_PORT_OFFSET;
 use crate::error::Error;
 use client::{Address, Auth, Tls};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -66,7 +67,7 @@ impl Deployment {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
     ClusterNode,
-    /// A master or a replica that Sentinels monitor.
+    /// A master or a replica outside a cluster.
     Server,
     Sentinel,
 }
@@ -291,8 +292,18 @@ impl DeploymentFolder {
         options + if auth.password.is_some() { " -a PASSWORD" } else { "" }
     }
 
+    /// Returns the URL of a node, with the password.
+    pub fn url(&self, node: &NodeFolder) -> String {
+        let scheme = if self.has_tls() { "rediss" } else { "redis" };
+        let login =
+            self.password().map(|password| format!(":{}@", utf8_percent_encode(&password, NON_ALPHANUMERIC)));
+        format!("{scheme}://{}{}", login.unwrap_or_default(), node.address())
+    }
+
     pub fn password(&self) -> Option<String> {
-        self.nodes.iter().find_map(|node| node.setting("requirepass"))
+        // After a rotation, the file of a Sentinel still has its first `requirepass`.
+        let mut servers = self.nodes.iter().filter(|node| node.role != Role::Sentinel);
+        servers.find_map(|node| node.setting("requirepass"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Starts and stops the processes of nodes.
 
 use super::folder::{NodeFolder, Role};
-use crate::clock::{Stopwatch, pause, wait_for};
+use crate::clock::{Stopwatch, pause_since, wait_for};
 use crate::error::Error;
 use crate::interrupt::Interrupt;
 use client::{Auth, Client, ClientError};
@@ -130,7 +130,8 @@ impl Started {
     /// Waits until the node replies to PING. The time to load its data is not limited.
     pub fn wait_ready(&mut self, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
         let address = self.node.address();
-        let mut watch = Stopwatch::start();
+        let start = Stopwatch::start();
+        let mut watch = start;
         loop {
             if !self.is_running() {
                 return Err(Error::DidNotStart { port: self.node.port, output: self.output() });
@@ -142,13 +143,19 @@ impl Started {
                 Err(_) if watch.elapsed_ms() < START_TIMEOUT_MS => {}
                 Err(error) => return Err(error.at(&address).into()),
             }
-            pause(20, interrupt)?;
+            pause_since(start, interrupt)?;
         }
     }
 
     /// Whether the process still runs. If it has ended, this also removes the zombie process.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Kills the process, and waits until it has ended.
+    pub fn kill(&mut self) {
+        // This fails only if it has ended already.
+        let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 
     /// Returns the last lines of the process' output and log since its start.
@@ -161,7 +168,7 @@ impl Started {
     }
 }
 
-fn read_from(path: &Path, offset: u64) -> String {
+pub fn read_from(path: &Path, offset: u64) -> String {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|mut file| {
         file.seek(SeekFrom::Start(offset))?;
@@ -191,9 +198,19 @@ pub fn pid_of(node: &NodeFolder) -> Option<Pid> {
 
 /// Kills a node with SIGKILL, so that it cannot save its data.
 pub fn kill(node: &NodeFolder) -> Result<(), Error> {
+    signal(node, Signal::SIGKILL)
+}
+
+pub fn signal(node: &NodeFolder, signal: Signal) -> Result<(), Error> {
     let pid = pid_of(node).ok_or_else(|| Error::refused(&node.address(), "is not running"))?;
-    send_signal(pid, Signal::SIGKILL)
-        .map_err(|error| Error::file("kill the process in", &node.path, error.into()))
+    send_signal(pid, signal)
+        .map_err(|error| Error::file(&format!("send {signal} to the process in"), &node.path, error.into()))
+}
+
+/// Whether SIGSTOP has stopped all threads of a process.
+pub fn is_paused(pid: Pid) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    threads.flatten().all(|thread| read_from(&thread.path().join("status"), 0).contains("\nState:\tT"))
 }
 
 /// Sends SIGTERM to all nodes and waits until they have stopped. Kills them if the user interrupts the command again,
@@ -273,7 +290,7 @@ impl StoppingNode<'_> {
     }
 }
 
-fn log_len(node: &NodeFolder) -> u64 {
+pub fn log_len(node: &NodeFolder) -> u64 {
     fs::metadata(node.log_path()).map_or(0, |log| log.len())
 }
 

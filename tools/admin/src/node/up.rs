@@ -4,7 +4,7 @@
 //! can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
 use super::certificates::Certificates;
-use super::folder::{Deployment, DeploymentFolder, NewNode, Role, Words};
+use super::folder::{Deployment, DeploymentFolder, NewNode, NodeFolder, Role, Words};
 use super::process::{self, Launcher, Started};
 use crate::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use crate::args::Password;
@@ -77,13 +77,29 @@ impl<'a> LocalDeployment<'a> {
     /// Starts the nodes of a role that do not run, and waits until they reply.
     pub fn start_stopped(&mut self, launcher: &Launcher, role: Role) -> Result<(), Error> {
         let stopped: Vec<_> =
-            self.folder.with_role(role).filter(|node| process::pid_of(node).is_none()).collect();
-        stopped.iter().flat_map(|node| role.ports(node.port)).try_for_each(process::check_port_free)?;
+            self.folder.with_role(role).filter(|node| process::pid_of(node).is_none()).cloned().collect();
+        self.start(launcher, &stopped)
+    }
+
+    /// Starts nodes, and waits until they reply.
+    pub fn start(&mut self, launcher: &Launcher, stopped: &[NodeFolder]) -> Result<(), Error> {
+        stopped.iter().flat_map(|node| node.role.ports(node.port)).try_for_each(process::check_port_free)?;
         let first = self.started.len();
         for node in stopped {
             self.started.push(launcher.start(node)?);
         }
         self.started[first..].iter_mut().try_for_each(|node| node.wait_ready(&self.auth, self.interrupt))
+    }
+
+    /// Kills the selected nodes. Waits for those that this process has started, so that their ports are free.
+    pub fn kill(&mut self, is_selected: impl Fn(&NodeFolder) -> bool) {
+        for node in self.folder.nodes.iter().filter(|node| is_selected(node)) {
+            // This fails if the node does not run.
+            let _ = process::kill(node);
+        }
+        self.started
+            .extract_if(.., |started| is_selected(&started.node))
+            .for_each(|mut started| started.kill());
     }
 
     pub fn remove_zombies(&mut self) {

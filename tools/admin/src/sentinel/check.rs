@@ -16,7 +16,7 @@ pub fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
 }
 
 pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
-    let group = Survey::of_sentinels_with_rates(seed, logins)?;
+    let (group, warnings) = Survey::of_sentinels_with_rates(seed, logins)?;
     for view in &group.first.views {
         print_line!(
             "{}: master {}, {} replicas, {} Sentinels, quorum {}",
@@ -34,6 +34,7 @@ pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
         list.push(problem.with_all_nodes());
     }
     let result = problems::report(SUBJECT, &findings.problems);
+    warnings.iter().for_each(|warning| print_line!("  WARNING: {}", warning.with_all_nodes()));
     for note in &findings.notes {
         print_line!("  note: {note}");
     }

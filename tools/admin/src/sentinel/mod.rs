@@ -4,7 +4,7 @@ mod check;
 mod failover;
 mod handover;
 mod status;
-mod up;
+pub mod up;
 mod writer;
 
 use crate::args::SentinelCommand;

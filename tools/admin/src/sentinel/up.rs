@@ -21,7 +21,7 @@ use crate::survey::rules::sentinel::{Findings, SENTINELS_MIN};
 use crate::survey::sentinel::View;
 use client::{Auth, Client};
 
-const DEFAULT_REPLICAS: u16 = 2;
+pub const DEFAULT_REPLICAS: u16 = 2;
 const DEFAULT_SENTINELS: u16 = 3;
 const DEFAULT_PORT: u16 = 6379;
 /// The default distance from the master's port to that of the first Sentinel.
@@ -78,14 +78,7 @@ fn check_options(options: &SentinelUp, folder: DeploymentFolder) -> Result<Deplo
 fn new_nodes(options: &SentinelUp) -> Result<Vec<NewNode>, Error> {
     let replicas = options.replicas.unwrap_or(DEFAULT_REPLICAS);
     let sentinels = options.sentinels.unwrap_or(DEFAULT_SENTINELS);
-    if replicas == 0 {
-        return Err(Error::Usage("without a replica, there can be no failover".into()));
-    }
-    if usize::from(sentinels) < SENTINELS_MIN || sentinels.is_multiple_of(2) {
-        return Err(Error::Usage(format!(
-            "{sentinels} Sentinels: an odd number is necessary, and at least {SENTINELS_MIN}"
-        )));
-    }
+    check_counts(replicas, sentinels)?;
     let master = options.port.unwrap_or(DEFAULT_PORT);
     let servers = ports(master, replicas.saturating_add(1))?;
     let first_sentinel = options.sentinel_port.unwrap_or(master.saturating_add(SENTINEL_PORT_OFFSET));
@@ -98,14 +91,32 @@ fn new_nodes(options: &SentinelUp) -> Result<Vec<NewNode>, Error> {
     servers.iter().chain(&sentinel_ports).try_for_each(|&port| process::check_port_free(port))?;
 
     let settings = conf::Options::read(options.config.as_deref(), options.password.given(), options.tls)?;
-    let server = |port| {
+    Ok(nodes_on(&settings, &servers, &sentinel_ports))
+}
+
+pub fn check_counts(replicas: u16, sentinels: u16) -> Result<(), Error> {
+    if replicas == 0 {
+        return Err(Error::Usage("without a replica, there can be no failover".into()));
+    }
+    if usize::from(sentinels) < SENTINELS_MIN || sentinels.is_multiple_of(2) {
+        return Err(Error::Usage(format!(
+            "{sentinels} Sentinels: an odd number is necessary, and at least {SENTINELS_MIN}"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the nodes on these ports. The first server is the master.
+pub fn nodes_on(settings: &conf::Options<'_>, servers: &[u16], sentinels: &[u16]) -> Vec<NewNode> {
+    let (master, replicas) = (servers[0], servers.len() as u16 - 1);
+    let server = |&port| {
         let master = Some(master).filter(|master| *master != port);
-        NewNode { role: Role::Server, port, conf: conf::monitored_server(&settings, port, master, replicas) }
+        NewNode { role: Role::Server, port, conf: conf::monitored_server(settings, port, master, replicas) }
     };
-    let quorum = sentinels / 2 + 1;
+    let quorum = sentinels.len() as u16 / 2 + 1;
     let sentinel =
-        |port| NewNode { role: Role::Sentinel, port, conf: conf::sentinel(&settings, port, master, quorum) };
-    Ok(servers.into_iter().map(server).chain(sentinel_ports.into_iter().map(sentinel)).collect())
+        |&port| NewNode { role: Role::Sentinel, port, conf: conf::sentinel(settings, port, master, quorum) };
+    servers.iter().map(server).chain(sentinels.iter().map(sentinel)).collect()
 }
 
 /// Returns `count` consecutive ports.
@@ -117,7 +128,7 @@ fn ports(first: u16, count: u16) -> Result<Vec<u16>, Error> {
 }
 
 /// Waits until a failover would succeed.
-fn wait_healthy(
+pub fn wait_healthy(
     folder: &DeploymentFolder,
     auth: &Auth,
     interrupt: &Interrupt,
@@ -142,7 +153,7 @@ fn still_discovering(group: &SentinelGroup, folder: &DeploymentFolder) -> Option
 }
 
 /// Waits until the master of new servers knows all replicas. It lists them before their first sync ends.
-fn wait_for_replicas(folder: &DeploymentFolder, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
+pub fn wait_for_replicas(folder: &DeploymentFolder, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
     let master = folder.nodes[0].address();
     let replicas = folder.with_role(Role::Server).count() as u64 - 1;
     wait_for("the replicas to connect", HEALTHY_TIMEOUT_MS, interrupt, || {

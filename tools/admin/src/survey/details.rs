@@ -7,6 +7,8 @@ use serde::Serialize;
 pub struct Request {
     /// For all nodes, whatever `node` is.
     pub p99: bool,
+    /// Compare the users, directives, libraries and indexes of all nodes.
+    pub setup: bool,
     pub commands: bool,
     pub clients: bool,
     pub slow_log: bool,

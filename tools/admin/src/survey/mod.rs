@@ -180,7 +180,7 @@ impl Survey {
                 request: if is_chosen {
                     request.clone()
                 } else {
-                    Request { p99: request.p99, ..Request::default() }
+                    Request { p99: request.p99, setup: request.setup, ..Request::default() }
                 },
                 starts_key_tracking: target.take_key_tracking() && is_chosen,
                 view_pause_ms,

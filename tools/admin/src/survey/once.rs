@@ -48,11 +48,16 @@ impl Survey {
         Ok(self)
     }
 
-    /// Like [`Survey::of_sentinels`] for all Sentinels, with the recent errors and evictions of the servers.
-    pub(crate) fn of_sentinels_with_rates(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
+    /// Like [`Survey::of_sentinels`] for all Sentinels, with the recent errors and evictions of the servers. Also
+    /// returns the problems of their setups.
+    pub(crate) fn of_sentinels_with_rates(
+        seed: &Address,
+        logins: &Logins,
+    ) -> Result<(SentinelGroup, Vec<Problem>), Error> {
         let first = Survey::take(seed, logins.clone(), Scope::Sentinels)?;
         let survey = if first.needs_rates() { first.again()? } else { first };
-        survey.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))
+        let warnings = super::rules::setup::problems(&survey.layout, &survey.targets);
+        Ok((survey.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))?, warnings))
     }
 
     /// Requires: `scope` is `Sentinels` or `FirstSentinel`.

@@ -9,6 +9,7 @@ use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, Rece
 use super::sentinel::SentinelAnswer;
 use crate::clock::Stopwatch;
 use crate::migration::Entry;
+use crate::setup::Setup;
 use client::{Address, Auth, ClientError, Info, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +19,9 @@ pub const SAME_POLL_MS: u64 = 500;
 
 /// How often a node of Balas is asked for its HTTP port.
 const DASHBOARD_PAUSE_MS: u64 = 10_000;
+
+/// How often a live survey reads the setups. It reads all in the same poll, so that they can be compared.
+const SETUP_PERIOD_MS: u64 = 10_000;
 
 /// The settings of a server that matter for a failover by Sentinels.
 const FAILOVER_SETTINGS: [&str; 3] = ["requirepass", "masterauth", "min-replicas-to-write"];
@@ -64,6 +68,7 @@ pub struct Sample {
     pub sentinel: Option<SentinelAnswer>,
     /// The settings that rules need, if the user may read them. A live survey reads none.
     pub config: BTreeMap<&'static str, String>,
+    pub setup: Arc<Setup>,
     /// Why a node has sent only CLUSTER NODES for [`Scope::Cluster`].
     pub error: Option<ClientError>,
     /// Why figures or nodes are missing.
@@ -81,6 +86,7 @@ pub struct Probe {
     dashboard: (Info, u64),
     inspector: Inspector,
     view: Option<KeptView>,
+    setup: Option<KeptSetup>,
     /// Why a Sentinel does not name its masters, and the time of the next attempt.
     sentinel_refusal: Option<(String, u64)>,
 }
@@ -89,6 +95,14 @@ struct KeptView {
     view: Arc<ClusterView>,
     /// The fields of INFO and CLUSTER INFO that change with the view.
     fingerprint: String,
+}
+
+struct KeptSetup {
+    setup: Arc<Setup>,
+    /// Why it is incomplete.
+    note: Option<String>,
+    /// The number of the period in which it was read.
+    period: u64,
 }
 
 impl Probe {
@@ -102,6 +116,7 @@ impl Probe {
             dashboard: Default::default(),
             inspector: Inspector::default(),
             view: None,
+            setup: None,
             sentinel_refusal: None,
         })
     }
@@ -116,19 +131,52 @@ impl Probe {
     }
 
     fn ask_once(&mut self, query: &Query) -> Result<Sample, ClientError> {
-        let outcome = match query.scope {
+        let mut outcome = match query.scope {
             Scope::Live => self.live_sample(query),
             Scope::Slots | Scope::Cluster => self.cluster_sample(query.scope),
             Scope::FirstSentinel | Scope::Sentinels => self.failover_sample(),
         };
+        if let Ok(sample @ Sample { error: None, .. }) = &mut outcome
+            && matches!(query.scope, Scope::Live | Scope::Cluster | Scope::Sentinels)
+// A user who may not even run INFO would only fill the ACL log.
+&& !sample.info.text("run_id").is_empty()
+        {
+            self.add_setup(sample, query.scope != Scope::Live || query.request.setup);
+        }
         // Only later polls and operations need the connection. A busy node does not accept a new login.
         let is_needed = matches!(query.scope, Scope::Live | Scope::Slots);
         if !is_needed || outcome.as_ref().is_err_and(|error| error.code() != "BUSY") {
             self.link.close();
-            self.view = None;
+            (self.view, self.setup) = (None, None);
             self.dashboard = Default::default();
         }
         outcome
+    }
+
+    /// Without `compares`, sends only INFO. A failure leaves the rest of the sample valid.
+    fn add_setup(&mut self, sample: &mut Sample, compares: bool) {
+        let (period, link) = (self.link.now_ms() / SETUP_PERIOD_MS, &mut self.link);
+        self.setup.take_if(|kept| kept.period != period);
+        let kept = self.setup.get_or_insert_with(|| {
+            let mut note = None;
+            let read = Setup::read(&sample.info, &mut |words| {
+                if !compares && words[0] != "INFO" {
+                    return Ok(None);
+                }
+                match link.optional(words) {
+                    Ok(reply) => Ok(reply.map_err(|refusal| _ = note.get_or_insert(refusal.reason)).ok()),
+                    Err(ClientError::Reply(_)) => Ok(None),
+                    Err(error) => Err(error),
+                }
+            });
+            if let Err(error) = &read {
+                note = Some(error.to_string());
+                link.close();
+            }
+            KeptSetup { setup: Arc::new(read.unwrap_or_default()), note, period }
+        });
+        sample.setup = Arc::clone(&kept.setup);
+        sample.notes.extend(kept.note.iter().map(|note| format!("not all differences are visible: {note}")));
     }
 
     fn cluster_sample(&mut self, scope: Scope) -> Result<Sample, ClientError> {

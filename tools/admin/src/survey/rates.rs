@@ -15,8 +15,13 @@ const WINDOW_MS: u64 = 5000;
 pub const REDIRECTS: [&str; 3] = ["MOVED", "ASK", "REDIRECT"];
 
 /// The commands of a survey and of replication. They would be the p99 of a node with little load.
-pub const MONITORING_COMMANDS: [&str; 17] = [
+pub const MONITORING_COMMANDS: [&str; 22] = [
     "info",
+    "acl|list",
+    "acl|dryrun",
+    "config|get",
+    "function|list",
+    "ft._list",
     "hello",
     "auth",
     "latency|histogram",

@@ -38,6 +38,7 @@ pub enum Medium<'a> {
 pub fn request(view: View, node: Option<String>) -> Request {
     Request {
         p99: true,
+        setup: true,
         commands: view == View::Commands,
         clients: view == View::Clients,
         slow_log: view == View::Slowlog,

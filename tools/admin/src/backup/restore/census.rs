@@ -3,9 +3,9 @@
 use super::indexes::Indexes;
 use super::target::{Master, Target};
 use super::{Job, Mode, compare};
-use crate::backup::deployment::in_parallel;
 use crate::backup::records::CHECKPOINT_KEY;
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use client::Value;
 use protocol::{SLOT_COUNT, Slot};
 use std::collections::BTreeMap;
@@ -86,7 +86,7 @@ impl Tally {
 
 /// Returns the command that measures a key. If MEMORY is renamed or forbidden, each key counts as one byte.
 fn question(master: &mut Master) -> &'static [&'static [u8]] {
-    match master.client.request(&[b"MEMORY", &b"USAGE"[..], CHECKPOINT_KEY]) {
+    match master.client.request(&[&b"MEMORY"[..], b"USAGE", CHECKPOINT_KEY]) {
         Err(error) if error.cause.is_unavailable() => &[b"EXISTS"],
         _ => &[b"MEMORY", b"USAGE"],
     }

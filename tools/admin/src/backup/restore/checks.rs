@@ -26,9 +26,10 @@ pub fn no_keys(target: &Target, db: Option<u64>, mode: Mode, is_unfinished: bool
 pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
     let contents = &job.contents;
     if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
+        let mut wanted = job.scope.keys_in(&job.selection.slots);
+        wanted.db = job.map.map(|map| map.from).or(wanted.db);
         return Err(Error::Usage(format!(
-            "the files have no {}, but {} elsewhere. Each key is restored to the database and slot that it had",
-            job.scope.keys_in(&job.selection.slots),
+            "the files have no {wanted}, but {} elsewhere. Each key keeps its slot, and without --map-db its database",
             counted(contents.other_keys, "key", "keys")
         )));
     }
@@ -81,7 +82,7 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
     }
     // The empty payload is refused, but only after the name of the command and the rights of the user are checked.
     for key in forms.iter().map(|(_, key)| &key[..]).chain([CHECKPOINT_KEY]) {
-        if let Err(error) = master.client.request(&[b"RESTORE", key, b"0", b""])
+        if let Err(error) = master.client.request(&[&b"RESTORE"[..], key, b"0", b""])
             && (error.cause.code() == "NOPERM" || error.to_string().contains("unknown command"))
         {
             return Ok(Some(format!("RESTORE of the key '{}' is refused ({})", printable(key), error.cause)));
@@ -89,7 +90,9 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
     }
     match master.select(*last_db) {
         Err(error) if error.is_reply() => {
-            return Ok(Some(format!("they have keys in database {last_db} ({error})")));
+            return Ok(Some(format!(
+                "they have keys in database {last_db} ({error}). --map-db restores one database into another"
+            )));
         }
         selected => selected?,
     }

@@ -3,10 +3,10 @@
 use super::Job;
 use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss};
-use crate::backup::deployment::in_parallel;
 use crate::backup::patience::sleep;
 use crate::clock::{POLL_MS, Stopwatch};
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use client::Info;
 
 /// Other clients can keep a server freeing values.

@@ -24,7 +24,7 @@ pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Re
 
 /// Builds a collection with many short commands, so that the server goes on serving, and no limit for one command applies.
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
-    master.client.request(&[b"UNLINK", &raw.key[..]]).map_err(Error::from)?;
+    master.client.request(&[&b"UNLINK"[..], &raw.key[..]]).map_err(Error::from)?;
     let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
     let (mut type_name, mut elements) = ("", 0);
     raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
@@ -51,7 +51,7 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     if let Some(at_ms) = raw.expire_at_ms {
         master
             .client
-            .request(&[b"PEXPIREAT", &raw.key[..], at_ms.to_string().as_bytes()])
+            .request(&[&b"PEXPIREAT"[..], &raw.key[..], at_ms.to_string().as_bytes()])
             .map_err(Error::from)?;
     }
     Ok(())
@@ -67,7 +67,7 @@ fn check_complete(master: &mut Master, key: &[u8], type_name: &str, elements: us
     };
     match master.client.request(&[command.as_bytes(), key])? {
         Value::Integer(found) if found < elements as i64 => {
-            master.client.request(&[b"UNLINK", key])?;
+            master.client.request(&[&b"UNLINK"[..], key])?;
             Err(Error::Unhealthy(format!(
                 "{} has kept only {found} of the {elements} elements of '{}', so this key is deleted. It has evicted it, or \
                  clients have changed it",

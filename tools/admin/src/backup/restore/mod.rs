@@ -23,8 +23,9 @@ use super::deployment::Deployment;
 use super::manifest::hex;
 use super::progress::counted;
 use super::records::{Key, ReadError, Record, Selection, SlotSet};
+use super::series;
 use crate::approval::{Approval, Effect};
-use crate::args::backup::Restore;
+use crate::args::backup::{DatabaseMap, Restore};
 use crate::clock::Stopwatch;
 use crate::error::Error;
 use changes::Changes;
@@ -63,6 +64,7 @@ struct Job {
     contents: Contents,
     scope: Scope,
     mode: Mode,
+    map: Option<DatabaseMap>,
 }
 
 impl Job {
@@ -72,6 +74,7 @@ impl Job {
             Sha256::new().chain_update(self.contents.sha256s.concat()).chain_update([self.mode as u8]);
         self.selection.pattern.iter().for_each(|pattern| hash.update([b"match ", &pattern[..]].concat()));
         self.selection.db.iter().for_each(|db| hash.update(format!("db {db}")));
+        self.map.iter().for_each(|map| hash.update(format!("from {}", map.from)));
         SlotSet::all()
             .without(&self.selection.slots)
             .iter()
@@ -108,12 +111,31 @@ impl Job {
     }
 }
 
+/// Returns the database of the target, if only one is restored.
+fn database(args: &Restore) -> Result<Option<u64>, Error> {
+    let db = args.access.login.servers.defaults.database.map(u64::try_from).transpose();
+    match (db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))?, args.map_db) {
+        (Some(db), Some(map)) if db != map.to => Err(Error::Usage(format!(
+            "the URL names database {db}, but --map-db restores into database {}",
+            map.to
+        ))),
+        (db, map) => Ok(db.or(map.map(|map| map.to))),
+    }
+}
+
+fn open(args: &Restore) -> Result<Archive, Error> {
+    let sources: Vec<_> =
+        args.sources.iter().map(|path| args.access.location(path)).collect::<Result<_, _>>()?;
+    let mut archive = series::open(&sources, args.latest)?;
+    archive.map(args.map_db);
+    Ok(archive)
+}
+
 /// Verifies the files, and finds the part of the target that they are for.
 fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
-    let archive = Archive::open(&args.sources)?;
+    let db = database(args)?;
+    let archive = open(args)?;
     print_line!("{}", archive.description());
-    let db = args.access.login.servers.defaults.database.map(u64::try_from).transpose();
-    let db = db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))?;
     let mut deployment = Deployment::find(&args.access)?;
     let mut slots = SlotSet::of(deployment.enter_cluster()?);
     if !args.slots.is_empty() {
@@ -121,6 +143,9 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
     }
     let mut target = Target::open(deployment, args.access.wait)?;
     print_line!("The target is {}.", args.access.node);
+    if let Some(DatabaseMap { from, to }) = args.map_db {
+        print_line!("Its database {to} gets the keys of database {from}.");
+    }
     let mode = match (args.replace, args.merge) {
         (true, _) => Mode::Replace,
         (_, true) => Mode::Merge,
@@ -136,7 +161,7 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
     contents.notes.iter().for_each(|note| print_line!("{note}"));
     target.reconnect()?;
     let scope = Scope::new(&archive, &contents, &selection, args, &target);
-    Ok((target, Job { archive, selection, contents, scope, mode }))
+    Ok((target, Job { archive, selection, contents, scope, mode, map: args.map_db }))
 }
 
 pub fn run(args: &Restore) -> Result<(), Error> {

@@ -3,11 +3,12 @@
 
 use crate::approval::Keys;
 use crate::backup::deployment::{
-    Deployment, Kind, check_is_master, check_no_open_slot, in_parallel, online_replicas, set_timeout, view_of,
+    Deployment, Kind, check_is_master, check_no_open_slot, online_replicas, set_timeout, view_of,
 };
 use crate::backup::patience::{Patience, is_passing, unix_ms};
 use crate::backup::records::SlotSet;
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use persistence::rdb::Recipient;
@@ -120,7 +121,8 @@ impl Master {
             self.select(db)?;
             let mut cursor = Some(b"0".to_vec());
             while let Some(at) = cursor {
-                let reply = self.client.request(&[b"SCAN", &at[..], b"MATCH", pattern, b"COUNT", b"1000"])?;
+                let reply =
+                    self.client.request(&[&b"SCAN"[..], &at[..], b"MATCH", pattern, b"COUNT", b"1000"])?;
                 let [next, found] = reply.items() else {
                     return Err(Error::refused(self.address(), "answers SCAN with something else"));
                 };

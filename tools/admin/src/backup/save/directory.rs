@@ -1,104 +1,109 @@
 //! The directory of a new backup. Its files get their names only when all are complete, and the manifest is the last.
 
 use crate::backup::manifest::{self, Manifest};
+use crate::backup::storage::{Location, NewFile, UNFINISHED};
 use crate::error::Error;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-
-const UNFINISHED: &str = ".partial";
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
+use std::io;
 
 pub struct Directory {
-    path: PathBuf,
-    /// Keeps a second backup out. `None` if the file system has no locks for directories, like NFS.
-    _lock: Option<Flock<File>>,
+    pub location: Location,
+    exclusion: Exclusion,
 }
 
-pub fn file_name(number: usize) -> String {
-    format!("shard-{}.rdb", number + 1)
+/// Keeps a second backup from overwriting the files of this one.
+enum Exclusion {
+    /// `None` if the file system has no locks for directories, like NFS.
+    Lock { _lock: Option<Flock<File>> },
+    /// A bucket has no locks, so the names of the files have a random part.
+    Tag(u32),
 }
 
 fn is_of_backup(name: &str) -> bool {
-    name == manifest::NAME || name.starts_with("shard-") && name.ends_with(".rdb")
+    name == manifest::NAME || manifest::is_of_shard(name)
 }
 
-fn names_in(path: &Path) -> io::Result<Vec<String>> {
-    fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+fn lock(location: &Location) -> Result<Exclusion, Error> {
+    let path = &location.path;
+    let handle = fs::create_dir_all(path).and_then(|()| File::open(path));
+    match Flock::lock(
+        handle.map_err(|error| location.error("write to", error))?,
+        FlockArg::LockExclusiveNonblock,
+    ) {
+        Err((_, Errno::EWOULDBLOCK)) => {
+            Err(Error::Usage(format!("another backup is writing to {}", path.display())))
+        }
+        lock => Ok(Exclusion::Lock { _lock: lock.ok() }),
+    }
 }
 
 impl Directory {
     /// Creates the directory if it is missing, and removes the unfinished files of an earlier attempt.
-    pub fn claim(path: &Path) -> Result<Directory, Error> {
-        let failed = |error| Error::file("write to", path, error);
-        let handle = fs::create_dir_all(path).and_then(|()| File::open(path)).map_err(failed)?;
-        let lock = match Flock::lock(handle, FlockArg::LockExclusiveNonblock) {
-            Err((_, Errno::EWOULDBLOCK)) => {
-                return Err(Error::Usage(format!("another backup is writing to {}", path.display())));
-            }
-            lock => lock.ok(),
+    pub fn claim(location: &Location) -> Result<Directory, Error> {
+        let exclusion = match location.is_local() {
+            true => lock(location)?,
+            false => Exclusion::Tag(RandomState::new().hash_one(0) as u32),
         };
-        if let Some(name) =
-            names_in(path).map_err(failed)?.into_iter().filter(|name| is_of_backup(name)).min()
-        {
-            let path = path.display();
-            return Err(Error::Usage(format!(
-                "{path} already has {name}. Give each backup its own directory"
-            )));
-        }
-        let directory = Directory { path: path.to_owned(), _lock: lock };
-        directory.remove_unfinished().map_err(failed)?;
+        check_is_free(location)?;
+        let directory = Directory { location: location.clone(), exclusion };
+        directory.remove_unfinished().map_err(|error| location.error("write to", error))?;
         // Fails before the nodes do any work.
-        directory.create(manifest::NAME)?;
+        directory.create(manifest::NAME, 0)?;
         Ok(directory)
     }
 
-    pub fn unfinished(&self, name: &str) -> PathBuf {
-        self.path.join(format!("{name}{UNFINISHED}"))
+    pub fn file_name(&self, number: usize) -> String {
+        match self.exclusion {
+            Exclusion::Lock { .. } => format!("shard-{}.rdb", number + 1),
+            Exclusion::Tag(tag) => format!("shard-{}-{tag:08x}.rdb", number + 1),
+        }
     }
 
-    /// Creates an unfinished file that only its owner can read.
-    pub fn create(&self, name: &str) -> Result<File, Error> {
-        let path = self.unfinished(name);
-        let _ = fs::remove_file(&path);
-        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-        created.map_err(|error| Error::file("create", path, error))
+    pub fn create(&self, name: &str, expected_bytes: u64) -> Result<NewFile, Error> {
+        let file = self.location.join(name);
+        file.create(expected_bytes).map_err(|error| file.error("create", error))
     }
 
-    /// Requires: the files of the manifest are synced.
-    pub fn commit(&self, manifest: &Manifest) -> Result<(), Error> {
-        let mut file = self.create(manifest::NAME)?;
-        let finish = |name: &str| fs::rename(self.unfinished(name), self.path.join(name));
-        let mut commit = || {
-            file.write_all(&serde_json::to_vec_pretty(manifest)?)?;
-            file.write_all(b"\n")?;
-            file.sync_all()?;
-            manifest.files.iter().try_for_each(|file| finish(&file.name))?;
-            sync(&self.path)?;
-            finish(manifest::NAME)?;
-            sync(&self.path)
+    /// Requires: the files are those of the manifest, and are finished.
+    pub fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
+        let location = &self.location;
+        check_is_free(location)?;
+        let commit = || {
+            files.into_iter().try_for_each(NewFile::publish)?;
+            location.sync()?;
+            location
+                .join(manifest::NAME)
+                .write((serde_json::to_string_pretty(manifest)? + "\n").as_bytes())?;
+            location.sync()
         };
-        commit().map_err(|error| Error::file("write to", &self.path, error))?;
+        commit().map_err(|error| location.error("write to", error))?;
         // The directory may be new. Its parent need not be readable.
-        let _ = sync(&self.path.join(".."));
+        let _ = location.split().map(|(parent, _)| parent.sync());
         Ok(())
     }
 
     fn remove_unfinished(&self) -> io::Result<()> {
-        let names = names_in(&self.path)?;
-        let mut unfinished =
-            names.iter().filter(|name| name.strip_suffix(UNFINISHED).is_some_and(is_of_backup));
-        unfinished.try_for_each(|name| fs::remove_file(self.path.join(name)))
+        if !self.location.is_local() {
+            return Ok(());
+        }
+        let names = self.location.list()?.files.into_keys();
+        let mut unfinished = names.filter(|name| name.strip_suffix(UNFINISHED).is_some_and(is_of_backup));
+        unfinished.try_for_each(|name| self.location.join(&name).remove())
     }
 }
 
-fn sync(directory: &Path) -> io::Result<()> {
-    match File::open(directory)?.sync_all() {
-        // Some network file systems cannot sync a directory.
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-        result => result,
+/// Fails if a backup would overwrite a file.
+fn check_is_free(location: &Location) -> Result<(), Error> {
+    let files = location.list().map_err(|error| location.error("write to", error))?.files;
+    match files.keys().find(|name| *name == manifest::NAME || location.is_local() && is_of_backup(name)) {
+        Some(name) => Err(Error::Usage(format!(
+            "{} already has {name}. Give each backup its own directory",
+            location.path.display()
+        ))),
+        None => Ok(()),
     }
 }
 

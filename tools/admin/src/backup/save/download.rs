@@ -1,18 +1,18 @@
 //! Gets one snapshot as a replica does, checks it, and writes it to its file.
 
-use super::directory::{Directory, file_name};
+use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
 use crate::backup::deployment::set_timeout;
 use crate::backup::manifest::{Listed, hex};
 use crate::backup::records::{self, ReadError, Record, SlotSet};
+use crate::backup::storage::NewFile;
 use crate::error::Error;
 use client::topology::SlotRange;
 use client::{Address, ClientError, printable};
 use indicatif::ProgressBar;
 use persistence::rdb::RdbError;
 use sha2::{Digest, Sha256};
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -91,9 +91,9 @@ impl<'d> Download<'d> {
         self.link.source.address()
     }
 
-    /// Writes and syncs the unfinished file of the shard with this number.
-    pub fn save(self, number: usize, slots: &[SlotRange]) -> Result<Listed, Error> {
-        let (Download { mut link, position }, name) = (self, file_name(number));
+    /// Writes and finishes the file of the shard with this number, but does not publish it.
+    pub fn save(self, number: usize, slots: &[SlotRange]) -> Result<(Listed, NewFile), Error> {
+        let Download { mut link, position } = self;
         let line = link.line(None)?;
         let end = match line.strip_prefix("$EOF:") {
             Some(mark) => (mark.len() == MARK_LEN).then(|| End::Mark(mark.into())),
@@ -101,13 +101,15 @@ impl<'d> Download<'d> {
         };
         let end = end.ok_or_else(|| link.unexpected(&line))?;
         let (directory, node) = (link.transfers.directory, link.source.address().to_string());
-        let (file, path) = (directory.create(&name)?, directory.unfinished(&name));
+        let name = directory.file_name(number);
+        let (file, path) =
+            (directory.create(&name, link.source.memory_bytes())?, directory.location.path.join(&name));
         let mut copy = Copying { link, end, file, path, hash: Sha256::new(), bytes: 0, error: None };
         let keys = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
-        let Copying { link, file, path, hash, bytes, .. } = copy;
+        let Copying { link, mut file, path, hash, bytes, .. } = copy;
         drop(link);
-        file.sync_all().map_err(|error| Error::file("write", path, error))?;
-        Ok(Listed {
+        file.finish().map_err(|error| Error::file("write", path, error))?;
+        let listed = Listed {
             name,
             bytes,
             sha256: hex(&hash.finalize()),
@@ -116,7 +118,8 @@ impl<'d> Download<'d> {
             node,
             replication_id: position.id,
             replication_offset: position.offset,
-        })
+        };
+        Ok((listed, file))
     }
 }
 
@@ -168,7 +171,7 @@ impl Link<'_> {
 struct Copying<'c> {
     link: Link<'c>,
     end: End,
-    file: File,
+    file: NewFile,
     path: PathBuf,
     hash: Sha256,
     bytes: u64,
@@ -224,7 +227,7 @@ impl Copying<'_> {
                 continue;
             }
             let piece = received.split_to(ready.min(buffer.len()));
-            self.file.write_all(&piece).map_err(|error| Error::file("write", &self.path, error))?;
+            self.file.write(&piece).map_err(|error| Error::file("write", &self.path, error))?;
             self.hash.update(&piece);
             self.bytes += piece.len() as u64;
             buffer[..piece.len()].copy_from_slice(&piece);

@@ -2,17 +2,20 @@
 
 mod directory;
 mod download;
+mod metric;
 mod owners;
 mod pause;
 mod source;
 
-use super::deployment::{Deployment, Kind, Layout, Shard, in_parallel};
+use super::deployment::{Deployment, Kind, Layout, Shard};
 use super::manifest::{self, Listed, Manifest};
 use super::patience::{self, Patience, is_passing};
 use super::progress::{self, counted};
+use super::storage::{Location, NewFile};
 use crate::args::backup::Backup;
 use crate::clock::Stopwatch;
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use crate::table::{self, Align, Table};
 use client::Address;
 use directory::Directory;
@@ -34,7 +37,7 @@ enum Failure {
 }
 
 struct Saved {
-    files: Vec<Listed>,
+    files: Vec<(Listed, NewFile)>,
     /// How long writes were paused, if they were.
     paused_ms: Option<u64>,
 }
@@ -47,18 +50,21 @@ struct Saver<'s> {
     is_cluster: bool,
 }
 
-pub fn run(args: &Backup) -> Result<(), Error> {
-    let (seed, path) = (&args.access.node, &args.directory);
-    let deployment = Deployment::find(&args.access)?;
+pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
+    let seed = &args.access.node;
+    let mut deployment = Deployment::find(&args.access)?;
     if args.only_node && deployment.kind == Kind::Sentinel {
         return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
     }
     if args.access.login.servers.defaults.database.is_some() {
         print_line!("A backup has all databases. To restore only one, give its URL to 'balas restore'.");
     }
+    if args.dated {
+        metric::report(&mut deployment, args, metric::EXPECTED);
+    }
     let choice = Choice::new(&deployment, args);
     let is_cluster = deployment.kind == Kind::Cluster;
-    let mut saver = Saver { args, deployment, directory: Directory::claim(path)?, choice, is_cluster };
+    let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
     let (mut patience, mut attempts, watch) = (Patience::new(args.access.wait), 0, Stopwatch::start());
     let (created_unix_ms, saved) = loop {
         let now_ms = patience::unix_ms();
@@ -82,17 +88,20 @@ pub fn run(args: &Backup) -> Result<(), Error> {
             }
         }
     };
+    let (listed, files): (Vec<Listed>, Vec<NewFile>) = saved.files.into_iter().unzip();
     let manifest = Manifest {
         format: manifest::FORMAT,
         created_unix_ms,
         source: seed.to_string(),
-        one_moment: saved.paused_ms.is_some() || saved.files.len() == 1,
+        master: args.access.master.clone(),
+        one_moment: saved.paused_ms.is_some() || listed.len() == 1,
         cluster: Some(saver.is_cluster),
-        slot_count: saved.files.iter().map(slot_count).sum(),
-        files: saved.files,
+        slot_count: listed.iter().map(slot_count).sum(),
+        files: listed,
     };
-    saver.directory.commit(&manifest)?;
-    report(&manifest, path, saved.paused_ms, watch.elapsed_ms());
+    saver.directory.commit(&manifest, files)?;
+    report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
+    metric::report(&mut saver.deployment, args, created_unix_ms);
     Ok(())
 }
 
@@ -163,7 +172,7 @@ impl Saver<'_> {
         number: usize,
         shard: &Shard,
         source: Source,
-    ) -> Result<Listed, Error> {
+    ) -> Result<(Listed, NewFile), Error> {
         self.choice.blaming(source.address().clone(), || {
             transfers.run(|| Download::begin(source, transfers, None)?.save(number, &shard.slots))
         })
@@ -221,7 +230,7 @@ fn report(manifest: &Manifest, path: &Path, paused_ms: Option<u64>, elapsed_ms: 
     if manifest.slot_count < SLOT_COUNT {
         print_line!("The backup has only {} of the {SLOT_COUNT} slots.", manifest.slot_count);
     }
-    let keys: Option<u64> = manifest.files.iter().map(|file| file.keys).sum();
+    let keys = manifest.keys();
     if keys.is_none() {
         print_line!(
             "This release of Balas cannot read the files without a number of keys, nor verify or restore them."

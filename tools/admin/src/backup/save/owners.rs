@@ -2,10 +2,10 @@
 
 use super::source::can_pause;
 use crate::backup::deployment::{
-    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient, in_parallel,
-    view_of,
+    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient, view_of,
 };
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use client::topology::{Direction, SlotRange, View};
 use client::{Address, Auth, Client};
 

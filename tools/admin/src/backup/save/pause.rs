@@ -1,8 +1,9 @@
 //! Pauses the writes of all masters, so that snapshots that begin meanwhile are of one moment. A pause ends with its connection.
 
 use super::source::{Deadline, Position};
-use crate::backup::deployment::{Shard, in_parallel, set_timeout};
+use crate::backup::deployment::{Shard, set_timeout};
 use crate::error::Error;
+use crate::parallel::in_parallel;
 use client::{Auth, Client, Value};
 use std::time::Duration;
 

@@ -163,6 +163,10 @@ impl Source {
         self.info.keys()
     }
 
+    pub fn memory_bytes(&self) -> u64 {
+        self.info.number("used_memory").unwrap_or(0)
+    }
+
     pub fn is_busy(&self) -> bool {
         ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"]
             .into_iter()

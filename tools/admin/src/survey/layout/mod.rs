@@ -13,6 +13,7 @@ use client::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use crate::problems::listed;
 use sentinel::SentinelGroup;
 
 /// The most nodes that are asked. Clients can announce replicas and Sentinels that do not exist.
@@ -154,17 +155,6 @@ impl Discovery {
         }
         layout.limit_nodes();
         layout
-    }
-}
-
-/// Returns `a`, `a and b`, `a, b and c`, or `a, b and 2 more nodes`.
-pub fn listed(addresses: &[String]) -> String {
-    match addresses {
-        [] => String::new(),
-        [only] => only.clone(),
-        [first, second] => format!("{first} and {second}"),
-        [first, second, third] => format!("{first}, {second} and {third}"),
-        [first, second, others @ ..] => format!("{first}, {second} and {} more nodes", others.len()),
     }
 }
 

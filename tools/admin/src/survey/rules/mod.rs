@@ -9,6 +9,7 @@ mod redirects;
 pub mod cluster;
 mod outages;
 pub mod node;
+pub(super) mod setup;
 pub mod sentinel;
 
 use super::layout::Layout;
@@ -42,6 +43,7 @@ pub(super) fn problems(
     let has_outage = problems.iter().any(Problem::is_outage);
     let samples = layout.members().filter_map(|member| Some((&member.address, member.sample(targets)?)));
     problems.extend(node::problems(samples, has_outage));
+    problems.extend(setup::problems(layout, targets));
 
     let addresses: BTreeSet<&str> = overview.nodes().map(|node| node.address.as_str()).collect();
     for problem in problems.iter_mut().filter(|problem| problem.nodes.is_empty()) {

@@ -1,0 +1,136 @@
+//! Directories with several backups, the metric of the last backup, and restores into another database.
+
+use super::backup::formed;
+use super::manager::balas;
+use balas_tests::folder::TempFolder;
+use balas_tests::http;
+use balas_tests::output::assert_output;
+use balas_tests::server::{Kind, Server};
+use std::fs;
+use std::path::Path;
+
+const DAY_MS: i64 = 86_400_000;
+
+fn names_in(directory: &Path) -> String {
+    let names =
+        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut names: Vec<String> = names.collect();
+    names.sort();
+    names.join(" ")
+}
+
+/// Makes a backup that seems to be so many days old.
+fn save(server: &Server, directory: &str, days: i64) {
+    assert_output(balas(&format!("backup {} {directory}", server.address())), 0, "Saved");
+    let path = format!("{directory}/manifest.json");
+    let mut manifest: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    manifest["created_unix_ms"] = (manifest["created_unix_ms"].as_i64().unwrap() - days * DAY_MS).into();
+    fs::write(path, manifest.to_string()).unwrap();
+}
+
+#[test]
+fn pruning_deletes_only_named_files_and_never_the_last_complete_backup() {
+    let ([server, other], folder) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempFolder::new());
+    for (name, days) in [("a", 9), ("b", 8), ("c", 7), ("d", 5), ("e", 3), ("cut", 2), ("unfinished", 1)] {
+        save(&server, &folder.file(name), days);
+    }
+    save(&other, &folder.file("other"), 20);
+    // As after an interrupted pruning.
+    fs::remove_file(folder.join("a/shard-1.rdb")).unwrap();
+    fs::write(folder.join("b/notes"), "mine").unwrap();
+    fs::write(folder.join("cut/shard-1.rdb"), "REDIS").unwrap();
+    fs::remove_file(folder.join("unfinished/manifest.json")).unwrap();
+    std::os::unix::fs::symlink("e", folder.join("link")).unwrap();
+    let run = |options: &str| balas(&format!("backup {} {options}", folder.display()));
+    assert_output(run("--list"), 0, "has 5 backups");
+    assert_output(run("--verify --latest"), 0, &format!("The latest backup is {}.", folder.file("e")));
+    save(&server, &folder.file("future"), -9);
+
+    for wrong in ["--prune", "--prune --keep 0", "--prune --keep-for 7", "--list --keep 1"] {
+        assert_output(run(wrong), 1, "--keep");
+    }
+    assert_output(
+        run(&format!("-p {} --dated --keep 1 --dry-run", server.port)),
+        1,
+        "--dry-run needs --prune",
+    );
+    assert_output(run("--prune --keep 1 --dry-run"), 0, "Deletes d, a backup of");
+    for (options, left) in [
+        ("--keep 1 --keep-for 10d", "a b c cut d e"),
+        ("--keep 3 --keep-for 1d", "b c cut d e"),
+        ("--keep-for 6d", "b cut d e"),
+        ("--keep-for 1s", "b cut e"),
+    ] {
+        assert_output(run(&format!("--prune {options}")), 0, "Deleted");
+        assert_eq!(names_in(&folder), format!("{left} future link other unfinished"), "{options}");
+    }
+    assert_eq!(["b", "unfinished"].map(|name| names_in(&folder.join(name))), ["notes", "shard-1.rdb"]);
+}
+
+#[test]
+fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
+    let (cluster, folder) = (formed(Kind::Balas, 3), TempFolder::new());
+    let run = |node: usize, options: &str| {
+        balas(&format!(
+            "backup {} {} --dated --keep 1 {options}",
+            cluster.nodes[node].address(),
+            folder.display()
+        ))
+    };
+    assert_output(run(0, "--only-node"), 0, "Deleted 0 backups, and kept 1");
+    assert!(!cluster.nodes[0].ask(&["INFO"]).contains("last_backup_time"));
+    assert_output(run(1, "--one-by-one"), 0, "Deleted 1 backup, and kept 1");
+    assert!(cluster.nodes.iter().all(|node| node.info_number("last_backup_time") > 0));
+    assert_output(run(1, "--only-node"), 0, "Deleted 0 backups, and kept 2");
+}
+
+#[test]
+fn only_a_complete_backup_sets_the_time_of_the_last_one() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let run = |name: &str| balas(&format!("backup {} {} --dated", server.address(), folder.file(name)));
+    fs::write(folder.join("file"), "").unwrap();
+    assert_output(run("file"), 1, "cannot write to");
+    assert_eq!(server.info("last_backup_time"), "0");
+    assert_output(run("series"), 0, "Saved");
+    let time = server.info_number("last_backup_time");
+    assert_output(run("file"), 1, "cannot write to");
+    let metrics = http::get(http::open_port(&server), "/metrics").body;
+    assert!(
+        time > 0 && metrics.contains(&format!("balas_last_backup_timestamp_seconds {time}\n")),
+        "{metrics}"
+    );
+    server.ok(&["REPLCONF", "backup-time", &i64::MAX.to_string()]);
+    assert!(server.info_number("last_backup_time") < time + 3600);
+}
+
+#[test]
+fn a_restore_maps_one_database_to_another() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let ask = |db: u8, line: &str| {
+        let mut client = server.client();
+        client.call_line(&format!("SELECT {db}"));
+        client.call_line(line).to_string()
+    };
+    ask(0, "FT.CREATE index SCHEMA name TAG");
+    for db in [0, 3, 5] {
+        ask(db, &format!("MSET key {db} only-{db} 1"));
+    }
+    save(&server, &folder.file("b"), 0);
+    let restore =
+        |target: &str, options: &str| balas(&format!("restore {} {target} {options}", folder.file("b")));
+    let own = server.address();
+    assert_output(restore(&own, "--map-db 3:5"), 1, "the target has 2 keys");
+    assert_output(restore(&own, "--map-db 4:5 --replace"), 1, "no keys of database 4");
+    assert_output(restore(&own, "--map-db 3:99"), 1, "database 99");
+    assert_output(restore(&format!("redis://{own}/1"), "--map-db 3:2"), 1, "the URL names database 1");
+    assert_output(restore(&own, "--map-db 3:5 --replace"), 0, "Restored 2 keys");
+    assert_output(restore(&own, "--map-db 0:7"), 0, "Restored 2 keys");
+    assert_eq!([0, 3, 5, 7].map(|db| ask(db, "GET key")), ["0", "3", "3", "0"]);
+    assert_eq!([0, 3, 5, 7].map(|db| ask(db, "DBSIZE")), ["2"; 4]);
+
+    let cluster = formed(Kind::Balas, 3);
+    assert_output(restore(&cluster.nodes[0].address(), "--map-db 3:0"), 0, "The target has 2 keys");
+    let owner = &cluster.nodes[cluster.owner_of("key")];
+    assert_eq!(owner.ask_line("GET key"), "3");
+    assert!(owner.call(&["FT._LIST"]).items().is_empty());
+}

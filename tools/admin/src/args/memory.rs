@@ -1,0 +1,57 @@
+//! The arguments of `balas memory`.
+
+use super::backup::Storage;
+use super::connection::PlaceOptions;
+use super::sentinel::SentinelLogin;
+use clap::Args;
+use client::Address;
+use std::path::PathBuf;
+
+pub const DEFAULT_SAMPLES: u64 = 100_000;
+pub const DEFAULT_SEPARATORS: &str = ":/|";
+
+#[derive(Args)]
+#[command(
+    override_usage = "balas memory [OPTIONS] [HOST:PORT]\n       balas memory [OPTIONS] <BACKUP|FILE>..."
+)]
+pub struct Memory {
+    /// Any node or Sentinel, also as a URI, which can name one database. Or a backup, or RDB files
+    #[arg(value_name = "HOST:PORT|BACKUP|FILE")]
+    pub sources: Vec<PathBuf>,
+    /// Set when the arguments are parsed, unless the sources are files.
+    #[arg(skip)]
+    pub node: Option<Address>,
+    /// Count every key instead of a sample. Files are always counted in full
+    #[arg(long, conflicts_with = "samples")]
+    pub full: bool,
+    /// About how many keys the sample has. Four times as many halve the margin of error
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_SAMPLES, value_parser = clap::value_parser!(u64).range(1000..))]
+    pub samples: u64,
+    /// The characters that end a prefix
+    #[arg(long, value_name = "CHARACTERS", default_value = DEFAULT_SEPARATORS, value_parser = separators)]
+    pub separators: String,
+    /// Read the newest complete backup in the subdirectories of BACKUP
+    #[arg(long)]
+    pub latest: bool,
+    /// Print one line of JSON, which also has the small prefixes
+    #[arg(long)]
+    pub json: bool,
+    /// The name of one master, if HOST:PORT is a Sentinel [default: all]
+    #[arg(long, value_name = "NAME")]
+    pub master: Option<String>,
+    #[command(flatten)]
+    pub storage: Storage,
+    #[command(flatten)]
+    pub place: PlaceOptions,
+    #[command(flatten)]
+    pub login: SentinelLogin,
+}
+
+fn separators(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric() && byte != b'*');
+    if is_valid {
+        Ok(text.to_owned())
+    } else {
+        Err("expected ASCII characters other than letters, digits and *")
+    }
+}

@@ -1,0 +1,54 @@
+//! Reads an object in blocks. Each is a request of its own, so it is repeated on its own, and a slow reader meets no timeout.
+
+use super::bucket::{Object, RUNTIME};
+use bytes::{Buf, Bytes};
+use object_store::{GetOptions, ObjectStore};
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::ops::Range;
+use tokio::task::JoinHandle;
+
+const BLOCK_BYTES: u64 = 2 << 20;
+const REQUESTS_MAX: usize = 4;
+
+pub struct Reader<'o> {
+    object: &'o Object,
+    e_tag: Option<&'o str>,
+    /// The rest of the present block.
+    block: Bytes,
+    /// The following blocks, each with its length.
+    requests: VecDeque<(u64, JoinHandle<object_store::Result<Bytes>>)>,
+    unrequested: Range<u64>,
+}
+
+impl<'o> Reader<'o> {
+    pub fn new(object: &'o Object, e_tag: Option<&'o str>, range: Range<u64>) -> Reader<'o> {
+        Reader { object, e_tag, block: Bytes::new(), requests: VecDeque::new(), unrequested: range }
+    }
+
+    fn request(&mut self) {
+        let Range { start, end } = self.unrequested;
+        let len = BLOCK_BYTES.min(end - start);
+        self.unrequested.start += len;
+        let options = GetOptions::new().with_range(Some(start..start + len)).with_if_match(self.e_tag);
+        let object = self.object.clone();
+        let get = async move { object.store().get_opts(&object.key, options).await?.bytes().await };
+        self.requests.push_back((len, RUNTIME.spawn(get)));
+    }
+}
+
+impl Read for Reader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.block.is_empty() {
+            while self.requests.len() < REQUESTS_MAX && !self.unrequested.is_empty() {
+                self.request();
+            }
+            let Some((len, request)) = self.requests.pop_front() else { return Ok(0) };
+            self.block = self.object.wait(async { request.await? })?;
+            if self.block.len() as u64 != len {
+                return Err(io::Error::other("the store has sent a block of the wrong length"));
+            }
+        }
+        (&mut self.block).reader().read(buffer)
+    }
+}

@@ -1,0 +1,113 @@
+//! Writes an object as a multipart upload, which nobody sees until it is completed.
+//!
+//! **Invariant:** the parts of all uploads share one budget of memory. An upload that waits for its turn holds no unsent
+//! part, so the uploads cannot block each other for ever.
+
+use super::bucket::{Object, RUNTIME};
+use object_store::{MultipartUpload, ObjectStoreExt, PutPayloadMut};
+use std::io;
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinSet;
+
+/// The limits of S3.
+const PART_BYTES_MIN: u64 = 5 << 20;
+const PARTS_MAX: u64 = 10_000;
+/// A file may become so many times as long as expected.
+const GROWTH_MAX: u64 = 2;
+const BUDGET_BYTES: usize = 30 << 20;
+/// A part consists of blocks of this size, which the allocator can use again at once.
+const BLOCK_BYTES: usize = 64 << 10;
+const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+static BUDGET: Semaphore = Semaphore::const_new(BUDGET_BYTES);
+
+pub struct Upload {
+    object: Object,
+    parts: Box<dyn MultipartUpload>,
+    /// Some stores need parts of equal length.
+    part_bytes: usize,
+    unsent: Option<(PutPayloadMut, SemaphorePermit<'static>)>,
+    requests: JoinSet<object_store::Result<()>>,
+    bytes: u64,
+    is_published: bool,
+}
+
+impl Upload {
+    pub fn begin(object: Object, expected_bytes: u64) -> io::Result<Upload> {
+        Ok(Upload {
+            parts: object.wait(object.store().put_multipart(&object.key))?,
+            object,
+            part_bytes: PART_BYTES_MIN.max(expected_bytes / PARTS_MAX * GROWTH_MAX) as usize,
+            unsent: None,
+            requests: JoinSet::new(),
+            bytes: 0,
+            is_published: false,
+        })
+    }
+
+    pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        self.bytes += bytes.len() as u64;
+        while !bytes.is_empty() {
+            let (part, _) = self.unsent.get_or_insert_with(|| {
+                let share = RUNTIME.block_on(BUDGET.acquire_many(self.part_bytes.min(BUDGET_BYTES) as u32));
+                (
+                    PutPayloadMut::new().with_block_size(BLOCK_BYTES),
+                    share.expect("the budget is never closed"),
+                )
+            });
+            while let Some(result) = self.requests.try_join_next() {
+                self.object.wait(async { result? })?;
+            }
+            let (piece, rest) = bytes.split_at(bytes.len().min(self.part_bytes - part.content_length()));
+            part.extend_from_slice(piece);
+            bytes = rest;
+            if part.content_length() == self.part_bytes {
+                self.send();
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self) {
+        let Some((part, share)) = self.unsent.take() else { return };
+        let put = self.parts.put_part(part.freeze());
+        let put = async move {
+            let _share = share;
+            put.await
+        };
+        self.requests.spawn_on(put, &RUNTIME);
+    }
+
+    pub fn finish(&mut self) -> io::Result<()> {
+        self.send();
+        self.object.wait(async {
+            while let Some(result) = self.requests.join_next().await {
+                result??;
+            }
+            Ok(())
+        })
+    }
+
+    /// Requires: no other upload has this key.
+    pub fn publish(mut self) -> io::Result<()> {
+        match self.object.wait(self.parts.complete()) {
+            // After a lost reply, the repeated request finds no upload.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => self.is_published = true,
+        }
+        match self.object.head()?.size {
+            size if size == self.bytes => Ok(()),
+            size => Err(io::Error::other(format!("the store has kept {size} of {} bytes", self.bytes))),
+        }
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if !self.is_published {
+            self.requests.abort_all();
+            let _ = RUNTIME.block_on(async { tokio::time::timeout(ABORT_TIMEOUT, self.parts.abort()).await });
+        }
+    }
+}

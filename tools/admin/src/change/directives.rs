@@ -1,0 +1,93 @@
+//! `change set`: sets a directive.
+
+use super::nodes::{Node, Nodes};
+use super::stages::{Stage, Step};
+use crate::error::Error;
+use crate::setup::rules::Credentials;
+use crate::setup::{Topic, command};
+use client::{field, printable};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+pub fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
+    let name = match name {
+        "primaryauth" => "masterauth",
+        "primaryuser" => "masteruser",
+        _ => name,
+    };
+    require_shared(name)?;
+    require_links_survive(nodes, name, value)?;
+    let is_secret =
+        name == "masterauth" || ["pas", "secret", "hash-seed"].iter().any(|part| name.contains(part));
+    let (mut steps, seen) = (Vec::new(), Rc::new(RefCell::new(BTreeSet::from([value.to_vec()]))));
+    for (at, node) in nodes.chosen_mut() {
+        let old = read(node, name)?;
+        let text = match &old {
+            None => "the directive is unknown".to_owned(),
+            Some(old) if old == value => "no difference".to_owned(),
+            Some(_) if is_secret => "another value, which is secret".to_owned(),
+            Some(old) => format!("- {}\n    + {}", printable(old), printable(value)),
+        };
+        let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
+        let mut step = Step::new(at, text, vec![set(value)]);
+        step.undo = old.as_deref().map(set);
+        let (name, seen) = (name.to_owned(), seen.clone());
+        steps.push(step.until(move |node| {
+            let Some(new) = read(node, &name)? else { return Ok(false) };
+            // A node converts units, and limits some numbers.
+            if !is_secret && seen.borrow_mut().insert(new.clone()) {
+                print_line!("{} shows the new value as '{}'.", node.address, printable(new));
+            }
+            Ok(name != "appendonly" || has_complete_aof(node)?)
+        }));
+    }
+    Ok(Stage::new(format!("Set {name}"), &[Topic::Directive], Some(name), steps))
+}
+
+pub fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error> {
+    Ok(field(&node.client.request(&["CONFIG", "GET", name])?, name)
+        .and_then(|value| value.bytes())
+        .map(Vec::from))
+}
+
+/// A node whose file has `appendonly yes` earlier could restart without its keys.
+fn has_complete_aof(node: &mut Node) -> Result<bool, Error> {
+    let info = node.client.info()?;
+    let is_writing =
+        ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].iter().any(|job| info.text(job) == "1");
+    Ok(info.text("aof_enabled") != "1" || !is_writing && info.text("aof_last_bgrewrite_status") == "ok")
+}
+
+fn require_shared(name: &str) -> Result<(), Error> {
+    let reason = if !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
+        "give the name of a directive and its value as two arguments".to_owned()
+    } else if name == "requirepass" {
+        "a new requirepass would lock out clients and replicas. Use 'change add-password' and 'change keep-password'"
+            .to_owned()
+    } else if ["port", "bind", "dir"].contains(&name) || name.contains("-announce-") {
+        format!("each node needs its own {name}. Use CONFIG SET")
+    } else {
+        return Ok(());
+    };
+    Err(Error::Usage(reason))
+}
+
+fn require_links_survive(nodes: &Nodes, name: &str, value: &[u8]) -> Result<(), Error> {
+    for (at, node) in nodes.chosen() {
+        let Some(old) = &node.setup.link else { continue };
+        let new = match name {
+            "masterauth" => Credentials::new(&old.name, value),
+            "masteruser" => Credentials { name: value.to_vec(), hash: old.hash.clone() },
+            _ => return Ok(()),
+        };
+        let breaks = |other: &Node| other.setup.refuses(&new) && !other.setup.refuses(old);
+        if let Some((_, other)) = nodes.chosen().find(|(position, other)| *position != at && breaks(other)) {
+            return Err(Error::refused(
+                &other.address,
+                format!("would refuse {} with this {name}", node.address),
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! `change load-library`: loads a function library on the masters, and waits for their replicas.
+
+use super::nodes::Nodes;
+use super::stages::{Stage, Step};
+use crate::approval::{Data, Effect, Loss};
+use crate::error::Error;
+use crate::setup::{Setup, Topic, command, digest, rules};
+use crate::survey::Role;
+use std::cell::Cell;
+use std::rc::Rc;
+
+pub fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
+    let name = name_of(code)
+        .ok_or_else(|| Error::Usage("a library begins with the line '#!lua name=NAME'".into()))?;
+    let mut stage = Stage::new(format!("Load {}", Topic::Library.naming(&[name])), &[], None, []);
+    let (masters, replicas): (Vec<_>, Vec<_>) =
+        nodes.chosen().partition(|(_, node)| node.role == Role::Master);
+    // It is no use to wait for replicas while a master lacks the library.
+    let (masters_left, digest) = (Rc::new(Cell::new(masters.len())), digest(code));
+    for (at, node) in masters.into_iter().chain(replicas) {
+        let (is_master, old) = (node.role == Role::Master, node.setup.get(Topic::Library, name));
+        let text = match old {
+            None => "the library is new",
+            Some(old) if old == digest => "no difference",
+            Some(_) => "the code differs",
+        };
+        if is_master && old.is_some_and(|old| old != digest) {
+            let data = Data::Library(name.to_vec());
+            stage.losses.push(Loss {
+                node: node.address.clone(),
+                effect: Effect::Overwrite,
+                data,
+                keys: None,
+            });
+        }
+        let load = Vec::from_iter(is_master.then(|| command(&[&"FUNCTION", &"LOAD", &"REPLACE", &code])));
+        let (name, digest, masters_left) = (name.to_vec(), digest.clone(), masters_left.clone());
+        stage.steps.push(Step::new(at, text.to_owned(), load).until(move |node| {
+            let has_library = Setup::of(&mut node.client)?.get(Topic::Library, &name) == Some(&digest);
+            if !has_library && masters_left.get() > 0 {
+                return Err(Error::Unhealthy("it does not list the library".into()));
+            }
+            masters_left.set(masters_left.get() - usize::from(is_master));
+            Ok(has_library)
+        }));
+    }
+    Ok(stage)
+}
+
+fn name_of(code: &[u8]) -> Option<&[u8]> {
+    let line = code.strip_prefix(b"#!")?.split(|&byte| byte == b'\n').next()?;
+    let word = rules::words(line).find(|word| word.to_ascii_lowercase().starts_with(b"name="))?;
+    word["name=".len()..].split(|byte| b"\"'".contains(byte)).find(|part| !part.is_empty())
+}

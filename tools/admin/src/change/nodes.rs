@@ -1,0 +1,170 @@
+//! The nodes that a change concerns, with a connection to each.
+
+use crate::args::Logins;
+use crate::args::change::Target;
+use crate::error::Error;
+use crate::parallel::in_parallel;
+use crate::setup::rules::DEFAULT_USER;
+use crate::setup::{Setup, Topic};
+use crate::survey::{self, Kind, Overview, Role, Survey};
+use client::{Address, Auth, Client, attribute};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub struct Node {
+    pub address: Address,
+    pub role: Role,
+    pub auth: Auth,
+    pub client: Client,
+    run_id: String,
+    pub is_in_cluster: bool,
+    /// As it was before the change.
+    pub setup: Setup,
+}
+
+impl Node {
+    /// A Sentinel may already have only the new password of the servers.
+    fn connect(found: &survey::Node, logins: &Logins) -> Result<Node, Error> {
+        let reason = found.reason.as_deref().unwrap_or("its address is unknown");
+        let address = found.target.clone().filter(|_| found.state != survey::State::NoAnswer);
+        let address = address.ok_or_else(|| Error::Unhealthy(format!("{}: {reason}", found.address)))?;
+        let open = |auth: Auth| Client::open(&address, &auth).map(|client| (client, auth));
+        let (mut client, auth) = match found.role {
+            Role::Sentinel => open(logins.sentinels.clone()).or_else(|error| match error.cause.code() {
+                "WRONGPASS" => {
+                    open(Auth { password: logins.servers.password.clone(), ..logins.sentinels.clone() })
+                }
+                _ => Err(error),
+            })?,
+            _ => open(logins.servers.clone())?,
+        };
+        let (info, setup) = (client.info()?, Setup::of(&mut client)?);
+        let role = match info.text("role") {
+            "master" => Role::Master,
+            "slave" => Role::Replica,
+            _ => found.role,
+        };
+        let (run_id, is_in_cluster) = (info.text("run_id").to_owned(), info.text("cluster_enabled") == "1");
+        Ok(Node { address, role, auth, client, run_id, is_in_cluster, setup })
+    }
+
+    pub fn is_sentinel(&self) -> bool {
+        self.role == Role::Sentinel
+    }
+
+    pub fn user(&self, name: &str) -> Option<&[u8]> {
+        self.setup.get(Topic::User, name.as_bytes())
+    }
+
+    /// Whether it logs in to other nodes of its kind as this user.
+    pub fn links_as(&self, name: &str) -> bool {
+        match &self.setup.link {
+            Some(link) => link.user() == name.as_bytes(),
+            None => self.is_sentinel() && name.as_bytes() == DEFAULT_USER,
+        }
+    }
+}
+
+/// Returns the users of the connected Sentinels, by the beginnings of their IDs. A Sentinel does not tell its user.
+pub fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, String>, Error> {
+    let list = server.request(&["CLIENT", "LIST", "TYPE", "pubsub"])?.text();
+    let sentinel = |line| {
+        let id = attribute(line, ' ', "name")?.strip_prefix("sentinel-")?.strip_suffix("-pubsub")?;
+        Some((id.to_owned(), attribute(line, ' ', "user")?.to_owned()))
+    };
+    Ok(list.lines().filter_map(sentinel).collect())
+}
+
+pub struct Nodes {
+    /// The nodes that answer.
+    pub all: Vec<Node>,
+    /// Why each other node does not, and whether it is a Sentinel.
+    pub absent: Vec<(Error, bool)>,
+    /// The change is for the Sentinels instead of the servers.
+    pub is_for_sentinels: bool,
+    /// The names under which the Sentinels monitor the servers.
+    pub masters: Vec<String>,
+    /// The Sentinels also monitor servers that stay as they are.
+    pub has_other_masters: bool,
+}
+
+impl Nodes {
+    pub fn find(target: &Target, logins: &Logins) -> Result<Nodes, Error> {
+        let first = complete_survey(&target.node, logins)?;
+        let servers = match first.kind {
+            Kind::Sentinel if target.sentinels => Vec::new(),
+            Kind::Sentinel => monitored(&first, target.master.as_ref(), logins)?,
+            _ if target.sentinels || target.master.is_some() => {
+                return Err(Error::refused(&target.node, "is not a Sentinel"));
+            }
+            _ => first.servers().cloned().collect(),
+        };
+        let is_changed = |node: &survey::Node| servers.iter().any(|server| server.target == node.target);
+        let shards = first.shards.iter().filter(|shard| shard.nodes.iter().any(is_changed));
+        let masters = Vec::from_iter(shards.filter_map(|shard| shard.name.clone()));
+        let has_other_masters = first.kind == Kind::Sentinel && masters.len() < first.shards.len();
+        if has_other_masters && target.master.is_none() && !target.sentinels {
+            return Err(Error::refused(&target.node, "monitors several masters: choose one with --master"));
+        }
+        let (mut all, mut absent, mut run_ids) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let found = servers.iter().chain(&first.sentinels);
+        for (role, node) in in_parallel(found, |found| Ok((found.role, Node::connect(found, logins))))? {
+            match node {
+                // Sentinels and masters can know a server under different addresses.
+                Ok(node) => all.extend(run_ids.insert(node.run_id.clone()).then_some(node)),
+                Err(error) => absent.push((error, role == Role::Sentinel)),
+            }
+        }
+        // A change that does harm shows it on a replica first.
+        all.sort_by_key(|node| (node.role != Role::Replica, node.is_sentinel(), node.address.clone()));
+        Ok(Nodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
+    }
+
+    /// Returns the servers, or else the Sentinels, with their positions.
+    pub fn chosen(&self) -> impl Iterator<Item = (usize, &Node)> {
+        self.all.iter().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
+    }
+
+    pub fn chosen_mut(&mut self) -> impl Iterator<Item = (usize, &mut Node)> {
+        self.all.iter_mut().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
+    }
+
+    /// Whether the chosen nodes need to log in to each other.
+    pub fn have_links(&self) -> bool {
+        self.chosen().count() + self.absent.len() > 1
+    }
+
+    /// Fails unless each node tells its users, and how it logs in to others.
+    pub fn require_users(&self) -> Result<(), Error> {
+        let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
+        let is_silent =
+            |node: &Node| !tells(node, Topic::User) || !node.is_sentinel() && !tells(node, Topic::Directive);
+        match self.chosen().find(|(_, node)| is_silent(node)) {
+            Some((_, node)) => Err(Error::refused(&node.address, "refuses ACL LIST or CONFIG GET")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn complete_survey(seed: &Address, logins: &Logins) -> Result<Overview, Error> {
+    match Survey::of_any(seed, logins)? {
+        (overview, None) => Ok(overview),
+        (_, Some(doubt)) => Err(Error::Unhealthy(doubt.text)),
+    }
+}
+
+/// Returns a master of Sentinels with all its replicas, or with its whole cluster.
+fn monitored(
+    sentinels: &Overview,
+    name: Option<&String>,
+    logins: &Logins,
+) -> Result<Vec<survey::Node>, Error> {
+    let shard = sentinels.shards.iter().find(|shard| name.is_none() || shard.name.as_ref() == name);
+    let mut known =
+        shard.ok_or_else(|| Error::Usage("the Sentinels monitor no such master".into()))?.nodes.clone();
+    let answering = known.iter().find(|node| node.version.is_some()).and_then(|node| node.target.as_ref());
+    let Some(seed) = answering else { return Ok(known) };
+    // Sentinels learn of a new replica only after some seconds.
+    let own = complete_survey(seed, &Logins::same(&logins.servers))?;
+    known.retain(|node| own.kind != Kind::Cluster && own.servers().all(|other| other.target != node.target));
+    Ok(own.servers().cloned().chain(known).collect())
+}

@@ -1,0 +1,214 @@
+//! The two steps that replace a password. No connection of a client or a replica is closed.
+//!
+//! ```text
+//!  add-password     all nodes accept both ──▶ all links use the new one
+//!  keep-password                              all links use the new one ──▶ all nodes accept only that
+//! ```
+
+use super::directives;
+use super::nodes::{Node, Nodes, sentinel_users};
+use super::stages::{PATIENCE_MS, Stage, Step};
+use crate::clock::wait_for;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::setup::rules::{self, DEFAULT_USER};
+use crate::setup::{Command, Topic, command};
+use crate::survey::sentinel::{address_of, has_flag};
+use client::{Auth, Client, Info};
+
+/// Replaces the password of a login, if it is one of this user.
+pub fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
+    if auth.command().is_some() && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
+        auth.password = Some(password.to_vec());
+    }
+}
+
+pub fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+    let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
+    let mut stage = stage_of("Add the new password to", nodes, name, &holders);
+    for &at in &holders {
+        let old = nodes.all[at].user(name).unwrap_or_default();
+        if rules::has(old, b"nopass") {
+            let reason = "needs no password for this user. Give its clients the new one, and run 'change keep-password'";
+            return Err(Error::refused(&nodes.all[at].address, reason));
+        }
+        let text = if rules::has(old, &rule) { "no difference" } else { "the old passwords stay valid" };
+        let step = Step::new(at, text.to_owned(), vec![command(&[&"ACL", &"SETUSER", &name, &rule])]);
+        let (name, rule) = (name.as_bytes().to_vec(), rule.clone());
+        stage.steps.push(step.until_setup(move |setup| {
+            setup.get(Topic::User, &name).is_some_and(|new| rules::has(new, &rule))
+        }));
+    }
+    Ok([stage].into_iter().chain(switch_links(nodes, name, password, &holders)?).collect())
+}
+
+pub fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+    let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
+    let mut stage = stage_of("Remove the old passwords of", nodes, name, &holders);
+    for &at in &holders {
+        let node = &mut nodes.all[at];
+        let text = match &rules::passwords(node.user(name).unwrap_or_default())[..] {
+            [b"nopass"] => "a login needs the password from now on".to_owned(),
+            [only] if *only == rule => "no difference".to_owned(),
+            all if all.contains(&&rule[..]) => format!("1 of {} passwords stays valid", all.len()),
+            _ => {
+                return Err(Error::refused(
+                    &node.address,
+                    "lacks this password. Run 'change add-password' first",
+                ));
+            }
+        };
+        let mut commands = vec![command(&[&"ACL", &"SETUSER", &name, &"resetpass", &rule])];
+        // Without this, the old password would stay in the file, where tools and people look for it.
+        if name.as_bytes() == DEFAULT_USER && !node.is_sentinel() {
+            commands.push(command(&[&"CONFIG", &"SET", &"requirepass", &password]));
+            stage.saves = &[Topic::User, Topic::Directive];
+        }
+        let (name, rule) = (name.as_bytes().to_vec(), rule.clone());
+        stage.steps.push(Step::new(at, text, commands).until_setup(move |setup| {
+            setup.get(Topic::User, &name).is_some_and(|new| rules::passwords(new) == [&rule])
+        }));
+    }
+    let links = switch_links(nodes, name, password, &holders)?;
+    let has_sentinels = !nodes.masters.is_empty();
+    if let Some((error, _)) = nodes.absent.first().filter(|_| links.is_some() || has_sentinels) {
+        return Err(Error::Unhealthy(format!(
+            "{error}. Its links may need the old password, so nothing has changed"
+        )));
+    }
+    // Sentinels can log in with a first password only when the servers ask for it.
+    let is_first =
+        nodes.chosen().any(|(_, node)| node.user(name).is_some_and(|old| rules::has(old, b"nopass")));
+    let again = if is_first && has_sentinels { switch_links(nodes, name, password, &holders)? } else { None };
+    Ok(links.into_iter().chain([stage]).chain(again).collect())
+}
+
+fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage {
+    let mut stage =
+        Stage::new(format!("{action} {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), []);
+    stage.needs_sentinels = holders.iter().any(|&at| nodes.all[at].is_sentinel());
+    stage
+}
+
+/// Returns the nodes whose user changes: the chosen ones, and the Sentinels that have the same password as they.
+fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
+    nodes.require_users()?;
+    if let Some((_, node)) = nodes.chosen().find(|(_, node)| node.user(name).is_none()) {
+        return Err(Error::refused(&node.address, "has no such user. 'change set-user' creates one"));
+    }
+    let is_shared = |rule: &&[u8]| {
+        *rule != b"nopass"
+            && nodes.chosen().any(|(_, node)| node.user(name).is_some_and(|own| rules::has(own, rule)))
+    };
+    let is_holder = |node: &Node| {
+        node.is_sentinel() == nodes.is_for_sentinels
+            || !nodes.has_other_masters
+                && rules::passwords(node.user(name).unwrap_or_default()).iter().any(is_shared)
+    };
+    Ok((0..nodes.all.len()).filter(|&at| is_holder(&nodes.all[at])).collect())
+}
+
+/// Returns `None` if no link logs in as this user.
+fn switch_links(
+    nodes: &mut Nodes,
+    name: &str,
+    password: &[u8],
+    holders: &[usize],
+) -> Result<Option<Stage>, Error> {
+    require_known_sentinels(nodes, name)?;
+    let title = "Let the links use the new password".to_owned();
+    let mut stage = Stage::new(title, &[Topic::Directive], Some("masterauth"), []);
+    for at in 0..nodes.all.len() {
+        let node = &nodes.all[at];
+        // A master without `masterauth` needs it when it becomes a replica.
+        let is_caller = match &node.setup.link {
+            Some(link) if link.hash.is_none() && !nodes.have_links() => false,
+            Some(link) if !link.name.is_empty() => link.name == name.as_bytes(),
+            _ => node.links_as(name),
+        };
+        if node.is_sentinel() {
+            let step = sentinel_step(nodes, at, name, password, is_caller && holders.contains(&at))?;
+            stage.needs_sentinels |= step.is_some();
+            stage.steps.extend(step);
+        } else if is_caller {
+            let (set, password) =
+                (command(&[&"CONFIG", &"SET", &"masterauth", &password]), password.to_vec());
+            let step = Step::new(at, "masterauth".to_owned(), vec![set]);
+            stage.steps.push(
+                step.until(move |node| Ok(directives::read(node, "masterauth")?.as_ref() == Some(&password))),
+            );
+        }
+    }
+    Ok(Some(stage).filter(|stage| !stage.steps.is_empty()))
+}
+
+/// Fails if a Sentinel logs in as this user, and is not among the nodes.
+fn require_known_sentinels(nodes: &mut Nodes, name: &str) -> Result<(), Error> {
+    let absent = nodes.absent.iter().filter(|(_, is_sentinel)| *is_sentinel).count();
+    let known = absent + nodes.all.iter().filter(|node| node.is_sentinel()).count();
+    for (_, node) in nodes.chosen_mut() {
+        if sentinel_users(&mut node.client)?.values().filter(|user| *user == name).count() > known {
+            let reason =
+                "has Sentinels that need this password. Give the address of one that knows all others";
+            return Err(Error::refused(&node.address, reason));
+        }
+    }
+    Ok(())
+}
+
+fn sentinel_step(
+    nodes: &mut Nodes,
+    at: usize,
+    name: &str,
+    password: &[u8],
+    is_caller: bool,
+) -> Result<Option<Step>, Error> {
+    let (mut masters, mut changes) = (Vec::new(), Vec::<(String, Command)>::new());
+    // Without all servers, this stage does not begin.
+    let has_all_servers = nodes.absent.iter().all(|(_, is_sentinel)| *is_sentinel);
+    for master in nodes.masters.clone() {
+        if has_all_servers && user_for_master(nodes, at, &master)?.as_deref() == Some(name) {
+            let set = command(&[&"SENTINEL", &"SET", &master, &"auth-pass", &password]);
+            changes.push((format!("auth-pass of {master}"), set));
+            masters.push(master);
+        }
+    }
+    if is_caller {
+        changes.push((
+            "sentinel-pass".to_owned(),
+            command(&[&"SENTINEL", &"CONFIG", &"SET", &"sentinel-pass", &password]),
+        ));
+    }
+    let (texts, commands): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
+    // The Sentinel connects again. The next one waits for that, so that a failover stays possible.
+    let step = Step::new(at, texts.join(", "), commands).until(move |node| {
+        let entries = entries(node)?;
+        let mut changed =
+            entries.iter().filter(|entry| masters.iter().any(|name| name == entry.text("name")));
+        Ok(!changed.any(|entry| has_flag(entry, "disconnected")))
+    });
+    Ok((!texts.is_empty()).then_some(step))
+}
+
+fn entries(sentinel: &mut Node) -> Result<Vec<Info>, Error> {
+    Ok(sentinel.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(Info::from_pairs).collect())
+}
+
+/// Returns the user as which a Sentinel is connected to a master, if it monitors that master.
+fn user_for_master(nodes: &mut Nodes, sentinel: usize, master: &str) -> Result<Option<String>, Error> {
+    let Some(auth) = nodes.chosen().next().map(|(_, server)| server.auth.clone()) else { return Ok(None) };
+    let sentinel = &mut nodes.all[sentinel];
+    let Some(entry) = entries(sentinel)?.into_iter().find(|entry| entry.text("name") == master) else {
+        return Ok(None);
+    };
+    let id = sentinel.client.request(&["SENTINEL", "MYID"])?.text();
+    let mut server = Client::open(&address_of(&entry), &auth)?;
+    let condition =
+        format!("{} to log in to {master}. If its password is wrong, use SENTINEL SET", sentinel.address);
+    wait_for(&condition, PATIENCE_MS, &Interrupt::default(), || {
+        Ok(sentinel_users(&mut server)?
+            .into_iter()
+            .find(|(start, _)| id.starts_with(start))
+            .map(|(_, user)| Some(user)))
+    })
+}

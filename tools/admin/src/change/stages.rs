@@ -1,0 +1,196 @@
+//! Carries out the steps of a change. A stage begins only when all nodes have finished and saved the one before it.
+
+use super::nodes::{Node, Nodes};
+use crate::approval::{Loss, Permit, Plan};
+use crate::args::change::Target;
+use crate::clock::wait_for;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::prompt;
+use crate::setup::differences::grouped;
+use crate::setup::{Command, Setup, Topic, command, without_arguments};
+use client::Client;
+
+/// The time in which a change must take effect, such as a library on a replica.
+pub const PATIENCE_MS: u64 = 30_000;
+
+type Check = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
+
+/// What one node does in a stage.
+pub struct Step {
+    node: usize,
+    /// Describes the difference, without secrets.
+    text: String,
+    commands: Vec<Command>,
+    is_done: Check,
+    /// Is sent if the node refuses new connections after the commands.
+    pub undo: Option<Command>,
+}
+
+impl Step {
+    pub fn new(node: usize, text: String, commands: Vec<Command>) -> Step {
+        Step { node, text, commands, is_done: Box::new(|_| Ok(true)), undo: None }
+    }
+
+    /// Adds the check that the node has the change. It is repeated until it is true.
+    pub fn until(self, is_done: impl Fn(&mut Node) -> Result<bool, Error> + 'static) -> Step {
+        Step { is_done: Box::new(is_done), ..self }
+    }
+
+    pub fn until_setup(self, is_done: impl Fn(&Setup) -> bool + 'static) -> Step {
+        self.until(move |node| Ok(is_done(&Setup::of(&mut node.client)?)))
+    }
+}
+
+pub struct Stage {
+    title: String,
+    pub saves: &'static [Topic],
+    /// The user or directive that must be saved afterwards. `None` stands for all.
+    name: Option<String>,
+    pub steps: Vec<Step>,
+    pub losses: Vec<Loss>,
+    /// It is incomplete without a Sentinel that does not answer.
+    pub needs_sentinels: bool,
+}
+
+impl Stage {
+    pub fn new(
+        title: String,
+        saves: &'static [Topic],
+        name: Option<&str>,
+        steps: impl IntoIterator<Item = Step>,
+    ) -> Stage {
+        let (name, steps) = (name.map(str::to_owned), steps.into_iter().collect());
+        Stage { title, saves, name, steps, losses: Vec::new(), needs_sentinels: false }
+    }
+
+    fn absent<'a>(&self, nodes: &'a Nodes) -> Vec<&'a Error> {
+        let needs_sentinels = self.needs_sentinels || nodes.is_for_sentinels;
+        nodes
+            .absent
+            .iter()
+            .filter(|(_, is_sentinel)| !is_sentinel || needs_sentinels)
+            .map(|(error, _)| error)
+            .collect()
+    }
+}
+
+/// How far a node has come with a step that has failed.
+enum Failure {
+    Refused(Error),
+    Undone(Error),
+    Unknown(Error),
+    Unsaved(Error),
+}
+
+pub fn run(nodes: &mut Nodes, stages: &[Stage], target: &Target) -> Result<(), Error> {
+    let mut plan = Plan::default();
+    for stage in stages {
+        plan.steps.push(format!("{}:", stage.title));
+        let texts = grouped(stage.steps.iter().map(|step| (&step.text, &nodes.all[step.node].address)));
+        plan.steps.extend(
+            texts.iter().map(|(text, addresses)| format!("  on {}\n    {text}", addresses.join(" "))),
+        );
+        plan.steps.extend(stage.absent(nodes).iter().map(|error| format!("  not on {error}")));
+        plan.losses.extend(stage.losses.clone());
+    }
+    let (permit, question) = (Permit::of(&plan.losses), prompt::is_interactive().then_some("Continue?"));
+    if plan.approve_asking(question, &permit, target.consent)?.is_none() {
+        return Ok(());
+    }
+    let interrupt = Interrupt::catch_signals()?;
+    for (at, stage) in stages.iter().enumerate() {
+        run_stage(nodes, stage, !target.no_save, &interrupt).inspect_err(|_| {
+            stages[at + 1..].iter().for_each(|stage| print_line!("{}: not begun.", stage.title));
+        })?;
+    }
+    if target.no_save {
+        print_line!("The change is not saved, so it lasts until a node restarts.");
+    }
+    Ok(())
+}
+
+fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrupt) -> Result<(), Error> {
+    let mut failures =
+        Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
+    let (mut done, mut is_harmful, mut advice) = (Vec::new(), false, "");
+    for step in &stage.steps {
+        let node = &mut nodes.all[step.node];
+        if is_harmful || interrupt.check().is_err() {
+            failures.push(format!("not tried: {}", node.address));
+            continue;
+        }
+        let outcome = apply(node, step, interrupt)
+            .and_then(|()| if saves { save(node, stage).map_err(Failure::Unsaved) } else { Ok(()) });
+        let (state, error) = match outcome {
+            Ok(()) => {
+                done.push(node.address.to_string());
+                continue;
+            }
+            Err(Failure::Refused(error)) => ("refused", error),
+            Err(Failure::Unknown(error)) => ("not confirmed", error),
+            Err(Failure::Undone(error)) => {
+                is_harmful = true;
+                ("undone, because it would lock this command out", error)
+            }
+            Err(Failure::Unsaved(error)) => {
+                advice = ". If you keep the configuration elsewhere, change it there, and give --no-save";
+                ("changed, but not saved", error)
+            }
+        };
+        failures.push(format!("{state}: {}", without_arguments(&error)));
+    }
+    print_line!("{}: done on {} of {} nodes.", stage.title, done.len(), done.len() + failures.len());
+    if failures.is_empty() {
+        return Ok(());
+    }
+    done.iter().for_each(|address| print_line!("  done: {address}"));
+    failures.iter().for_each(|failure| print_line!("  {failure}"));
+    Err(Error::Unhealthy(format!(
+        "the change is incomplete. Remove the cause, and run the same command again{advice}"
+    )))
+}
+
+fn apply(node: &mut Node, step: &Step, interrupt: &Interrupt) -> Result<(), Failure> {
+    for command in &step.commands {
+        match node.client.request(command).map_err(Error::from) {
+            Ok(_) => {}
+            Err(error) if error.is_reply() => return Err(Failure::Refused(error)),
+            Err(error) => return Err(Failure::Unknown(error)),
+        }
+    }
+    if let Some(undo) = &step.undo
+        && let Err(error) = Client::open(&node.address, &node.auth).and_then(|mut client| client.info())
+    {
+        node.client.request(undo).map_err(|error| Failure::Unknown(error.into()))?;
+        return Err(Failure::Undone(error.into()));
+    }
+    let address = node.address.clone();
+    let waited = wait_for("the change", PATIENCE_MS, interrupt, || Ok((step.is_done)(node)?.then_some(())));
+    waited.map_err(|error| match error {
+        Error::Node(_) => Failure::Unknown(error),
+        _ => Failure::Unknown(Error::Unhealthy(format!("{address}: {error}"))),
+    })
+}
+
+fn save(node: &mut Node, stage: &Stage) -> Result<(), Error> {
+    let mut commands = node.setup.save_commands(stage.saves);
+    if commands.is_empty() {
+        return Ok(());
+    }
+    if node.is_sentinel() {
+        // Only this reply tells whether a Sentinel has an ACL file.
+        if stage.saves.contains(&Topic::User)
+            && let Err(error) = node.client.request(&["ACL", "SAVE"])
+            && !error.to_string().contains("not configured to use an ACL file")
+        {
+            return Err(error.into());
+        }
+        commands = vec![command(&[&"SENTINEL", &"FLUSHCONFIG"])];
+    }
+    commands.iter().try_for_each(|command| node.client.request(command).map(drop))?;
+    match Setup::of(&mut node.client)?.unsaved(stage.name.as_deref()) {
+        Some(names) => Err(Error::refused(&node.address, format!("gets {names} from its command line"))),
+        None => Ok(()),
+    }
+}

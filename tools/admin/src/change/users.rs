@@ -1,0 +1,212 @@
+//! `change set-user` and `change delete-user`. They refuse to take away what this command or a link needs.
+
+use super::nodes::{Node, Nodes, sentinel_users};
+use super::stages::{Stage, Step};
+use crate::error::Error;
+use crate::setup::rules::{self, Credentials, DEFAULT_USER};
+use crate::setup::{Command, Topic, command, differences, without_arguments};
+use client::{ClientError, Value};
+use protocol::reply::write_command;
+
+/// Somebody who must still be able to log in as a user, and to run the commands that it may run now.
+struct Dependant {
+    who: String,
+    /// `None` if the password is unknown, so that all must stay.
+    login: Option<Credentials>,
+    commands: &'static [&'static str],
+}
+
+#[rustfmt::skip]
+const OF_TOOL: &[&str] = &[
+    "INFO", "ACL LIST", "ACL WHOAMI", "ACL SETUSER a", "ACL DELUSER a", "ACL DRYRUN a PING", "ACL SAVE", "CLIENT LIST",
+    "CONFIG GET a", "CONFIG REWRITE", "CLUSTER NODES", "SENTINEL MASTERS", "SENTINEL FLUSHCONFIG",
+];
+#[rustfmt::skip]
+const OF_LINK: &[&str] = &["PING", "PSYNC ? -1", "REPLCONF", "SENTINEL IS-MASTER-DOWN-BY-ADDR a 1 1 *"];
+const OF_CLUSTER_LINK: &[&str] =
+    &["PING", "PSYNC ? -1", "REPLCONF", "CLUSTER SYNCSLOTS a", "FT._SHARD a", "FT._MERGE a"];
+#[rustfmt::skip]
+const OF_SENTINEL: &[&str] = &[
+    "PING", "INFO", "MULTI", "EXEC", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "CLIENT SETNAME a",
+    "SUBSCRIBE __sentinel__:hello", "PUBLISH __sentinel__:hello a",
+];
+
+pub fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
+    nodes.require_users()?;
+    if name.is_empty() || name.contains(char::is_whitespace) {
+        return Err(Error::Usage("the name of a user is one word".into()));
+    }
+    let wanted = complete_rules(nodes, name, given, password)?;
+    let (links, mut steps) = (links(nodes, name), Vec::new());
+    for (at, node) in nodes.chosen_mut() {
+        let clients = clients(node, name)?;
+        let new = try_rules(node, name, &wanted, &Vec::from_iter(clients.iter().chain(&links)))?;
+        let text = match node.user(name) {
+            None => format!("+ {}", rules::shown(&new)),
+            Some(old) if old == new => "no difference".to_owned(),
+            Some(old) => {
+                let note = if rules::passwords(old) == rules::passwords(&new) {
+                    ""
+                } else {
+                    "\n    The passwords change."
+                };
+                format!("- {}\n    + {}{note}", rules::shown(old), rules::shown(&new))
+            }
+        };
+        let name = name.as_bytes().to_vec();
+        let step = Step::new(at, text, vec![rules::replace_user(&name, &wanted)]);
+        steps.push(step.until_setup(move |setup| setup.get(Topic::User, &name) == Some(&new)));
+    }
+    Ok(Stage::new(format!("Set {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))
+}
+
+pub fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
+    nodes.require_users()?;
+    let (links, mut steps) = (links(nodes, name), Vec::new());
+    for (at, node) in nodes.chosen_mut() {
+        if let Some(dependant) = clients(node, name)?.first().or(links.first()) {
+            return Err(lockout(node, dependant, "log in"));
+        }
+        let text =
+            node.user(name).map_or("no such user".to_owned(), |old| format!("- {}", rules::shown(old)));
+        let (step, name) =
+            (Step::new(at, text, vec![command(&[&"ACL", &"DELUSER", &name])]), name.to_owned());
+        steps.push(step.until_setup(move |setup| setup.get(Topic::User, name.as_bytes()).is_none()));
+    }
+    Ok(Stage::new(format!("Delete {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))
+}
+
+/// Replaces passwords by their hashes. Without any, adds those that the user has on most nodes.
+fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Result<Vec<u8>, Error> {
+    let mut all = Vec::from_iter(rules::words(given.as_bytes()).map(|word| match word {
+        [b'>', password @ ..] => rules::password_rule(password),
+        _ if word.iter().all(u8::is_ascii_alphabetic) => word.to_ascii_lowercase(),
+        _ => word.to_vec(),
+    }));
+    if !all.iter().any(|rule| rule == b"on" || rule == b"off") {
+        return Err(Error::Usage(
+            "the rules replace all those of the user, so they must include 'on' or 'off'".into(),
+        ));
+    }
+    all.extend((!password.is_empty()).then(|| rules::password_rule(password)));
+    if !all.iter().any(|rule| rules::is_password(rule) || rule == b"resetpass") {
+        let setups = Vec::from_iter(nodes.chosen().map(|(_, node)| (&node.address, &node.setup)));
+        let usual =
+            differences::variants(&setups, Topic::User, name.as_bytes()).into_iter().find_map(|one| one.0);
+        all.extend(rules::passwords(usual.unwrap_or_default()).into_iter().map(Vec::from));
+    }
+    Ok(all.join(&b' '))
+}
+
+fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
+    let callers = nodes.chosen().filter(|(_, node)| node.links_as(name) && nodes.have_links());
+    let links = differences::grouped(
+        callers.map(|(_, node)| ((&node.setup.link, node.is_in_cluster), &node.address)),
+    );
+    let dependants = links.into_iter().map(|((login, is_in_cluster), addresses)| Dependant {
+        who: format!("the links of {}", addresses[0]),
+        login: login.clone(),
+        commands: if is_in_cluster { OF_CLUSTER_LINK } else { OF_LINK },
+    });
+    dependants.collect()
+}
+
+/// Returns this command and the Sentinels, as far as they are connected to the node as this user.
+fn clients(node: &mut Node, name: &str) -> Result<Vec<Dependant>, Error> {
+    let mut found = Vec::new();
+    if node.client.request(&["ACL", "WHOAMI"])?.text() == name {
+        let has_certificate = node.auth.command().is_none() && name.as_bytes() != DEFAULT_USER;
+        let hash = Some(rules::password_rule(node.auth.password.as_deref().unwrap_or_default()));
+        let login = (!has_certificate).then(|| Credentials { name: name.into(), hash });
+        found.push(Dependant { who: "this command".to_owned(), login, commands: OF_TOOL });
+    }
+    if sentinel_users(&mut node.client)?.values().any(|user| user == name) {
+        found.push(Dependant { who: "the Sentinels".to_owned(), login: None, commands: OF_SENTINEL });
+    }
+    Ok(found)
+}
+
+fn lockout(node: &Node, dependant: &Dependant, action: &str) -> Error {
+    Error::refused(&node.address, format!("would not let {} {action}. Nothing has changed", dependant.who))
+}
+
+/// Lets the node interpret the rules, for a temporary user that is off. Returns them as the node will list them.
+fn try_rules(
+    node: &mut Node,
+    name: &str,
+    wanted: &[u8],
+    dependants: &[&Dependant],
+) -> Result<Vec<u8>, Error> {
+    let temporary = format!("balas-trial-{:016x}", fastrand::u64(..));
+    let needs =
+        Vec::from_iter(dependants.iter().flat_map(|one| one.commands.iter().map(move |line| (one, line))));
+    let mut commands = vec![
+        rules::replace_user(temporary.as_bytes(), &[wanted, b" off"].concat()),
+        command(&[&"ACL", &"LIST"]),
+    ];
+    for (_, line) in &needs {
+        let dry_run =
+            |user| ["ACL", "DRYRUN", user].into_iter().chain(line.split(' ')).map(Vec::from).collect();
+        commands.extend([name, &temporary].map(dry_run));
+    }
+    commands.push(command(&[&"ACL", &"DELUSER", &temporary]));
+    // A login that may not delete the temporary user must not create it.
+    node.client.request(&["ACL", "DELUSER", &temporary])?;
+    let replies = send_at_once(node, &commands)?;
+    let denial = replies.iter().filter_map(Value::error).find(|text| text.starts_with("NOPERM"));
+    if let Some(text) = replies[0].error().or(denial) {
+        return Err(Error::Usage(without_arguments(
+            &ClientError::Reply(without_secrets(text, wanted)).at(&node.address),
+        )));
+    }
+    let listed = rules::parse_list(&replies[1], "user").remove(temporary.as_bytes()).unwrap_or_default();
+    let state = rules::words(wanted).filter(|rule| matches!(*rule, b"on" | b"off" | b"reset")).last();
+    let new = match (state, listed.strip_prefix(b"off")) {
+        (Some(b"on"), Some(rest)) => [b"on", rest].concat(),
+        _ => listed,
+    };
+    if let Some(dependant) = dependants.iter().find(|one| one.loses_login(node.user(name), &new)) {
+        return Err(lockout(node, dependant, "log in"));
+    }
+    for ((dependant, line), verdicts) in needs.iter().zip(replies[2..].chunks_exact(2)) {
+        if verdicts[0].text() == "OK" && verdicts[1].text() != "OK" {
+            let words = line.split(' ').take_while(|word| word.starts_with(char::is_uppercase)).take(2);
+            return Err(lockout(node, dependant, &format!("run {}", Vec::from_iter(words).join(" "))));
+        }
+    }
+    Ok(new)
+}
+
+impl Dependant {
+    fn loses_login(&self, old: Option<&[u8]>, new: &[u8]) -> bool {
+        match &self.login {
+            Some(login) => login.fit(old) && !login.fit(Some(new)),
+            None => {
+                let keeps_all =
+                    rules::passwords(old.unwrap_or_default()).iter().all(|rule| rules::has(new, rule));
+                !rules::has(new, b"on") || !keeps_all && !rules::has(new, b"nopass")
+            }
+        }
+    }
+}
+
+/// The node runs all of the commands even if this process ends.
+fn send_at_once(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, Error> {
+    let mut bytes = Vec::new();
+    commands.iter().for_each(|command| write_command(&mut bytes, command.iter().map(Vec::as_slice)));
+    Ok(node.client.pipeline(&bytes, commands.len()).map_err(|error| error.at(&node.address))?)
+}
+
+/// An invalid rule may be a password without its `>`, so an error gives its number. Only commands are named.
+fn without_secrets(error: String, rules: &[u8]) -> String {
+    let Some((start, (rule, reason))) =
+        error.split_once('\'').and_then(|(a, b)| Some((a, b.rsplit_once("': ")?)))
+    else {
+        return error;
+    };
+    if rule.starts_with(['+', '-']) {
+        return error;
+    }
+    let number = rules::words(rules).position(|word| Some(word) == rules::words(rule.as_bytes()).next());
+    format!("{start}number {}: {reason}", number.unwrap_or_default() + 1)
+}

@@ -1,0 +1,166 @@
+//! What a test can do to the nodes. Each function returns when its change has happened.
+
+use super::baseline::{PATIENCE_MS, impatient};
+use super::ready;
+use super::status::{self, State, running};
+use crate::approval::Approval;
+use crate::clock::{POLL_MS, wait_for, wait_until_solved};
+use crate::cluster::temporary::{Shape, Temporary};
+use crate::error::Error;
+use crate::node::conf::MASTER_NAME;
+use crate::node::folder::{NodeFolder, Role};
+use crate::node::process;
+use crate::operations::cluster::Cluster;
+use crate::operations::job::{self, Goal};
+use crate::operations::keys::KeyOptions;
+use crate::operations::mover::Mover;
+use crate::operations::{handover, replicas, steady};
+use crate::survey::sentinel::{address_of, has_flag};
+use client::{Address, Client, Info, attribute};
+use nix::sys::signal::Signal;
+use std::slice;
+
+pub fn kill(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
+    let_replicas_catch_up(node, deployment);
+    process::kill(node)?;
+    deployment.local.kill(|other| other.port == node.port);
+    Ok(())
+}
+
+pub fn pause(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
+    let_replicas_catch_up(node, deployment);
+    process::signal(node, Signal::SIGSTOP)?;
+    wait_for("the node to pause", steady::PATIENCE_MS, deployment.interrupt, || {
+        Ok((State::of(node) != State::Running).then_some(()))
+    })
+}
+
+/// Waits until the running replicas of a node have its writes, so that a test does not lose its last one by chance.
+fn let_replicas_catch_up(node: &NodeFolder, deployment: &Temporary<'_>) {
+    let auth = impatient(&deployment.local.auth);
+    if State::of(node) == State::Running
+        && let Ok(mut master) = Client::open(&node.address(), &auth)
+        && let Ok(info) = master.info()
+    {
+        let ports: Vec<u16> = info
+            .numbered("slave")
+            .filter_map(|(_, line)| attribute(line, ',', "port")?.parse().ok())
+            .collect();
+        let replicas: Vec<Address> = running(&deployment.local)
+            .filter(|other| ports.contains(&other.port))
+            .map(NodeFolder::address)
+            .collect();
+        // The test may hold a replica back on purpose.
+        let _ = replicas::wait_caught_up(&mut master, &replicas, &auth, PATIENCE_MS, deployment.interrupt);
+    }
+}
+
+pub fn resume(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
+    process::signal(node, Signal::SIGCONT)?;
+    wait_ready_if_complete(deployment)
+}
+
+/// Shuts a running node down or kills a paused one, and starts it with its files.
+pub fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
+    if State::of(node) == State::Running {
+        process::stop_all(slice::from_ref(node), deployment.interrupt)?;
+    }
+    deployment.local.kill(|other| other.port == node.port);
+    deployment.local.start(&deployment.launcher(node.role)?, slice::from_ref(node))?;
+    wait_ready_if_complete(deployment)
+}
+
+/// While another node is away, the deployment may be unable to become ready.
+fn wait_ready_if_complete(deployment: &Temporary<'_>) -> Result<(), Error> {
+    let is_complete = running(&deployment.local).count() == deployment.local.folder.nodes.len();
+    if is_complete { ready::wait(deployment, None) } else { Ok(()) }
+}
+
+/// Replaces a master without a loss of writes, and returns the port of the new one. In a cluster, `port` is that of
+/// the master or of the replica to promote.
+pub fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
+    let promoted = match (deployment.shape, port) {
+        (Shape::Cluster, Some(port)) => promote(port, deployment),
+        (Shape::Cluster, None) => Err(Error::Usage("give the port of a master or of a replica".into())),
+        (Shape::SentinelGroup { .. }, None) => order_failover(deployment),
+        (Shape::SentinelGroup { .. }, Some(_)) => {
+            Err(Error::Usage("give no port: the Sentinels choose the replica".into()))
+        }
+        (Shape::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
+    }?;
+    ready::wait(deployment, None).map(|()| promoted)
+}
+
+fn promote(port: u16, deployment: &Temporary<'_>) -> Result<u16, Error> {
+    let mut cluster = ready_cluster(deployment)?;
+    let member = member_at(&cluster, port)?;
+    let node = cluster.node(member);
+    let replica =
+        if node.is_master() { cluster.replicas_of(&node.id).first().copied() } else { Some(member) };
+    let replica = replica.ok_or_else(|| Error::refused(&node.address, "has no running replica"))?;
+    let promoted = cluster.node(replica).address.port;
+    handover::promote(&mut cluster, replica, steady::PATIENCE_MS, deployment.interrupt).map(|()| promoted)
+}
+
+fn order_failover(deployment: &Temporary<'_>) -> Result<u16, Error> {
+    let local = &deployment.local;
+    let (sentinels, servers): (Vec<_>, Vec<_>) = running(local).partition(|node| node.role == Role::Sentinel);
+    if servers.len() < 2 || 2 * sentinels.len() <= local.folder.with_role(Role::Sentinel).count() {
+        return Err(Error::Usage("a failover needs a running replica, and most of the Sentinels".into()));
+    }
+    ready::wait(deployment, None)?;
+    let old = status::master_of(local, 0)?;
+    let mut sentinel = Client::open(&sentinels[0].address(), &local.auth)?;
+    wait_until_solved("a new master", steady::PATIENCE_MS, POLL_MS, deployment.interrupt, || {
+        advance_failover(&mut sentinel, old).map_err(|error| error.to_string())
+    })
+}
+
+/// Returns the port of the new master, or else orders a failover unless one is in progress. A Sentinel refuses the
+/// order until it has asked a new replica for its state, and it can lose the election.
+fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
+    let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
+    let port = address_of(&entry).port;
+    if port != old {
+        return Ok(port);
+    }
+    if !has_flag(&entry, "failover_in_progress") {
+        sentinel.request(&["SENTINEL", "FAILOVER", MASTER_NAME, "COORDINATED"])?;
+    }
+    Err(Error::refused(sentinel.address(), "still names the old master"))
+}
+
+/// Moves a slot with its keys to the master on `port`, or else to any other master. Returns the port of that master.
+pub fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
+    let mut cluster = ready_cluster(deployment)?;
+    let other = cluster.masters().into_iter().find(|&master| !cluster.node(master).owns(slot));
+    let target = cluster.node(match port {
+        Some(port) => member_at(&cluster, port)?,
+        None => other.ok_or_else(|| Error::Usage("there is no other master".into()))?,
+    });
+    if !target.is_master() {
+        return Err(Error::refused(&target.address, "is a replica, so it cannot get a slot"));
+    }
+    let (port, goal) = (target.address.port, Goal { target: target.id.clone(), slots: vec![slot] });
+    let mut mover = Mover {
+        approval: &Approval::without_losses(),
+        options: KeyOptions::default(),
+        interrupt: deployment.interrupt,
+        observer: &mut |_| (),
+    };
+    job::reach(&mut cluster, &[goal], &mut mover)?;
+    ready::wait(deployment, None).map(|()| port)
+}
+
+fn ready_cluster(deployment: &Temporary<'_>) -> Result<Cluster, Error> {
+    if deployment.shape != Shape::Cluster {
+        return Err(Error::Usage("only a cluster has slots".into()));
+    }
+    ready::wait(deployment, None)?;
+    ready::cluster(&deployment.local)
+}
+
+fn member_at(cluster: &Cluster, port: u16) -> Result<usize, Error> {
+    let member = cluster.members.iter().position(|member| member.node.address.port == port);
+    member.ok_or_else(|| Error::refused(&Address::local(port), "is no running node of this cluster"))
+}

@@ -1,0 +1,202 @@
+//! Brings running nodes back to the state of their start, if a test has changed only what can be flushed.
+//!
+//! Other changes are only detected, and the caller replaces the nodes. A node counts as changed if its connection is
+//! closed, if its [fingerprint](Link::fingerprint) differs, or if it has run a command of the category `@admin` that
+//! is not known to be harmless. So the effect of a new command cannot reach the next test.
+
+use super::status::State;
+use crate::clock::wait_for;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::node::folder::{NodeFolder, Role};
+use crate::node::process;
+use crate::node::up::LocalDeployment;
+use crate::operations::cluster::view_of;
+use crate::parallel::in_parallel;
+use client::{Auth, Client, ClientError, Info, Value, attribute};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A node that is silent for this time counts as held by the test, with a script or CLIENT PAUSE.
+pub const PATIENCE_MS: u64 = 2000;
+
+/// The commands of `@admin` that leave nothing behind.
+#[rustfmt::skip]
+const HARMLESS: &[&str] = &[
+    "acl|dryrun", "acl|getuser", "acl|list", "acl|log", "acl|users", "client|kill", "client|list", "client|unblock",
+    "cluster|getslotmigrations", "cluster|replicas", "cluster|slaves", "config|get", "config|resetstat", "ft._list",
+    "ft._shard", "lastsave", "module|list", "monitor", "replconf", "role", "slowlog|get", "slowlog|len", "slowlog|reset",
+];
+
+/// In a cluster, FLUSHALL keeps indexes and dictionaries.
+const LASTING_IN_CLUSTER: [&str; 2] = ["ft.create", "ft.dictadd"];
+
+/// Clears what is not replicated. The last command leaves [`MARK`].
+const CLEAR: [&str; 8] = [
+    "SCRIPT FLUSH SYNC",
+    "ACL LOG RESET",
+    "LATENCY RESET",
+    "COMMANDLOG RESET large-request",
+    "COMMANDLOG RESET large-reply",
+    "SLOWLOG RESET",
+    "CONFIG RESETSTAT",
+    "MODULE HELP",
+];
+
+/// If this field of INFO is missing, the test has reset the statistics, and its commands are unknown.
+const MARK: &str = "cmdstat_module|help";
+
+pub struct Baseline(Vec<Link>);
+
+/// A connection to a node, and the state of that node at its start.
+struct Link {
+    node: NodeFolder,
+    client: Client,
+    first_fingerprint: String,
+    /// The port of its master, if it is a replica.
+    master: Option<u64>,
+    /// The commands whose effects cannot be flushed.
+    lasting: BTreeSet<String>,
+}
+
+/// Returns `auth` with a timeout of [`PATIENCE_MS`].
+pub fn impatient(auth: &Auth) -> Auth {
+    let mut auth = auth.clone();
+    auth.socket.timeouts.io = Some(Duration::from_millis(PATIENCE_MS));
+    auth
+}
+
+impl Baseline {
+    pub fn take(local: &LocalDeployment<'_>) -> Result<Baseline, Error> {
+        let auth = impatient(&local.auth);
+        in_parallel(&local.folder.nodes, |node| Link::open(node, &auth)).map(Baseline)
+    }
+
+    /// Empties all nodes. Fails if that is not enough to restore their first state.
+    pub fn restore(&mut self) -> Result<(), Error> {
+        let offsets = in_parallel(&mut self.0, |link| {
+            link.release_clients()?;
+            link.require_unchanged()?;
+            Ok((u64::from(link.node.port), link.flush()?))
+        })?;
+        let offsets = BTreeMap::from_iter(offsets);
+        in_parallel(self.0.iter_mut().filter(|link| link.node.role != Role::Sentinel), |link| {
+            if let Some(&offset) = link.master.and_then(|master| offsets.get(&master)) {
+                wait_for("the replica to be empty", PATIENCE_MS, &Interrupt::default(), || {
+                    Ok((link.info("replication")?.number("slave_repl_offset") >= offset).then_some(()))
+                })?;
+            }
+            link.run(&CLEAR)
+        })
+        .map(drop)
+    }
+}
+
+impl Link {
+    fn open(node: &NodeFolder, auth: &Auth) -> Result<Link, Error> {
+        let (node, client) = (node.clone(), Client::open(&node.address(), auth)?);
+        let mut link =
+            Link { node, client, first_fingerprint: String::new(), master: None, lasting: BTreeSet::new() };
+        link.run(&["CLIENT SETNAME balas-control"])?;
+        link.first_fingerprint = link.fingerprint()?;
+        if link.node.role != Role::Sentinel {
+            link.master = link.info("replication")?.number("master_port");
+            let admin = link.run(&["COMMAND LIST FILTERBY ACLCAT admin"])?;
+            link.lasting = admin
+                .items()
+                .iter()
+                .map(Value::text)
+                .filter(|name| !HARMLESS.contains(&name.as_str()))
+                .collect();
+            link.run(&CLEAR)?;
+        }
+        if link.node.role == Role::ClusterNode {
+            link.lasting.extend(LASTING_IN_CLUSTER.map(String::from));
+        }
+        Ok(link)
+    }
+
+    /// Sends commands in a pipeline, and returns the last reply. After an error, the connection is useless.
+    fn run(&mut self, commands: &[&str]) -> Result<Value, Error> {
+        let lines = commands.join("\r\n") + "\r\n";
+        let address = self.node.address();
+        let mut replies =
+            self.client.pipeline(lines.as_bytes(), commands.len()).map_err(|error| error.at(&address))?;
+        match replies.iter().find_map(Value::error) {
+            Some(text) => Err(ClientError::Reply(text).at(&address).into()),
+            None => Ok(replies.pop().unwrap_or(Value::Null)),
+        }
+    }
+
+    fn info(&mut self, section: &str) -> Result<Info, Error> {
+        Ok(Info::parse(&self.client.request(&["INFO", section])?.text()))
+    }
+
+    /// Describes the state that can change without a command, as in a failover. A Sentinel does not count its
+    /// commands, so its settings are included.
+    fn fingerprint(&mut self) -> Result<String, Error> {
+        if self.node.role == Role::Sentinel {
+            let replies = [self.run(&["ACL LIST"])?, self.run(&["SENTINEL DEBUG"])?];
+            let (info, conf) = (self.info("sentinel")?, process::read_from(&self.node.conf_path(), 0));
+            let fields =
+                ["master0", "sentinel_tilt", "sentinel_simulate_failure_flags"].map(|name| info.text(name));
+            return Ok(format!("{replies:?} {fields:?} {conf}"));
+        }
+        let info = self.info("replication")?;
+        let mut text =
+            ["master_port", "master_link_status", "connected_slaves"].map(|name| info.text(name)).join(" ");
+        if self.node.role == Role::ClusterNode {
+            let mut view = view_of(&mut self.client)?;
+            view.nodes.retain(|node| !node.is_suspected());
+            text += &view.signature();
+        }
+        Ok(text)
+    }
+
+    fn require_unchanged(&mut self) -> Result<(), Error> {
+        let mut is_changed = self.fingerprint()? != self.first_fingerprint;
+        if self.node.role != Role::Sentinel {
+            let calls = self.info("commandstats")?;
+            is_changed |= calls.text(MARK).is_empty()
+                || calls.prefixed("cmdstat_").any(|(name, _)| self.lasting.contains(name));
+        }
+        if is_changed { Err(Error::refused(&self.node.address(), "has changed")) } else { Ok(()) }
+    }
+
+    /// Ends blocked commands with an error, because libraries repeat them after a closed connection. Then closes the
+    /// connections that are blocked again, subscribed, monitoring, or in a transaction.
+    fn release_clients(&mut self) -> Result<(), Error> {
+        if State::of(&self.node) != State::Running {
+            return Err(Error::refused(&self.node.address(), "is not running"));
+        }
+        let waiting = self.waiting_clients()?;
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        for id in waiting {
+            self.client.request(&["CLIENT", "UNBLOCK", &id, "ERROR"])?;
+        }
+        for id in self.waiting_clients()? {
+            self.client.request(&["CLIENT", "KILL", "ID", &id])?;
+        }
+        Ok(())
+    }
+
+    fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
+        let id_if_waiting = |line: &str| {
+            let field = |name| attribute(line, ' ', name).unwrap_or_default();
+            let is_node = field("flags").contains('M') || field("name").starts_with("sentinel-");
+            (!is_node && field("flags").contains(['b', 'P', 'O', 'x'])).then(|| field("id").to_owned())
+        };
+        Ok(self.run(&["CLIENT LIST"])?.text().lines().filter_map(id_if_waiting).collect())
+    }
+
+    /// Deletes the keys and functions of a master, and returns its offset afterwards.
+    fn flush(&mut self) -> Result<Option<u64>, Error> {
+        if self.node.role == Role::Sentinel || self.master.is_some() {
+            return Ok(None);
+        }
+        let info = self.run(&["FLUSHALL SYNC", "FUNCTION FLUSH SYNC", "INFO replication"])?;
+        Ok(Info::parse(&info.text()).number("master_repl_offset"))
+    }
+}

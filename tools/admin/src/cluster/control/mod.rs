@@ -1,0 +1,223 @@
+//! `control`: starts a [temporary deployment](super::temporary), and answers the requests of a test. Each request and
+//! each reply is a line of JSON. The packages for Python and Node.js are front ends of this module.
+
+mod actions;
+mod baseline;
+mod ready;
+mod status;
+
+use super::temporary::{Shape, Temporary};
+use super::up;
+use crate::args::control::Control;
+use crate::clock::POLL_MS;
+use crate::error::Error;
+use crate::interrupt::Interrupt;
+use crate::node::folder::{NodeFolder, Role};
+use crate::node::{conf, process};
+use crate::sentinel::up::DEFAULT_REPLICAS;
+use baseline::Baseline;
+use nix::sys::signal::{Signal, raise};
+use nix::unistd::Pid;
+use protocol::{SLOT_COUNT, slot_of};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::io::BufRead;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+/// The default settings. A node keeps its keys when it is killed, and neither a write nor FLUSHALL waits for the disk.
+/// The nodes learn from pings that a replaced master has become a replica.
+const SETTINGS: &str = "\
+appendonly yes
+appendfsync no
+save \"\"
+repl-diskless-sync-delay 0
+cluster-node-timeout 5000
+cluster-ping-interval 250
+";
+
+/// Sentinels wait for this time, or twice as long, before they repeat a failover or correct a replica.
+const FAILOVER_TIMEOUT_MS: u64 = 5000;
+
+const POLL: Duration = Duration::from_millis(POLL_MS);
+
+#[derive(Deserialize)]
+#[serde(tag = "command", rename_all = "snake_case", deny_unknown_fields)]
+enum Request {
+    Roles,
+    Process { port: u16 },
+    MasterOf { slot: SlotOrKey },
+    Kill { port: u16 },
+    Pause { port: u16 },
+    Resume { port: u16 },
+    Restart { port: u16 },
+    Failover { port: Option<u16> },
+    MoveSlot { slot: SlotOrKey, port: Option<u16> },
+    WaitReady { timeout_ms: Option<u64> },
+    Reset,
+    Logs,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a slot must be a number or a key")]
+enum SlotOrKey {
+    Slot(i64),
+    Key(String),
+    BinaryKey(Vec<u8>),
+}
+
+impl SlotOrKey {
+    fn number(&self) -> Result<u16, Error> {
+        match self {
+            SlotOrKey::Slot(slot) if (0..SLOT_COUNT as i64).contains(slot) => Ok(*slot as u16),
+            SlotOrKey::Slot(slot) => {
+                Err(Error::Usage(format!("there is no slot {slot}: slots go from 0 to {}", SLOT_COUNT - 1)))
+            }
+            SlotOrKey::Key(key) => Ok(slot_of(key.as_bytes()).get()),
+            SlotOrKey::BinaryKey(key) => Ok(slot_of(key).get()),
+        }
+    }
+}
+
+pub fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
+    end_with_parent();
+    let mut session = Session::start(args, interrupt)?;
+    print_line!("{}", json!({ "result": session.description() }));
+    let (sender, lines) = mpsc::sync_channel(0);
+    std::thread::spawn(move || {
+        std::io::stdin().lock().split(b'\n').map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    while interrupt.count() == 0 {
+        match lines.recv_timeout(POLL).map(|line| session.answer(&line)) {
+            Ok(Ok(result)) => print_line!("{}", json!({ "result": result })),
+            Ok(Err(error)) => print_line!("{}", json!({ "error": error.to_string() })),
+            Err(RecvTimeoutError::Timeout) => session.deployment.local.remove_zombies(),
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+    }
+    Ok(())
+}
+
+/// Sends this process SIGTERM when its parent has ended. A fork of the parent can keep the input open, and the
+/// kernel's signal for this purpose would come at the end of one thread of the parent.
+fn end_with_parent() {
+    let parent = Pid::parent();
+    std::thread::spawn(move || {
+        while Pid::parent() == parent {
+            std::thread::park_timeout(POLL);
+        }
+        raise(Signal::SIGTERM)
+    });
+}
+
+struct Session<'a> {
+    deployment: Temporary<'a>,
+    /// `None` if the settings forbid one of its commands. Then each reset replaces the nodes.
+    baseline: Option<Baseline>,
+    /// A node has been paused since the last reset. It can look as before, although a failover is about to begin.
+    has_paused: bool,
+    /// The size of each node's log at the last reset.
+    log_starts: Vec<u64>,
+}
+
+impl<'a> Session<'a> {
+    fn start(args: &'a Control, interrupt: &'a Interrupt) -> Result<Self, Error> {
+        let replicas = args.cluster.replicas.unwrap_or(DEFAULT_REPLICAS);
+        let shape = match args.sentinels {
+            Some(sentinels) => Shape::SentinelGroup { replicas, sentinels },
+            None if args.standalone => Shape::Server,
+            None => Shape::Cluster,
+        };
+        let given = up::settings(&args.cluster)?;
+        let (for_sentinels, added): (String, String) =
+            args.set.iter().cloned().partition(|line| line.starts_with("sentinel "));
+        let sentinel_settings =
+            format!("sentinel failover-timeout {} {FAILOVER_TIMEOUT_MS}\n{for_sentinels}", conf::MASTER_NAME);
+        let text = format!("{}\n{added}", given.settings.as_deref().unwrap_or(SETTINGS));
+        let password = conf::value(&text, "requirepass");
+        let password = given.password.or(password.as_deref());
+        let settings = conf::Options { settings: Some(text), sentinel_settings, password, ..given };
+        let deployment = Temporary::start(shape, &args.cluster, &settings, interrupt)?;
+        let log_starts = vec![0; deployment.local.folder.nodes.len()];
+        let mut session = Session { deployment, baseline: None, has_paused: false, log_starts };
+        session.take_baseline()?;
+        Ok(session)
+    }
+
+    fn take_baseline(&mut self) -> Result<(), Error> {
+        ready::wait(&self.deployment, None)?;
+        self.baseline = Baseline::take(&self.deployment.local).ok();
+        Ok(())
+    }
+
+    fn nodes(&self) -> &[NodeFolder] {
+        &self.deployment.local.folder.nodes
+    }
+
+    fn node(&self, port: u16) -> Result<NodeFolder, Error> {
+        let node = self.nodes().iter().find(|node| node.port == port);
+        node.cloned().ok_or_else(|| Error::Usage(format!("no node of this deployment has port {port}")))
+    }
+
+    /// Returns the facts that never change.
+    fn description(&self) -> Value {
+        let folder = &self.deployment.local.folder;
+        let describe = |node: &NodeFolder| json!({ "host": node.address().host, "port": node.port, "url": folder.url(node) });
+        let servers = folder.nodes.iter().filter(|node| node.role != Role::Sentinel);
+        let sentinels: Vec<Value> = folder.with_role(Role::Sentinel).map(describe).collect();
+        let ca_file = folder.nodes[0].files_for_clients().into_iter().find(|(option, _)| *option == "cacert");
+        json!({
+            "nodes": servers.map(describe).collect::<Vec<_>>(),
+            "sentinels": sentinels,
+            "master_name": (!sentinels.is_empty()).then_some(conf::MASTER_NAME),
+            "password": folder.password(),
+            "ca_file": ca_file.map(|(_, path)| path),
+            "directory": folder.path.to_string_lossy(),
+        })
+    }
+
+    fn answer(&mut self, line: &[u8]) -> Result<Value, Error> {
+        let request = serde_json::from_slice(line)
+            .map_err(|error| Error::Usage(format!("invalid request: {error}")))?;
+        self.has_paused |= matches!(request, Request::Pause { .. });
+        let deployment = &self.deployment;
+        Ok(match request {
+            Request::Roles => json!(status::roles(&deployment.local)?),
+            Request::Process { port } => json!(status::Process::of(&self.node(port)?)),
+            Request::MasterOf { slot } => status::master_of(&deployment.local, slot.number()?)?.into(),
+            Request::Kill { port } => actions::kill(&self.node(port)?, &mut self.deployment)?.into(),
+            Request::Pause { port } => actions::pause(&self.node(port)?, deployment)?.into(),
+            Request::Resume { port } => actions::resume(&self.node(port)?, deployment)?.into(),
+            Request::Restart { port } => actions::restart(&self.node(port)?, &mut self.deployment)?.into(),
+            Request::Failover { port } => actions::failover(port, deployment)?.into(),
+            Request::MoveSlot { slot, port } => actions::move_slot(slot.number()?, port, deployment)?.into(),
+            Request::WaitReady { timeout_ms } => ready::wait(deployment, timeout_ms)?.into(),
+            Request::Reset => self.reset()?.into(),
+            Request::Logs => self.logs().into(),
+        })
+    }
+
+    /// Empties the nodes. If a test has changed more than their data, replaces them.
+    fn reset(&mut self) -> Result<(), Error> {
+        let is_restored = self.baseline.as_mut().is_some_and(|baseline| baseline.restore().is_ok());
+        if is_restored && !self.has_paused {
+            self.log_starts = self.nodes().iter().map(process::log_len).collect();
+            return Ok(());
+        }
+        (self.baseline, self.has_paused) = (None, false);
+        self.log_starts.fill(0);
+        self.deployment.renew()?;
+        self.take_baseline()
+    }
+
+    /// Returns the log of each node since the last reset, and the output of its process.
+    fn logs(&self) -> String {
+        let of_node = |(node, &start): (&NodeFolder, &u64)| {
+            let text =
+                process::read_from(&node.log_path(), start) + &process::read_from(&node.output_path(), 0);
+            let text = if text.is_empty() { "Nothing was logged since the last reset.\n" } else { &text };
+            format!("==> {} <==\n{text}", node.address())
+        };
+        self.nodes().iter().zip(&self.log_starts).map(of_node).collect::<Vec<_>>().join("\n")
+    }
+}

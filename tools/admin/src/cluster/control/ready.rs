@@ -1,0 +1,86 @@
+//! Waits until the running nodes serve all keys, agree about their roles, and have their links. Killed and paused
+//! nodes do not count.
+
+use super::status::running;
+use crate::clock::{POLL_MS, wait_until_solved};
+use crate::cluster::temporary::{Shape, Temporary};
+use crate::error::Error;
+use crate::node::conf::MASTER_NAME;
+use crate::node::folder::Role;
+use crate::node::up::LocalDeployment;
+use crate::operations::cluster::{Cluster, Member};
+use crate::operations::{handover, steady};
+use crate::survey::sentinel::{address_of, is_down};
+use client::{Address, Client, Info};
+
+pub fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
+    let timeout_ms = timeout_ms.unwrap_or(steady::PATIENCE_MS);
+    wait_until_solved("the nodes to be ready", timeout_ms, POLL_MS, deployment.interrupt, || {
+        let checked = match deployment.shape {
+            Shape::Cluster => check_cluster(&deployment.local),
+            Shape::Server => check_server(&deployment.local),
+            Shape::SentinelGroup { .. } => check_group(&deployment.local),
+        };
+        checked.map_err(|error| error.to_string())
+    })
+}
+
+/// Connects to the running nodes of a cluster.
+pub fn cluster(local: &LocalDeployment<'_>) -> Result<Cluster, Error> {
+    let members = running(local).map(|node| Member::connect(&node.address(), &local.auth));
+    Ok(Cluster::of_strangers(members.collect::<Result<_, _>>()?, &local.auth))
+}
+
+fn check_cluster(local: &LocalDeployment<'_>) -> Result<(), Error> {
+    let mut cluster = cluster(local)?;
+    if let Some(slot) = cluster.uncovered().first() {
+        return Err(Error::Unhealthy(format!("slot {slot} has no running master")));
+    }
+    let ids: Vec<String> = cluster.nodes().map(|node| node.id.clone()).collect();
+    for member in &mut cluster.members {
+        member.view.nodes.retain(|node| ids.contains(&node.id));
+        // A slot that the test has opened is served, too.
+        member.node.open_slots.clear();
+    }
+    handover::obstacle(&mut cluster).map_or(Ok(()), |text| Err(Error::Unhealthy(text)))
+}
+
+fn check_server(local: &LocalDeployment<'_>) -> Result<(), Error> {
+    let server = running(local).next().ok_or_else(|| Error::Unhealthy("the server is not running".into()))?;
+    Client::open(&server.address(), &local.auth)?.request(&["PING"])?;
+    Ok(())
+}
+
+fn check_group(local: &LocalDeployment<'_>) -> Result<(), Error> {
+    let master = Address::local(super::status::master_of(local, 0)?);
+    let addresses: Vec<Address> = running(local).map(|node| node.address()).collect();
+    for node in running(local).filter(|node| node.port != master.port) {
+        let mut client = Client::open(&node.address(), &local.auth)?;
+        if node.role == Role::Sentinel {
+            check_sentinel(&mut client, &master, &addresses)?;
+            continue;
+        }
+        let info = client.info()?;
+        if info.number("master_port") != Some(master.port.into()) || info.text("master_link_status") != "up" {
+            return Err(Error::refused(client.address(), format!("has no link to the master {master}")));
+        }
+    }
+    Ok(())
+}
+
+fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) -> Result<(), Error> {
+    let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
+    if address_of(&entry) != *master || entry.text("flags") != "master" {
+        let reason = format!("names {} with the flags {}", address_of(&entry), entry.text("flags"));
+        return Err(Error::refused(sentinel.address(), reason));
+    }
+    for list in ["REPLICAS", "SENTINELS"] {
+        let entries = sentinel.request(&["SENTINEL", list, MASTER_NAME])?;
+        let mut down =
+            entries.items().iter().map(Info::from_pairs).filter(is_down).map(|entry| address_of(&entry));
+        if let Some(address) = down.find(|address| running.contains(address)) {
+            return Err(Error::refused(sentinel.address(), format!("does not reach {address}")));
+        }
+    }
+    Ok(())
+}

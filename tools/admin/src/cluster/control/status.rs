@@ -1,0 +1,77 @@
+//! The state and the role of each node. Unlike a survey, this knows the processes, and never waits for a paused one.
+
+use crate::error::Error;
+use crate::node::folder::{NodeFolder, Role};
+use crate::node::process;
+use crate::node::up::LocalDeployment;
+use crate::operations::cluster::Member;
+use client::Client;
+use client::topology::SlotRange;
+use nix::unistd::Pid;
+use serde::Serialize;
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    Running,
+    Paused,
+    Stopped,
+}
+
+impl State {
+    pub fn of(node: &NodeFolder) -> State {
+        match process::pid_of(node) {
+            Some(pid) if process::is_paused(pid) => State::Paused,
+            Some(_) => State::Running,
+            None => State::Stopped,
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub struct Process {
+    state: State,
+    pid: Option<i32>,
+}
+
+impl Process {
+    pub fn of(node: &NodeFolder) -> Process {
+        Process { state: State::of(node), pid: process::pid_of(node).map(Pid::as_raw) }
+    }
+}
+
+#[derive(Serialize)]
+pub struct Server {
+    port: u16,
+    /// The port of its master, if it is a replica.
+    master: Option<u64>,
+    /// `None` outside a cluster.
+    slots: Option<Vec<SlotRange>>,
+}
+
+pub fn running<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeFolder> {
+    local.folder.nodes.iter().filter(|node| State::of(node) == State::Running)
+}
+
+/// Asks the running servers for their roles.
+pub fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
+    let ask = |node: &NodeFolder| {
+        let mut client = Client::open(&node.address(), &local.auth)?;
+        let master = client.info()?.number("master_port");
+        let slots = if node.role == Role::ClusterNode { Some(Member::of(client)?.node.slots) } else { None };
+        Ok(Server { port: node.port, master, slots })
+    };
+    running(local).filter(|node| node.role != Role::Sentinel).map(ask).collect()
+}
+
+/// Returns the port of the running master of a slot. Outside a cluster, the master has all slots.
+pub fn master_of(local: &LocalDeployment<'_>, slot: u16) -> Result<u16, Error> {
+    let has_slot = |slots: &[SlotRange]| slots.iter().any(|range| (range.first..=range.last).contains(&slot));
+    let mut masters = roles(local)?;
+    masters.retain(|server| server.master.is_none() && server.slots.as_deref().is_none_or(has_slot));
+    match masters.as_slice() {
+        [master] => Ok(master.port),
+        [] => Err(Error::Unhealthy("the master is not running, and no replica has replaced it yet".into())),
+        _ => Err(Error::Unhealthy("there are several masters: wait for the end of the failover".into())),
+    }
+}

@@ -1,0 +1,52 @@
+//! Gives one node the users, roles and directives that other nodes have.
+
+use super::differences::{self, Nodes};
+use super::{Command, Setup, Topic, command, rules};
+use client::printable;
+
+/// The directives that only a restart changes.
+const IMMUTABLE: [&[u8]; 2] = [b"databases", b"cluster-databases"];
+
+/// A value that a node lacks.
+pub struct Gap<'a> {
+    pub topic: Topic,
+    pub name: &'a [u8],
+    pub own: Option<&'a [u8]>,
+    pub wanted: &'a [u8],
+}
+
+/// Returns what most of the `models` have, and `node` has not.
+pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
+    let gap = |(topic, name): (Topic, &'a [u8])| {
+        let (own, wanted) = (node.get(topic, name), differences::variants(models, topic, name).first()?.0?);
+        let can_be_set = match topic {
+            Topic::Role | Topic::User => node.topics.contains_key(&topic),
+            Topic::Directive => own.is_some() && !IMMUTABLE.contains(&name),
+            Topic::Library | Topic::Index => false,
+        };
+        (can_be_set && own != Some(wanted)).then_some(Gap { topic, name, own, wanted })
+    };
+    differences::items(models).into_iter().filter_map(gap).collect()
+}
+
+impl Gap<'_> {
+    pub fn command(&self) -> Command {
+        match self.topic {
+            Topic::User => rules::replace_user(self.name, self.wanted),
+            Topic::Role => {
+                let reset = rules::words(b"clearselectors resetkeys resetchannels alldbs -@all");
+                let rules = reset.chain(rules::words(self.wanted)).map(Vec::from);
+                command(&[&"ACL", &"SETROLE", &self.name]).into_iter().chain(rules).collect()
+            }
+            _ => command(&[&"CONFIG", &"SET", &self.name, &self.wanted]),
+        }
+    }
+
+    /// Returns a text such as `the user 'a'` or `timeout '5'`.
+    pub fn describe(&self) -> String {
+        match self.topic {
+            Topic::Directive => format!("{} '{}'", printable(self.name), printable(self.wanted)),
+            topic => topic.naming(&[self.name]),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Compares the setups of nodes. No text contains a password or its hash.
+
+use super::rules::{self, Credentials};
+use super::{Setup, Topic};
+use crate::problems::listed;
+use client::{Address, printable};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub type Nodes<'a> = [(&'a Address, &'a Setup)];
+
+/// A sentence, and the addresses of the nodes that need attention.
+pub type Finding = (String, Vec<String>);
+
+/// A value, or `None` if the item is missing, and the addresses of the nodes that have it.
+pub type Variant<'a> = (Option<&'a [u8]>, Vec<String>);
+
+/// Returns each item that some node has.
+pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(Topic, &'a [u8])> {
+    let topics = nodes.iter().flat_map(|(_, setup)| &setup.topics);
+    topics.flat_map(|(topic, items)| items.keys().map(|name| (*topic, &name[..]))).collect()
+}
+
+/// Returns the values of an item, the most frequent first. A server that lacks a directive does not count.
+pub fn variants<'a>(nodes: &Nodes<'a>, topic: Topic, name: &[u8]) -> Vec<Variant<'a>> {
+    let knowing = nodes.iter().filter(|(_, setup)| setup.topics.contains_key(&topic));
+    let values = knowing.map(|&(address, setup)| (setup.get(topic, name), address));
+    let mut all =
+        Vec::from_iter(grouped(values.filter(|(value, _)| value.is_some() || topic != Topic::Directive)));
+    all.sort_by_key(|(value, addresses)| (Reverse(addresses.len()), value.is_none()));
+    all
+}
+
+/// Returns each key once, with its addresses.
+pub fn grouped<'a, K: Ord>(found: impl Iterator<Item = (K, &'a Address)>) -> BTreeMap<K, Vec<String>> {
+    let mut groups = BTreeMap::<K, Vec<String>>::new();
+    found.for_each(|(key, address)| groups.entry(key).or_default().push(address.to_string()));
+    groups
+}
+
+/// Items that differ in the same way share a finding.
+pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
+    let mut found = BTreeMap::<(Topic, Finding), Vec<&[u8]>>::new();
+    // The rules of synchronous replication report its mode.
+    for (topic, name) in
+        items(nodes).into_iter().filter(|item| *item != (Topic::Directive, b"replication-mode"))
+    {
+        if let [usual, others @ ..] = &variants(nodes, topic, name)[..]
+            && !others.is_empty()
+        {
+            let addresses = others.iter().flat_map(|(_, addresses)| addresses.clone()).collect();
+            found.entry((topic, (describe(topic, usual, others), addresses))).or_default().push(name);
+        }
+    }
+    let findings = found.into_iter().map(|((topic, (how, addresses)), names)| {
+        (format!("the nodes differ in {}: {how}", topic.naming(&names)), addresses)
+    });
+    findings.collect()
+}
+
+fn describe(topic: Topic, usual: &Variant<'_>, others: &[Variant<'_>]) -> String {
+    let part = |(value, addresses): &Variant<'_>| {
+        let what = match (topic, *value, usual.0) {
+            (_, None, _) => "missing".to_owned(),
+            (Topic::Directive, Some(value), _) => format!("'{}'", printable(value)),
+            (_, _, None) => "present only".to_owned(),
+            (Topic::Library, ..) => "other code".to_owned(),
+            (_, Some(a), Some(b)) if rules::rights(a) == rules::rights(b) => "other passwords".to_owned(),
+            _ => "other rules".to_owned(),
+        };
+        format!("{what} on {}", listed(addresses))
+    };
+    Vec::from_iter(others.iter().chain((topic == Topic::Directive).then_some(usual)).map(part)).join("; ")
+}
+
+pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
+    let found = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.unsaved(None)?, address))));
+    let finding = |(names, addresses): (String, Vec<String>)| {
+        (format!("a restart of {} would lose unsaved changes of {names}", listed(&addresses)), addresses)
+    };
+    found.into_iter().map(finding).collect()
+}
+
+/// Finds the links that could not be made again. `directives` names the place of their credentials.
+pub fn refused_links(nodes: &Nodes<'_>, directives: &str) -> Vec<Finding> {
+    let finding = |(link, callers): (&Credentials, Vec<String>)| {
+        let forbids = |setup: &Setup| setup.forbids_replication && setup.link.as_ref() == Some(link);
+        let others = nodes.iter().filter(|(address, _)| callers != [address.to_string()]);
+        let refusing = others.filter(|(_, setup)| setup.refuses(link) || forbids(setup));
+        let (may_log_in, refusing) =
+            grouped(refusing.map(|&(at, setup)| (!setup.refuses(link), at))).pop_first()?;
+        let reason = match (may_log_in, &link.hash) {
+            (true, _) => format!("the user '{}' may not run PSYNC", printable(link.user())),
+            (false, Some(_)) => format!("{directives} are not accepted"),
+            (false, None) => "masterauth is not set".to_owned(),
+        };
+        Some((
+            format!("a new link from {} to {} would fail: {reason}", listed(&callers), listed(&refusing)),
+            callers,
+        ))
+    };
+    let links = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.link.as_ref()?, address))));
+    links.into_iter().filter_map(finding).collect()
+}
+
+pub fn refused_sentinels(nodes: &Nodes<'_>) -> Option<Finding> {
+    let refusing = nodes.iter().filter(|(_, setup)| setup.report.text("sentinel_login_outdated") == "1");
+    let addresses = Vec::from_iter(refusing.map(|(address, _)| address.to_string()));
+    let text = format!(
+        "a new link from a Sentinel to {} would fail: its auth-pass is not accepted",
+        listed(&addresses)
+    );
+    (!addresses.is_empty()).then_some((text, addresses))
+}

@@ -1,0 +1,220 @@
+//! The setup of a node: its users, directives, function libraries and indexes, which should be the same on all nodes.
+
+pub mod rules;
+pub mod differences;
+pub mod alignment;
+
+use crate::error::Error;
+use client::{Client, ClientError, Info, Value, field, printable};
+use rules::Credentials;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+
+/// The directives that clients notice after a failover or a migration. All servers have the same defaults for them.
+#[rustfmt::skip]
+const SHARED_DIRECTIVES: &[&str] = &[
+    "maxmemory", "maxmemory-policy", "maxmemory-clients", "appendonly", "appendfsync", "save",
+    "replication-mode", "min-sync-replicas", "min-replicas-to-write", "min-replicas-max-lag",
+    "replica-read-only", "replica-serve-stale-data",
+    "cluster-node-timeout", "cluster-require-full-coverage", "cluster-allow-reads-when-down", "cluster-databases",
+    "notify-keyspace-events", "timeout", "proto-max-bulk-len", "client-query-buffer-limit",
+    "client-output-buffer-limit", "busy-reply-threshold", "acl-pubsub-default", "search-default-dialect",
+];
+
+/// The directives that are read besides.
+const OTHER_DIRECTIVES: &[&str] =
+    &["databases", "aclfile", "masteruser", "masterauth", "tls-auth-clients-user"];
+
+/// The words of a command.
+pub type Command = Vec<Vec<u8>>;
+
+pub fn command(words: &[&dyn AsRef<[u8]>]) -> Command {
+    words.iter().map(|word| word.as_ref().to_vec()).collect()
+}
+
+/// Roles come first, because users name them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Topic {
+    Role,
+    User,
+    Directive,
+    Library,
+    Index,
+}
+
+impl Topic {
+    /// Returns a text such as `the users 'a', 'b'`.
+    pub fn naming(self, names: &[impl AsRef<[u8]>]) -> String {
+        const NAMES_SHOWN: usize = 20;
+        let (one, several) = match self {
+            Topic::Role => ("role", "roles"),
+            Topic::User => ("user", "users"),
+            Topic::Directive => ("directive", "directives"),
+            Topic::Library => ("function library", "function libraries"),
+            Topic::Index => ("index", "indexes"),
+        };
+        let mut shown =
+            Vec::from_iter(names.iter().take(NAMES_SHOWN).map(|name| format!("'{}'", printable(name))));
+        shown.extend((names.len() > NAMES_SHOWN).then(|| format!("and {} more", names.len() - NAMES_SHOWN)));
+        format!("the {} {}", if names.len() == 1 { one } else { several }, shown.join(", "))
+    }
+}
+
+/// Values by their names: [rules], the value of a directive, the [digest] of a library, and nothing for an index.
+pub type Items = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Sends a command. Returns `None` for an error reply.
+pub type Ask<'a> = &'a mut dyn FnMut(&[&str]) -> Result<Option<Value>, ClientError>;
+
+/// Contains no password, only hashes.
+#[derive(Default)]
+pub struct Setup {
+    /// Without the topics that the node does not tell.
+    pub topics: BTreeMap<Topic, Items>,
+    /// With these, a server logs in to other servers, and a Sentinel to other Sentinels.
+    pub link: Option<Credentials>,
+    /// The user of `link` may not run PSYNC on this node.
+    pub forbids_replication: bool,
+    pub has_acl_file: bool,
+    /// `INFO setup`, which only Balas has.
+    pub report: Info,
+}
+
+impl Setup {
+    pub fn of(client: &mut Client) -> Result<Setup, Error> {
+        let ask: Ask<'_> = &mut |words| match client.call(words) {
+            Err(ClientError::Reply(_)) => Ok(None),
+            reply => reply.map(Some),
+        };
+        let info =
+            ask(&["INFO"]).map(|reply| Info::parse(&reply.map(|reply| reply.text()).unwrap_or_default()));
+        Ok(info.and_then(|info| Setup::read(&info, ask)).map_err(|error| error.at(client.address()))?)
+    }
+
+    pub fn read(info: &Info, ask: Ask<'_>) -> Result<Setup, ClientError> {
+        let mut setup = Setup::default();
+        if !info.text("balas_version").is_empty() {
+            setup.report =
+                Info::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
+        }
+        if let Some(list) = ask(&["ACL", "LIST"])? {
+            setup.topics.insert(Topic::Role, rules::parse_list(&list, "role"));
+            setup.topics.insert(Topic::User, rules::parse_list(&list, "user"));
+        }
+        if info.number("sentinel_masters").is_some() {
+            // Without sentinel-pass, a Sentinel uses its requirepass, which it does not tell.
+            let reply = ask(&["SENTINEL", "CONFIG", "GET", "sentinel-*"])?;
+            let link = reply.map(|reply| credentials(&reply, "sentinel-user", "sentinel-pass"));
+            setup.link = link.filter(|link| link.hash.is_some());
+            return Ok(setup);
+        }
+        setup.read_directives(info, ask)?;
+        if info.text("loading") == "0" && info.text("master_link_status") != "down" {
+            setup.read_dataset(info, ask)?;
+        }
+        Ok(setup)
+    }
+
+    fn read_directives(&mut self, info: &Info, ask: Ask<'_>) -> Result<(), ClientError> {
+        let Some(reply) = ask(&[&["CONFIG", "GET"], SHARED_DIRECTIVES, OTHER_DIRECTIVES].concat())? else {
+            return Ok(());
+        };
+        let databases = (info.text("cluster_enabled") == "0").then_some(&"databases");
+        let values = SHARED_DIRECTIVES.iter().chain(databases).filter_map(|&name| {
+            let mut value = field(&reply, name)?.bytes()?.to_vec();
+            if name == "notify-keyspace-events" {
+                value.sort_unstable();
+            }
+            Some((name.into(), value))
+        });
+        self.topics.insert(Topic::Directive, values.collect());
+        self.has_acl_file = !bytes_of(&reply, "aclfile").is_empty();
+        let link = credentials(&reply, "masteruser", "masterauth");
+        if let (Some(rules), Ok(user)) = (self.get(Topic::User, link.user()), str::from_utf8(link.user()))
+            && !rules.ends_with(b"+@all")
+        {
+            let verdict = ask(&["ACL", "DRYRUN", user, "PSYNC", "?", "-1"])?;
+            self.forbids_replication = verdict.is_some_and(|verdict| verdict.text() != "OK");
+        }
+        let may_use_certificate = !matches!(bytes_of(&reply, "tls-auth-clients-user"), b"" | b"off");
+        self.link = Some(link).filter(|link| link.hash.is_some() || !may_use_certificate);
+        Ok(())
+    }
+
+    /// Asks only for what INFO shows, because a node counts an unknown command as an error.
+    fn read_dataset(&mut self, info: &Info, ask: Ask<'_>) -> Result<(), ClientError> {
+        let libraries = match info.number("number_of_libraries") {
+            Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.map(Value::into_items),
+            _ => Some(Vec::new()),
+        };
+        let library =
+            |one: &Value| (bytes_of(one, "library_name").to_vec(), digest(bytes_of(one, "library_code")));
+        self.topics.extend(libraries.map(|all| (Topic::Library, all.iter().map(library).collect())));
+
+        let has_stock_module = info.text("balas_version").is_empty() && !info.text("module").is_empty();
+        let search = if has_stock_module { ask(&["INFO", "search"])? } else { None };
+        let search = search.map(|reply| Info::parse(&reply.text()));
+        let indexes = match search.as_ref().unwrap_or(info).number("search_number_of_indexes") {
+            Some(1..) => ask(&["FT._LIST"])?.map(Value::into_items),
+            _ => Some(Vec::new()),
+        };
+        // FT.INFO would ask all shards, and count as a use of a temporary index.
+        let index = |name: &Value| (name.text().into_bytes(), Vec::new());
+        self.topics.extend(indexes.map(|all| (Topic::Index, all.iter().map(index).collect())));
+        Ok(())
+    }
+
+    pub fn get(&self, topic: Topic, name: &[u8]) -> Option<&[u8]> {
+        self.topics.get(&topic)?.get(name).map(Vec::as_slice)
+    }
+
+    /// Whether the node is known to refuse a login.
+    pub fn refuses(&self, login: &Credentials) -> bool {
+        self.topics.contains_key(&Topic::User) && !login.fit(self.get(Topic::User, login.user()))
+    }
+
+    pub fn tells_unsaved(&self) -> bool {
+        self.report.prefixed("unsaved_").next().is_some()
+    }
+
+    /// Names the changes that a restart would lose: all, or `only` that of one user or directive.
+    pub fn unsaved(&self, only: Option<&str>) -> Option<String> {
+        // `balas cluster up` opens the HTTP port after each start.
+        let is_wanted = |name: &str| only.map_or(name != "http-port", |only| name == only);
+        let lists = [(Topic::User, "unsaved_users"), (Topic::Directive, "unsaved_directives")];
+        let parts = Vec::from_iter(lists.into_iter().filter_map(|(topic, list)| {
+            let names = Vec::from_iter(
+                self.report.text(list).split_ascii_whitespace().filter(|name| is_wanted(name)),
+            );
+            (!names.is_empty()).then(|| topic.naming(&names))
+        }));
+        (!parts.is_empty()).then(|| parts.join(" and "))
+    }
+
+    /// Returns the commands with which a server saves these topics. The others are a part of its dataset.
+    pub fn save_commands(&self, topics: &[Topic]) -> Vec<Command> {
+        let has_users = topics.contains(&Topic::User) || topics.contains(&Topic::Role);
+        let users = (has_users && self.has_acl_file).then(|| command(&[&"ACL", &"SAVE"]));
+        let rewrites = topics.contains(&Topic::Directive) || has_users && !self.has_acl_file;
+        users.into_iter().chain(rewrites.then(|| command(&[&"CONFIG", &"REWRITE"]))).collect()
+    }
+}
+
+/// Returns the SHA-256 in hexadecimal digits.
+pub fn digest(bytes: &[u8]) -> Vec<u8> {
+    Sha256::digest(bytes).iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).collect()
+}
+
+/// Returns a value of an array of names and values, or nothing.
+pub fn bytes_of<'a>(pairs: &'a Value, name: &str) -> &'a [u8] {
+    field(pairs, name).and_then(Value::bytes).unwrap_or_default()
+}
+
+fn credentials(pairs: &Value, user: &str, password: &str) -> Credentials {
+    Credentials::new(bytes_of(pairs, user), bytes_of(pairs, password))
+}
+
+/// Returns the text of an error without the arguments that a node quotes for an unknown command.
+pub fn without_arguments(error: &impl ToString) -> String {
+    error.to_string().split(", with args").next().unwrap_or_default().to_owned()
+}

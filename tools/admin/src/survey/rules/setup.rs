@@ -1,0 +1,31 @@
+//! What works now, but not after a failover, a restart or a lost connection. These are only warnings.
+
+use crate::setup::differences::{self, Finding};
+use crate::survey::layout::{Layout, Member};
+use crate::survey::overview::{Kind, Problem, Severity};
+use crate::survey::target::Targets;
+
+pub(in crate::survey) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
+    const OF_SERVERS: &str = "masteruser and masterauth";
+    let mut found = compare(layout.sentinels.iter(), targets, "sentinel-user and sentinel-pass");
+    if layout.kind == Kind::Cluster {
+        found.extend(compare(layout.members(), targets, OF_SERVERS));
+    } else {
+        found.extend(layout.shards.iter().flat_map(|shard| compare(shard.nodes.iter(), targets, OF_SERVERS)));
+    }
+    found.into_iter().map(|(text, nodes)| Severity::Warning.problem(text).on(nodes)).collect()
+}
+
+fn compare<'a>(
+    members: impl Iterator<Item = &'a Member>,
+    targets: &Targets,
+    credentials: &str,
+) -> Vec<Finding> {
+    let nodes =
+        Vec::from_iter(members.filter_map(|member| Some((&member.address, &*member.sample(targets)?.setup))));
+    let mut found = differences::refused_links(&nodes, credentials);
+    found.extend(differences::refused_sentinels(&nodes));
+    found.extend(differences::between(&nodes));
+    found.extend(differences::unsaved(&nodes));
+    found
+}

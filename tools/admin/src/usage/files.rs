@@ -1,0 +1,42 @@
+//! Counts all keys of RDB files or of a backup.
+
+use super::report::Report;
+use super::sums::Key;
+use super::tally::Tally;
+use crate::args::backup::WAIT_S;
+use crate::args::memory::Memory;
+use crate::backup::{self, Location, Record, check_value, progress};
+use crate::error::Error;
+use client::printable;
+
+/// What an expiry time adds to an entry.
+const EXPIRY_BYTES: u64 = 8;
+
+pub fn measure(args: &Memory) -> Result<Report, Error> {
+    let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
+    let archive = backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest)?;
+    let mut tally = Tally::new(&args.separators);
+    let bar = progress::of_bytes("reading", archive.bytes());
+    for file in &archive.files {
+        let source = &printable(file.path.display().to_string());
+        file.read(&mut bar.wrap_read(file.whole()), |record| {
+            if let Record::Key(key) = record
+                && let Some(memory) = check_value(file, &key)?
+            {
+                let has_expiry = key.raw.expire_at_ms.is_some();
+                tally.add(&Key {
+                    name: &key.raw.key,
+                    type_name: key.raw.form.value_type().map_or("other", |known| known.name()),
+                    bytes: memory.bytes.saturating_add(u64::from(has_expiry) * EXPIRY_BYTES),
+                    has_expiry,
+                    database: key.db,
+                    source,
+                    weight: 1.0,
+                });
+            }
+            Ok(())
+        })?;
+    }
+    let method = "Every key was counted, also if it has expired since. The sizes are about those that Balas would need.";
+    Ok(Report { notes: vec![archive.description(), method.to_owned()], ..tally.finish(Some(0)) })
+}

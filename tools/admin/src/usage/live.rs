@@ -1,0 +1,177 @@
+//! Measures one node of each shard, and says how exact the result is.
+
+use super::reader::{Rate, Reader};
+use super::report::{Balance, Report};
+use super::tally::Tally;
+use crate::args::memory::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
+use crate::error::Error;
+use crate::survey::{Kind, Node, Overview, Role, State};
+use crate::table::bytes;
+use client::{Auth, Info};
+
+const NODES_AT_ONCE: usize = 16;
+
+/// The fields of INFO with memory that belongs to no key.
+const OVERHEADS: [&str; 8] = [
+    "used_memory_startup",
+    "used_memory_scripts",
+    "mem_clients_normal",
+    "mem_total_replication_buffers",
+    "mem_cluster_links",
+    "mem_aof_buffer",
+    "mem_snapshot_buffer",
+    "search_used_memory_indexes",
+];
+
+pub struct Options {
+    /// `None` counts every key.
+    pub samples: Option<u64>,
+    pub separators: String,
+    /// `None` means all.
+    pub database: Option<u64>,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options { samples: Some(DEFAULT_SAMPLES), separators: DEFAULT_SEPARATORS.into(), database: None }
+    }
+}
+
+/// Uses only the calling thread. `progress` gets the number of keys that are done, and can end the measurement with an error.
+///
+/// A node that fails is in [`Report::errors`], unless nothing at all was measured.
+pub fn measure(
+    overview: &Overview,
+    auth: &Auth,
+    options: &Options,
+    progress: &mut dyn FnMut(u64) -> Result<(), Error>,
+) -> Result<Report, Error> {
+    let (nodes, mut errors) = choose_nodes(overview);
+    let rate = rate_for(&nodes, options.samples);
+    let mut waiting = nodes.iter().filter_map(|node| node.target.as_ref());
+    let (mut tally, mut readers, mut done_keys) = (Tally::new(&options.separators), Vec::new(), 0);
+    let (mut balance, mut certain_bytes) = (Balance::default(), Some(0));
+    loop {
+        while readers.len() < NODES_AT_ONCE
+            && let Some(address) = waiting.next()
+        {
+            match Reader::open(address, auth, rate, options.database) {
+                Ok(reader) => readers.push(reader),
+                Err(error) => errors.push(error.at(address).to_string()),
+            }
+        }
+        if readers.is_empty() {
+            break;
+        }
+        let sent: Vec<_> = readers.iter_mut().map(|reader| reader.send(&mut tally)).collect();
+        for (mut reader, sent) in std::mem::take(&mut readers).into_iter().zip(sent) {
+            certain_bytes = certain_bytes.zip(reader.certain_bytes).map(|(all, own)| own.max(all));
+            match sent.and_then(|has_sent| has_sent.then(|| reader.receive(&mut tally)).transpose()) {
+                Ok(Some(keys)) => {
+                    done_keys += keys;
+                    readers.push(reader);
+                }
+                Ok(None) => add_node(&mut balance, &reader.info),
+                Err(error) => errors.push(format!("{}: {error}", reader.source)),
+            }
+        }
+        progress(done_keys)?;
+    }
+    if tally.moved_keys > 0.0 {
+        errors.push(format!("about {} keys have moved to other nodes meanwhile", tally.moved_keys));
+    }
+    let hits = tally.hits;
+    let mut report = Report { errors, ..tally.finish(certain_bytes) };
+    if report.measured_keys == 0 && !report.errors.is_empty() {
+        return Err(Error::Unhealthy(report.errors.join("; ")));
+    }
+    let has_all_keys = report.errors.is_empty() && report.hidden_keys == 0 && options.database.is_none();
+    balance.unexplained_bytes =
+        balance.used_bytes.saturating_sub(balance.overhead_bytes).saturating_sub(report.total.bytes);
+    report.balance = has_all_keys.then_some(balance);
+    report.notes = notes(&report, hits);
+    let replicas = nodes.iter().filter(|node| node.role == Role::Replica);
+    report
+        .notes
+        .extend(replicas.map(|node| format!("The replica {} stands in for its master.", node.address)));
+    Ok(report)
+}
+
+/// Returns the master of each shard, or else a replica with data, and why the other shards have none.
+fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
+    let (mut nodes, mut errors) = (Vec::new(), Vec::new());
+    for shard in &overview.shards {
+        let has_data = |node: &&Node| match node.state {
+            State::Up => true,
+            State::NoLink => node.figures.keys > Some(0),
+            _ => false,
+        };
+        let reachable = || shard.nodes.iter().filter(|node| node.target.is_some());
+        // A master that is only late gets another chance.
+        let is_needed = overview.kind != Kind::Cluster || !shard.slots.is_empty();
+        let master = reachable().find(|node| is_needed && node.role == Role::Master);
+        match reachable().find(has_data).or(master) {
+            Some(node) => nodes.push(node),
+            None if is_needed => errors.push(format!("no node of shard {} can be reached", shard.number)),
+            None => {}
+        }
+    }
+    (nodes, errors)
+}
+
+fn rate_for(nodes: &[&Node], samples: Option<u64>) -> Rate {
+    let per_sample = |figure: fn(&Node) -> Option<u64>| {
+        let sum = nodes.iter().filter_map(|node| figure(node)).fold(0, u64::saturating_add);
+        samples.and_then(|samples| sum.checked_div(samples)).unwrap_or(1).max(1)
+    };
+    Rate {
+        one_in: per_sample(|node| node.figures.keys),
+        certain_bytes: per_sample(|node| node.figures.memory_bytes),
+    }
+}
+
+fn add_node(balance: &mut Balance, info: &Info) {
+    let used = info.number("used_memory").unwrap_or(0);
+    let overhead = OVERHEADS.iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add);
+    balance.used_bytes = balance.used_bytes.saturating_add(used);
+    balance.overhead_bytes = balance.overhead_bytes.saturating_add(overhead.min(used));
+}
+
+fn notes(report: &Report, hits: u64) -> Vec<String> {
+    let sample = format!(
+        "The figures come from a sample of {} keys, with margins for 95% confidence.",
+        report.measured_keys
+    );
+    let mut notes = vec![match report.certain_bytes {
+        Some(0) if report.errors.is_empty() && report.hidden_keys == 0 => "Every key was counted.".to_owned(),
+        Some(0) => "Every key that could be read was counted.".to_owned(),
+        Some(size) => format!("{sample} Every key of {} or more is in it.", bytes(size)),
+        None => format!("{sample} It can miss a few very large keys, which the margins do not cover."),
+    }];
+    if let Some(Balance { used_bytes, overhead_bytes, unexplained_bytes }) = report.balance {
+        let [used, overhead, rest] = [used_bytes, overhead_bytes, unexplained_bytes].map(bytes);
+        let doubt = if report.certain_bytes.is_none() {
+            ", and any large keys that the sample has missed"
+        } else {
+            ""
+        };
+        notes.push(format!(
+            "The measured nodes use {used}, of which {overhead} are the servers themselves, buffers and search indexes."
+        ));
+        notes.extend((unexplained_bytes > 0).then(|| {
+            format!("The keys do not explain {rest}. This includes their tables and the rounding of the allocator{doubt}.")
+        }));
+    }
+    if report.hidden_keys > 0 {
+        notes.push(format!(
+            "The user may not read about {} of the keys. They are left out.",
+            report.hidden_keys
+        ));
+    }
+    if hits > 0 {
+        notes.push(format!(
+            "This has added {hits} to keyspace_hits on Redis, Valkey or an earlier release of Balas."
+        ));
+    }
+    notes
+}

@@ -1,0 +1,68 @@
+//! `balas memory` and the view of the dashboard: which keys fill the memory. `docs/internals/memory-usage.md` has the reasons.
+//!
+//! ```text
+//!  nodes ──▶ reader ──▶ live ──┐
+//!                              ├──▶ tally ──▶ Report ──▶ text, JSON
+//!  dumps, backups ──▶ files ───┘      └──▶ prefixes ──▶ names
+//! ```
+
+mod report;
+mod sums;
+mod names;
+mod prefixes;
+mod tally;
+mod reader;
+mod live;
+mod files;
+mod text;
+
+use crate::args::memory::Memory;
+use crate::backup::progress;
+use crate::error::Error;
+use crate::survey::Survey;
+use client::{Address, printable};
+
+pub use live::{Options, measure};
+pub use report::Report;
+
+pub(crate) fn run(args: &Memory) -> Result<(), Error> {
+    let report = match &args.node {
+        Some(seed) => of_deployment(seed, args)?,
+        None => files::measure(args)?,
+    };
+    if args.json {
+        print_line!("{}", serde_json::to_string(&report).expect("a report has a form in JSON"));
+    } else {
+        text::print(&report);
+    }
+    if report.errors.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Unhealthy(format!("the result is incomplete: {}", report.errors.join("; "))))
+}
+
+fn of_deployment(seed: &Address, args: &Memory) -> Result<Report, Error> {
+    let logins = args.login.load()?;
+    let (mut overview, doubt) = Survey::of_any(seed, &logins)?;
+    if let Some(name) = &args.master {
+        overview.shards.retain(|shard| shard.name.as_ref() == Some(name));
+        if overview.shards.is_empty() {
+            return Err(Error::refused(
+                seed,
+                format!("monitors no master with the name '{}'", printable(name)),
+            ));
+        }
+    }
+    let options = Options {
+        samples: (!args.full).then_some(args.samples),
+        separators: args.separators.clone(),
+        database: args.login.servers.defaults.database.map(|db| db as u64),
+    };
+    let bar = progress::of_keys("measuring", overview.totals.keys);
+    let mut report = measure(&overview, &logins.servers, &options, &mut |keys| {
+        bar.set_position(keys);
+        Ok(())
+    })?;
+    report.errors.extend(doubt.map(|problem| problem.text));
+    Ok(report)
+}

@@ -1,0 +1,66 @@
+//! Splits the names of keys into segments, and replaces their variable parts with `*`.
+
+/// A name with more segments ends with `*`.
+const SEGMENTS_MAX: usize = 8;
+/// Of a longer segment, only the first word is kept.
+const SEGMENT_BYTES_MAX: usize = 100;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Segment {
+    pub text: Vec<u8>,
+    /// `None` for the end of a name.
+    pub separator: Option<u8>,
+}
+
+impl Segment {
+    /// Stands for any rest of a name.
+    pub fn rest() -> Segment {
+        Segment { text: b"*".to_vec(), separator: None }
+    }
+
+    fn with_star(&self, head: &[u8], tail: &[u8]) -> Segment {
+        Segment { text: [head, b"*", tail].concat(), separator: self.separator }
+    }
+
+    /// Replaces the words from the first to the last digit: `job-7f3a-01.log` gives `job-*.log`, and `user42` gives `user*`.
+    pub fn without_id(&self) -> Segment {
+        let text = &self.text[..];
+        let (Some(first), Some(last)) =
+            (text.iter().position(u8::is_ascii_digit), text.iter().rposition(u8::is_ascii_digit))
+        else {
+            return self.clone();
+        };
+        let word_end = |at: usize| at + text[at..].iter().take_while(|b| b.is_ascii_alphanumeric()).count();
+        let start = first - text[..first].iter().rev().take_while(|b| b.is_ascii_alphabetic()).count();
+        let is_numbered_word = text[first..word_end(first)].iter().all(u8::is_ascii_digit)
+            && !text[start..first].iter().all(u8::is_ascii_hexdigit);
+        self.with_star(&text[..if is_numbered_word { first } else { start }], &text[word_end(last)..])
+    }
+
+    /// Keeps only the first of several words: `session_qwerty` gives `session_*`.
+    pub fn first_word(&self) -> Segment {
+        let ends_word = |pair: &[u8]| pair[0].is_ascii_alphanumeric() && b"_-.#= ".contains(&pair[1]);
+        let end = self.text.windows(2).take(SEGMENT_BYTES_MAX).position(ends_word);
+        self.with_star(&self.text[..end.map_or(0, |at| at + 2)], b"")
+    }
+
+    pub fn any(&self) -> Segment {
+        self.with_star(b"", b"")
+    }
+}
+
+/// The last segment has no ID, because that would make a prefix of each key.
+pub fn segments<'n>(name: &'n [u8], separators: &'n [u8]) -> impl Iterator<Item = Segment> + 'n {
+    let mut end = 0;
+    name.splitn(SEGMENTS_MAX + 1, |byte| separators.contains(byte)).enumerate().map(move |(depth, text)| {
+        end += text.len() + 1;
+        let kept = &text[..text.len().min(SEGMENT_BYTES_MAX)];
+        let segment = Segment { text: kept.to_vec(), separator: name.get(end - 1).copied() };
+        match segment.separator {
+            _ if depth == SEGMENTS_MAX => Segment::rest(),
+            _ if kept.len() < text.len() => segment.first_word(),
+            Some(_) => segment,
+            None => segment.without_id(),
+        }
+    })
+}

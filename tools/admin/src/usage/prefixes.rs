@@ -1,0 +1,127 @@
+//! A tree of the prefixes of names, which stays small for any number of them.
+//!
+//! Whenever it has grown by some nodes, small siblings are merged under a name with `*`. As in lossy counting, a prefix
+//! loses at most [`PRECISION`] of all memory to such a sibling, in whatever order the keys come.
+
+use super::names::Segment;
+use super::report::Prefix;
+use super::sums::{Breakdown, Sums};
+use client::printable;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const PRECISION: f64 = 0.001;
+const NEW_NODES_MAX: usize = 8000;
+/// So many similar siblings keep their names, however small they are.
+const SIBLINGS_KEPT: usize = 32;
+
+type Generalize = fn(&Segment) -> Segment;
+
+/// The ways to merge siblings, each with the share of the parent from which a node keeps its name in the result.
+const MERGES: [(Generalize, f64); 3] =
+    [(Segment::without_id, 0.05), (Segment::first_word, 0.005), (Segment::any, 0.005)];
+
+#[derive(Default)]
+pub struct Tree {
+    root: Node,
+    new_nodes: usize,
+    /// Nodes of up to this size were merged the last time.
+    small_bytes: f64,
+}
+
+#[derive(Default)]
+struct Node {
+    by_type: Breakdown,
+    /// The most that earlier nodes of this name can have had when they were merged.
+    lost_bytes: f64,
+    children: BTreeMap<Segment, Box<Node>>,
+}
+
+impl Tree {
+    pub fn add(&mut self, name: impl Iterator<Item = Segment>, type_number: u64, sums: &Sums) {
+        let mut node = &mut self.root;
+        node.by_type.add(type_number, sums);
+        for segment in name {
+            node = node.children.entry(segment).or_insert_with(|| {
+                self.new_nodes += 1;
+                Box::new(Node { lost_bytes: self.small_bytes, ..Node::default() })
+            });
+            node.by_type.add(type_number, sums);
+        }
+        if self.new_nodes >= NEW_NODES_MAX {
+            (self.new_nodes, self.small_bytes) = (0, self.root.bytes() * PRECISION);
+            self.root.compact(&|node, _| node.bytes() + node.lost_bytes <= self.small_bytes);
+        }
+    }
+
+    /// Returns the prefix of all keys, with at least one other in it if there are keys.
+    pub fn finish(mut self, type_name: &dyn Fn(u64) -> String) -> Prefix {
+        let small_bytes = self.root.bytes() * PRECISION;
+        self.root.compact(&|node, kept_bytes| node.bytes() < small_bytes.max(kept_bytes));
+        self.root.prefix(b"", type_name)
+    }
+}
+
+impl Node {
+    fn bytes(&self) -> f64 {
+        self.by_type.total().bytes
+    }
+
+    fn absorb(&mut self, other: Node) {
+        self.by_type.merge(&other.by_type);
+        self.lost_bytes = self.lost_bytes.max(other.lost_bytes);
+        for (segment, child) in other.children {
+            self.children.entry(segment).or_default().absorb(*child);
+        }
+    }
+
+    /// `is_small` also gets the size from which a node would keep its name in the result.
+    fn compact(&mut self, is_small: &dyn Fn(&Node, f64) -> bool) {
+        if self.children.len() > 1 && is_small(self, 0.0) {
+            let rest = Node { by_type: self.by_type.clone(), ..Node::default() };
+            self.children = [(Segment::rest(), Box::new(rest))].into();
+        }
+        for (generalize, share) in MERGES {
+            let kept_bytes = self.bytes() * share;
+            self.merge_children(generalize, &|child| is_small(child, kept_bytes));
+        }
+        self.children.values_mut().for_each(|child| child.compact(is_small));
+    }
+
+    fn merge_children(&mut self, generalize: Generalize, is_small: &dyn Fn(&Node) -> bool) {
+        let mut groups = BTreeMap::<Segment, Vec<_>>::new();
+        for (segment, child) in std::mem::take(&mut self.children) {
+            match Some(generalize(&segment)).filter(|general| *general != segment && is_small(&child)) {
+                Some(general) => groups.entry(general).or_default().push((segment, child)),
+                None => drop(self.children.insert(segment, child)),
+            }
+        }
+        for (general, members) in groups {
+            let is_merged = members.len() > SIBLINGS_KEPT || self.children.contains_key(&general);
+            if is_merged {
+                let merged = self.children.entry(general).or_default();
+                members.into_iter().for_each(|(_, child)| merged.absorb(*child));
+            } else {
+                for (segment, child) in members {
+                    self.children.entry(segment).or_default().absorb(*child);
+                }
+            }
+        }
+    }
+
+    fn prefix(&self, path: &[u8], type_name: &dyn Fn(u64) -> String) -> Prefix {
+        let inner = self.children.iter().map(|(segment, child)| {
+            let mut prefix =
+                child.prefix(&[path, &segment.text, segment.separator.as_slice()].concat(), type_name);
+            if prefix.prefixes.len() == 1 { prefix.prefixes.remove(0) } else { prefix }
+        });
+        let mut prefixes: Vec<Prefix> = inner.collect();
+        prefixes.sort_by_key(|prefix| Reverse(prefix.amount.bytes));
+        Prefix {
+            name: printable(path) + if prefixes.is_empty() { "" } else { "*" },
+            amount: self.by_type.total().amount(),
+            types: self.by_type.parts(type_name),
+            prefixes,
+        }
+    }
+}

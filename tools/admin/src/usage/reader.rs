@@ -1,0 +1,241 @@
+//! Draws the sample of one node, in short rounds. Sending and receiving are separate, so one thread keeps many nodes busy.
+
+use super::sums::Key;
+use super::tally::Tally;
+use client::{Address, Auth, Client, ClientError, Info, Value};
+use std::collections::BTreeSet;
+
+/// The keys that one SCAN with USAGE visits.
+const VISITED_PER_ROUND: u64 = 1000;
+/// The keys that a round asks about with three commands each.
+const NAMES_PER_ROUND: u64 = 100;
+/// From so many elements, Redis and Valkey estimate the size of a collection.
+const ELEMENTS: &[u8] = b"32";
+/// A small database gets a sample of this size, however large the others are.
+const DATABASE_SAMPLES_MIN: u64 = 1000;
+
+/// How many keys are drawn.
+#[derive(Clone, Copy)]
+pub struct Rate {
+    pub one_in: u64,
+    /// With [`Method::Usage`], each key of this size is drawn.
+    pub certain_bytes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    /// The node visits all keys, and draws them by their sizes.
+    Usage,
+    /// The first keys of SCAN. They are a fair sample only if one table has all keys.
+    Scan,
+    /// RANDOMKEY, which chooses a slot in proportion to its keys.
+    Random,
+}
+
+/// The pass through one database.
+struct Pass {
+    database: u64,
+    method: Method,
+    one_in: u64,
+    cursor: String,
+    /// How many more names are wanted. 0 at the end of a scan.
+    wanted: u64,
+    /// The names that the next round asks about.
+    names: Vec<Vec<u8>>,
+    /// The drawn keys that are too large to stand for others.
+    outliers: BTreeSet<Vec<u8>>,
+}
+
+pub struct Reader {
+    client: Client,
+    pub source: String,
+    pub info: Info,
+    /// Each key of this size has been drawn. `None` if there is no such size.
+    pub certain_bytes: Option<u64>,
+    rate: Rate,
+    method: Method,
+    /// The databases that have not begun, with their numbers of keys.
+    databases: std::vec::IntoIter<(u64, u64)>,
+    pass: Option<Pass>,
+}
+
+impl Reader {
+    pub fn open(
+        address: &Address,
+        auth: &Auth,
+        rate: Rate,
+        database: Option<u64>,
+    ) -> Result<Reader, ClientError> {
+        let mut client = Client::connect(address, auth)?;
+        let info = client.info().map_err(|error| error.cause)?;
+        let method = method_for(&mut client, &info)?;
+        if method != Method::Usage && info.text("cluster_enabled") == "1" && info.text("role") != "master" {
+            client.call(&["READONLY"])?;
+        }
+        let databases = info.databases().filter(|(db, _)| database.is_none_or(|only| only == *db));
+        let (databases, source) =
+            (Vec::from_iter(databases).into_iter(), client::printable(address.to_string()));
+        Ok(Reader { client, source, info, certain_bytes: Some(0), rate, method, databases, pass: None })
+    }
+
+    /// Begins a round. Returns false if the sample is complete.
+    pub fn send(&mut self, tally: &mut Tally) -> Result<bool, ClientError> {
+        if self.pass.as_ref().is_none_or(|pass| pass.wanted == 0 && pass.names.is_empty()) {
+            self.pass = self.next_pass(tally)?;
+        }
+        let (Some(pass), connection) = (&self.pass, self.client.connection()) else { return Ok(false) };
+        for name in &pass.names {
+            // None of these counts as a use of the key. Only PTTL needs the right to read it.
+            connection.queue(&[&b"MEMORY"[..], b"USAGE", name, b"SAMPLES", ELEMENTS]);
+            connection.queue(&[&b"TYPE"[..], name]);
+            connection.queue(&[&b"PTTL"[..], name]);
+        }
+        match pass.method {
+            _ if pass.wanted == 0 => {}
+            Method::Usage => {
+                let [one_in, bytes, count] = [pass.one_in, self.rate.certain_bytes, VISITED_PER_ROUND]
+                    .map(|number| number.to_string());
+                connection.queue(&["SCAN", &pass.cursor, "USAGE", &one_in, &bytes, "COUNT", &count]);
+            }
+            Method::Scan => connection.queue(&["SCAN", &pass.cursor, "COUNT", &NAMES_PER_ROUND.to_string()]),
+            Method::Random => {
+                (0..pass.wanted.min(NAMES_PER_ROUND)).for_each(|_| connection.queue(&["RANDOMKEY"]))
+            }
+        }
+        connection.flush().map(|()| true)
+    }
+
+    fn next_pass(&mut self, tally: &mut Tally) -> Result<Option<Pass>, ClientError> {
+        for (database, keys) in &mut self.databases {
+            let selected = (database != 0).then(|| self.client.call(&["SELECT", &database.to_string()]));
+            match selected.transpose().and_then(|_| self.client.call(&["SCAN", "0", "COUNT", "1"])) {
+                Err(error) if is_hidden(&error) => {
+                    tally.hidden_keys += keys as f64;
+                    continue;
+                }
+                other => drop(other?),
+            }
+            let one_in = self.rate.one_in.min(keys / DATABASE_SAMPLES_MIN).max(1);
+            let (method, wanted, certain_bytes) = match (self.method, one_in) {
+                (Method::Usage, 1) => (Method::Usage, u64::MAX, Some(0)),
+                (Method::Usage, _) => (Method::Usage, u64::MAX, Some(self.rate.certain_bytes)),
+                (_, 1) => (Method::Scan, u64::MAX, Some(0)),
+                (method, _) => (method, keys / one_in, None),
+            };
+            self.certain_bytes = self.certain_bytes.zip(certain_bytes).map(|(old, new)| old.max(new));
+            let (cursor, names, outliers) = ("0".to_owned(), Vec::new(), BTreeSet::new());
+            return Ok(Some(Pass { database, method, one_in, cursor, wanted, names, outliers }));
+        }
+        Ok(None)
+    }
+
+    /// Ends a round. Returns the number of keys that it stands for.
+    pub fn receive(&mut self, tally: &mut Tally) -> Result<u64, ClientError> {
+        let Reader { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
+        let (database, source, weight) = (pass.database, source.as_str(), pass.one_in as f64);
+        let blank = Key { name: b"", type_name: "", bytes: 0, has_expiry: false, database, source, weight };
+        let covered = pass.names.len() as u64 * pass.one_in;
+        pass.receive_details(client, info.number("used_memory").unwrap_or(u64::MAX), &blank, tally)?;
+        let items = pass.receive_items(client)?;
+        if pass.method == Method::Usage {
+            items.iter().for_each(|item| add_usage(item, &blank, tally));
+            return Ok(VISITED_PER_ROUND);
+        }
+        pass.names = items.iter().filter_map(Value::bytes).map(Vec::from).collect();
+        Ok(covered)
+    }
+}
+
+impl Pass {
+    /// Reads the replies about `names`. `blank` has the fields that all keys of the pass share.
+    fn receive_details(
+        &mut self,
+        client: &mut Client,
+        used_bytes: u64,
+        blank: &Key<'_>,
+        tally: &mut Tally,
+    ) -> Result<(), ClientError> {
+        for name in std::mem::take(&mut self.names) {
+            let connection = client.connection();
+            let replies = [connection.reply()?, connection.reply()?, connection.reply()?];
+            match replies.iter().find_map(Value::error).map(ClientError::Reply) {
+                Some(error) if is_hidden(&error) => tally.hidden_keys += blank.weight,
+                Some(error) if ["MOVED", "ASK"].contains(&error.code()) => tally.moved_keys += blank.weight,
+                Some(error) => return Err(error),
+                None => {}
+            }
+            // A key that is gone has the time -2.
+            let [Value::Integer(bytes @ 0..), type_name, Value::Integer(ttl @ -1..)] = replies else {
+                continue;
+            };
+            tally.hits += 2;
+            let (bytes, type_name) = (bytes as u64, type_name.text());
+            // One giant key that is drawn by chance must not be multiplied.
+            let is_outlier = bytes.saturating_mul(self.one_in) > used_bytes / 4;
+            if type_name != "none" && (!is_outlier || self.outliers.insert(name.clone())) {
+                let weight = if is_outlier { 1.0 } else { blank.weight };
+                tally.add(&Key {
+                    name: &name,
+                    type_name: &type_name,
+                    bytes,
+                    has_expiry: ttl >= 0,
+                    weight,
+                    ..*blank
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the replies of SCAN or RANDOMKEY.
+    fn receive_items(&mut self, client: &mut Client) -> Result<Vec<Value>, ClientError> {
+        let mut reply = || {
+            let reply = client.connection().reply()?;
+            reply.error().map_or(Ok(reply), |text| Err(ClientError::Reply(text)))
+        };
+        if self.method == Method::Random || self.wanted == 0 {
+            let count = self.wanted.min(NAMES_PER_ROUND);
+            self.wanted -= count;
+            return (0..count).map(|_| reply()).collect();
+        }
+        let Ok([cursor, items]) = <[Value; 2]>::try_from(reply()?.into_items()) else {
+            return Err(ClientError::Reply("the reply of SCAN has no cursor".into()));
+        };
+        let mut items = items.into_items();
+        items.truncate(self.wanted as usize);
+        self.cursor = cursor.text();
+        self.wanted = if self.cursor == "0" { 0 } else { self.wanted - items.len() as u64 };
+        Ok(items)
+    }
+}
+
+/// Adds an item of SCAN with USAGE.
+fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut Tally) {
+    use Value::Integer;
+    let [name, type_name, Integer(bytes @ 0..), Integer(expiry), Integer(weight @ 1..)] = item.items() else {
+        tally.hidden_keys += blank.weight;
+        return;
+    };
+    let (name, type_name) = (name.bytes().unwrap_or_default(), &type_name.text());
+    let (bytes, has_expiry, weight) = (*bytes as u64, *expiry >= 0, *weight as f64);
+    tally.add(&Key { name, type_name, bytes, has_expiry, weight, ..*blank });
+}
+
+fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
+    if !info.text("balas_version").is_empty() {
+        return match client.call(&["SCAN", "0", "USAGE", "1", "1"]) {
+            // Earlier releases lack the option. They keep keys by slot also outside a cluster.
+            Err(error) if error.code() == "ERR" => Ok(Method::Random),
+            Err(error) if !is_hidden(&error) => Err(error),
+            _ => Ok(Method::Usage),
+        };
+    }
+    let version = ["valkey_version", "redis_version"].map(|name| info.text(name)).concat();
+    let is_old = ["5.", "6.", "7.0.", "7.2."].iter().any(|old| version.starts_with(old));
+    Ok(if is_old || info.text("cluster_enabled") != "1" { Method::Scan } else { Method::Random })
+}
+
+/// Whether the user lacks the right to a key or a database, and not to a command. These replies have the same code.
+fn is_hidden(error: &ClientError) -> bool {
+    error.code() == "NOPERM" && !error.to_string().contains(" to run the '")
+}

@@ -1,0 +1,92 @@
+//! Estimates sums from a sample in which each key stands for a known number of keys (Horvitz-Thompson).
+
+use super::report::{Amount, Part};
+use std::cmp::Reverse;
+
+/// A normal distribution has 95 % of its values within so many standard deviations.
+const DEVIATIONS: f64 = 1.96;
+
+/// A key of the sample.
+pub struct Key<'k> {
+    pub name: &'k [u8],
+    pub type_name: &'k str,
+    pub bytes: u64,
+    pub has_expiry: bool,
+    pub database: u64,
+    pub source: &'k str,
+    /// The number of keys that it stands for.
+    pub weight: f64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Sums {
+    pub bytes: f64,
+    variance: f64,
+    keys: f64,
+    bytes_without_expiry: f64,
+    keys_without_expiry: f64,
+}
+
+impl Sums {
+    pub fn of(key: &Key<'_>) -> Sums {
+        let (keys, bytes) = (key.weight, key.weight * key.bytes as f64);
+        // This is an upper bound, whether or not a key can be drawn twice.
+        let variance = if keys > 1.0 { bytes * bytes } else { 0.0 };
+        let (bytes_without_expiry, keys_without_expiry) =
+            if key.has_expiry { (0.0, 0.0) } else { (bytes, keys) };
+        Sums { bytes, variance, keys, bytes_without_expiry, keys_without_expiry }
+    }
+
+    fn add(&mut self, other: &Sums) {
+        self.bytes += other.bytes;
+        self.variance += other.variance;
+        self.keys += other.keys;
+        self.bytes_without_expiry += other.bytes_without_expiry;
+        self.keys_without_expiry += other.keys_without_expiry;
+    }
+
+    pub fn amount(&self) -> Amount {
+        let whole = |number: f64| number.round() as u64;
+        Amount {
+            bytes: whole(self.bytes),
+            margin_bytes: whole(DEVIATIONS * self.variance.sqrt()),
+            keys: whole(self.keys),
+            bytes_without_expiry: whole(self.bytes_without_expiry),
+            keys_without_expiry: whole(self.keys_without_expiry),
+        }
+    }
+}
+
+/// Sums by the number of a type or a database, in the order of these numbers.
+#[derive(Clone, Default)]
+pub struct Breakdown(Vec<(u64, Sums)>);
+
+impl Breakdown {
+    pub fn add(&mut self, number: u64, sums: &Sums) {
+        match self.0.binary_search_by_key(&number, |(number, _)| *number) {
+            Ok(at) => self.0[at].1.add(sums),
+            Err(at) => {
+                self.0.reserve_exact(1);
+                self.0.insert(at, (number, *sums));
+            }
+        }
+    }
+
+    pub fn merge(&mut self, other: &Breakdown) {
+        other.0.iter().for_each(|(number, sums)| self.add(*number, sums));
+    }
+
+    pub fn total(&self) -> Sums {
+        let mut total = Sums::default();
+        self.0.iter().for_each(|(_, sums)| total.add(sums));
+        total
+    }
+
+    pub fn parts(&self, name_of: &dyn Fn(u64) -> String) -> Vec<Part> {
+        let parts =
+            self.0.iter().map(|(number, sums)| Part { name: name_of(*number), amount: sums.amount() });
+        let mut parts: Vec<Part> = parts.collect();
+        parts.sort_by_key(|part| Reverse(part.amount.bytes));
+        parts
+    }
+}

@@ -1,0 +1,78 @@
+//! Adds keys up, from nodes or from files.
+
+use super::names::segments;
+use super::prefixes::Tree;
+use super::report::{LargeKey, Report};
+use super::sums::{Breakdown, Key, Sums};
+use client::printable;
+
+const LARGEST_KEYS: usize = 50;
+/// A name of this length is cut off, as by SCAN with USAGE.
+const NAME_BYTES_MAX: usize = 1024;
+
+#[derive(Default)]
+pub struct Tally {
+    separators: Vec<u8>,
+    tree: Tree,
+    type_names: Vec<String>,
+    by_database: Breakdown,
+    largest: Vec<LargeKey>,
+    measured_keys: u64,
+    /// The keys that the user may not read.
+    pub hidden_keys: f64,
+    /// The keys whose slots have moved to another node meanwhile.
+    pub moved_keys: f64,
+    /// What the measurement has added to `keyspace_hits`.
+    pub hits: u64,
+}
+
+impl Tally {
+    pub fn new(separators: &str) -> Tally {
+        Tally { separators: separators.into(), ..Tally::default() }
+    }
+
+    pub fn add(&mut self, key: &Key<'_>) {
+        let type_number =
+            self.type_names.iter().position(|name| name == key.type_name).unwrap_or_else(|| {
+                self.type_names.push(key.type_name.to_owned());
+                self.type_names.len() - 1
+            });
+        let (name, sums) = (&key.name[..key.name.len().min(NAME_BYTES_MAX)], Sums::of(key));
+        self.tree.add(segments(name, &self.separators), type_number as u64, &sums);
+        self.by_database.add(key.database, &sums);
+        self.measured_keys += 1;
+        let rank = self.largest.partition_point(|large| large.bytes >= key.bytes);
+        if rank < LARGEST_KEYS {
+            let large = LargeKey {
+                name: printable(name) + if name.len() == NAME_BYTES_MAX { "…" } else { "" },
+                type_name: printable(key.type_name),
+                bytes: key.bytes,
+                has_expiry: key.has_expiry,
+                database: key.database,
+                source: key.source.to_owned(),
+            };
+            // A key can be drawn twice.
+            if !self.largest.contains(&large) {
+                self.largest.insert(rank, large);
+                self.largest.truncate(LARGEST_KEYS);
+            }
+        }
+    }
+
+    /// `certain_bytes` is that of [`Report`].
+    pub fn finish(self, certain_bytes: Option<u64>) -> Report {
+        let all = self.tree.finish(&|number| printable(&self.type_names[number as usize]));
+        Report {
+            is_exact: certain_bytes == Some(0),
+            measured_keys: self.measured_keys,
+            certain_bytes,
+            total: all.amount,
+            prefixes: all.prefixes,
+            types: all.types,
+            databases: self.by_database.parts(&|number| number.to_string()),
+            largest_keys: self.largest,
+            hidden_keys: self.hidden_keys.round() as u64,
+            ..Report::default()
+        }
+    }
+}
