@@ -131,6 +131,27 @@
  */
 
 /**
+ * @typedef {Record<"bytes" | "margin_bytes" | "keys" | "bytes_without_expiry" | "keys_without_expiry", number>} Amount
+ * @typedef {Amount & {name: string}} Part
+ * @typedef {Part & {types: Part[], prefixes: Prefix[]}} Prefix
+ * @typedef {{name: string, type: string, bytes: number, has_expiry: boolean, database: number, source: string}} LargeKey
+ *
+ * @typedef {object} MemoryReport The parts of `Report` in tools/admin/src/usage/report.rs that the page uses.
+ * @property {boolean} is_exact
+ * @property {Amount} total
+ * @property {Prefix[]} prefixes
+ * @property {Part[]} types
+ * @property {Part[]} databases
+ * @property {LargeKey[]} largest_keys
+ * @property {Record<"used_bytes" | "overhead_bytes" | "unexplained_bytes", number> | null} balance
+ * @property {string[]} notes
+ * @property {string[]} errors
+ *
+ * @typedef {{state: "idle"} | {state: "running", progress: number} | {state: "failed", reason: string}
+ *   | {state: "done", unix_ms: number, report: MemoryReport}} Measurement
+ */
+
+/**
  * @template Row
  * @typedef {object} Listing The rows of all nodes.
  * @property {Row[]} rows
@@ -240,6 +261,13 @@ export const clients = async (node) => (await request(about("clients", node))).c
  * @returns {Promise<{seconds: number}>}
  */
 export const trackKeys = (node) => request(about("track-keys", node), {});
+
+/**
+ * Returns the last measurement of the memory, after an action if there is one.
+ * @param {"sample" | "full" | "stop"} [action]
+ * @returns {Promise<Measurement>}
+ */
+export const memory = (action) => request("memory", action && { action });
 
 /**
  * Starts a failover. It is refused if `master` is no master any more.

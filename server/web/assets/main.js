@@ -7,6 +7,7 @@ import { byId, patch } from "./dom.js";
 import { FailoverDialog } from "./failover.js";
 import { clock } from "./format.js";
 import { showAccount, showLogin } from "./login.js";
+import { MemoryView } from "./memory.js";
 import { showMigrations } from "./migrations.js";
 import { showNode } from "./node.js";
 import { currentRoute, VIEWS } from "./route.js";
@@ -30,6 +31,7 @@ class Page {
   #hasEnded = false;
   #charts = new Charts();
   #failover = new FailoverDialog();
+  #memory = new MemoryView();
   #tables = createTables();
 
   constructor() {
@@ -91,12 +93,13 @@ class Page {
     byId("slots-tab").hidden = overview.kind !== "cluster";
     byId("tracking").hidden = !this.#account?.may_track_keys;
     if (view === "node") showNode(overview, node, this.#account?.may_fail_over ?? false);
-    else if (view !== "overview") this.#tables[view].showNodes(overview);
+    else if (view !== "overview" && view !== "memory") this.#tables[view].showNodes(overview);
   }
 
   async #refreshTable() {
     const { view } = currentRoute();
     if (view === "overview" || view === "node") return;
+    if (view === "memory") return this.#memory.open();
     this.#tableDueMs = Infinity;
     await this.#tables[view].refresh();
     this.#tableDueMs = Date.now() + this.#tables[view].periodMs;

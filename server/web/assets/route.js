@@ -4,7 +4,7 @@ import { element } from "./dom.js";
 
 /** @import { ServerNode } from "./api.js" */
 
-export const VIEWS = /** @type {const} */ (["overview", "node", "commands", "keys", "slots", "slowlog", "clients"]);
+export const VIEWS = /** @type {const} */ (["overview", "node", "commands", "memory", "keys", "slots", "slowlog", "clients"]);
 
 /** @typedef {(typeof VIEWS)[number]} View */
 

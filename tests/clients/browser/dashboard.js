@@ -166,6 +166,33 @@ async function namesStayText() {
   client.disconnect();
 }
 
+async function theTreemapShowsWhatFillsTheMemory() {
+  const client = new Redis.Cluster([{ host: "127.0.0.1", port: nodes[0] }], { redisOptions: { password: PASSWORD } });
+  const sizes = { "shop:cart": 40_000, "shop:<b>x": 20_000, log: 20_000 };
+  for (const [prefix, size] of Object.entries(sizes)) {
+    await Promise.all([1, 2, 3].map((id) => client.set(`${prefix}:${id}`, "x".repeat(size))));
+  }
+  client.disconnect();
+  await openView("Memory");
+  const tile = (/** @type {string} */ name) => page.locator(`#treemap > [data-key="${name}"]`);
+  const [shop, log] = [await tile("shop:*").boundingBox(), await tile("log:*").boundingBox()];
+  assert.equal(Math.round((shop.width * shop.height) / (log.width * log.height)), 3);
+  await tile("log:*").focus();
+  for (const [key, name] of [["ArrowLeft", "shop:*"], ["Enter", "shop:cart:*"], ["ArrowRight", "shop:<b>x:*"], ["Escape", "shop:*"]]) {
+    await page.keyboard.press(key);
+    await tile(name).and(page.locator(":focus")).waitFor();
+  }
+  await page.getByRole("cell", { name: "shop:<b>x:1" }).waitFor();
+  assert.equal(await page.locator("#memory-view b").count(), 0);
+
+  // Only the first node serves the page, but each one applies its own rules.
+  await call(nodes[1], PASSWORD, "ACL", "SETUSER", "default", "-scan");
+  await button("Count every key").click();
+  await page.getByRole("alert").getByText(`The result is incomplete. ${at(nodes[1])}: NOPERM`).waitFor();
+  await call(nodes[1], PASSWORD, "ACL", "SETUSER", "default", "+@all");
+  await openView("Overview");
+}
+
 /** Writes keys until the returned function is called, which checks that they all exist. */
 async function startWriting() {
   const seeds = nodes.map((port) => ({ host: "127.0.0.1", port }));
@@ -217,7 +244,7 @@ async function aKilledMasterIsShownAndReplaced() {
 async function itFitsAPhone() {
   await page.setViewportSize({ width: 360, height: 700 });
   await page.emulateMedia({ colorScheme: "dark" });
-  for (const name of ["Commands", "Hot slots", "Slow log", "Clients", "Overview"]) {
+  for (const name of ["Commands", "Memory", "Hot slots", "Slow log", "Clients", "Overview"]) {
     await openView(name);
     assert.equal(await page.locator("html").evaluate((html) => html.scrollWidth), 360, name);
   }
@@ -258,6 +285,9 @@ async function aMasterIsShownWithItsReplica() {
 async function aSentinelFailsOver() {
   await page.goto(`http://${at(sentinelHttp)}/`);
   await page.locator(".is-sentinel").waitFor();
+  await openView("Memory");
+  await page.getByText("Every key was counted.").waitFor();
+  await openView("Overview");
   await button("Fail over m").click();
   await button("Start failover").click();
   await page.getByText(`Done: ${at(monitoredReplica)} is the master.`).waitFor();
@@ -277,6 +307,7 @@ main([
   aPasswordBringsTheLoginForm,
   aUserSeesOnlyWhatItsRulesAllow,
   namesStayText,
+  theTreemapShowsWhatFillsTheMemory,
   aFailoverUnderLoadLosesNothing,
   aKilledMasterIsShownAndReplaced,
   itFitsAPhone,

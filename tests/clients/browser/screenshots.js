@@ -80,6 +80,40 @@ async function shootDashboard(browser, url) {
   save("dashboard-phone.png", await phone.screenshot());
 }
 
+/** Writes the keys of a small shop. */
+async function fillShop() {
+  const client = new Redis.Cluster([{ host: "127.0.0.1", port: Number(port) }], { enableAutoPipelining: true });
+  await client.ping();
+  await Promise.all(client.nodes("master").map((node) => node.flushall()));
+  const text = (/** @type {number} */ bytes) => "x".repeat(bytes);
+  for (let id = 0; id < 2000; id++) {
+    await Promise.all([
+      client.set(`cache:page:${id}`, text(6000), ...(id % 3 ? ["EX", 3600] : [])),
+      client.set(`cache:search:${id}`, text(2500), "EX", 3600),
+      client.set(`session:${crypto.randomUUID()}`, text(3000), "EX", 3600),
+      client.hset(`user:${id}:profile`, "about", text(2800)),
+      client.rpush(`user:${id}:cart`, text(1400)),
+      client.sadd(`user:${id}:likes`, text(600)),
+      client.xadd("events:orders", "*", "order", text(2000)),
+      client.zadd(`ranking:${id % 3 ? "all" : "week"}`, id, id + text(1200)),
+      client.rpush("queue:mail", text(500)),
+    ]);
+  }
+  client.disconnect();
+}
+
+/**
+ * @param {Browser} browser
+ * @param {string} url
+ */
+async function shootMemory(browser, url) {
+  await fillShop();
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, deviceScaleFactor: 1.5 });
+  await page.goto(`${url}#memory`);
+  await page.locator(".tile").first().hover();
+  save("memory.png", await page.locator("#memory-map").screenshot());
+}
+
 /**
  * Runs `balas top` in a terminal for the time of the load, and returns its last screen.
  * @param {string} folder
@@ -131,6 +165,9 @@ async function main() {
     browser = await launch();
     await shootTerminal(browser, screen);
     await shootDashboard(browser, url);
+    stop.abort();
+    await loading;
+    await shootMemory(browser, url);
   } finally {
     stop.abort();
     await Promise.allSettled([loading, browser?.close()]);

@@ -13,6 +13,7 @@ mod error;
 mod assets;
 mod origin;
 mod sessions;
+mod usage;
 mod watches;
 mod recorder;
 mod history;
@@ -57,6 +58,14 @@ struct Visitor {
 struct LoginForm {
     user: String,
     password: String,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+enum MemoryAction {
+    Sample,
+    Full,
+    Stop,
 }
 
 impl Dashboard {
@@ -114,6 +123,7 @@ impl Dashboard {
                 self.overview(request, survey::Request { hot_keys: true, ..details }).await
             }
             (&Method::GET, "history") => self.history(request).await,
+            (&Method::GET | &Method::POST, "memory") => self.memory(request).await,
             _ => Err(Error::NotFound),
         }
     }
@@ -207,6 +217,22 @@ impl Dashboard {
         let watch = self.watch(request, self.visitor(request)?, &[&["info"]])?;
         let address = named_node(request).ok_or(Error::UnknownNode)?;
         Ok(json(StatusCode::OK, &history::fetch(&watch, &address).await?))
+    }
+
+    /// Each measured node checks the rights itself. This node may be a Sentinel, which has no SCAN.
+    async fn memory(&self, request: &Request) -> Result<Response, Error> {
+        let watch = self.watch(request, self.visitor(request)?, &[&["info"]])?;
+        if request.method == Method::POST {
+            let action: MemoryAction = body_of(request)?;
+            match action {
+                MemoryAction::Sample => watch.measure_memory(false).await?,
+                MemoryAction::Full => watch.measure_memory(true).await?,
+                MemoryAction::Stop => watch.measurement.lock().stop(),
+            }
+        }
+        let measurement = watch.measurement.lock();
+        let state = measurement.state.lock();
+        Ok(json(StatusCode::OK, &*state))
     }
 
     async fn track_keys(&self, request: &Request) -> Result<Response, Error> {

@@ -5,6 +5,7 @@
 
 use super::error::Error;
 use super::sessions::Login;
+use super::usage::Measurement;
 use crate::access;
 use acl::{Rules, User};
 use admin::survey::{self, Overview, Survey};
@@ -38,6 +39,7 @@ pub struct Viewpoint {
     password: Option<String>,
     rules: Arc<Rules>,
     may_see_p99: bool,
+    may_see_setup: bool,
     /// The port for clients of this node. Any of the addresses in `bind` will do.
     seed: Address,
     bind: Vec<String>,
@@ -64,10 +66,17 @@ impl Viewpoint {
             password: login.map(|login| login.password),
             rules: user.rules(),
             may_see_p99: access::is_allowed(user, &["latency", "histogram"]),
+            may_see_setup: access::is_allowed(user, &["acl", "list"])
+                || access::is_allowed(user, &["config", "get", "save"]),
             seed: Address::new(&ip.to_canonical().to_string(), port),
             bind: settings.bind.clone(),
             tls: tls.client(uses_tls).map_err(|_| Error::NoPort)?,
         })
+    }
+
+    /// Adds the parts that each poll collects if the user may ask for them.
+    fn complete(&self, details: survey::Request) -> survey::Request {
+        survey::Request { p99: self.may_see_p99, setup: self.may_see_setup, ..details }
     }
 
     fn has_login_of(&self, other: &Viewpoint) -> bool {
@@ -127,6 +136,7 @@ pub struct Watch {
     polls: Arc<Mutex<Polls>>,
     /// For each [`Purpose`], locked while its command runs.
     turns: [Arc<Mutex<()>>; 2],
+    pub measurement: parking_lot::Mutex<Measurement>,
 }
 
 /// Why a single command is sent. A failover does not wait for the history of a slow node.
@@ -155,7 +165,12 @@ impl Watch {
             survey = survey.without_login_at_replicas();
         }
         let polls = Polls { survey, last: Vec::new() };
-        Watch { viewpoint, polls: Arc::new(Mutex::new(polls)), turns: Default::default() }
+        Watch {
+            viewpoint,
+            polls: Arc::new(Mutex::new(polls)),
+            turns: Default::default(),
+            measurement: Default::default(),
+        }
     }
 
     pub fn seed(&self) -> &Address {
@@ -164,7 +179,7 @@ impl Watch {
 
     /// Asks the nodes, unless that was done a moment ago.
     pub async fn overview(&self, details: survey::Request) -> Result<Arc<Overview>, Error> {
-        let details = survey::Request { p99: self.viewpoint.may_see_p99, ..details };
+        let details = self.viewpoint.complete(details);
         let mut polls = self.polls.clone().lock_owned().await;
         let now_ms = clock::steady_ms();
         match polls.last.iter().find(|poll| poll.details == details && now_ms - poll.began_ms < FRESH_MS) {
@@ -175,8 +190,7 @@ impl Watch {
 
     /// Lets all servers track their hot keys, or only the one with this ID.
     pub async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
-        let details =
-            survey::Request { p99: self.viewpoint.may_see_p99, hot_keys: true, node, ..Default::default() };
+        let details = self.viewpoint.complete(survey::Request { hot_keys: true, node, ..Default::default() });
         // The survey must know the nodes.
         self.overview(survey::Request::default()).await?;
         let mut polls = self.polls.clone().lock_owned().await;
@@ -185,6 +199,13 @@ impl Watch {
             polls.poll(details, clock::steady_ms());
         };
         Ok(spawn_blocking(start).await?)
+    }
+
+    /// Begins to measure a sample of the keys, or all.
+    pub async fn measure_memory(&self, is_full: bool) -> Result<(), Error> {
+        let overview = self.overview(survey::Request::default()).await?;
+        self.measurement.lock().start(overview, self.viewpoint.auth(), is_full);
+        Ok(())
     }
 
     /// Sends one command, over a connection of its own.
@@ -229,6 +250,7 @@ mod tests {
             password,
             rules: rules.clone(),
             may_see_p99: false,
+            may_see_setup: false,
             seed: Address::local(1),
             bind: Vec::new(),
             tls: None,

@@ -1,0 +1,86 @@
+//! Measures which keys fill the memory, in a thread of its own. The page asks for the progress and the result.
+
+use admin::survey::Overview;
+use admin::usage::{self, Options, Report};
+use client::Auth;
+use os::{clock, memory};
+use parking_lot::Mutex;
+use serde::Serialize;
+use std::sync::{Arc, Weak};
+
+/// ```text
+///  Idle ──▶ Running ──▶ Done, Failed
+/// ```
+#[derive(Default, Serialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum State {
+    #[default]
+    Idle,
+    /// `progress` goes from 0 to 1.
+    Running {
+        progress: f64,
+    },
+    Done {
+        unix_ms: i64,
+        report: Box<Report>,
+    },
+    Failed {
+        reason: String,
+    },
+}
+
+/// The last measurement of one login. It stops when this is dropped.
+#[derive(Default)]
+pub struct Measurement {
+    pub state: Arc<Mutex<State>>,
+    /// Each thread has a clone.
+    threads: Arc<()>,
+}
+
+impl Measurement {
+    /// Does nothing while a measurement runs.
+    pub fn start(&mut self, overview: Arc<Overview>, auth: Auth, is_full: bool) {
+        let mut state = self.state.lock();
+        if matches!(*state, State::Running { .. }) {
+            return;
+        }
+        // A thread that was stopped can still wait for a slow node.
+        if Arc::strong_count(&self.threads) > 2 {
+            *state = State::Failed { reason: "earlier measurements are still waiting for a node".into() };
+            return;
+        }
+        let (shared, thread) = (Arc::downgrade(&self.state), self.threads.clone());
+        let spawned = std::thread::Builder::new().name("http-memory".into()).spawn(move || {
+            let _thread = thread;
+            // As for a search, no key is evicted for the memory of this work.
+            let outcome = memory::as_search(|| measure(&overview, &auth, is_full, &shared));
+            let _ = publish(&shared, outcome);
+        });
+        *state = match spawned {
+            Ok(_) => State::Running { progress: 0.0 },
+            Err(error) => State::Failed { reason: error.to_string() },
+        };
+    }
+
+    pub fn stop(&mut self) {
+        self.state = Arc::default();
+    }
+}
+
+fn measure(overview: &Overview, auth: &Auth, is_full: bool, shared: &Weak<Mutex<State>>) -> State {
+    let options = if is_full { Options { samples: None, ..Options::default() } } else { Options::default() };
+    let all_keys = overview.totals.keys.max(1) as f64;
+    let mut progress =
+        |keys: u64| publish(shared, State::Running { progress: (keys as f64 / all_keys).min(1.0) });
+    match usage::measure(overview, auth, &options, &mut progress) {
+        Ok(report) => State::Done { unix_ms: clock::now_ms(), report: Box::new(report) },
+        Err(error) => State::Failed { reason: error.to_string() },
+    }
+}
+
+/// Fails if nobody waits for the measurement.
+fn publish(shared: &Weak<Mutex<State>>, state: State) -> Result<(), admin::Error> {
+    let shared = shared.upgrade().ok_or(admin::Error::Interrupted)?;
+    *shared.lock() = state;
+    Ok(())
+}
