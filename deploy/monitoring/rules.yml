@@ -171,6 +171,19 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
 
+  - name: balas-backups
+    interval: 2m
+    rules:
+      # For daily backups. A node forgets the time when it restarts, so the newest one that any node has shown counts.
+      - alert: BalasBackupTooOld
+        expr: >-
+          time() - max without (instance, pod) (max_over_time(balas_last_backup_timestamp_seconds[14d])) > 25 * 3600
+          and count without (instance, pod) (up)
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has no complete backup from the last day."
+
   - name: balas-sentinel
     rules:
       - alert: BalasSentinelMasterDown

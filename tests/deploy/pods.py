@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from harness import ROOT
-from harness.process import Process
+from harness.process import Process, run
 from harness.server import reserve_port, temporary_folder
 from harness.waiting import PATIENCE_SECONDS, wait_until
 from support import BALAS, Release
@@ -25,6 +25,7 @@ class Namespace(ExitStack):
         super().__init__()
         self.folder = temporary_folder(self)
         self.machines = machines
+        self.secret = {"password": PASSWORD}
         self.pods: list[Pod] = []
         for name in ["bin", "balas", "balas-tls"]:
             (self.folder / name).mkdir()
@@ -56,7 +57,7 @@ class Namespace(ExitStack):
             elif field := variable["valueFrom"].get("fieldRef"):
                 variables[variable["name"]] = fields[field["fieldPath"]]
             else:
-                variables[variable["name"]] = PASSWORD
+                variables[variable["name"]] = self.secret[variable["valueFrom"]["secretKeyRef"]["key"]]
         return variables
 
     def spawn(self, command: list[str], env: dict[str, str], log: Path) -> Process:
@@ -85,6 +86,14 @@ class Namespace(ExitStack):
         for pod in self.pods:
             wait_until(f"{pod.name} is ready", pod.is_ready)
 
+    def run_backup(self) -> str:
+        """Runs the container of the CronJob, with a folder in place of the bucket."""
+        (container,) = self.release.backup_pod["spec"]["containers"]
+        env = self.environment(container, {})
+        for pod in self.pods:
+            env["NODES"] = env["NODES"].replace(f"{pod.name}.cache-balas-nodes:6379", pod.address)
+        return run(*(word.replace("s3:/", str(self.folder)) for word in container["args"]), env=env)
+
     def shards(self) -> list[list["Pod"]]:
         """Returns the pods of each shard, with the master first."""
         roles = {pod: pod.cli("role").split() for pod in self.pods}
@@ -100,11 +109,13 @@ class Pod:
         self.volume = namespace.folder / self.name
         self.port, self.bus_port, self.http_port = (str(reserve_port(namespace)) for _ in range(3))
         self.address = f"127.0.0.1:{self.port}"
+
+    def start(self) -> None:
+        """Starts the container of the present release."""
+        namespace = self.namespace
         (self.container,) = namespace.release.pod["spec"]["containers"]
         self.env = namespace.environment(self.container, {"metadata.name": self.name, "spec.nodeName": self.machine})
         self.env |= {"NODE_PORT": self.port, "NODE_HTTP_PORT": self.http_port}
-
-    def start(self) -> None:
         self.volume.mkdir(exist_ok=True)
         words = map(self.namespace.localize, self.container["args"])
         command = [re.sub(r"\$\((\w+)\)", lambda name: self.env[name[1]], word) for word in words]

@@ -34,5 +34,9 @@ class Release:
         return self.find("Job", "cache-balas-form")
 
     @property
+    def backup_pod(self) -> Any:
+        return self.find("CronJob")["spec"]["jobTemplate"]["spec"]["template"]
+
+    @property
     def files(self) -> dict[str, str]:
         return dict(self.find("ConfigMap")["data"])

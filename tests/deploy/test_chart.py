@@ -41,7 +41,9 @@ class Values(unittest.TestCase):
             ({"tls": {"enable": True}}, "enable"),
             ({"resources": {"limit": {"memory": "1Gi"}}}, "limit"),
             ({"podAnnotations": {"port": 1}}, "podAnnotations"),
+            ({"backup": {"url": "/data"}}, "url"),
             ({"masters": 2}, "masters"),
+            ({"auth": {"rotation": "add"}}, "needs auth.newPassword"),
             ({"tls": {"enabled": True}}, "needs tls.existingSecret"),
             ({"tls": {"existingSecret": "certificates"}}, "without tls.enabled"),
             ({"minSyncReplicas": 2}, "minSyncReplicas"),
@@ -75,6 +77,17 @@ class Values(unittest.TestCase):
     def test_a_policy_without_peers_admits_only_the_release(self) -> None:
         policy = Release(networkPolicy={"enabled": True, "clients": []}).find("NetworkPolicy")["spec"]
         self.assertEqual(policy["ingress"], [{"from": [{"podSelector": policy["podSelector"]}]}])
+
+    def test_only_the_pod_of_a_backup_gets_the_credentials_of_the_store(self) -> None:
+        backup = {"url": "s3://b/c", "keepFor": "30d", "existingSecret": "store", "serviceAccountName": "saver"}
+        before, release = Release(), Release(backup=backup)
+        self.assertNotIn("CronJob", [found["kind"] for found in before.objects])
+        self.assertEqual(release.pod, before.pod)
+        self.assertEqual(release.backup_pod["metadata"], release.job["spec"]["template"]["metadata"])
+        self.assertEqual(release.backup_pod["spec"]["serviceAccountName"], "saver")
+        (container,) = release.backup_pod["spec"]["containers"]
+        self.assertEqual(container["args"][-4:], ["s3://b/c", "--dated", "--keep=7", "--keep-for=30d"])
+        self.assertEqual(container["envFrom"], [{"secretRef": {"name": "store"}}])
 
     def test_names_fit_into_63_characters(self) -> None:
         longest_name = 48

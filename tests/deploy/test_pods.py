@@ -2,10 +2,11 @@
 
 import shutil
 import unittest
+from base64 import b64decode
 from typing import Any
 
 from harness.waiting import PATIENCE_SECONDS, wait_until
-from pods import Namespace, Pod
+from pods import PASSWORD, Namespace, Pod
 from support import Release
 
 CONFIG = "repl-diskless-sync-delay 0"
@@ -46,9 +47,11 @@ class Pods(unittest.TestCase):
             "replicationMode": "sync",
             "tls": {"enabled": True, "existingSecret": "certificates", "authClients": True},
             "endpointType": "ip",
+            "backup": {"url": "s3://backups", "extraArgs": ["--max-pause=10000"]},
         }
         namespace = self.install("aabbccab", **values)
         self.expect_shards(namespace, 3)
+        self.assertIn(f"Saved {len(KEYS)} keys", namespace.run_backup())
         first = namespace.pods[0]
         self.assertNotIn("PONG", first.execute("env", "BALASCLI_TLS=no", "redis-cli", "-p", first.port, "ping").stdout)
 
@@ -69,6 +72,28 @@ class Pods(unittest.TestCase):
         self.assertFalse(lost.is_ready())
         namespace.run_job()
         self.expect_shards(namespace, 4)
+
+    def test_the_pods_of_successive_steps_of_a_rotation_accept_each_other(self) -> None:
+        def accepts(pod: Pod, password: str) -> bool:
+            return pod.cli("auth", password) == "OK"
+
+        namespace = Namespace("abc")
+        self.addCleanup(namespace.close)
+        namespace.apply(Release(replicasPerMaster=0))
+        old, new, _ = namespace.pods
+        for rotation, password in [("add", PASSWORD), ("switch", PASSWORD), ("", "new")]:
+            release = Release(
+                replicasPerMaster=0, auth={"rotation": rotation, "password": password, "newPassword": "new"}
+            )
+            self.assertNotEqual(release.pod, namespace.release.pod)
+            namespace.secret = {key: b64decode(text).decode() for key, text in release.find("Secret")["data"].items()}
+            namespace.apply(release)
+            new.process.kill()
+            new.start()
+            for caller, other in [(old, new), (new, old)]:
+                self.assertTrue(accepts(other, caller.cli("config", "get", "masterauth").splitlines()[1]))
+            self.assertEqual((accepts(new, PASSWORD), accepts(new, "new")), (rotation != "", True))
+            old, new = new, old
 
     def test_a_cluster_shrinks_to_whole_shards_if_its_last_pods_are_in_different_ones(self) -> None:
         namespace = self.install("bcbabcaa", config=CONFIG, masters=4)

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import manual
 from harness.process import UNSHARE
+from harness.store import SEAWEEDFS
 from support import PEERS, GroupRecipe, Protection, Recipe
 
 # The shell stays the first process, because it collects the daemons that exit. Files are in memory, so no sync waits.
@@ -35,6 +36,7 @@ def in_namespaces(*command: str, **variables: str) -> subprocess.CompletedProces
 
 def missing_requirement() -> str | None:
     programs = ["unshare", "mount", "ip", "openssl", "redis-server", str(PEERS / "valkey9/bin/valkey-server")]
+    programs.append(str(PEERS / SEAWEEDFS))
     if missing := [program for program in programs if not shutil.which(program)]:
         return ", ".join(missing)
     if in_namespaces("true").returncode:

@@ -65,8 +65,9 @@ def section(page: str, heading: str, language: str = "console") -> list[Block]:
 
 
 def pages() -> list[str]:
-    """The pages for users, except that of the benchmarks, whose commands take minutes."""
-    return ["README.md", *(f"docs/{page.name}" for page in sorted(ROOT.glob("docs/*.md")) if page.stem != "benchmarks")]
+    """The pages for users, except two: the benchmarks take minutes, and tests/packages runs the page about testing."""
+    names = (page.name for page in sorted(ROOT.glob("docs/*.md")) if page.stem not in ("benchmarks", "testing"))
+    return ["README.md", *(f"docs/{name}" for name in names)]
 
 
 def recipes() -> list[Block]:

@@ -1,7 +1,11 @@
 """docs/backup.md."""
 
+import re
+
+from harness import ROOT
+from harness.store import Store
 from manual import section
-from support import KEYS, GroupRecipe, Recipe
+from support import KEYS, PEERS, GroupRecipe, Protection, Recipe
 
 PAGE = "docs/backup.md"
 
@@ -37,3 +41,22 @@ class OneServer(Recipe):
         self.follow(*section(PAGE, "Restore by replacing files"), at=node)
         self.wait_for(node, loading="0")
         self.assert_keys(node)
+
+
+class InStore(Recipe):
+    protections = (Protection.PASSWORD,)
+
+    def test_a_series_in_a_bucket(self) -> None:
+        store = Store(self.home / "store", PEERS)
+        self.addCleanup(store.close)
+        self.variables |= store.environment
+        node = self.server()
+        store.wait_until_ready()
+        for heading in ["Keep backups in S3", "List and prune backups", "Restore into another database"]:
+            self.follow(*section(PAGE, heading), at=node)
+        self.assert_keys(node)
+        self.assertEqual(self.must("balas cli -n 5 dbsize", node), str(len(KEYS)))
+
+        (command,) = re.findall("ExecStart=/usr/bin/(.*)", (ROOT / "configs/systemd/balas-backup.service").read_text())
+        settings = (ROOT / "deploy/debian/balas-backup").read_text()
+        self.assertIn("and kept 3", self.must(f"{settings}\nBACKUP_DIRECTORY=s3://backups/cache\n{command}", node))

@@ -43,4 +43,13 @@ class OneServer(Recipe):
         self.start(replica)
         self.follow(*section("docs/operations.md", "A master with a replica"))
         self.assert_keys(replica)
+
+        self.follow(*section("docs/changes.md", "Directives and users"))
+        self.must("balas cli -e --user webshop --pass $(cat ~/webshop.password) get shop:a", replica)
+        if "REDISCLI_AUTH" in self.variables:
+            user = self.variables.get("BALASCLI_USER", "default")
+            self.follow(*(step.replaced("default", user) for step in section("docs/changes.md", "Rotate a password")))
+            self.variables["REDISCLI_AUTH"] = (self.home / "new.password").read_text().strip()
+            self.must("balas cli -e client kill type master", replica)
+            self.wait_for(replica, master_link_status="up")
         self.assertIn("replicaof 10.0.0.1 6379", (replica.directory / "redis.conf").read_text())

@@ -25,8 +25,13 @@ auth:
   # Without a password and without a secret, the first installation creates a random password, and upgrades keep it.
   # Tools that only render the templates, such as Argo CD, need one of the two.
   password: ""
-  # The name of a secret with the key `password`.
+  # The name of a secret with the key `password`. During a rotation, it also needs the key `new-password`.
   existingSecret: ""
+  # To change the password without an outage, upgrade with `add`, then with `switch`, and then with neither.
+  # docs/kubernetes.md has the recipe.
+  rotation: ""
+  # The password that a rotation introduces, unless it is in existingSecret.
+  newPassword: ""
 
 # Encrypts the connections of clients, replicas, the cluster bus and the HTTP port. The ports keep their numbers.
 tls:
@@ -58,6 +63,28 @@ metrics:
     labels: {}
     # Further fields of the endpoint, such as interval and basicAuth. With TLS, scheme and tlsConfig have defaults.
     endpoint: {}
+
+# A CronJob that runs `balas backup`. With networkPolicy, allow the store in its extraEgress.
+backup:
+  # s3://BUCKET/PREFIX. There are no backups if it is empty.
+  url: ""
+  schedule: "0 3 * * *"
+  # A backup stays if it is one of the `keep` newest, or younger than `keepFor`, such as 30d. With 0 and "", all stay.
+  keep: 7
+  keepFor: ""
+  # Its keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  existingSecret: ""
+  # An account with a role for the bucket, in place of the secret. That of the nodes if empty.
+  serviceAccountName: ""
+  # Further options, such as --instance-credentials, and further variables.
+  extraArgs: []
+  extraEnv: []
+  # A backup that takes longer is stopped, so that the next one can begin.
+  deadlineSeconds: 43200
+  resources:
+    requests:
+      cpu: 100m
+      memory: 100Mi
 
 # Lets the pods reach only each other and DNS, and lets only the listed peers reach them.
 networkPolicy:

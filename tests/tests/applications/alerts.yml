@@ -50,3 +50,23 @@ tests:
           - { labels: '{alertname="BalasEvictionStorm", job="j", instance="small"}', value: 1 }
           - { labels: '{alertname="BalasMemoryNearlyFull", job="j", instance="lasting"}', value: 1 }
           - { labels: '{alertname="BalasClusterDown", job="down"}', value: 1 }
+  # The clock begins at 0, so earlier times are negative.
+  - interval: 4m
+    input_series:
+      - { series: 'balas_last_backup_timestamp_seconds{job="failing", instance="a"}', values: -90000x40 }
+      - { series: 'up{job="failing", instance="a"}', values: 1x40 }
+      - { series: 'balas_last_backup_timestamp_seconds{job="restarted", instance="a"}', values: -90000x10 }
+      - { series: 'up{job="restarted", instance="b"}', values: 1x40 }
+
+      # One node has missed the last backup, and the other one has restarted after it.
+      - { series: 'balas_last_backup_timestamp_seconds{job="recent", instance="a"}', values: -90000x40 }
+      - { series: 'balas_last_backup_timestamp_seconds{job="recent", instance="b"}', values: -90000x3 900x3 }
+      - { series: 'up{job="recent", instance="a"}', values: 1x40 }
+      - { series: 'balas_last_backup_timestamp_seconds{job="removed", instance="a"}', values: -90000x10 }
+      - { series: 'up{job="without", instance="a"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 130m
+        exp_samples:
+          - { labels: '{alertname="BalasBackupTooOld", job="failing"}', value: 1 }
+          - { labels: '{alertname="BalasBackupTooOld", job="restarted"}', value: 1 }

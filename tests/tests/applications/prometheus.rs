@@ -148,6 +148,7 @@ fn alerts_fire_when_a_master_is_killed() {
     let prometheus = Prometheus::start(&[&ports[..], &[of_monitored, of_sentinel]].concat());
     cluster.form(3);
     cluster.nodes[1].call(&["NO-SUCH-COMMAND"]);
+    cluster.nodes[1].ok(&["REPLCONF", "backup-time", &i64::MAX.to_string()]);
     [ports[0], ports[3], of_monitored, of_sentinel].into_iter().for_each(assert_promtool_accepts);
     let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/monitoring/rules.yml");
     let checked = tool("promtool").args(["check", "rules", rules]).output().unwrap();

@@ -104,7 +104,7 @@ securityContext:
   valueFrom:
     secretKeyRef:
       name: {{ include "balas.secretName" . }}
-      key: password
+      key: {{ if eq (toString .Values.auth.rotation) "switch" }}new-password{{ else }}password{{ end }}
 {{- if .Values.tls.enabled }}
 - { name: BALASCLI_TLS, value: "yes" }
 - { name: BALASCLI_CACERT, value: /etc/balas-tls/ca.crt }

@@ -8,6 +8,23 @@
 {{- if and (not .Values.tls.enabled) (or .Values.tls.existingSecret .Values.tls.authClients) }}
 {{- fail "tls.existingSecret and tls.authClients have no effect without tls.enabled=true." }}
 {{- end }}
+{{- $auth := .Values.auth }}
+{{- if and $auth.rotation (not $auth.newPassword) (not $auth.existingSecret) }}
+{{- fail "auth.rotation needs auth.newPassword, or an auth.existingSecret with the key new-password." }}
+{{- end }}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
+{{- $before := dig "data" "rotation" "" . }}
+{{- if and (not $before) (eq (toString $auth.rotation) "switch") }}
+{{- fail "The running pods do not accept the new password. Upgrade with auth.rotation=add first." }}
+{{- end }}
+{{- if and (eq $before "switch") (not $auth.rotation) }}
+{{- $secret := lookup "v1" "Secret" $.Release.Namespace (include "balas.secretName" $) }}
+{{- $next := ternary $auth.password "" (empty $auth.existingSecret) | default "" | b64enc | default (dig "data" "password" "" $secret) }}
+{{- if ne $next (dig "data" "new-password" "" $secret) }}
+{{- fail "The running pods use the new password. To end the rotation, make it auth.password, or the key password of your secret." }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
 {{- if and (gt (dig "spec" "replicas" 0 $installed | int) (include "balas.nodeCount" . | int)) (not .Values.allowFewerPods) }}
 {{- fail "This would remove pods that may have slots. Run 'balas cluster remove-node' for them, then set allowFewerPods=true." }}

@@ -11,4 +11,6 @@ data:
   needed-peers: {{ min (add1 $minInSync) .Values.replicasPerMaster | quote }}
   # For the job of the next upgrade.
   masters: {{ int .Values.masters | quote }}
+  # For the checks of the next upgrade.
+  rotation: {{ .Values.auth.rotation | default "" | quote }}
   {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}

@@ -52,6 +52,10 @@ spec:
             - $(REDISCLI_AUTH)
             - --masterauth
             - $(REDISCLI_AUTH)
+            {{- if .Values.auth.rotation }}
+            - --requirepass-extra
+            - $(EXTRA_PASSWORD)
+            {{- end }}
             # From this name, the job learns which pods share a machine.
             - --cluster-announce-human-nodename
             - $(POD_NAME)/$(MACHINE_NAME)
@@ -61,6 +65,13 @@ spec:
             {{- end }}
           env:
             {{- include "balas.login" . | nindent 12 }}
+            {{- with .Values.auth.rotation }}
+            - name: EXTRA_PASSWORD
+              valueFrom:
+                secretKeyRef:
+                  name: {{ include "balas.secretName" $ }}
+                  key: {{ if eq . "switch" }}password{{ else }}new-password{{ end }}
+            {{- end }}
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: MACHINE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             {{- with .Values.extraEnv }}

@@ -1,0 +1,68 @@
+{{- $backup := .Values.backup | default dict }}
+{{- if $backup.url }}
+{{- $name := include "balas.name" . }}
+{{- $pod := include "balas.jobPod" . | fromYaml }}
+{{- with $backup.serviceAccountName }}
+{{- $_ := set $pod.spec "serviceAccountName" . }}
+{{- end }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- /* The name of a CronJob has at most 52 characters. */}}
+  name: {{ $name | trunc 45 | trimSuffix "-" }}-backup
+  {{- include "balas.metadata" (dict "root" . "labels" (dict "app.kubernetes.io/component" "job")) | nindent 2 }}
+spec:
+  schedule: {{ quote $backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      activeDeadlineSeconds: {{ int $backup.deadlineSeconds }}
+      template:
+        metadata: {{- toYaml $pod.metadata | nindent 10 }}
+        spec:
+          {{- toYaml $pod.spec | nindent 10 }}
+          containers:
+            - name: backup
+              {{- include "balas.container" . | nindent 14 }}
+              # The tool needs the address of one pod. That of the service leads to another pod with each connection.
+              args:
+                - sh
+                - -c
+                - |
+                  for node in $NODES; do
+                    timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info | grep -q '^cluster_size:[1-9]' && break
+                  done
+                  exec balas backup "$node" "$@"
+                - backup
+                - {{ quote $backup.url }}
+                - --dated
+                {{- with $backup.keep }}
+                - --keep={{ int . }}
+                {{- end }}
+                {{- with $backup.keepFor }}
+                - {{ print "--keep-for=" . | quote }}
+                {{- end }}
+                {{- range $backup.extraArgs }}
+                - {{ quote . }}
+                {{- end }}
+              env:
+                {{- include "balas.login" . | nindent 16 }}
+                - name: NODES
+                  value: >-
+                    {{- range include "balas.nodeCount" . | int | until }}
+                    {{ $name }}-{{ . }}.{{ $name }}-nodes:6379
+                    {{- end }}
+                {{- with $backup.extraEnv }}
+                {{- toYaml . | nindent 16 }}
+                {{- end }}
+              {{- with $backup.existingSecret }}
+              envFrom:
+                - secretRef: { name: {{ quote . }} }
+              {{- end }}
+              resources: {{- toYaml $backup.resources | nindent 16 }}
+              {{- if .Values.tls.enabled }}
+              volumeMounts: {{- include "balas.tlsMount" . | nindent 16 }}
+          volumes: {{- include "balas.tlsVolume" . | nindent 12 }}
+              {{- end }}
+{{- end }}
