@@ -95,9 +95,12 @@ def definitions_are_there(cluster: Cluster, values: dict[Key, Value]) -> None:
     has = cluster.settings.has
     documents = {key.name: value for key, value in values.items() if key.kind == "json" and not key.database and value}
     search: Command = ["FT.SEARCH", INDEX, "@n:[0 +inf]", "RETURN", 1, "n", "LIMIT", 0, KEYS]
+    users = {"default", *(RIGHTS if has(Feature.USERS) else ())}
+    users |= {command[-1] for command in cluster.changed if "GETUSER" in command}
     for host in cluster.members:
-        if has(Feature.USERS):
-            require(set(cluster.ask(host, "ACL", "USERS")) == {"default", *RIGHTS}, f"{host} has other users")
+        require(set(cluster.ask(host, "ACL", "USERS")) == users, f"{host} has other users")
+        for command, expected in cluster.changed.items():
+            require(" ".join(expected) in " ".join(cluster.ask(host, *command)), f"{host} lacks a change: {command}")
         if has(Feature.FUNCTIONS):
             require(LIBRARY in cluster.ask(host, "FUNCTION", "LIST", "WITHCODE"), f"{host} lacks the functions")
         if has(Feature.INDEX):

@@ -12,9 +12,11 @@ from faults.host import Host
 from faults.journal import Journal
 from faults.network import Network
 from harness.connection import Command, Word
+from harness.store import Store
 from harness.waiting import PATIENCE_SECONDS, ServerFailure, require, wait_until_passes
 from life.evictions import Evictions
 from life.history import History, keys_of
+from life.scenario import Feature
 from life.settings import ADMIN, FOLDER, HOST_AT, Settings
 
 Result = TypeVar("Result")
@@ -64,14 +66,19 @@ class View(list[Node]):
 
 
 class Cluster:
-    def __init__(self, settings: Settings, disk_library: bytes) -> None:
+    def __init__(self, settings: Settings, disk_library: bytes, peers: Path) -> None:
         self.settings, self.journal, self.network = settings, Journal(), Network()
         settings.write_files()
         (FOLDER / "disk.so").write_bytes(disk_library)
+        self.store = Store(FOLDER / "store", peers) if settings.has(Feature.STORE) else None
+        self.backups = "s3://backups/life" if self.store else str(FOLDER / "backups")
+        (FOLDER / "backups").mkdir()
         self.hosts: dict[str, Host] = {}
         # Without the nodes that are joining, leaving or lost.
         self.members: list[str] = []
         self.evictions = Evictions(settings)
+        # Commands, and words that each member has in its reply because of `changes.py`.
+        self.changed: dict[tuple[str, ...], list[str]] = {}
         self.keys = keys_of(settings.scenario.features)
         self.history = History({key: {"0"} for key in self.keys})
         # The moment at which the last command of an operation has started.
@@ -94,6 +101,7 @@ class Cluster:
             self.hosts[name] = Host(name, self.program_of(name), self.settings, disk, log, self.journal)
             threading.Thread(target=self.hosts[name].supervise, daemon=True).start()
         self.hosts[name].disk.delete("server.conf")
+        self.settings.write_users(name)
         self.hosts[name].start()
         wait_until_passes(lambda: self.ask(name, "PING"), PATIENCE_SECONDS, 0.05)
 

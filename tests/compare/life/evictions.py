@@ -40,10 +40,13 @@ class Evictions:
             finally:
                 subscriber.close()
 
-    def finish(self) -> set[str]:
-        """Ends all watching, and returns the names of the keys that were evicted since the last call."""
+    def unwatch_all(self) -> None:
         for host in list(self._subscribers):
             self.unwatch(host)
+
+    def finish(self) -> set[str]:
+        """Ends all watching, and returns the names of the keys that were evicted since the last call."""
+        self.unwatch_all()
         names, self._names = self._names, set()
         return names
 

@@ -2,15 +2,16 @@
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from random import Random
 
 from faults.deployment import address_of
 from harness.waiting import ServerFailure, require, wait_until_passes
-from life import checks
+from life import changes, checks
 from life.clients import Application
 from life.cluster import Cluster, Node, View, eventually, parse_slots
 from life.history import History, Key, Value
@@ -26,14 +27,12 @@ RESTART_COMMAND = "touch restart-$BALAS_HOST; while [ -e restart-$BALAS_HOST ]; 
 
 @dataclass(frozen=True)
 class Backup:
-    folder: Path
+    location: str
+    # The slots of each file.
+    files: dict[str, list[range]]
     # Of the step that has made it.
     history: History
     begin: float
-
-    def files(self) -> dict[str, list[range]]:
-        files = json.loads((self.folder / "manifest.json").read_text())["files"]
-        return {file["name"]: [range(first, last + 1) for first, last in file["slots"]] for file in files}
 
 
 def _declares(line: str, key: Key) -> bool:
@@ -60,7 +59,7 @@ class Operator:
 
     def carry_out(self, terminal: Terminal, view: View, rng: Random) -> None:
         self._terminal, self._view, self._rng = terminal, view, rng
-        operate = {
+        operations: dict[Operation, Callable[[], None]] = {
             Operation.GROW: self._grow,
             Operation.SHRINK: self._shrink,
             Operation.REBALANCE: self._rebalance,
@@ -68,16 +67,19 @@ class Operator:
             Operation.ROLLING_RESTART: self._rolling_restart,
             Operation.BACKUP: self._backup,
             Operation.RESTORE: self._restore,
+            Operation.PRUNE: self._prune,
             Operation.REPLACE_NODE: self._replace_node,
             Operation.REPLACE_SHARD: self._replace_shard,
             Operation.RECOVER: self._recover,
             Operation.OUTAGE: self._outage,
             Operation.REPAIR: self._repair,
-        }[terminal.step.operation]
+            Operation.CHANGE: partial(changes.change, self._cluster, terminal, rng),
+            Operation.ROTATE: partial(changes.rotate, self._cluster, terminal, rng),
+        }
         # The last release does not evict keys for the slots that it gets.
         old = [host for host in self._cluster.members if self._cluster.program_of(host).readlink() != self._program]
         with self._without_limit(old if terminal.step.operation in (Operation.SHRINK, Operation.REBALANCE) else []):
-            operate()
+            operations[terminal.step.operation]()
 
     @property
     def _masters(self) -> list[str]:
@@ -96,7 +98,12 @@ class Operator:
         cluster = self._cluster
         host = self._removed.pop() if self._removed else next(host for host in NODES if host not in cluster.hosts)
         cluster.start(host, self._program)
-        cluster.evictions.watch(host)
+        # The tool must neither copy nor save the policy that a node has while it is watched.
+        if cluster.changed:
+            cluster.evictions.unwatch_all()
+        elif cluster.settings.has(Feature.FULL_CACHE):
+            cluster.evictions.watch(host)
+            options += " --keep-settings"
         self._terminal.run(f"cluster add-node {endpoint(host)} {{any}} {options}", [host, cluster.members[-1]])
         cluster.members.append(host)
 
@@ -156,8 +163,10 @@ class Operator:
     def _rolling_restart(self) -> None:
         cluster = self._cluster
         before = {host: cluster.info(host)["run_id"] for host in cluster.members}
-        outage = "--allow-outage" if cluster.settings.scenario.min_sync_replicas else ""
-        self._terminal.run(f"cluster restart {{any}} --timeout 120 {outage} --command '{RESTART_COMMAND}'", seconds=25)
+        allow = "--allow-outage" if cluster.settings.scenario.min_sync_replicas else ""
+        # `evictions.py` does not save its directives.
+        allow += " --allow-changes" if cluster.settings.has(Feature.FULL_CACHE) else ""
+        self._terminal.run(f"cluster restart {{any}} --timeout 120 {allow} --command '{RESTART_COMMAND}'", seconds=25)
         for host, run_id in before.items():
             require(cluster.info(host)["run_id"] != run_id, f"{host} has not restarted")
 
@@ -175,20 +184,44 @@ class Operator:
                     host.start()
                 request.unlink()
 
+    def _listed(self) -> dict[str, dict[str, list[range]]]:
+        """Returns the files of each complete backup, by its location."""
+        output = self._terminal.require(f"backup --list --json {self._cluster.backups} 2>/dev/null")
+        return {
+            backup["location"]: {
+                file["name"]: [range(first, last + 1) for first, last in file["slots"]]
+                for file in backup["manifest"]["files"]
+            }
+            for backup in json.loads(output)
+        }
+
     def _backup(self) -> None:
-        folder = FOLDER / f"backup-{len(self._backups)}"
-        self._backups.append(Backup(folder, self._cluster.history, self._cluster.journal.now()))
+        cluster, begin = self._cluster, self._cluster.journal.now()
+        location = f"{cluster.backups}/{begin:.3f}"
         option = self._rng.choice(["", "", "--from-masters", "--one-by-one"])
-        self._terminal.run(f"backup {{any}} {folder} {option}", seconds=0.4, is_done=(folder / "manifest.json").exists)
-        self._terminal.require(f"backup --verify {folder}")
+        self._terminal.run(
+            f"backup {{any}} {location} {option}", seconds=0.4, is_done=lambda: location in self._listed()
+        )
+        self._terminal.require(f"backup --verify {location}")
+        self._backups.append(Backup(location, self._listed()[location], cluster.history, begin))
+
+    def _prune(self) -> None:
+        self._backup()
+        keep = self._rng.randint(1, len(self._backups) - 1)
+        self._terminal.run(f"backup --prune {self._cluster.backups} --keep {keep}", seconds=0.1)
+        listed = self._listed()
+        require(all(backup.location in listed for backup in self._backups[-keep:]), "a new backup was pruned")
+        self._backups = [backup for backup in self._backups if backup.location in listed]
+        for backup in self._backups:
+            self._terminal.require(f"backup --verify {backup.location}")
 
     def _restore(self) -> None:
         backup = self._rng.choice(self._backups)
-        files = backup.files()
+        files = backup.files
         name = self._rng.choice(list(files)) if self._rng.random() < 0.3 else ""
         slots = files[name] if name else [slots for of_file in files.values() for slots in of_file]
         with self._application.paused():
-            self._load(backup, f"{backup.folder / name}", slots, is_merge=self._rng.random() < 0.3)
+            self._load(backup, f"{backup.location}/{name}", slots, is_merge=self._rng.random() < 0.3)
 
     def _load(self, backup: Backup, source: str, slots: list[range], is_merge: bool) -> None:
         """Requires: the application is paused."""
@@ -242,7 +275,7 @@ class Operator:
             cluster.history.first |= {key: {None} for key in cluster.keys if shard[0].owns(key.slot)}
             self._require_declared(before, self._terminal.run("cluster fix {any} --abandon-unreachable"))
             ranges = ",".join(f"{slots[0]}-{slots[-1]}" for slots in shard[0].slots)
-            self._load(backup, f"--slots {ranges} {backup.folder}", list(shard[0].slots), is_merge=True)
+            self._load(backup, f"--slots {ranges} {backup.location}", list(shard[0].slots), is_merge=True)
         for node in reversed(shard):
             self._forget(node)
         self.shards -= 1

@@ -58,7 +58,7 @@ def _print_pairs(lives: dict[Scenario, Outcome]) -> None:
 
 def results(options: argparse.Namespace, seeds: Iterator[int]) -> Results:
     scenarios = [QUICK] if options.quick else (draw(seed, options.mixed is not None) for seed in seeds)
-    arguments = options.ours.path, (options.mixed or options.ours).path, build_library()
+    arguments = options.ours.path, (options.mixed or options.ours).path, build_library(), options.peers.absolute()
     lives: dict[Scenario, Outcome] = {}
     with ThreadPoolExecutor(options.jobs) as pool, closing(Sandboxes()) as sandboxes:
         jobs = ((scenario, time.monotonic()) for scenario in scenarios)

@@ -21,6 +21,7 @@ class Feature(Enum):
     INDEX = "JSON index"
     DATABASES = "databases"
     SENTINELS = "Sentinels"
+    STORE = "backups in S3"
     LAST_RELEASE = "last release"
 
 
@@ -35,11 +36,14 @@ class Operation(Enum):
     ROLLING_RESTART = "rolling restart"
     BACKUP = "backup"
     RESTORE = "restore"
+    PRUNE = "prune"
     REPLACE_NODE = "replace a node"
     REPLACE_SHARD = "replace a shard"
     RECOVER = "recover most masters"
     OUTAGE = "outage of a master"
     REPAIR = "repair through an old view"
+    CHANGE = "change all nodes"
+    ROTATE = "rotate a password"
 
     @property
     def keeps_replicas(self) -> bool:
@@ -94,7 +98,15 @@ class Scenario:
 QUICK = Scenario(
     seed=3,
     config=DOCUMENTED,
-    features=(Feature.FULL_CACHE, Feature.USERS, Feature.THREADS, Feature.FUNCTIONS, Feature.INDEX, Feature.DATABASES),
+    features=(
+        Feature.FULL_CACHE,
+        Feature.USERS,
+        Feature.THREADS,
+        Feature.FUNCTIONS,
+        Feature.INDEX,
+        Feature.DATABASES,
+        Feature.STORE,
+    ),
     steps=(
         Step(Operation.BACKUP),
         Step(Operation.REBALANCE, Fault.TOOL_KILL),
@@ -112,7 +124,7 @@ def _draw_fault(rng: Random, operation: Operation) -> Fault | None:
         return rng.choice([Fault.KILL, Fault.STOP])
     if rng.random() > FAULT_SHARE:
         return None
-    if operation in (Operation.RECOVER, Operation.REPLACE_SHARD):
+    if operation in (Operation.RECOVER, Operation.REPLACE_SHARD, Operation.PRUNE):
         return rng.choice(OF_TOOL)
     return rng.choice([fault for fault in Fault if operation.keeps_replicas or fault is not Fault.DATA_LOSS])
 
@@ -129,6 +141,7 @@ def _draw_steps(rng: Random) -> tuple[Step, ...]:
             Operation.REBALANCE: 3,
             Operation.BACKUP: 1 if has_backup else 5,
             Operation.RESTORE: 4 * has_backup,
+            Operation.PRUNE: 2 * has_backup,
             Operation.REPLACE_SHARD: int(has_backup),
             Operation.RECOVER: 1,
             Operation.REPAIR: 1,

@@ -14,11 +14,11 @@ from life.scenario import FEWEST_SHARDS, Feature, Scenario
 
 # In memory, and seen only by this life.
 FOLDER = Path("/run/life")
-CA, CERTIFICATE, KEY, ACL_FILE = (FOLDER / name for name in ("ca.crt", "node.crt", "node.key", "users.acl"))
+CA, CERTIFICATE, KEY = (FOLDER / name for name in ("ca.crt", "node.crt", "node.key"))
 NODES = tuple(f"a{number}" for number in range(30))
 CACHE_BYTES = 9 << 20
 PASSWORD = "password"
-ADMIN, APPLICATION, NODE = "admin", "application", "node"
+ADMIN, APPLICATION, NODE, GUEST = "admin", "application", "node", "guest"
 RIGHTS = {
     ADMIN: "~* &* +@all",
     APPLICATION: "~app:* &app:* +@all -@dangerous",
@@ -61,10 +61,12 @@ class Settings(Deployment):
     def sentinels(self) -> list[str]:
         return list(SENTINELS) if self.has(Feature.SENTINELS) else []
 
+    def write_users(self, host: str) -> None:
+        users = [f"user {name} on >{PASSWORD} {rights}\n" for name, rights in RIGHTS.items()]
+        (FOLDER / f"{host}.acl").write_text("".join(["user default off\n", *users]))
+
     def write_files(self) -> None:
         FOLDER.mkdir()
-        users = [f"user {name} on >{PASSWORD} {rights}\n" for name, rights in RIGHTS.items()]
-        ACL_FILE.write_text("".join(["user default off\n", *users]))
         request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
         signed = f"-CA {CA} -CAkey {FOLDER}/ca.key -addext basicConstraints=CA:FALSE"
         run(*f"{request} -subj /CN=ca -keyout {FOLDER}/ca.key -out {CA}".split())
@@ -75,7 +77,7 @@ class Settings(Deployment):
         if self.has(Feature.TLS):
             lines += ["port 0", f"tls-port {port_of(host)}", "tls-replication yes", "tls-cluster yes"]
             lines += [f"tls-cert-file {CERTIFICATE}", f"tls-key-file {KEY}", f"tls-ca-cert-file {CA}"]
-        return lines + ([f"aclfile {ACL_FILE}"] if self.has(Feature.USERS) and host not in SENTINELS else [])
+        return lines + ([f"aclfile {FOLDER}/{host}.acl"] if self.has(Feature.USERS) and host not in SENTINELS else [])
 
     def _server_config(self, host: str) -> list[str]:
         of_feature = {

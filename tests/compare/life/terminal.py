@@ -33,6 +33,7 @@ class Tool:
         self._journal, self._line, self._log = cluster.journal, line, FOLDER / f"tool-{next(TOOL_NUMBERS)}"
         self._journal.note(f"$ balas {line}")
         environment = {"PATH": os.environ["PATH"]} | cluster.settings.tool_environment
+        environment |= cluster.store.environment if cluster.store else {}
         script = f'exec "$0" {line} <<END\nyes\nyes\nyes\nEND'
         self.process = Process(["sh", "-c", script, program], FOLDER, self._log, environment)
 
@@ -110,7 +111,7 @@ class Terminal:
     def _start_work(self, line: str) -> Tool:
         """Returns when a command that prints a plan has done so."""
         tool = self.start(line)
-        if line.startswith(("cluster ", "restore ")):
+        if line.startswith(("change ", "cluster ", "restore ")):
             wait_until("the tool prints its plan", lambda: tool.output or tool.has_ended(0), 0.01)
         self._cluster.command_begin = self._cluster.journal.now()
         return tool

@@ -80,13 +80,15 @@ def _prepare_step(cluster: Cluster, shards: int) -> View:
     return eventually(lambda: checks.is_whole(cluster, shards))
 
 
-def run(scenario: Scenario, program: Path, last_release: Path, disk_library: bytes) -> Outcome:
+def run(scenario: Scenario, program: Path, last_release: Path, disk_library: bytes, peers: Path) -> Outcome:
     """Requires: this process has namespaces of its own."""
-    cluster, rng, outcome = Cluster(Settings.of(scenario), disk_library), Random(scenario.seed), Outcome()
+    cluster, rng, outcome = Cluster(Settings.of(scenario), disk_library, peers), Random(scenario.seed), Outcome()
     application = Application(cluster, rng)
     operator, stage = Operator(cluster, application, program), "creation"
     try:
         _create(cluster, program, last_release, rng)
+        if cluster.store:
+            cluster.store.wait_until_ready()
         application.start()
         threading.Thread(target=operator.restart_on_request, daemon=True).start()
         for number, step in enumerate(scenario.steps, 1):
@@ -105,6 +107,8 @@ def run(scenario: Scenario, program: Path, last_release: Path, disk_library: byt
             with suppress(ServerFailure):
                 replies = cluster.ask_all(host, [["CLUSTER", "NODES"], ["INFO", "everything"], ["CLIENT", "LIST"]])
                 outcome.logs[Path(f"{host}.state")] = "\n".join(text for (text,) in replies)
+    if cluster.store:
+        cluster.store.close()
     outcome.writes = sum(writer.acknowledged for writer in application.writers)
     outcome.logs |= {Path(host.log.name): host.log.read_text(errors="replace") for host in cluster.hosts.values()}
     outcome.logs[Path("journal")] = str(cluster.journal)
