@@ -18,5 +18,6 @@ module.exports = [
       ],
     },
   },
-  { files: ["tests/clients/**/*.js"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
+  { files: ["tests/clients/**/*.js", "packages/npm/*.js"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
+  { files: ["tests/packages/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

@@ -1,0 +1,106 @@
+/// <reference lib="esnext.disposable" />
+
+/** The nodes did not start, or an operation has failed. */
+export class BalasError extends Error {}
+
+/** Returns the path of the program `balas`: that in the variable BALAS_BINARY, or else that of this package. */
+export function binaryPath(): string;
+
+export interface Options {
+  /** Directives of redis.conf. Those that begin with "sentinel " go to the Sentinels. */
+  settings?: Record<string, string | number>;
+  password?: string;
+  /** Accept only TLS. Clients must trust `caFile`. */
+  tls?: boolean;
+}
+
+export interface ClusterOptions extends Options {
+  /** Nodes in all. The default is 6. */
+  nodes?: number;
+  /** Replicas of each master. The default is 1. */
+  replicas?: number;
+  /** Replicate synchronously. */
+  sync?: boolean;
+}
+
+export interface SentinelOptions extends Options {
+  /** The default is 2. */
+  replicas?: number;
+  /** The default is 3. */
+  sentinels?: number;
+}
+
+/** The number of a slot, or a key in it. */
+export type SlotOrKey = number | string | Uint8Array;
+
+/** A server or a Sentinel. Its address never changes, but its role can. */
+export interface Node {
+  readonly host: string;
+  readonly port: number;
+  readonly url: string;
+  /** Returns the state of the process. */
+  state(): Promise<"running" | "paused" | "stopped">;
+  /** Returns the ID of the process, unless the node is stopped. */
+  pid(): Promise<number | undefined>;
+  /** Sends SIGKILL, and resolves when the process has ended. `waitReady` waits for the failover. */
+  kill(): Promise<void>;
+  /** Freezes the process with SIGSTOP. Its connections stay open, and get no reply. */
+  pause(): Promise<void>;
+  /** Lets a paused node continue. If all nodes run then, waits until they are ready. */
+  resume(): Promise<void>;
+  /** Starts the node again with its data. If all nodes run then, waits until they are ready. */
+  restart(): Promise<void>;
+}
+
+/** Nodes on free ports, with their files in a temporary directory. `stop`, or `await using`, removes them. */
+export abstract class Deployment {
+  protected constructor();
+  /** The servers. The first one begins as a master, and `host`, `port` and `url` are its address. */
+  readonly nodes: Node[];
+  readonly host: string;
+  readonly port: number;
+  readonly url: string;
+  readonly password: string | undefined;
+  readonly caFile: string | undefined;
+  readonly directory: string;
+  /** Returns the running masters. */
+  masters(): Promise<Node[]>;
+  /** Returns the running replicas of one master, or of all. */
+  replicas(of?: Node): Promise<Node[]>;
+  /** Waits until the running nodes serve all keys and agree about their roles. The default timeout is a minute. */
+  waitReady(timeoutMs?: number): Promise<void>;
+  /** Brings all nodes back to the state of their start, at the same addresses. */
+  reset(): Promise<void>;
+  /** Returns what the nodes have logged since the last reset. */
+  logs(): Promise<string>;
+  /** Removes the nodes and their files. */
+  stop(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** One server. */
+export class Server extends Deployment {
+  static start(options?: Options): Promise<Server>;
+  readonly node: Node;
+}
+
+export class Cluster extends Deployment {
+  static start(options?: ClusterOptions): Promise<Cluster>;
+  /** Returns the running master of a slot or of a key. */
+  masterOf(slot: SlotOrKey): Promise<Node>;
+  /** Replaces this master, or promotes this replica. Returns the new master when all nodes know it. */
+  failover(node: Node): Promise<Node>;
+  /** Moves a slot, or that of a key, to `to` or any other master. Returns that master when all nodes know it. */
+  moveSlot(slot: SlotOrKey, to?: Node): Promise<Node>;
+}
+
+/** A master with replicas and Sentinels. */
+export class SentinelGroup extends Deployment {
+  static start(options?: SentinelOptions): Promise<SentinelGroup>;
+  readonly sentinels: Node[];
+  readonly masterName: string;
+  /** Returns the running master. */
+  master(): Promise<Node>;
+  /** Lets the Sentinels replace the master. Returns the new one when all nodes know it. */
+  failover(): Promise<Node>;
+}

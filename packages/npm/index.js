@@ -1,0 +1,196 @@
+// The three kinds of deployment. Each method is one request to `balas cluster control`. index.d.ts describes them.
+"use strict";
+
+const { BalasError, Control, binaryPath } = require("./control.js");
+
+/** @import * as api from "./index.d.ts" */
+/** @typedef {{ host: string, port: number, url: string }} Address */
+/**
+ * @typedef {object} Description The first reply.
+ * @property {Address[]} nodes
+ * @property {Address[]} sentinels
+ * @property {string} master_name
+ * @property {string | null} password
+ * @property {string | null} ca_file
+ * @property {string} directory
+ */
+
+/**
+ * @param {api.ClusterOptions & api.SentinelOptions & { standalone?: boolean }} options
+ * @returns {Promise<[Control, Description]>}
+ */
+async function start({ settings = {}, password, ...options }) {
+  const args = Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`);
+  for (const [name, value = false] of Object.entries({ pass: password || false, ...options })) {
+    if (value !== false) args.push(value === true ? `--${name}` : `--${name}=${value}`);
+  }
+  const control = new Control(args);
+  return [control, await control.reply()];
+}
+
+/** @param {api.SlotOrKey} slot */
+function encode(slot) {
+  return ArrayBuffer.isView(slot) ? Array.from(slot) : slot;
+}
+
+/**
+ * @param {Deployment} deployment
+ * @param {number} port
+ */
+function nodeAt(deployment, port) {
+  return deployment.nodes.filter((node) => node.port === port)[0];
+}
+
+/** @implements {api.Node} */
+class Node {
+  #request;
+
+  /**
+   * @param {Control} control
+   * @param {Address} address
+   */
+  constructor(control, { host, port, url }) {
+    this.#request = (/** @type {string} */ command) => control.request(command, { port });
+    this.host = host;
+    this.port = port;
+    this.url = url;
+  }
+
+  async state() {
+    return (await this.#request("process")).state;
+  }
+
+  async pid() {
+    return (await this.#request("process")).pid ?? undefined;
+  }
+
+  async kill() {
+    await this.#request("kill");
+  }
+
+  async pause() {
+    await this.#request("pause");
+  }
+
+  async resume() {
+    await this.#request("resume");
+  }
+
+  async restart() {
+    await this.#request("restart");
+  }
+}
+
+/** @implements {api.Deployment} */
+class Deployment {
+  /** @param {[Control, Description]} started */
+  constructor([control, facts]) {
+    /** @protected */
+    this._control = control;
+    this.nodes = facts.nodes.map((address) => new Node(control, address));
+    this.host = facts.nodes[0].host;
+    this.port = facts.nodes[0].port;
+    this.url = facts.nodes[0].url;
+    this.password = facts.password ?? undefined;
+    this.caFile = facts.ca_file ?? undefined;
+    this.directory = facts.directory;
+  }
+
+  masters() {
+    return this.#nodesByMaster((master) => master === null);
+  }
+
+  /** @param {api.Node} [of] */
+  replicas(of) {
+    return this.#nodesByMaster((master) => (of ? master === of.port : master !== null));
+  }
+
+  /** @param {(master: number | null) => boolean} isWanted */
+  async #nodesByMaster(isWanted) {
+    /** @type {{ port: number, master: number | null }[]} */
+    const roles = await this._control.request("roles");
+    return roles.filter(({ master }) => isWanted(master)).map(({ port }) => nodeAt(this, port));
+  }
+
+  /** @param {number} [timeoutMs] */
+  async waitReady(timeoutMs) {
+    await this._control.request("wait_ready", { timeout_ms: timeoutMs });
+  }
+
+  async reset() {
+    await this._control.request("reset");
+  }
+
+  logs() {
+    return this._control.request("logs");
+  }
+
+  stop() {
+    return this._control.stop();
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.stop();
+  }
+}
+
+/** @implements {api.Server} */
+class Server extends Deployment {
+  node = this.nodes[0];
+
+  /** @param {api.Options} options */
+  static async start(options = {}) {
+    return new Server(await start({ ...options, standalone: true }));
+  }
+}
+
+/** @implements {api.Cluster} */
+class Cluster extends Deployment {
+  /** @param {api.ClusterOptions} options */
+  static async start(options = {}) {
+    return new Cluster(await start(options));
+  }
+
+  /** @param {api.SlotOrKey} slot */
+  async masterOf(slot) {
+    return nodeAt(this, await this._control.request("master_of", { slot: encode(slot) }));
+  }
+
+  /** @param {api.Node} node */
+  async failover(node) {
+    return nodeAt(this, await this._control.request("failover", { port: node?.port }));
+  }
+
+  /**
+   * @param {api.SlotOrKey} slot
+   * @param {api.Node} [to]
+   */
+  async moveSlot(slot, to) {
+    return nodeAt(this, await this._control.request("move_slot", { slot: encode(slot), port: to?.port }));
+  }
+}
+
+/** @implements {api.SentinelGroup} */
+class SentinelGroup extends Deployment {
+  /** @param {api.SentinelOptions} options */
+  static async start({ sentinels = 3, ...options } = {}) {
+    return new SentinelGroup(await start({ ...options, sentinels }));
+  }
+
+  /** @param {[Control, Description]} started */
+  constructor([control, facts]) {
+    super([control, facts]);
+    this.sentinels = facts.sentinels.map((address) => new Node(control, address));
+    this.masterName = facts.master_name;
+  }
+
+  async master() {
+    return nodeAt(this, await this._control.request("master_of", { slot: 0 }));
+  }
+
+  async failover() {
+    return nodeAt(this, await this._control.request("failover"));
+  }
+}
+
+module.exports = { BalasError, Cluster, Deployment, SentinelGroup, Server, binaryPath };

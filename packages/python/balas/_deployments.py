@@ -1,0 +1,166 @@
+"""The three kinds of deployment. Each method is one request to `balas cluster control`."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal, TypeVar, cast
+
+from ._control import Control
+
+Settings = Mapping[str, str | int]
+SlotOrKey = int | str | bytes
+State = Literal["running", "paused", "stopped"]
+Self = TypeVar("Self", bound="Deployment")
+
+
+@dataclass(frozen=True)
+class Node:
+    """A server or a Sentinel. Its address never changes, but its role can."""
+
+    host: str
+    port: int
+    url: str = field(repr=False)
+    _control: Control = field(repr=False)
+
+    def state(self) -> State:
+        """Returns the state of the process."""
+        return cast(State, self._control.request("process", port=self.port)["state"])
+
+    def pid(self) -> int | None:
+        """Returns the ID of the process, unless the node is stopped."""
+        return cast(int | None, self._control.request("process", port=self.port)["pid"])
+
+    def kill(self) -> None:
+        """Sends SIGKILL, and returns when the process has ended. `wait_ready` waits for the failover."""
+        self._control.request("kill", port=self.port)
+
+    def pause(self) -> None:
+        """Freezes the process with SIGSTOP. Its connections stay open, and get no reply."""
+        self._control.request("pause", port=self.port)
+
+    def resume(self) -> None:
+        """Lets a paused node continue. If all nodes run then, waits until they are ready."""
+        self._control.request("resume", port=self.port)
+
+    def restart(self) -> None:
+        """Starts the node again with its data. If all nodes run then, waits until they are ready."""
+        self._control.request("restart", port=self.port)
+
+
+class Deployment:
+    """Nodes on free ports, with their files in a temporary directory. `stop`, or the end of `with`, removes them."""
+
+    def __init__(self, settings: Settings | None, password: str | None, **options: int) -> None:
+        arguments = [f"--set={name}={value}" for name, value in (settings or {}).items()]
+        for name, value in {"pass": password or False, **options}.items():
+            if value is not False:
+                arguments.append(f"--{name}" if value is True else f"--{name}={value}")
+        self._control = Control(arguments)
+        facts = self._control.description
+        self.nodes = self._nodes_in(facts["nodes"])
+        """The servers. The first one begins as a master, and `host`, `port` and `url` are its address."""
+        self.host, self.port, self.url = self.nodes[0].host, self.nodes[0].port, self.nodes[0].url
+        self.password: str | None = facts["password"]
+        self.ca_file: str | None = facts["ca_file"]
+        self.directory = Path(facts["directory"])
+
+    def masters(self) -> list[Node]:
+        """Returns the running masters."""
+        return [self._node(node["port"]) for node in self._control.request("roles") if node["master"] is None]
+
+    def replicas(self, of: Node | None = None) -> list[Node]:
+        """Returns the running replicas of one master, or of all."""
+        replicas = (node for node in self._control.request("roles") if node["master"] is not None)
+        return [self._node(node["port"]) for node in replicas if of is None or node["master"] == of.port]
+
+    def wait_ready(self, timeout: float = 60) -> None:
+        """Waits until the running nodes serve all keys and agree about their roles. The timeout is in seconds."""
+        self._control.request("wait_ready", timeout_ms=round(timeout * 1000))
+
+    def reset(self) -> None:
+        """Brings all nodes back to the state of their start, at the same addresses."""
+        self._control.request("reset")
+
+    def logs(self) -> str:
+        """Returns what the nodes have logged since the last reset."""
+        return str(self._control.request("logs"))
+
+    def stop(self) -> None:
+        """Removes the nodes and their files."""
+        self._control.stop()
+
+    def __enter__(self: Self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def __repr__(self) -> str:
+        return f"<balas.{type(self).__name__} at {self.host}:{self.port}>"
+
+    def _nodes_in(self, described: list[Any]) -> tuple[Node, ...]:
+        return tuple(Node(node["host"], node["port"], node["url"], self._control) for node in described)
+
+    def _node(self, port: int) -> Node:
+        return next(node for node in self.nodes if node.port == port)
+
+
+class Server(Deployment):
+    """One server. `settings` are directives of redis.conf."""
+
+    def __init__(self, *, settings: Settings | None = None, password: str | None = None, tls: bool = False) -> None:
+        super().__init__(settings, password, tls=tls, standalone=True)
+        self.node = self.nodes[0]
+
+
+class Cluster(Deployment):
+    """A cluster of `nodes` nodes in all, with `replicas` for each master."""
+
+    def __init__(
+        self,
+        *,
+        nodes: int = 6,
+        replicas: int = 1,
+        sync: bool = False,
+        settings: Settings | None = None,
+        password: str | None = None,
+        tls: bool = False,
+    ) -> None:
+        super().__init__(settings, password, tls=tls, nodes=nodes, replicas=replicas, sync=sync)
+
+    def master_of(self, slot: SlotOrKey) -> Node:
+        """Returns the running master of a slot or of a key."""
+        return self._node(self._control.request("master_of", slot=slot))
+
+    def failover(self, node: Node) -> Node:
+        """Replaces this master, or promotes this replica. Returns the new master when all nodes know it."""
+        return self._node(self._control.request("failover", port=node.port))
+
+    def move_slot(self, slot: SlotOrKey, to: Node | None = None) -> Node:
+        """Moves a slot, or that of a key, to `to` or any other master. Returns that master when all nodes know it."""
+        return self._node(self._control.request("move_slot", slot=slot, port=to.port if to else None))
+
+
+class SentinelGroup(Deployment):
+    """A master with replicas and Sentinels. Settings that begin with "sentinel " go to the Sentinels."""
+
+    def __init__(
+        self,
+        *,
+        replicas: int = 2,
+        sentinels: int = 3,
+        settings: Settings | None = None,
+        password: str | None = None,
+        tls: bool = False,
+    ) -> None:
+        super().__init__(settings, password, tls=tls, replicas=replicas, sentinels=sentinels)
+        self.sentinels = self._nodes_in(self._control.description["sentinels"])
+        self.master_name: str = self._control.description["master_name"]
+
+    def master(self) -> Node:
+        """Returns the running master."""
+        return self._node(self._control.request("master_of", slot=0))
+
+    def failover(self) -> Node:
+        """Lets the Sentinels replace the master. Returns the new one when all nodes know it."""
+        return self._node(self._control.request("failover"))

@@ -1,0 +1,164 @@
+"""What a test can do to the nodes, and that nothing of it remains after a reset."""
+
+import socket
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import redis
+from balas import BalasError, Cluster, Deployment, Node, SentinelGroup, Server
+
+from harness.waiting import wait_until
+
+LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
+# This key is in a slot of the first node.
+KEY = "b"
+
+
+def call(node: Node, *command: str, **options: object) -> Any:
+    client: Any = redis.Redis.from_url(node.url, decode_responses=True, **options)
+    with client:
+        return client.execute_command(*command)
+
+
+def send(node: Node, line: str) -> socket.socket:
+    connection = socket.create_connection((node.host, node.port), timeout=60)
+    connection.sendall(f"{line}\r\n".encode())
+    return connection
+
+
+def contents(deployment: Deployment) -> list[object]:
+    commands = ["DBSIZE", "FUNCTION LIST", "FT._LIST", "FT.DICTDUMP words", "ACL LIST", "CONFIG GET max*"]
+    fields = ["master_port", "number_of_cached_scripts", "blocked_clients", "paused_actions", "keyspace_misses"]
+    replies = [call(node, *command.split()) for node in deployment.nodes for command in commands]
+    return replies + [list(map(call(node, "INFO").get, fields)) for node in deployment.nodes]
+
+
+@pytest.mark.parametrize("fixture", ["balas_server", "balas_cluster", "balas_sentinel"])
+def test_a_reset_removes_data_and_waiting_clients(fixture: str, request: pytest.FixtureRequest) -> None:
+    deployment: Deployment = request.getfixturevalue(fixture)
+    master, before = deployment.nodes[0], contents(deployment)
+    call(master, "GET", KEY)
+    call(master, "SET", KEY, "1")
+    call(master, "FUNCTION", "LOAD", LIBRARY)
+    call(deployment.nodes[-1], "SCRIPT", "LOAD", "return 1")
+    with send(master, "BLPOP {b}list 0") as blocked, send(master, "SUBSCRIBE news") as subscriber:
+        assert subscriber.recv(100)
+        wait_until("the client is blocked", lambda: call(master, "INFO")["blocked_clients"])
+        deployment.reset()
+        assert blocked.recv(100).startswith(b"-UNBLOCKED")
+        assert not subscriber.recv(100)
+    assert contents(deployment) == before
+
+
+def test_a_reset_keeps_a_process_that_has_only_got_data(balas_server: Server) -> None:
+    def keeps_process() -> bool:
+        pid = balas_server.node.pid()
+        call(balas_server.node, "SET", KEY, "1")
+        balas_server.reset()
+        return balas_server.node.pid() == pid
+
+    # On an overloaded machine, a node can be silent for so long that it is replaced.
+    wait_until("a reset keeps the process", keeps_process)
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        "FT.CREATE index SCHEMA title TEXT; FT.DICTADD words one",
+        "ACL SETUSER ada on",
+        "CONFIG SET requirepass secret",
+        "CONFIG SET maxmemory 1; CONFIG RESETSTAT",
+        "CLIENT PAUSE 600000 WRITE",
+        "SET b 1; SAVE",
+    ],
+)
+def test_a_reset_undoes_commands(balas_server: Server, commands: str) -> None:
+    before = contents(balas_server)
+    for command in commands.split(";"):
+        call(balas_server.node, *command.split())
+    balas_server.reset()
+    assert contents(balas_server) == before
+    balas_server.node.restart()
+    assert contents(balas_server) == before
+
+
+def test_a_reset_ends_a_script(balas_server: Server) -> None:
+    with send(balas_server.node, "EVAL \"redis.log(redis.LOG_WARNING, 'looping') while true do end\" 0"):
+        wait_until("the script runs", lambda: "looping" in balas_server.logs())
+        balas_server.reset()
+    assert call(balas_server.node, "PING")
+
+
+CHANGES: dict[str, Callable[[Cluster], object]] = {
+    "kill": lambda cluster: list(map(Node.kill, cluster.masters())),
+    "pause": lambda cluster: cluster.nodes[0].pause(),
+    "index": lambda cluster: call(cluster.nodes[0], "FT.CREATE", "index", "SCHEMA", "title", "TEXT"),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_reset_repairs_a_cluster(balas_cluster: Cluster, change: str) -> None:
+    before = contents(balas_cluster)
+    CHANGES[change](balas_cluster)
+    balas_cluster.reset()
+    assert contents(balas_cluster) == before
+
+
+def test_a_key_follows_a_failover_and_its_slot(balas_cluster: Cluster) -> None:
+    first, before = balas_cluster.master_of(KEY), contents(balas_cluster)
+    (replica,) = balas_cluster.replicas(first)
+    call(first, "SET", KEY, "1")
+    assert balas_cluster.failover(first) == replica
+    assert balas_cluster.replicas(replica) == [first]
+    with pytest.raises(BalasError, match="is a replica"):
+        balas_cluster.move_slot(KEY, first)
+    target = balas_cluster.move_slot(KEY.encode())
+    assert target != replica
+    assert call(target, "GET", KEY) == "1"
+    balas_cluster.reset()
+    assert balas_cluster.master_of(KEY) == first
+    assert contents(balas_cluster) == before
+
+
+@pytest.mark.balas_cluster(sync=True)
+def test_a_paused_master_returns_as_a_replica(balas_cluster: Cluster) -> None:
+    old = balas_cluster.master_of(KEY)
+    old.pause()
+    assert old.state() == "paused"
+    balas_cluster.wait_ready()
+    old.resume()
+    assert balas_cluster.replicas(balas_cluster.master_of(KEY)) == [old]
+
+
+def test_sentinels_replace_a_killed_master(balas_sentinel: SentinelGroup) -> None:
+    old = balas_sentinel.master()
+    call(old, "SET", KEY, "1")
+    old.kill()
+    balas_sentinel.wait_ready()
+    assert call(balas_sentinel.master(), "GET", KEY) == "1"
+    old.restart()
+    assert old in balas_sentinel.replicas()
+    balas_sentinel.reset()
+    assert balas_sentinel.master() == old
+
+
+@pytest.mark.balas_server(password="se@cret", tls=True, settings={"maxclients": 77, "save": ""})
+def test_a_killed_server_keeps_its_keys_and_options(balas_server: Server) -> None:
+    node, ca = balas_server.node, balas_server.ca_file
+    call(node, "SET", KEY, "1", ssl_ca_certs=ca)
+    node.kill()
+    assert (node.state(), node.pid()) == ("stopped", None)
+    with pytest.raises(BalasError, match="the server is not running"):
+        balas_server.wait_ready(timeout=0)
+    node.restart()
+    assert call(node, "GET", KEY, ssl_ca_certs=ca) == "1"
+    balas_server.reset()
+    assert call(node, "INFO", ssl_ca_certs=ca)["maxclients"] == 77
+
+
+def test_invalid_options_are_explained() -> None:
+    with pytest.raises(BalasError, match="maxmemory"):
+        Server(settings={"maxmemory": "much"})
+    with pytest.raises(BalasError, match="an odd number"):
+        SentinelGroup(sentinels=2)
