@@ -5,6 +5,7 @@ use super::*;
 use crate::types::Limits;
 use crate::types::hash::HashValue;
 use crate::types::set::SetValue;
+use crate::types::value_type::ValueType;
 use std::collections::BTreeMap;
 
 fn text(entry: &Entry) -> Vec<u8> {
