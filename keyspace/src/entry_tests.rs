@@ -2,10 +2,10 @@ use proptest::prelude::*;
 
 use super::block::WIDE_KEY;
 use super::*;
+use crate::ValueType;
 use crate::types::Limits;
 use crate::types::hash::HashValue;
 use crate::types::set::SetValue;
-use crate::types::value_type::ValueType;
 use std::collections::BTreeMap;
 
 fn text(entry: &Entry) -> Vec<u8> {
