@@ -1,4 +1,4 @@
-"""The systemd unit must allow the system calls of the server."""
+"""The systemd units must be valid, and allow the system calls of the server."""
 
 import grp
 import os
@@ -13,8 +13,15 @@ from harness.process import Process, run
 from harness.waiting import PATIENCE_SECONDS, wait_until
 from support import BALAS
 
+SINGLE = ROOT / "configs/systemd/balas.service"
+TEMPLATE = ROOT / "configs/systemd/balas@.service"
 
-def allowed_calls() -> set[str]:
+
+def settings_of(unit: Path) -> list[str]:
+    return [line for line in unit.read_text().splitlines() if line and not line.startswith("#")]
+
+
+def allowed_calls(unit: Path) -> set[str]:
     listing = subprocess.check_output(["systemd-analyze", "syscall-filter"], text=True, stderr=subprocess.DEVNULL)
     blocks = (re.sub(r"#.*", "", block).split() for block in listing.split("\n\n"))
     groups = {words[0]: words[1:] for words in blocks if words}
@@ -23,13 +30,31 @@ def allowed_calls() -> set[str]:
         return {call for name in names for call in (expand(groups[name]) if name in groups else [name])}
 
     allowed: set[str] = set()
-    unit = (ROOT / "configs/systemd/balas.service").read_text()
-    for negation, names in re.findall(r"^SystemCallFilter=(~?)(.*)", unit, re.MULTILINE):
+    for negation, names in re.findall(r"^SystemCallFilter=(~?)(.*)", unit.read_text(), re.MULTILINE):
         allowed = allowed - expand(names.split()) if negation else allowed | expand(names.split())
     return allowed
 
 
 class Unit(unittest.TestCase):
+    def test_systemd_accepts_the_units(self) -> None:
+        for unit in (SINGLE, TEMPLATE):
+            with self.subTest(unit.name), tempfile.TemporaryDirectory(prefix="balas-unit-") as folder:
+                copy = Path(folder, unit.name)
+                copy.write_text(unit.read_text().replace("/usr/bin/balas", BALAS))
+                # An unknown setting is only a warning, which names the unit.
+                output = subprocess.check_output(["systemd-analyze", "verify", copy], stderr=subprocess.STDOUT)
+                self.assertNotIn(b"balas", output)
+
+    def test_the_template_differs_only_in_the_names_of_its_files(self) -> None:
+        pairs = zip(settings_of(SINGLE), settings_of(TEMPLATE), strict=True)
+        differing = dict(line.split("=", 1) for single, line in pairs if line != single)
+        folders = [f"{kind}Directory" for kind in ("Working", "State", "Runtime", "Logs")]
+        self.assertCountEqual(differing, ["Description", "ExecStart", *folders])
+        for value in differing.values():
+            self.assertIn("%i", value)
+        self.assertIn(f"ExecStart={differing['ExecStart']}".replace("%i", "redis"), settings_of(SINGLE))
+        self.assertEqual(differing["WorkingDirectory"], f"/var/lib/{differing['StateDirectory']}")
+
     def test_the_filter_allows_what_a_server_calls(self) -> None:
         temporary = tempfile.TemporaryDirectory(prefix="balas-unit-")
         self.addCleanup(temporary.cleanup)
@@ -56,4 +81,5 @@ class Unit(unittest.TestCase):
 
         calls = set(re.findall(r"^\d+ +(\w+)\(", (folder / "calls").read_text(), re.MULTILINE))
         self.assertTrue(calls & {"chown", "fchownat"}, calls)
-        self.assertEqual(calls - allowed_calls(), set())
+        for unit in (SINGLE, TEMPLATE):
+            self.assertEqual(calls - allowed_calls(unit), set(), unit.name)

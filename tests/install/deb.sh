@@ -8,6 +8,7 @@ outside_own_names=$(dpkg-deb --contents /test/first.deb | awk '$6 !~ /\/$/ && $6
 dpkg --install /test/first.deb
 [ "$(stat -c '%U %a' /etc/balas/redis.conf)" = "balas 640" ]
 [ -e /usr/lib/systemd/system/balas.service ] || [ -e /lib/systemd/system/balas.service ]
+[ -e /usr/lib/systemd/system/balas@.service ] || [ -e /lib/systemd/system/balas@.service ]
 [ -e /usr/lib/systemd/system/balas-backup.timer ]
 [ "$(stat -c '%U %a' /etc/default/balas-backup)" = "root 600" ]
 bash -ec '. /usr/share/bash-completion/completions/balas; complete -p balas'
