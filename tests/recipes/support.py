@@ -64,13 +64,9 @@ class Recipe(unittest.TestCase):
             self.variables["REDISCLI_AUTH"] = "PASSWORD"
         if self.protection is Protection.ACL_AND_TLS:
             self.follow(*section("docs/tls.md", "Certificates for several machines"))
-            self.variables |= {
-                "BALASCLI_USER": "admin",
-                "BALASCLI_TLS": "yes",
-                "BALASCLI_CACERT": f"{self.home}/ca.crt",
-                "BALASCLI_CERT": f"{self.home}/10.0.0.1.crt",
-                "BALASCLI_KEY": f"{self.home}/10.0.0.1.key",
-            }
+            [exports] = section("docs/tls.md", "Clients and tools", "sh")
+            exports = exports.replaced("/etc/balas/node", "/etc/balas/10.0.0.1").replaced("/etc/balas", str(self.home))
+            self.variables |= dict(re.findall(r"(\w+)=(\S+)", exports.text), BALASCLI_USER="admin")
 
     def print_logs(self) -> None:
         for log in sorted(self.home.glob("*/log")):
@@ -175,6 +171,13 @@ class GroupRecipe(Recipe):
 
     protections: tuple[Protection, ...] = (Protection.ACL_AND_TLS,)
     further_protections = (Protection.PASSWORD,)
+
+    def prepare_sentinel(self, machine: int) -> Node:
+        """Creates the directory of a Sentinel with the manual's settings."""
+        settings = section("docs/sentinel.md", "Setting it up", "conf")[0].text
+        if self.protection is Protection.ACL_AND_TLS:
+            settings += "sentinel auth-user mymaster admin"
+        return self.prepare(machine, 26379, settings, "sentinel.conf")
 
     def cluster_node(self, machine: int, port: int = 6379, program: str = "balas") -> Node:
         """Starts an empty node with the manual's settings, as far as `program` has them."""

@@ -2,7 +2,7 @@
 
 from harness.waiting import wait_until
 from manual import section
-from support import GroupRecipe, Protection, Recipe
+from support import GroupRecipe, Recipe
 
 PAGE = "docs/migrating.md"
 
@@ -28,10 +28,7 @@ class Groups(GroupRecipe):
         replica = self.prepare(2, settings="replicaof 10.0.0.1 6379")
         self.start(replica, program="redis-server")
         self.wait_for(replica, master_link_status="up")
-        settings = section("docs/sentinel.md", "Setting it up", "conf")[0].text
-        if self.protection is Protection.ACL_AND_TLS:
-            settings += "sentinel auth-user mymaster admin"
-        sentinels = [self.prepare(machine, 26379, settings, "sentinel.conf") for machine in (1, 2, 3)]
+        sentinels = [self.prepare_sentinel(machine) for machine in (1, 2, 3)]
         for sentinel in sentinels:
             self.must("redis-server sentinel.conf --sentinel --daemonize yes", sentinel)
 

@@ -5,7 +5,7 @@ from support import GroupRecipe, Recipe
 
 # Stands in for the login at a machine, and for its service manager.
 SSH = """#!/bin/sh
-[ "$*" = "$BALAS_HOST sudo systemctl restart balas" ] && cd "$HOME/$BALAS_HOST-$BALAS_PORT" &&
+[ "$*" = "$BALAS_HOST sudo systemctl restart balas@$BALAS_PORT" ] && cd "$HOME/$BALAS_HOST-$BALAS_PORT" &&
     balas cli -e shutdown && balas redis.conf --daemonize yes
 """
 
@@ -26,6 +26,10 @@ class Cluster(GroupRecipe):
 
     def test_adding_and_removing_nodes(self) -> None:
         node = self.cluster()["10.0.0.1:6379"]
+        self.follow(*section("docs/production.md", "Try it"))
+        self.follow(*section("docs/memory.md", "When the memory is too small"))
+        self.assertEqual(self.info(node)["maxmemory"], str(3 << 30))
+
         self.cluster_node(4)
         replica = self.cluster_node(5)
         add, remove = section("docs/resharding.md", "Add or remove a node")
@@ -34,6 +38,25 @@ class Cluster(GroupRecipe):
         self.follow(remove)
         self.assertEqual(len(self.wait_for_cluster(node)), 7)
         self.assert_keys(node)
+
+
+class Sentinels(GroupRecipe):
+    def test_removing_a_sentinel(self) -> None:
+        self.server()
+        replica = self.prepare(2, settings="replicaof 10.0.0.1 6379")
+        self.start(replica)
+        self.wait_for(replica, master_link_status="up")
+        sentinels = [self.prepare_sentinel(machine) for machine in (1, 2, 3, 4)]
+        for sentinel in sentinels:
+            self.must("balas sentinel sentinel.conf --daemonize yes", sentinel)
+        for sentinel in sentinels:
+            self.wait_for(sentinel, master0="name=mymaster,status=ok,address=10.0.0.1:6379,slaves=1,sentinels=4")
+
+        stop, reset, check = section("docs/sentinel.md", "Removing a Sentinel")
+        remaining = sentinels[:3]
+        self.follow(stop, *(reset.replaced("10.0.0.1", sentinel.host) for sentinel in remaining), check)
+        for sentinel in remaining:
+            self.assertNotIn("10.0.0.4", (sentinel.directory / "sentinel.conf").read_text())
 
 
 class OneServer(Recipe):

@@ -1,7 +1,7 @@
-"""The examples of queries and aggregations."""
+"""The examples of queries and aggregations, and the change of a schema."""
 
 from manual import section
-from support import Protection, Recipe
+from support import GroupRecipe, Protection, Recipe
 
 
 class Search(Recipe):
@@ -19,3 +19,20 @@ class Search(Recipe):
             expected = lines[len(commands) :]
             self.assertEqual(replies[-1].splitlines()[: len(expected)], expected)
             self.record(example)
+
+
+class Cluster(GroupRecipe):
+    def test_changing_a_schema(self) -> None:
+        nodes = self.cluster()
+        node, other = nodes["10.0.0.1:6379"], nodes["10.0.0.2:6379"]
+        self.must("balas cli -c", node, "".join(f"hset item:{n} title lamp brand acme price {n}\n" for n in range(20)))
+
+        def count(query: str) -> int:
+            return int(self.must(f"balas cli -e FT.SEARCH items '{query}' LIMIT 0 0 DIALECT 2", other))
+
+        create, add_field, create_second, switch = section("docs/search.md", "Changing a schema")
+        self.follow(create, add_field, create_second, at=node)
+        self.assertEqual(count("@brand:acme @price:[0 9]"), 10)
+        self.follow(switch, at=node)
+        self.assertEqual(count("@brand:{acme}"), 20)
+        self.assertEqual(self.must("balas cli FT._LIST", other), "items-2")
