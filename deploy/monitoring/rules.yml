@@ -1,4 +1,5 @@
-# Rules for Prometheus, which scrapes /metrics of each node and each Sentinel. docs/monitoring.md describes them.
+# Rules for Prometheus, which scrapes /metrics of each node and each Sentinel. docs/monitoring.md describes the setup.
+# The annotation `runbook` names the section of the manual that says what to do.
 groups:
   - name: balas-availability
     rules:
@@ -13,6 +14,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer."
+          runbook: docs/alerts.md#balasnodedown
       # All nodes of a cluster report the following three states, so each is one alert for all instances of a job.
       # In Kubernetes, a pod that does not exist is no target, so only the other nodes miss it.
       - alert: BalasClusterNodeFailed
@@ -21,35 +23,41 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} nodes of the cluster {{ $labels.job }} have failed."
+          runbook: docs/alerts.md#balasclusternodefailed
       - alert: BalasClusterDown
         expr: count without (instance, pod) (redis_cluster_state == 0 and redis_cluster_slots_assigned > 0)
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "The cluster {{ $labels.job }} is down for {{ $value }} nodes. 'balas cluster check' names the cause."
+          runbook: docs/alerts.md#balasclusterdown
       - alert: BalasSlotsNotServed
         expr: max without (instance, pod) (16384 - redis_cluster_slots_ok > 0 and redis_cluster_state == 1)
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} slots of the cluster {{ $labels.job }} have no working master."
+          runbook: docs/alerts.md#balasslotsnotserved
       - alert: BalasMasterWithoutReplica
         expr: redis_connected_slaves == 0 and balas_cluster_slots_owned > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "No replica can take over from {{ $labels.instance }}."
+          runbook: docs/alerts.md#balasmasterwithoutreplica
       - alert: BalasFailover
         expr: balas_last_failover_duration_seconds and time() - balas_last_failover_timestamp_seconds < 600
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }} has replaced its master in {{ $value }} seconds."
+          runbook: docs/alerts.md#balasfailover
       - alert: BalasScriptBusy
         expr: balas_script_busy == 1
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "A script blocks {{ $labels.instance }}. SCRIPT KILL ends it unless it has written."
+          runbook: docs/alerts.md#balasscriptbusy
 
   - name: balas-clients
     rules:
@@ -63,6 +71,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses writes with {{ $labels.err }}. 'balas top' names the cause."
+          runbook: docs/alerts.md#balaswritesrefused
       # Errors that have an alert of their own, or that clients handle, do not count.
       - alert: BalasManyErrors
         expr: >-
@@ -72,6 +81,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} replies with {{ $value | humanize }} {{ $labels.err }} errors per second."
+          runbook: docs/alerts.md#balasmanyerrors
       # A client that can follow a redirect remembers the new address.
       - alert: BalasRedirectsNotFollowed
         expr: >-
@@ -81,6 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Clients of the cluster {{ $labels.job }} are redirected again and again. 'balas cluster check' finds wrong addresses."
+          runbook: docs/alerts.md#balasredirectsnotfollowed
       # A cache is meant to evict, but not a tenth of its keys in a minute.
       - alert: BalasEvictionStorm
         expr: rate(redis_evicted_keys_total[2m]) > 100 > sum without (db) (redis_db_keys) / 600
@@ -88,6 +99,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} evicts {{ $value | humanize }} keys per second. Its memory is too small."
+          runbook: docs/alerts.md#balasevictionstorm
 
   - name: balas-replication
     rules:
@@ -97,17 +109,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not in sync with {{ $labels.master_host }}:{{ $labels.master_port }}."
+          runbook: docs/alerts.md#balasreplicadisconnected
       - alert: BalasReplicaRefusesMaster
         expr: balas_replica_cannot_apply == 1 or balas_master_lost_data == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot follow its master. Its log has the reason."
+          runbook: docs/alerts.md#balasreplicarefusesmaster
       - alert: BalasRepeatedFullSyncs
         expr: increase(redis_replica_resyncs_full[30m]) > 2 + redis_connected_slaves
         labels: { severity: warning }
         annotations:
           summary: "The replicas of {{ $labels.instance }} need full syncs again and again."
+          runbook: docs/alerts.md#balasrepeatedfullsyncs
       # The following alerts are for replication-mode sync.
       - alert: BalasNoInSyncReplica
         expr: >-
@@ -117,6 +132,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "No replica is sure to have the writes that {{ $labels.instance }} acknowledges."
+          runbook: docs/alerts.md#balasnoinsyncreplica
       - alert: BalasTooFewInSyncReplicas
         expr: >-
           increase(redis_errors_total{err="NOREPLICAS"}[1m]) > 0
@@ -125,6 +141,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses writes, because too few replicas are in sync."
+          runbook: docs/alerts.md#balastoofewinsyncreplicas
       # Outside a cluster, a synchronous master always has a warning.
       - alert: BalasInSyncWarning
         expr: balas_in_sync_warning == 1 and on (job, instance) redis_cluster_state
@@ -132,6 +149,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The shard of {{ $labels.instance }} waits for a node, or can lose writes. 'balas cluster check' says why."
+          runbook: docs/alerts.md#balasinsyncwarning
 
   - name: balas-resources
     rules:
@@ -141,6 +159,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot write its files, and may refuse writes."
+          runbook: docs/alerts.md#balasdiskfailed
       # A cache that can evict keys is meant to be full, and a replica ignores the limit.
       - alert: BalasMemoryNearlyFull
         expr: >-
@@ -153,23 +172,27 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxmemory, at which it refuses writes."
+          runbook: docs/alerts.md#balasmemorynearlyfull
       - alert: BalasTooManyClients
         expr: redis_connected_clients / redis_max_clients > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of maxclients."
+          runbook: docs/alerts.md#balastoomanyclients
       - alert: BalasConnectionsRefused
         expr: increase(redis_rejected_connections_total[5m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses connections."
+          runbook: docs/alerts.md#balasconnectionsrefused
       - alert: BalasCertificateExpires
         expr: balas_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+          runbook: docs/alerts.md#balascertificateexpires
 
   - name: balas-backups
     interval: 2m
@@ -183,6 +206,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has no complete backup from the last day."
+          runbook: docs/alerts.md#balasbackuptooold
 
   - name: balas-sentinel
     rules:
@@ -192,15 +216,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "For {{ $labels.instance }}, the master {{ $labels.master_name }} is down and has not been replaced."
+          runbook: docs/alerts.md#balassentinelmasterdown
       - alert: BalasSentinelNoQuorum
         expr: max by (job, instance, master_name) (redis_sentinel_master_ckquorum_status) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reaches too few Sentinels for a failover of {{ $labels.master_name }}."
+          runbook: docs/alerts.md#balassentinelnoquorum
       - alert: BalasSentinelMasterWithoutReplica
         expr: redis_sentinel_master_ok_slaves == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} knows no replica that can take over from {{ $labels.master_name }}."
+          runbook: docs/alerts.md#balassentinelmasterwithoutreplica
