@@ -410,7 +410,8 @@ proptest! {
 
 #[test]
 fn the_first_expiry_of_a_small_hash_takes_little_memory() {
-    for (value_len, encoding) in [(8, "listpackex"), (100, "hashtable")] {
+    // The second hash is not packed in its entry, so its expiries are an allocation of their own.
+    for (value_len, encoding, most_bytes) in [(8, "listpackex", 32), (100, "hashtable", 80)] {
         let mut hash = HashValue::new();
         hash.set(b"field", &vec![b'x'; value_len], &Limits::default());
         let mut entry = Entry::new(b"key", NewValue::Object(Object::Hash(hash)), None);
@@ -418,6 +419,6 @@ fn the_first_expiry_of_a_small_hash_takes_little_memory() {
         entry.collection_mut::<HashValue>().unwrap().expire_at(b"field", 5);
         assert_eq!(entry.first_field_expiry_ms(), Some(5));
         assert_eq!(entry.timed_fields().unwrap().encoding_name(), encoding);
-        assert!(entry.memory_bytes() <= before + 32, "{} bytes after {before}", entry.memory_bytes());
+        assert!(entry.memory_bytes() <= before + most_bytes, "{} bytes after {before}", entry.memory_bytes());
     }
 }
