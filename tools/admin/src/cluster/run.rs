@@ -24,7 +24,7 @@ const POLL_MS: u64 = 10;
 pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
     let mut cluster =
-        Temporary::start(Shape::Cluster, &args.cluster, &up::settings(&args.cluster)?, interrupt)?;
+        Temporary::start(Shape::Cluster, &args.cluster, &up::settings(&args.cluster)?, &[], interrupt)?;
     interrupt.check()?;
     let mut child =
         match Command::new(program).args(program_args).envs(variables(&cluster.local.folder)).spawn() {

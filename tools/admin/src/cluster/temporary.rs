@@ -34,12 +34,16 @@ pub enum Shape {
     SentinelGroup { replicas: u16, sentinels: u16 },
 }
 
+/// The name and the contents of a file that each new node gets in its folder.
+pub type NodeFile = (&'static str, Vec<u8>);
+
 pub struct Temporary<'a> {
     pub local: LocalDeployment<'a>,
     pub shape: Shape,
     pub interrupt: &'a Interrupt,
     options: &'a NewCluster,
     nodes: Vec<NewNode>,
+    files: Vec<NodeFile>,
     _cleaner: Cleaner,
     _ports: ReservedPorts,
 }
@@ -50,21 +54,23 @@ impl<'a> Temporary<'a> {
         shape: Shape,
         options: &'a NewCluster,
         settings: &conf::Options<'_>,
+        files: &[NodeFile],
         interrupt: &'a Interrupt,
     ) -> Result<Self, Error> {
         for _ in 1..ATTEMPTS_MAX {
-            match Temporary::try_start(shape, options, settings, interrupt) {
+            match Temporary::try_start(shape, options, settings, files, interrupt) {
                 Err(Error::PortTaken(_) | Error::DidNotStart { .. }) => {}
                 result => return result,
             }
         }
-        Temporary::try_start(shape, options, settings, interrupt)
+        Temporary::try_start(shape, options, settings, files, interrupt)
     }
 
     fn try_start(
         shape: Shape,
         options: &'a NewCluster,
         settings: &conf::Options<'_>,
+        files: &[NodeFile],
         interrupt: &'a Interrupt,
     ) -> Result<Self, Error> {
         let (servers, sentinels) = match shape {
@@ -89,8 +95,9 @@ impl<'a> Temporary<'a> {
         let folder = DeploymentFolder::create(&path.keep(), &nodes, options.tls)?;
         let password = folder.password();
         let local = LocalDeployment::new(folder, password, interrupt)?;
+        let files = files.to_vec();
         let mut temporary =
-            Temporary { local, shape, interrupt, options, nodes, _cleaner: cleaner, _ports: ports };
+            Temporary { local, shape, interrupt, options, nodes, files, _cleaner: cleaner, _ports: ports };
         temporary.start_new_nodes()?;
         Ok(temporary)
     }
@@ -115,6 +122,11 @@ impl<'a> Temporary<'a> {
     }
 
     fn start_new_nodes(&mut self) -> Result<(), Error> {
+        for (name, contents) in &self.files {
+            for path in self.local.folder.nodes.iter().map(|node| node.path.join(name)) {
+                fs::write(&path, contents).map_err(|error| Error::file("write", &path, error))?;
+            }
+        }
         let role = self.nodes[0].role;
         self.local.start_stopped(&self.launcher(role)?, role)?;
         match self.shape {

@@ -210,6 +210,8 @@ pub struct Cluster {
     pub members: Vec<Member>,
     pub absent: Vec<Absent>,
     pub auth: Auth,
+    /// It belongs to a test, which may move the slots of a master that could lack keys.
+    pub is_disposable: bool,
     /// The IDs of each master and its replicas, as they were when the cluster was first loaded.
     first_shards: Vec<Vec<String>>,
 }
@@ -285,7 +287,13 @@ impl Cluster {
 
     /// Returns nodes that are about to become a cluster.
     pub fn of_strangers(members: Vec<Member>, auth: &Auth) -> Cluster {
-        Cluster { members, absent: Vec::new(), auth: auth.clone(), first_shards: Vec::new() }
+        Cluster {
+            members,
+            absent: Vec::new(),
+            auth: auth.clone(),
+            is_disposable: false,
+            first_shards: Vec::new(),
+        }
     }
 
     /// Connects again, beginning with the first node that answers and still has the same ID.

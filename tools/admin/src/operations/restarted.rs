@@ -14,7 +14,7 @@ use protocol::SLOT_COUNT;
 pub fn require_complete_members(cluster: &mut Cluster, members: &[usize]) -> Result<(), Error> {
     for &member in members {
         let member = &mut cluster.members[member];
-        if !member.node.slots.is_empty() {
+        if !cluster.is_disposable && !member.node.slots.is_empty() {
             let info = member.info_if_allowed()?;
             require_complete(&mut member.client, &info, &cluster.auth)?;
         }

@@ -134,14 +134,22 @@ fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
 pub fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
     let mut cluster = ready_cluster(deployment)?;
     let other = cluster.masters().into_iter().find(|&master| !cluster.node(master).owns(slot));
-    let target = cluster.node(match port {
+    let member = match port {
         Some(port) => member_at(&cluster, port)?,
         None => other.ok_or_else(|| Error::Usage("there is no other master".into()))?,
-    });
+    };
+    let target = cluster.node(member);
     if !target.is_master() {
         return Err(Error::refused(&target.address, "is a replica, so it cannot get a slot"));
     }
     let (port, goal) = (target.address.port, Goal { target: target.id.clone(), slots: vec![slot] });
+    let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
+    let client = &mut cluster.members[member].client;
+    if client.info()?.number("connected_slaves") > Some(running_replicas) {
+        // The target would wait in vain until a paused replica confirms the keys.
+        client.request(&["CLIENT", "KILL", "TYPE", "replica"])?;
+        ready::wait(deployment, None)?;
+    }
     let mut mover = Mover {
         approval: &Approval::without_losses(),
         options: KeyOptions::default(),
@@ -157,7 +165,13 @@ fn ready_cluster(deployment: &Temporary<'_>) -> Result<Cluster, Error> {
         return Err(Error::Usage("only a cluster has slots".into()));
     }
     ready::wait(deployment, None)?;
-    ready::cluster(&deployment.local)
+    let mut cluster = ready::cluster(&deployment.local)?;
+    cluster.is_disposable = true;
+    if deployment.local.folder.nodes.iter().any(|node| State::of(node) == State::Paused) {
+        // Each reload of the cluster waits for that node.
+        cluster.auth = impatient(&cluster.auth);
+    }
+    Ok(cluster)
 }
 
 fn member_at(cluster: &Cluster, port: u16) -> Result<usize, Error> {

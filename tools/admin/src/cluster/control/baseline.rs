@@ -23,9 +23,12 @@ pub const PATIENCE_MS: u64 = 2000;
 /// The commands of `@admin` that leave nothing behind.
 #[rustfmt::skip]
 const HARMLESS: &[&str] = &[
-    "acl|dryrun", "acl|getuser", "acl|list", "acl|log", "acl|users", "client|kill", "client|list", "client|unblock",
-    "cluster|getslotmigrations", "cluster|replicas", "cluster|slaves", "config|get", "config|resetstat", "ft._list",
-    "ft._shard", "lastsave", "module|list", "monitor", "replconf", "role", "slowlog|get", "slowlog|len", "slowlog|reset",
+    "acl|digest", "acl|dryrun", "acl|getrole", "acl|getuser", "acl|list", "acl|log", "acl|roles", "acl|users",
+    "client|kill", "client|list", "client|no-evict", "client|unblock", "cluster|count-failure-reports",
+    "cluster|getslotmigrations", "cluster|replicas", "cluster|slaves", "commandlog|get", "commandlog|len",
+    "commandlog|reset", "config|get", "config|resetstat", "ft._list", "ft._shard", "lastsave", "latency|doctor",
+    "latency|graph", "latency|histogram", "latency|history", "latency|latest", "latency|reset", "module|list",
+    "monitor", "replconf", "role", "slowlog|get", "slowlog|len", "slowlog|reset",
 ];
 
 /// In a cluster, FLUSHALL keeps indexes and dictionaries.
@@ -46,6 +49,8 @@ const CLEAR: [&str; 8] = [
 /// If this field of INFO is missing, the test has reset the statistics, and its commands are unknown.
 const MARK: &str = "cmdstat_module|help";
 
+const CONNECTION_NAME: &str = "balas-control";
+
 pub struct Baseline(Vec<Link>);
 
 /// A connection to a node, and the state of that node at its start.
@@ -57,6 +62,31 @@ struct Link {
     master: Option<u64>,
     /// The commands whose effects cannot be flushed.
     lasting: BTreeSet<String>,
+}
+
+/// A connection of the test, as CLIENT LIST shows it.
+#[derive(PartialEq)]
+struct TestClient {
+    id: String,
+    /// It is blocked, subscribed, monitoring, or in a transaction.
+    is_waiting: bool,
+    has_input: bool,
+    /// The numbers of its bytes and commands so far.
+    progress: [String; 2],
+}
+
+impl TestClient {
+    /// Returns `None` for the connections of nodes and of this process.
+    fn parse(line: &str) -> Option<TestClient> {
+        let field = |name| attribute(line, ' ', name).unwrap_or_default();
+        let is_node = field("flags").contains(['M', 'S']) || field("name").starts_with("sentinel-");
+        (!is_node && field("name") != CONNECTION_NAME).then(|| TestClient {
+            id: field("id").to_owned(),
+            is_waiting: field("flags").contains(['b', 'P', 'O', 'x']),
+            has_input: field("qbuf") != "0",
+            progress: ["tot-net-in", "tot-cmds"].map(|name| field(name).to_owned()),
+        })
+    }
 }
 
 /// Returns `auth` with a timeout of [`PATIENCE_MS`].
@@ -86,6 +116,9 @@ impl Baseline {
                     Ok((link.info("replication")?.number("slave_repl_offset") >= offset).then_some(()))
                 })?;
             }
+            if link.info("keyspace")?.prefixed("db").next().is_some() {
+                return Err(Error::refused(&link.node.address(), "still gets writes"));
+            }
             link.run(&CLEAR)
         })
         .map(drop)
@@ -97,7 +130,7 @@ impl Link {
         let (node, client) = (node.clone(), Client::open(&node.address(), auth)?);
         let mut link =
             Link { node, client, first_fingerprint: String::new(), master: None, lasting: BTreeSet::new() };
-        link.run(&["CLIENT SETNAME balas-control"])?;
+        link.run(&[&format!("CLIENT SETNAME {CONNECTION_NAME}")])?;
         link.first_fingerprint = link.fingerprint()?;
         if link.node.role != Role::Sentinel {
             link.master = link.info("replication")?.number("master_port");
@@ -132,12 +165,13 @@ impl Link {
         Ok(Info::parse(&self.client.request(&["INFO", section])?.text()))
     }
 
-    /// Describes the state that can change without a command, as in a failover. A Sentinel does not count its
-    /// commands, so its settings are included.
+    /// Describes the state that can change without a command, as in a failover or through the node's files. A Sentinel
+    /// does not count its commands, so its settings are included.
     fn fingerprint(&mut self) -> Result<String, Error> {
+        let conf = process::read_from(&self.node.conf_path(), 0);
         if self.node.role == Role::Sentinel {
-            let replies = [self.run(&["ACL LIST"])?, self.run(&["SENTINEL DEBUG"])?];
-            let (info, conf) = (self.info("sentinel")?, process::read_from(&self.node.conf_path(), 0));
+            let replies = [self.run(&["ACL LIST"])?, self.run(&["ACL LOG"])?, self.run(&["SENTINEL DEBUG"])?];
+            let info = self.info("sentinel")?;
             let fields =
                 ["master0", "sentinel_tilt", "sentinel_simulate_failure_flags"].map(|name| info.text(name));
             return Ok(format!("{replies:?} {fields:?} {conf}"));
@@ -150,7 +184,8 @@ impl Link {
             view.nodes.retain(|node| !node.is_suspected());
             text += &view.signature();
         }
-        Ok(text)
+        let has_aof = self.node.path.join("appendonlydir").exists();
+        Ok(format!("{text} {has_aof} {conf}"))
     }
 
     fn require_unchanged(&mut self) -> Result<(), Error> {
@@ -182,13 +217,20 @@ impl Link {
         Ok(())
     }
 
+    /// Lets the node run all commands that have been sent to it, such as a pipeline whose replies the test has not
+    /// awaited. Then returns the IDs of the waiting clients.
     fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
-        let id_if_waiting = |line: &str| {
-            let field = |name| attribute(line, ' ', name).unwrap_or_default();
-            let is_node = field("flags").contains('M') || field("name").starts_with("sentinel-");
-            (!is_node && field("flags").contains(['b', 'P', 'O', 'x'])).then(|| field("id").to_owned())
-        };
-        Ok(self.run(&["CLIENT LIST"])?.text().lines().filter_map(id_if_waiting).collect())
+        let clients = wait_for("the last commands of the test", PATIENCE_MS, &Interrupt::default(), || {
+            let (before, after) = (self.test_clients()?, self.test_clients()?);
+            let is_quiet =
+                before == after && after.iter().all(|client| client.is_waiting || !client.has_input);
+            Ok(is_quiet.then_some(after))
+        })?;
+        Ok(clients.into_iter().filter(|client| client.is_waiting).map(|client| client.id).collect())
+    }
+
+    fn test_clients(&mut self) -> Result<Vec<TestClient>, Error> {
+        Ok(self.run(&["CLIENT LIST"])?.text().lines().filter_map(TestClient::parse).collect())
     }
 
     /// Deletes the keys and functions of a master, and returns its offset afterwards.
@@ -196,7 +238,8 @@ impl Link {
         if self.node.role == Role::Sentinel || self.master.is_some() {
             return Ok(None);
         }
-        let info = self.run(&["FLUSHALL SYNC", "FUNCTION FLUSH SYNC", "INFO replication"])?;
+        // With save points, FLUSHALL writes an RDB file, which must not contain the functions.
+        let info = self.run(&["FUNCTION FLUSH SYNC", "FLUSHALL SYNC", "INFO replication"])?;
         Ok(Info::parse(&info.text()).number("master_repl_offset"))
     }
 }

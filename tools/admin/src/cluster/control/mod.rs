@@ -39,6 +39,9 @@ cluster-ping-interval 250
 /// Sentinels wait for this time, or twice as long, before they repeat a failover or correct a replica.
 const FAILOVER_TIMEOUT_MS: u64 = 5000;
 
+/// Each node has its own copy of the user's ACL file, so that a reset can undo ACL SAVE.
+const ACL_FILE: &str = "users.acl";
+
 const POLL: Duration = Duration::from_millis(POLL_MS);
 
 #[derive(Deserialize)]
@@ -131,13 +134,21 @@ impl<'a> Session<'a> {
         let given = up::settings(&args.cluster)?;
         let (for_sentinels, added): (String, String) =
             args.set.iter().cloned().partition(|line| line.starts_with("sentinel "));
+        if args.sentinels.is_none() && !for_sentinels.is_empty() {
+            return Err(Error::Usage("a setting that begins with 'sentinel' needs Sentinels".into()));
+        }
         let sentinel_settings =
             format!("sentinel failover-timeout {} {FAILOVER_TIMEOUT_MS}\n{for_sentinels}", conf::MASTER_NAME);
-        let text = format!("{}\n{added}", given.settings.as_deref().unwrap_or(SETTINGS));
+        let mut text = format!("{}\n{added}", given.settings.as_deref().unwrap_or(SETTINGS));
+        let mut files = Vec::new();
+        if let Some(path) = conf::value(&text, "aclfile") {
+            files.push((ACL_FILE, std::fs::read(&path).map_err(|error| Error::file("read", &path, error))?));
+            text += &format!("aclfile {ACL_FILE}\n");
+        }
         let password = conf::value(&text, "requirepass");
         let password = given.password.or(password.as_deref());
         let settings = conf::Options { settings: Some(text), sentinel_settings, password, ..given };
-        let deployment = Temporary::start(shape, &args.cluster, &settings, interrupt)?;
+        let deployment = Temporary::start(shape, &args.cluster, &settings, &files, interrupt)?;
         let log_starts = vec![0; deployment.local.folder.nodes.len()];
         let mut session = Session { deployment, baseline: None, has_paused: false, log_starts };
         session.take_baseline()?;
