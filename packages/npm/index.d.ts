@@ -7,8 +7,8 @@ export class BalasError extends Error {}
 export function binaryPath(): string;
 
 export interface Options {
-  /** Directives of redis.conf. Those that begin with "sentinel " go to the Sentinels. */
-  settings?: Record<string, string | number>;
+  /** Directives of redis.conf. An array repeats one. Those that begin with "sentinel " go to the Sentinels. */
+  settings?: Record<string, string | number | boolean | string[]>;
   password?: string;
   /** Accept only TLS. Clients must trust `caFile`. */
   tls?: boolean;

@@ -20,7 +20,9 @@ const { BalasError, Control, binaryPath } = require("./control.js");
  * @returns {Promise<[Control, Description]>}
  */
 async function start({ settings = {}, password, ...options }) {
-  const args = Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`);
+  const args = Object.entries(settings).flatMap(([name, given]) =>
+    [given].flat().map((value) => `--set=${name}=${typeof value === "boolean" ? (value ? "yes" : "no") : value}`),
+  );
   for (const [name, value = false] of Object.entries({ pass: password || false, ...options })) {
     if (value !== false) args.push(value === true ? `--${name}` : `--${name}=${value}`);
   }

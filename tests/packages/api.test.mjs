@@ -6,7 +6,8 @@ import { BalasError, Cluster, SentinelGroup, Server } from "balas";
 
 test("a server", async () => {
   await assert.rejects(Server.start({ settings: { maxmemory: "much" } }), /maxmemory/);
-  const server = await Server.start({ password: "se@cret", tls: true });
+  const settings = { appendonly: false, user: ["ada on", "bob on"] };
+  const server = await Server.start({ password: "se@cret", tls: true, settings });
   assert.equal(server.url, `rediss://:se%40cret@${server.host}:${server.port}`);
   assert.ok(existsSync(server.caFile));
   const { node } = server;

@@ -2,6 +2,8 @@
 
 import socket
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -49,6 +51,36 @@ def test_a_reset_removes_data_and_waiting_clients(fixture: str, request: pytest.
         assert blocked.recv(100).startswith(b"-UNBLOCKED")
         assert not subscriber.recv(100)
     assert contents(deployment) == before
+
+
+@pytest.mark.parametrize("first", ["PING", "BLPOP list 0"])
+def test_a_reset_waits_for_commands_that_were_sent(balas_server: Server, first: str) -> None:
+    with send(balas_server.node, f"{first}\r\n" + "GET b\r\n" * 50_000 + "SET b 1\r\nQUIT") as connection:
+        balas_server.reset()
+        with suppress(ConnectionResetError):
+            connection.makefile("rb").read()
+    assert call(balas_server.node, "DBSIZE") == 0
+
+
+def test_a_reset_undoes_changes_of_files(tmp_path: Path) -> None:
+    users = tmp_path / "our users.acl"
+    users.write_text("user ada on\n")
+    with Server(settings={"aclfile": users, "appendonly": False, "save": ["3600 1", "300 100"]}) as server:
+        node, before = server.node, contents(server)
+        conf = server.directory / str(node.port) / "redis.conf"
+        assert "ada" in call(node, "ACL", "USERS")
+        changes: list[Callable[[], object]] = [
+            lambda: call(node, "FUNCTION", "LOAD", LIBRARY),
+            lambda: (call(node, "ACL", "DELUSER", "ada"), call(node, "ACL", "SAVE")),
+            lambda: conf.write_text(conf.read_text() + "maxmemory 5mb\n"),
+        ]
+        for change in changes:
+            server.reset()
+            change()
+            server.reset()
+            node.kill()
+            node.restart()
+            assert contents(server) == before
 
 
 def test_a_reset_keeps_a_process_that_has_only_got_data(balas_server: Server) -> None:
@@ -121,6 +153,14 @@ def test_a_key_follows_a_failover_and_its_slot(balas_cluster: Cluster) -> None:
     assert contents(balas_cluster) == before
 
 
+@pytest.mark.parametrize("stop", [Node.kill, Node.pause])
+def test_a_slot_moves_while_a_replica_is_away(balas_cluster: Cluster, stop: Callable[[Node], None]) -> None:
+    target = balas_cluster.nodes[1]
+    stop(balas_cluster.replicas(target)[0])
+    balas_cluster.move_slot(KEY, target)
+    assert balas_cluster.master_of(KEY) == target
+
+
 @pytest.mark.balas_cluster(sync=True)
 def test_a_paused_master_returns_as_a_replica(balas_cluster: Cluster) -> None:
     old = balas_cluster.master_of(KEY)
@@ -143,7 +183,8 @@ def test_sentinels_replace_a_killed_master(balas_sentinel: SentinelGroup) -> Non
     assert balas_sentinel.master() == old
 
 
-@pytest.mark.balas_server(password="se@cret", tls=True, settings={"maxclients": 77, "save": ""})
+@pytest.mark.balas_server(password="se@cret", settings={"maxclients": 77})
+@pytest.mark.balas_server(tls=True, settings={"save": ""})
 def test_a_killed_server_keeps_its_keys_and_options(balas_server: Server) -> None:
     node, ca = balas_server.node, balas_server.ca_file
     call(node, "SET", KEY, "1", ssl_ca_certs=ca)
@@ -160,5 +201,7 @@ def test_a_killed_server_keeps_its_keys_and_options(balas_server: Server) -> Non
 def test_invalid_options_are_explained() -> None:
     with pytest.raises(BalasError, match="maxmemory"):
         Server(settings={"maxmemory": "much"})
+    with pytest.raises(BalasError, match="needs Sentinels"):
+        Server(settings={"sentinel parallel-syncs mymaster": 2})
     with pytest.raises(BalasError, match="an odd number"):
         SentinelGroup(sentinels=2)

@@ -1,16 +1,29 @@
 """The three kinds of deployment. Each method is one request to `balas cluster control`."""
 
-from collections.abc import Mapping
+import json
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, TypeVar, cast
 
 from ._control import Control
 
-Settings = Mapping[str, str | int]
+Settings = Mapping[str, str | int | Path | Sequence[str]]
 SlotOrKey = int | str | bytes
 State = Literal["running", "paused", "stopped"]
 Self = TypeVar("Self", bound="Deployment")
+
+
+def _directives(settings: Settings) -> Iterator[str]:
+    for name, given in settings.items():
+        for value in given if isinstance(given, list | tuple) else [given]:
+            if isinstance(value, bool):
+                yield f"{name}={'yes' if value else 'no'}"
+            elif isinstance(value, Path):
+                # Each node runs in its own directory, and the path can contain spaces.
+                yield f"{name}={json.dumps(str(value.absolute()), ensure_ascii=False)}"
+            else:
+                yield f"{name}={value}"
 
 
 @dataclass(frozen=True)
@@ -51,7 +64,7 @@ class Deployment:
     """Nodes on free ports, with their files in a temporary directory. `stop`, or the end of `with`, removes them."""
 
     def __init__(self, settings: Settings | None, password: str | None, **options: int) -> None:
-        arguments = [f"--set={name}={value}" for name, value in (settings or {}).items()]
+        arguments = [f"--set={directive}" for directive in _directives(settings or {})]
         for name, value in {"pass": password or False, **options}.items():
             if value is not False:
                 arguments.append(f"--{name}" if value is True else f"--{name}={value}")

@@ -21,12 +21,13 @@ class _Pool:
         self._options: dict[type, dict[str, Any]] = {}
 
     def lend(self, kind: type[Kind], test: pytest.Item) -> Kind:
-        options: dict[str, Any] = {}
+        options: dict[str, Any] = {"settings": {}}
         # The marker of a function comes first, and overrides those of its class and its module.
         for marker in test.iter_markers(_NAMES[kind]):
             if marker.args:
                 raise TypeError(f"the marker {marker.name} takes only keyword arguments")
-            options = {**marker.kwargs, **options}
+            settings = {**(marker.kwargs.get("settings") or {}), **options["settings"]}
+            options = {**marker.kwargs, **options, "settings": settings}
         deployment = self._reuse(kind, options) or kind(**options)
         self.deployments[kind], self._options[kind] = deployment, options
         test.stash.setdefault(_IN_USE, []).append(deployment)
