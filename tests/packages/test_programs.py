@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+from importlib.metadata import metadata
 from pathlib import Path
 
 import pytest
@@ -48,8 +49,17 @@ def test_invalid_requests_get_an_error() -> None:
     assert [key for line in output.splitlines() for key in json.loads(line)] == ["result", *["error"] * 4, "result"]
 
 
+def test_the_metadata_names_the_licenses_of_the_binary() -> None:
+    expression = metadata("balas")["License-Expression"]
+    (manifest,) = Path("node_modules").glob("balas-linux-*/package.json")
+    assert json.loads(manifest.read_text())["license"] == expression
+    assert {"MIT", "ISC"} < set(expression.split(" AND "))
+
+
 def test_other_platforms_are_sent_to_the_image() -> None:
-    python = "import balas, platform; platform.system = lambda: 'Darwin'; balas.Server()"
+    options = ["--no-index", "--find-links=files", "--platform=macosx_14_0_arm64", "--no-deps", "--target=macos"]
+    run("python", "-m", "pip", "install", *options, "balas")
+    python = "import sys; sys.path.insert(0, 'macos'); import balas; balas.Server()"
     node = "Object.defineProperty(process, 'platform', { value: 'darwin' }); require('balas').Server.start()"
     for command in ("python", "-c", python), ("node", "-e", node):
         assert "use the container image `balas`" in run(*command, code=1)
