@@ -2,6 +2,7 @@
 
 import json
 import os
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -16,8 +17,8 @@ BALAS = os.environ["BALAS_BIN"]
 class Release:
     """The objects of the release `cache` in the namespace `shop`."""
 
-    def __init__(self, **values: Any) -> None:
-        command = [os.environ.get("BALAS_HELM", "helm"), "template", "cache", str(CHART), "-n", "shop", "-f", "-"]
+    def __init__(self, chart: Path = CHART, /, **values: Any) -> None:
+        command = [os.environ.get("BALAS_HELM", "helm"), "template", "cache", str(chart), "-n", "shop", "-f", "-"]
         output = run(*command, stdin=json.dumps(values).encode()) + "\n"
         self.objects: list[Any] = [found for found in yaml.safe_load_all(output) if found]
 

@@ -1,7 +1,12 @@
 """What the chart renders, and what it refuses."""
 
 import json
+import re
+import shutil
+import tempfile
 import unittest
+from contextlib import nullcontext
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -44,6 +49,7 @@ class Values(unittest.TestCase):
             ({"backup": {"url": "/data"}}, "url"),
             ({"masters": 2}, "masters"),
             ({"auth": {"rotation": "add"}}, "needs auth.newPassword"),
+            ({"auth": {"rotation": "add", "newPassword": "new\n"}}, "line feed"),
             ({"tls": {"enabled": True}}, "needs tls.existingSecret"),
             ({"tls": {"existingSecret": "certificates"}}, "without tls.enabled"),
             ({"minSyncReplicas": 2}, "minSyncReplicas"),
@@ -51,6 +57,40 @@ class Values(unittest.TestCase):
         for values, text in cases:
             with self.subTest(values), self.assertRaisesRegex(ToolFailure, text):
                 Release(**values)
+
+    def test_an_upgrade_is_refused_if_old_and_new_pods_would_not_accept_each_other(self) -> None:
+        # In this copy, the installed objects come from the values instead of Kubernetes.
+        chart = Path(self.enterContext(tempfile.TemporaryDirectory()), "balas")
+        shutil.copytree(CHART, chart)
+        checks = chart / "templates/checks.yaml"
+        checks.write_text(re.sub(r'lookup "v1" "(\w+)"', r"coalesce $.Values.global.\1", checks.read_text()))
+        idle = {"password": "old", "newPassword": "new"}
+        add, switch, end = idle | {"rotation": "add"}, idle | {"rotation": "switch"}, {"password": "new"}
+        own = {"existingSecret": "own"}
+        for before, after, refusal in [
+            ({"password": "old"}, add, ""),
+            (add, switch, ""),
+            (add, idle, ""),
+            (switch, end, ""),
+            (switch | end, own, ""),
+            (idle, switch, "add first"),
+            (idle, add | end, "cannot change"),
+            (add, add | {"newPassword": "other"}, "cannot change"),
+            (add, end, "switch first"),
+            (add | end, own, "switch first"),
+            (switch, idle, "To end the rotation"),
+        ]:
+            installed = {found["kind"]: found for found in Release(auth=before).objects}
+            outcome = self.assertRaisesRegex(ToolFailure, refusal) if refusal else nullcontext()
+            with self.subTest(before=before, after=after), outcome:
+                Release(chart, **{"auth": after, "global": installed})
+
+    def test_a_backup_can_get_the_ca_of_its_store(self) -> None:
+        volume, mount = {"name": "ca", "configMap": {"name": "ca"}}, {"name": "ca", "mountPath": "/ca"}
+        backup = {"url": "s3://b", "extraVolumes": [volume], "extraVolumeMounts": [mount]}
+        pod = Release(tls=TLS, backup=backup).backup_pod["spec"]
+        for found in pod["volumes"], pod["containers"][0]["volumeMounts"]:
+            self.assertEqual([one["name"] for one in found], ["tls", "ca"])
 
     def test_config_follows_the_defaults(self) -> None:
         lines = Release(config="maxmemory 75%\ncluster-node-timeout 9000\n").files["redis.conf"].splitlines()

@@ -79,6 +79,9 @@ backup:
   # Further options, such as --instance-credentials, and further variables.
   extraArgs: []
   extraEnv: []
+  # Files for the tool, such as the CA of the store. Name that in the variable AWS_CA_BUNDLE.
+  extraVolumes: []
+  extraVolumeMounts: []
   # A backup that takes longer is stopped, so that the next one can begin.
   deadlineSeconds: 43200
   resources:

@@ -61,8 +61,12 @@ spec:
                 - secretRef: { name: {{ quote . }} }
               {{- end }}
               resources: {{- toYaml $backup.resources | nindent 16 }}
+              {{- $mounts := $backup.extraVolumeMounts | default list }}
+              {{- $volumes := $backup.extraVolumes | default list }}
               {{- if .Values.tls.enabled }}
-              volumeMounts: {{- include "balas.tlsMount" . | nindent 16 }}
-          volumes: {{- include "balas.tlsVolume" . | nindent 12 }}
+              {{- $mounts = concat (include "balas.tlsMount" . | fromYamlArray) $mounts }}
+              {{- $volumes = concat (include "balas.tlsVolume" . | fromYamlArray) $volumes }}
               {{- end }}
+              volumeMounts: {{- toYaml $mounts | nindent 16 }}
+          volumes: {{- toYaml $volumes | nindent 12 }}
 {{- end }}
