@@ -82,6 +82,8 @@ fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
     assert_output(run(1, "--one-by-one"), 0, "Deleted 1 backup, and kept 1");
     assert!(cluster.nodes.iter().all(|node| node.info_number("last_backup_time") > 0));
     assert_output(run(1, "--only-node"), 0, "Deleted 0 backups, and kept 2");
+    let restore = format!("restore {} {} --latest", folder.display(), cluster.nodes[0].address());
+    assert_output(balas(&restore), 1, "lacks slots");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! **Invariant:** every release reads the formats of all earlier ones. A new field that a reader may ignore keeps the number of
 //! the format; any other change increases it.
 
+use super::records::SlotSet;
 use super::storage::Location;
 use crate::error::Error;
 use client::topology::SlotRange;
@@ -57,6 +58,10 @@ impl Listed {
 }
 
 impl Manifest {
+    pub fn slots(&self) -> SlotSet {
+        SlotSet::of(self.files.iter().flat_map(Listed::ranges))
+    }
+
     pub fn read(directory: &Location) -> Result<Manifest, Error> {
         let file = directory.join(NAME);
         let text = text_in(directory).map_err(|error| match error.kind() {

@@ -5,7 +5,6 @@
 use super::manifest::{self, Listed, Manifest};
 use super::patience;
 use super::progress::counted;
-use super::records::SlotSet;
 use super::series::{self, Entry};
 use super::storage::Location;
 use crate::approval::Consent;
@@ -45,13 +44,12 @@ fn is_kept(backup: &Manifest, all: &[Entry], retention: Retention, now_ms: i64) 
 }
 
 fn supersedes(new: &Manifest, old: &Manifest) -> bool {
-    let slots = |manifest: &Manifest| SlotSet::of(manifest.files.iter().flat_map(Listed::ranges));
     let is_of_old_shard = |file: &Listed| {
         old.files.iter().any(|old| old.node == file.node || old.replication_id == file.replication_id)
     };
     new.created_unix_ms > old.created_unix_ms
         && (new.source == old.source && new.master == old.master || new.files.iter().any(is_of_old_shard))
-        && slots(old).without(&slots(new)).is_empty()
+        && old.slots().without(&new.slots()).is_empty()
 }
 
 /// The manifest is the last, so that the next run finishes an interrupted one.

@@ -103,11 +103,19 @@ fn complete(directory: &Location) -> Result<Vec<Entry>, Error> {
     Ok(read(directory)?.into_iter().filter(|entry| entry.is_complete).collect())
 }
 
-/// Returns the newest complete backup, and names it on stderr.
+/// Returns the newest complete backup, and names it on stderr. That of one shard does not stand for its cluster.
 pub fn latest(directory: &Location) -> Result<Location, Error> {
-    let Some(entry) = complete(directory)?.pop() else {
+    let mut entries = complete(directory)?;
+    let Some(entry) = entries.pop() else {
         return Err(Error::Usage(format!("{} has no complete backup", directory.path.display())));
     };
+    let slots = entry.manifest.slots();
+    if let Some(other) = entries.iter().rfind(|other| !other.manifest.slots().without(&slots).is_empty()) {
+        let [newest, other] = [&entry, other].map(|one| printable(one.location.path.display().to_string()));
+        return Err(Error::Usage(format!(
+            "the latest backup, {newest}, lacks slots that {other} has. Name a backup, without --latest"
+        )));
+    }
     print_error!("The latest backup is {}.", printable(entry.location.path.display().to_string()));
     Ok(entry.location)
 }

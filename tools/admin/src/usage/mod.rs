@@ -27,6 +27,7 @@ pub use report::Report;
 
 pub(crate) fn run(args: &Memory) -> Result<(), Error> {
     let report = match &args.node {
+        Some(_) if args.latest => return Err(Error::Usage("--latest needs a directory of backups".into())),
         Some(seed) => of_deployment(seed, args)?,
         None => files::measure(args)?,
     };
