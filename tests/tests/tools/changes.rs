@@ -88,7 +88,12 @@ fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
 
 #[test]
 fn a_change_locks_nobody_out() {
-    let directives = ["user link on >sesame +psync +replconf +ping", "masteruser link", "masterauth sesame"];
+    let directives = [
+        "user link on >sesame +psync +replconf +ping",
+        "user weak on >sesame +ping",
+        "masteruser link",
+        "masterauth sesame",
+    ];
     let group = Group::start_with(&[Kind::Balas, Kind::Stock], &directives, &[], &[]);
     let state = || Vec::from_iter(group.servers.iter().map(|node| node.ask(&["ACL", "LIST"])));
     let before = state();
@@ -97,7 +102,9 @@ fn a_change_locks_nobody_out() {
         ("set-user default 'on >sesame +@all'", "this command log in"),
         ("set-user default 'on +@all -acl'", "this command run ACL LIST"),
         ("set-user link 'on >sesame2 +@all'", "would not let the links"),
-        ("set-user link 'on +ping'", "run PSYNC"),
+        ("set-user link '-@all on +ping'", "run PSYNC"),
+        ("set masteruser weak", "run PSYNC"),
+        ("set maxmemory 4096", "Give a unit"),
         ("delete-user link", "would not let the links"),
         ("set masterauth -", "would refuse"),
         ("set requirepass -", "add-password"),
@@ -112,6 +119,22 @@ fn a_change_locks_nobody_out() {
         assert_output(run(&group.servers[0], &format!("change {line}"), "sesame2"), 1, reason);
     }
     assert_eq!(state(), before);
+}
+
+#[test]
+fn the_plan_names_what_a_lower_memory_limit_does() {
+    let server = Server::start(Kind::Balas, &[]);
+    server.call(&["SETRANGE", "large", "9000000", "x"]);
+    for (line, effect) in [
+        ("maxmemory 8MB", "writes will fail"),
+        ("maxmemory-policy allkeys-lru --dry-run", "keys that do not fit"),
+        ("maxmemory 0", "done"),
+        ("maxmemory-policy allkeys-lru", "done"),
+        ("maxmemory 1g --dry-run", "Nothing is deleted"),
+        ("maxmemory 8mb", "keys that do not fit"),
+    ] {
+        assert_output(run(&server, &format!("change set {line}"), ""), 0, effect);
+    }
 }
 
 #[test]
@@ -146,11 +169,14 @@ fn a_new_node_gets_users_directives_and_the_password_of_links() {
     }
     let first = &cluster.nodes[0];
     assert_output(run(first, "change keep-password default", "sesame"), 0, "done on 3 of 3");
-    let mut new = Server::start(Kind::Balas, &["cluster-enabled yes", "maxmemory 2gb"]);
+    let mut new = Server::start(Kind::Balas, &["cluster-enabled yes", "maxmemory 2gb", "user own on"]);
     let line = format!("cluster add-node {} {} --no-slots -a sesame", new.address(), first.address());
-    assert_output(balas(&line), 0, "does not get maxmemory");
+    let output = balas(&line);
+    assert_output(output.clone(), 0, "does not get maxmemory");
+    assert_output(output, 0, "has the user 'own'");
     new.restart();
     let [mut old, mut new] = [first, &new].map(|node| log_in(node, "default", "sesame").unwrap());
+    assert_eq!(new.ask(&["ACL", "DELUSER", "own"]), "1");
     assert_eq!(new.ask(&["ACL", "LIST"]), old.ask(&["ACL", "LIST"]));
     assert_eq!(
         ["timeout", "masterauth", "maxmemory"].map(|name| new.config(name)),
@@ -167,6 +193,7 @@ fn a_rotation_keeps_the_links_of_a_cluster() {
     let step = |cluster: &Cluster, name| {
         run(&cluster.nodes[0], &format!("change {name} default -a sesame1"), "sesame2")
     };
+    assert_output(step(&cluster, "keep-password"), 1, "'change add-password' first");
     cluster.nodes[2].kill();
     assert_output(step(&cluster, "add-password"), 1, "Let the links use the new password: not begun");
     assert_output(step(&cluster, "keep-password"), 1, "nothing has changed");
@@ -223,4 +250,17 @@ fn an_index_that_a_replica_lacks_is_a_difference() {
     group.servers[0].ok(&["FT.CREATE", "books", "SCHEMA", "year", "NUMERIC"]);
     let warning = format!("the index 'books': missing on {}", group.servers[1].address());
     wait_until("top names it", SOON, || run(&group.servers[0], "top --once", "").1.contains(&warning));
+}
+
+#[test]
+fn another_definition_of_an_index_is_a_difference() {
+    let group = Group::start_with(&[Kind::Balas; 2], &["replica-read-only no"], &[], &[]);
+    let (master, replica) = (&group.servers[0], &group.servers[1]);
+    for name in ["books", "films"] {
+        master.ok(&["FT.CREATE", name, "SCHEMA", "year", "NUMERIC"]);
+    }
+    replica.wait_until_in_sync(master);
+    replica.ok(&["FT.ALTER", "films", "SCHEMA", "ADD", "title", "TEXT"]);
+    let warning = "the index 'films': another definition";
+    wait_until("top names it", SOON, || run(master, "top --once", "").1.contains(warning));
 }

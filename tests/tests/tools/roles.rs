@@ -247,12 +247,14 @@ fn check_warns_about_machines_and_rebalance_spreads_the_masters() {
 
 #[test]
 fn restart_stops_when_a_stock_replica_has_lost_a_user() {
-    let mut cluster = Cluster::start(&[Kind::Stock; 4], &["cluster-node-timeout 60000"]);
+    let mut cluster = Cluster::start(&[Kind::Stock; 4], &["cluster-node-timeout 60000", "user gone on >old"]);
     cluster.form(3);
+    cluster.nodes.iter().for_each(|node| assert_eq!(node.ask(&["ACL", "DELUSER", "gone"]), "1"));
     cluster.nodes.iter().for_each(|node| node.ok(&["ACL", "SETUSER", "shop", "on", ">secret"]));
     let line = format!("restart {} --allow-outage --command", cluster.nodes[0].address());
     let mut tool = Tool::start(command(&line).arg(ASK_TEST));
     assert_eq!([(); 2].map(|()| tool.restart_next(&mut cluster)), [Some(3), None]);
     assert_eq!(tool.code(), Some(1));
     cluster.nodes.iter().for_each(|node| node.ok(&["AUTH", "shop", "secret"]));
+    assert!(cluster.nodes[3].call(&["AUTH", "gone", "old"]).is_error());
 }

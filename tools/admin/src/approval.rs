@@ -53,6 +53,8 @@ pub enum Data {
     Copy,
     /// Keys that the owner of their slot has, too. Clients see only those of the owner.
     Duplicates,
+    /// The keys that a node evicts to get below its `maxmemory`.
+    Evicted,
     /// A function library, by its name.
     Library(Vec<u8>),
     /// An alias of an index, by its name.
@@ -79,6 +81,7 @@ impl Data {
             (Data::Index { db, name }, Data::Index { db: other_db, name: other }) => {
                 db == other_db && name == other
             }
+            (Data::Evicted, Data::Evicted) => true,
             _ => false,
         }
     }
@@ -117,6 +120,7 @@ impl fmt::Display for Loss {
             Data::LastWrites(keys) => write!(f, "unreplicated writes to {keys}"),
             Data::Copy => write!(f, "its copy of a master's keys"),
             Data::Duplicates => write!(f, "duplicates of keys that the owner of their slot has"),
+            Data::Evicted => write!(f, "the keys that do not fit into maxmemory"),
             Data::Library(name) => write!(f, "the function library '{}'", printable(name)),
             Data::Alias(name) => write!(f, "the alias '{}'", printable(name)),
             Data::Index { db, name } => {

@@ -3,6 +3,9 @@
 use super::Source;
 use super::values::safe_name;
 use os::clock;
+use persistence::index_catalog::{Catalog, Kind, Record};
+use protocol::reply::write_command;
+use sha1::{Digest, Sha1};
 use std::sync::atomic::Ordering::Relaxed;
 
 figures! {
@@ -14,5 +17,17 @@ figures! {
         unsaved_users: String = Vec::from_iter(acl.unsaved().iter().map(|name| safe_name(name))).join(" ");
         /// A connected Sentinel could not log in again.
         sentinel_login_outdated: bool = clock::steady_ms() < acl.sentinel_outdated_until_ms.load(Relaxed);
+        index_digests: String = index_digests(&source.server.data.indexes.current().catalog);
     }
+}
+
+/// Returns a digest of the definition and the aliases of each index, in the order of their names.
+fn index_digests(catalog: &Catalog) -> String {
+    let digest = |(name, record): (&[u8], &Record)| {
+        let words = record.words.iter().map(Vec::as_slice).chain(catalog.names_for(Kind::Alias, name));
+        let mut bytes = Vec::new();
+        write_command(&mut bytes, Vec::from_iter(words).into_iter());
+        String::from_iter(Sha1::digest(bytes)[..4].iter().map(|byte| format!("{byte:02x}")))
+    };
+    Vec::from_iter(catalog.iter(Kind::Index).map(digest)).join(" ")
 }

@@ -23,6 +23,7 @@ pub enum ChangeCommand {
         /// The name of the user
         name: String,
         /// All of its ACL rules as one argument, such as 'on ~shop:* +@all -@dangerous'
+        #[arg(allow_hyphen_values = true)]
         rules: String,
         /// Replace its passwords by the one in this file, or with -, by a line of the standard input
         #[arg(long, value_name = "FILE")]

@@ -2,13 +2,20 @@
 
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
+use super::users;
+use crate::approval::{Data, Loss};
 use crate::error::Error;
 use crate::setup::rules::Credentials;
 use crate::setup::{Topic, command};
+use crate::survey::Role;
+use crate::table::bytes;
 use client::{field, printable};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+
+/// An empty node needs about this much, so a lower limit lacks its unit.
+const MAXMEMORY_MIN: u64 = 1_000_000;
 
 pub fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
     let name = match name {
@@ -18,17 +25,28 @@ pub fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> 
     };
     require_shared(name)?;
     require_links_survive(nodes, name, value)?;
+    if name == "masteruser" && nodes.have_links() {
+        nodes.chosen_mut().try_for_each(|(_, node)| users::require_rights_of_link(node, value))?;
+    }
     let is_secret =
         name == "masterauth" || ["pas", "secret", "hash-seed"].iter().any(|part| name.contains(part));
     let (mut steps, seen) = (Vec::new(), Rc::new(RefCell::new(BTreeSet::from([value.to_vec()]))));
+    let mut losses = Vec::new();
     for (at, node) in nodes.chosen_mut() {
         let old = read(node, name)?;
-        let text = match &old {
+        let mut text = match &old {
             None => "the directive is unknown".to_owned(),
             Some(old) if old == value => "no difference".to_owned(),
             Some(_) if is_secret => "another value, which is secret".to_owned(),
             Some(old) => format!("- {}\n    + {}", printable(old), printable(value)),
         };
+        match shortage(node, name, &String::from_utf8_lossy(value))? {
+            Some(Shortage::Evicts(loss)) => losses.push(loss),
+            Some(Shortage::RefusesWrites) => {
+                text += "\n    Warning: more than maxmemory is in use, so writes will fail."
+            }
+            None => {}
+        }
         let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
         let mut step = Step::new(at, text, vec![set(value)]);
         step.undo = old.as_deref().map(set);
@@ -42,7 +60,58 @@ pub fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> 
             Ok(name != "appendonly" || has_complete_aof(node)?)
         }));
     }
-    Ok(Stage::new(format!("Set {name}"), &[Topic::Directive], Some(name), steps))
+    let mut stage = Stage::new(format!("Set {name}"), &[Topic::Directive], Some(name), steps);
+    stage.losses = losses;
+    Ok(stage)
+}
+
+/// What a master does if it uses more than its `maxmemory` after the change.
+enum Shortage {
+    Evicts(Loss),
+    RefusesWrites,
+}
+
+fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>, Error> {
+    let info = node.client.info()?;
+    let (limit, policy) = match name {
+        "maxmemory" => (limit_bytes(value)?, info.text("maxmemory_policy")),
+        "maxmemory-policy" => (info.number("maxmemory"), value),
+        _ => return Ok(None),
+    };
+    if node.role != Role::Master
+        || info.keys() == 0
+        || limit == Some(0)
+        || limit >= info.number("used_memory")
+    {
+        return Ok(None);
+    }
+    if policy.eq_ignore_ascii_case("noeviction") {
+        return Ok(limit.map(|_| Shortage::RefusesWrites));
+    }
+    Ok(Some(Shortage::Evicts(Loss::deletion(&node.address, Data::Evicted, None))))
+}
+
+/// Returns `None` for a value that only the node can interpret, such as `75%`.
+fn limit_bytes(value: &str) -> Result<Option<u64>, Error> {
+    const UNITS: [(&str, u64); 8] = [
+        ("", 1),
+        ("b", 1),
+        ("k", 1000),
+        ("kb", 1 << 10),
+        ("m", 1_000_000),
+        ("mb", 1 << 20),
+        ("g", 1_000_000_000),
+        ("gb", 1 << 30),
+    ];
+    let value = value.to_ascii_lowercase();
+    match UNITS.iter().find_map(|(unit, factor)| factor.checked_mul(value.strip_suffix(unit)?.parse().ok()?))
+    {
+        Some(limit @ 1..MAXMEMORY_MIN) => Err(Error::Usage(format!(
+            "a maxmemory of {} has no room for keys. Give a unit, as in 4gb",
+            bytes(limit)
+        ))),
+        limit => Ok(limit),
+    }
 }
 
 pub fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error> {

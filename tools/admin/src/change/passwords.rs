@@ -43,6 +43,11 @@ pub fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>,
 }
 
 pub fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+    if let (None, Some((error, _))) = (nodes.chosen().next(), nodes.absent.first()) {
+        return Err(Error::Unhealthy(format!(
+            "{error}. If the nodes lack the new password, run 'change add-password' first"
+        )));
+    }
     let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
     let mut stage = stage_of("Remove the old passwords of", nodes, name, &holders);
     for &at in &holders {

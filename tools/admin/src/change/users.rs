@@ -111,6 +111,40 @@ fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
     dependants.collect()
 }
 
+/// Fails if this `masteruser` lacks a right that links need, and that the present one has.
+pub fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
+    let Some(old) = node.setup.link.clone() else { return Ok(()) };
+    let commands = if node.is_in_cluster { OF_CLUSTER_LINK } else { OF_LINK };
+    let links = Dependant { who: "the links".to_owned(), login: None, commands };
+    let users = [old.user(), if masteruser.is_empty() { DEFAULT_USER } else { masteruser }];
+    let verdicts = send_at_once(node, &dry_runs(&[&links], users))?;
+    require_rights(node, &[&links], &verdicts)
+}
+
+/// Returns the commands that ask whether an old and a new user may run each command of the dependants.
+fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Command> {
+    let dry_run = |user: &[u8], line: &str| {
+        [command(&[&"ACL", &"DRYRUN", &user]), line.split(' ').map(Vec::from).collect()].concat()
+    };
+    dependants
+        .iter()
+        .flat_map(|one| one.commands)
+        .flat_map(|line| users.map(|user| dry_run(user, line)))
+        .collect()
+}
+
+/// `verdicts` are the replies to [`dry_runs`].
+fn require_rights(node: &Node, dependants: &[&Dependant], verdicts: &[Value]) -> Result<(), Error> {
+    let needs = dependants.iter().flat_map(|one| one.commands.iter().map(move |line| (one, line)));
+    for ((dependant, line), verdicts) in needs.zip(verdicts.chunks_exact(2)) {
+        if verdicts[0].text() == "OK" && verdicts[1].text() != "OK" {
+            let words = line.split(' ').take_while(|word| word.starts_with(char::is_uppercase)).take(2);
+            return Err(lockout(node, dependant, &format!("run {}", Vec::from_iter(words).join(" "))));
+        }
+    }
+    Ok(())
+}
+
 /// Returns this command and the Sentinels, as far as they are connected to the node as this user.
 fn clients(node: &mut Node, name: &str) -> Result<Vec<Dependant>, Error> {
     let mut found = Vec::new();
@@ -138,17 +172,11 @@ fn try_rules(
     dependants: &[&Dependant],
 ) -> Result<Vec<u8>, Error> {
     let temporary = format!("balas-trial-{:016x}", fastrand::u64(..));
-    let needs =
-        Vec::from_iter(dependants.iter().flat_map(|one| one.commands.iter().map(move |line| (one, line))));
     let mut commands = vec![
         rules::replace_user(temporary.as_bytes(), &[wanted, b" off"].concat()),
         command(&[&"ACL", &"LIST"]),
     ];
-    for (_, line) in &needs {
-        let dry_run =
-            |user| ["ACL", "DRYRUN", user].into_iter().chain(line.split(' ')).map(Vec::from).collect();
-        commands.extend([name, &temporary].map(dry_run));
-    }
+    commands.extend(dry_runs(dependants, [name.as_bytes(), temporary.as_bytes()]));
     commands.push(command(&[&"ACL", &"DELUSER", &temporary]));
     // A login that may not delete the temporary user must not create it.
     node.client.request(&["ACL", "DELUSER", &temporary])?;
@@ -168,12 +196,7 @@ fn try_rules(
     if let Some(dependant) = dependants.iter().find(|one| one.loses_login(node.user(name), &new)) {
         return Err(lockout(node, dependant, "log in"));
     }
-    for ((dependant, line), verdicts) in needs.iter().zip(replies[2..].chunks_exact(2)) {
-        if verdicts[0].text() == "OK" && verdicts[1].text() != "OK" {
-            let words = line.split(' ').take_while(|word| word.starts_with(char::is_uppercase)).take(2);
-            return Err(lockout(node, dependant, &format!("run {}", Vec::from_iter(words).join(" "))));
-        }
-    }
+    require_rights(node, dependants, &replies[2..])?;
     Ok(new)
 }
 

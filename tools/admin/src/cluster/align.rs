@@ -23,6 +23,10 @@ pub fn new_member(changer: &mut Changer<'_>, new: usize, keeps_own: bool) -> Res
     let warnings =
         kept.iter().map(|gap| format!("Warning: {address} does not get {} of the others.", gap.describe()));
     changer.plan.steps.extend(warnings);
+    let extra = alignment::extra_users(own, &others);
+    if !extra.is_empty() {
+        changer.plan.steps.push(format!("Warning: only {address} has {}.", Topic::User.naming(&extra)));
+    }
     if !own.topics.contains_key(&Topic::User) {
         changer.plan.steps.push(format!("Warning: {address} gets no users, because it refuses ACL LIST."));
     }
@@ -95,11 +99,18 @@ pub fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Error> {
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
     // The node had saved its directives, so somebody has edited its file.
     gaps.retain(|gap| gap.topic != Topic::Directive || !before.tells_unsaved());
-    if gaps.is_empty() {
+    let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
+    if !before.tells_unsaved() {
+        repairs.extend(alignment::extra_users(&after, &[(&address, before)]).into_iter().map(|name| {
+            (format!("the deletion of {}", Topic::User.naming(&[name])), command(&[&"ACL", &"DELUSER", name]))
+        }));
+    }
+    if repairs.is_empty() {
         return Ok(());
     }
-    let lost = Vec::from_iter(gaps.iter().map(Gap::describe)).join(", ");
-    let outcome = match member.request_all(gaps.iter().map(Gap::command)) {
+    let (lost, commands): (Vec<_>, Vec<_>) = repairs.into_iter().unzip();
+    let lost = lost.join(", ");
+    let outcome = match member.request_all(commands) {
         Ok(_) => "has got that back until its next restart".to_owned(),
         Err(error) => format!("cannot get that back ({})", without_arguments(&error)),
     };

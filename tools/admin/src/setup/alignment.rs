@@ -22,11 +22,17 @@ pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
         let can_be_set = match topic {
             Topic::Role | Topic::User => node.topics.contains_key(&topic),
             Topic::Directive => own.is_some() && !IMMUTABLE.contains(&name),
-            Topic::Library | Topic::Index => false,
+            Topic::Library | Topic::Index | Topic::Definition => false,
         };
         (can_be_set && own != Some(wanted)).then_some(Gap { topic, name, own, wanted })
     };
     differences::items(models).into_iter().filter_map(gap).collect()
+}
+
+/// Returns the users that `node` has, and none of the `models`.
+pub fn extra_users<'a>(node: &'a Setup, models: &Nodes<'_>) -> Vec<&'a Vec<u8>> {
+    let names = node.topics.get(&Topic::User).into_iter().flat_map(|users| users.keys());
+    names.filter(|name| matches!(differences::variants(models, Topic::User, name)[..], [(None, _)])).collect()
 }
 
 impl Gap<'_> {

@@ -21,12 +21,13 @@ pub fn items<'a>(nodes: &Nodes<'a>) -> BTreeSet<(Topic, &'a [u8])> {
     topics.flat_map(|(topic, items)| items.keys().map(|name| (*topic, &name[..]))).collect()
 }
 
-/// Returns the values of an item, the most frequent first. A server that lacks a directive does not count.
+/// Returns the values of an item, the most frequent first. A server that lacks a directive or a definition does not count.
 pub fn variants<'a>(nodes: &Nodes<'a>, topic: Topic, name: &[u8]) -> Vec<Variant<'a>> {
     let knowing = nodes.iter().filter(|(_, setup)| setup.topics.contains_key(&topic));
     let values = knowing.map(|&(address, setup)| (setup.get(topic, name), address));
-    let mut all =
-        Vec::from_iter(grouped(values.filter(|(value, _)| value.is_some() || topic != Topic::Directive)));
+    let mut all = Vec::from_iter(grouped(
+        values.filter(|(value, _)| value.is_some() || !matches!(topic, Topic::Directive | Topic::Definition)),
+    ));
     all.sort_by_key(|(value, addresses)| (Reverse(addresses.len()), value.is_none()));
     all
 }
@@ -64,6 +65,7 @@ fn describe(topic: Topic, usual: &Variant<'_>, others: &[Variant<'_>]) -> String
             (_, None, _) => "missing".to_owned(),
             (Topic::Directive, Some(value), _) => format!("'{}'", printable(value)),
             (_, _, None) => "present only".to_owned(),
+            (Topic::Definition, ..) => "another definition or other aliases".to_owned(),
             (Topic::Library, ..) => "other code".to_owned(),
             (_, Some(a), Some(b)) if rules::rights(a) == rules::rights(b) => "other passwords".to_owned(),
             _ => "other rules".to_owned(),

@@ -40,6 +40,8 @@ pub enum Topic {
     Directive,
     Library,
     Index,
+    /// The definition of an index with its aliases, which only Balas tells.
+    Definition,
 }
 
 impl Topic {
@@ -51,7 +53,7 @@ impl Topic {
             Topic::User => ("user", "users"),
             Topic::Directive => ("directive", "directives"),
             Topic::Library => ("function library", "function libraries"),
-            Topic::Index => ("index", "indexes"),
+            Topic::Index | Topic::Definition => ("index", "indexes"),
         };
         let mut shown =
             Vec::from_iter(names.iter().take(NAMES_SHOWN).map(|name| format!("'{}'", printable(name))));
@@ -60,7 +62,7 @@ impl Topic {
     }
 }
 
-/// Values by their names: [rules], the value of a directive, the [digest] of a library, and nothing for an index.
+/// Values by their names: [rules], the value of a directive, the digest of a library or a definition, and nothing for an index.
 pub type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Sends a command. Returns `None` for an error reply.
@@ -161,6 +163,11 @@ impl Setup {
         // FT.INFO would ask all shards, and count as a use of a temporary index.
         let index = |name: &Value| (name.text().into_bytes(), Vec::new());
         self.topics.extend(indexes.map(|all| (Topic::Index, all.iter().map(index).collect())));
+        let digests = Vec::from_iter(self.report.text("index_digests").split_whitespace().map(Vec::from));
+        // FT._LIST leaves out the indexes that the user may not read.
+        if let Some(indexes) = self.topics.get(&Topic::Index).filter(|all| all.len() == digests.len()) {
+            self.topics.insert(Topic::Definition, indexes.keys().cloned().zip(digests).collect());
+        }
         Ok(())
     }
 
