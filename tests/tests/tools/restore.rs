@@ -216,7 +216,7 @@ fn a_killed_restore_continues_unless_a_master_has_lost_its_keys() {
 fn a_target_that_cannot_take_all_keys_keeps_its_own() {
     let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
     run_all(&server, &["DEBUG POPULATE 5000 key 1000", "ACL SETUSER few on nopass ~* +@all -restore"]);
-    run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall"]);
+    run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall -config"]);
     let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
     assert_output(
         balas(&format!("restore {} --dry-run", folder.file("b"))),
@@ -225,10 +225,58 @@ fn a_target_that_cannot_take_all_keys_keeps_its_own() {
     );
     assert_output(balas(&format!("{line} --user few -a x")), 1, "RESTORE of the key");
     server.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
-    assert_output(balas(&line), 1, "Raise the limit until the restore has ended");
+    assert_output(
+        balas(&format!("{line} --user careful -a x")),
+        1,
+        "Raise the limit until the restore has ended",
+    );
     assert_eq!(server.ask_line("DBSIZE"), "5000");
     run_all(&server, &["CONFIG SET maxmemory 0", "SET new 1"]);
     assert_output(balas(&format!("{line} --user careful -a x")), 0, "The target has 5000 keys");
+}
+
+#[test]
+fn a_full_server_takes_its_own_backup() {
+    for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
+        let server = Server::start(kind, &["enable-debug-command yes", "repl-diskless-sync-delay 0"]);
+        let folder = TempFolder::new();
+        // The allocator adds almost a quarter to this size.
+        run_all(&server, &["DEBUG POPULATE 6000 key 4100"]);
+        server.call(&["FUNCTION", "LOAD", LIBRARY]);
+        let limit = server.info_number("used_memory");
+        let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
+        for (limit, code, text) in [(limit, 0, "The target has 6000 keys."), (limit / 6 * 5, 1, "maxmemory")]
+        {
+            server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+            assert_output(balas(&line), code, text);
+            assert_eq!(server.info_number("maxmemory"), limit);
+            assert_eq!(server.ask_line("DBSIZE"), "6000");
+        }
+    }
+}
+
+#[test]
+fn the_next_run_lowers_a_limit_that_a_killed_restore_has_raised() {
+    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let other = 1 - cluster.owner_of("balas:restore");
+    let key = ["a", "b"].into_iter().find(|key| cluster.owner_of(key) == other).unwrap();
+    let full = &cluster.nodes[other];
+    full.call(&["SETRANGE", key, "900000", "x"]);
+    // The checks try RESTORE for the first key, which must not be on the paused master.
+    cluster.nodes[1 - other].ok(&["SET", "{balas:restore}first", "x"]);
+    let directory = save(full, &folder, "b");
+    let files = [2 - other, 1 + other].map(|shard| format!("{directory}/shard-{shard}.rdb"));
+    let line = format!("restore {} {}", files.join(" "), full.address());
+    cluster.nodes.iter().for_each(|node| node.ok(&["FLUSHALL", "SYNC"]));
+    let limit = full.info_number("used_memory") + 1_500_000;
+    run_all(full, &[&format!("CONFIG SET maxmemory {limit}"), "CLIENT PAUSE 60000 WRITE"]);
+    let tool = Tool::start(&line);
+    wait_until("the restore waits", SOON, || full.info("blocked_clients") == "1");
+    drop(tool);
+    assert!(full.info_number("maxmemory") > limit);
+    full.ok(&["CLIENT", "UNPAUSE"]);
+    assert_output(balas(&line), 0, "Restored 2 keys");
+    assert_eq!(full.info_number("maxmemory"), limit);
 }
 
 #[test]

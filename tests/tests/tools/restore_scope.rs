@@ -191,13 +191,8 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
     run_all(&source, &[CREATE]);
     assert_eq!(found(&source, "notes"), "500");
     let with_index = save(&source, &folder, "with");
-    for server in [&source, &target] {
-        server.ok(&[
-            "CONFIG",
-            "SET",
-            "maxmemory",
-            &(server.info_number("used_memory") + 3_000_000).to_string(),
-        ]);
+    for (server, room) in [(&source, 3_000_000), (&target, 2_000_000)] {
+        server.ok(&["CONFIG", "SET", "maxmemory", &(server.info_number("used_memory") + room).to_string()]);
     }
     assert_output(restore(&with_index, &source, "--merge --dry-run"), 0, "Overwrites 500 keys");
     assert_output(restore(&with_index, &target, "--replace"), 1, "and indexes them");

@@ -8,6 +8,8 @@ use super::storage::Section;
 use crate::error::Error;
 use client::printable;
 use indicatif::ProgressBar;
+use keyspace::Type;
+use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Body, Checksum, Footprint, RawForm, library};
 use protocol::SLOT_COUNT;
@@ -26,6 +28,8 @@ pub struct SlotUse {
     pub keys: u64,
     pub expiring_keys: u64,
     pub memory: Footprint,
+    /// What the allocator adds to the strings.
+    pub rounding_bytes: u64,
 }
 
 /// Unless a field says otherwise, it is about the selected keys that have not expired.
@@ -151,6 +155,9 @@ impl Contents {
         slot.keys += 1;
         slot.expiring_keys += u64::from(raw.expire_at_ms.is_some());
         slot.memory.include(memory);
+        if raw.form.value_type() == Some(Type::String) && memory.bytes < LARGE_BYTES as u64 {
+            slot.rounding_bytes += allocated(memory.bytes as usize) as u64 - memory.bytes;
+        }
         self.keys += 1;
         self.last_db = self.last_db.max(key.db);
         if self.forms.iter().all(|(form, _)| *form != raw.form) {

@@ -22,6 +22,8 @@ mod save;
 mod series;
 mod storage;
 
+pub use restore::usable_bytes;
+
 use crate::args::backup::{Access, Backup};
 use crate::error::Error;
 use archive::Archive;

@@ -1,6 +1,7 @@
 //! How far a restore has come. It is a key in the target, so it needs no writable backup, is found from any machine, and is lost
 //! together with the keys.
 
+use super::headroom::Limit;
 use super::target::{Batch, Target};
 use crate::backup::contents::Position;
 use crate::backup::records::CHECKPOINT_KEY;
@@ -21,6 +22,9 @@ pub struct Checkpoint {
     pub keys: u64,
     /// When that was, by the clock of the target.
     pub unix_ms: i64,
+    /// The limits that the restore has raised.
+    #[serde(default)]
+    pub limits: Vec<Limit>,
 }
 
 impl Checkpoint {

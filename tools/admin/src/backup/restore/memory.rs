@@ -1,6 +1,7 @@
 //! Checks that each master has room for the result of a restore.
 
 use super::changes::Changes;
+use super::headroom::{Headroom, Limit};
 use super::index_size::IndexSize;
 use super::target::{Master, Target};
 use super::{Job, Mode};
@@ -12,22 +13,34 @@ use persistence::Dialect;
 use persistence::rdb::Recipient;
 
 /// What a master needs for the commands that wait, and for its replicas and its AOF.
-const BUFFER_BYTES: u64 = 4 << 20;
+pub const BUFFER_BYTES: u64 = 4 << 20;
 /// MEMORY USAGE omits a key's share of its table.
 const TABLE_BYTES_PER_KEY: u64 = 18;
+const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 
-pub fn check(target: &Target, job: &Job, changes: &Changes) -> Result<(), Error> {
+/// Returns the masters whose `maxmemory` is raised. `earlier` are the limits in the checkpoint.
+pub fn check(
+    target: &mut Target,
+    job: &Job,
+    changes: &Changes,
+    earlier: &[Limit],
+) -> Result<Vec<Headroom>, Error> {
     let indexes = IndexSize::measure(job, &changes.indexes.resulting)?;
-    for master in &target.masters {
-        let Some((name, limit)) = lowest_limit(&master.info) else { continue };
-        let keys =
-            master.slots.iter().map(|slot| needed_bytes(&job.contents.slots[usize::from(slot)], master));
-        let added = keys
+    let mut headrooms = Vec::new();
+    for master in &mut target.masters {
+        let Some((name, limit)) = lowest_limit(&master.info, &LIMITS) else { continue };
+        let left = Headroom::left_on(master, earlier);
+        let limit = left.as_ref().map_or(limit, Headroom::normal_bytes);
+        let keeps_keys = !job.replaces_all() && master.info.keys() > 0;
+        // The freed memory of single keys is known only without the rounding.
+        let is_rounded = !keeps_keys && master.recipient == Recipient::Balas;
+        let slots = master.slots.iter().map(|slot| &job.contents.slots[usize::from(slot)]);
+        let added = slots
+            .map(|slot| needed_bytes(slot, master, is_rounded))
             .chain(indexes.iter().map(|index| allocated(index.bytes(&master.slots))))
             .fold(0, u64::saturating_add);
-        let number = |name| master.info.number(name).unwrap_or(0);
-        let used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
-        let all = used.saturating_sub(number("used_memory_startup"));
+        let used = used_bytes(&master.info);
+        let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
         let (freed, margin) = match job.mode {
             _ if job.replaces_all() => (all, BUFFER_BYTES),
             // A merge that runs out of memory has deleted no key, so its estimate need not err on the safe side.
@@ -36,7 +49,17 @@ pub fn check(target: &Target, job: &Job, changes: &Changes) -> Result<(), Error>
         };
         let needed = added.saturating_add(added.min(margin));
         let free = limit.saturating_add(freed).saturating_sub(used);
-        if needed > free {
+        // The estimate can be too low by a third, or too high by an eighth. Keys that stay must not risk an eviction.
+        let may_be_full = !keeps_keys && needed > free / 3 * 2 && added - added / 8 <= free;
+        if may_be_full
+            && let Some(mut headroom) = Headroom::of(master, earlier)
+            && needed.saturating_sub(free) <= headroom.raised_bytes - headroom.normal_bytes()
+        {
+            headroom.is_required = needed > free;
+            headrooms.push(headroom);
+        } else if needed <= free {
+            headrooms.extend(left);
+        } else {
             return Err(Error::Usage(format!(
                 "{} needs about {} while it gets its keys{}, and has {} free ({name}). Raise the limit until the restore has ended, \
                  add shards, or give --no-memory-check",
@@ -47,7 +70,18 @@ pub fn check(target: &Target, job: &Job, changes: &Changes) -> Result<(), Error>
             )));
         }
     }
-    Ok(())
+    Ok(headrooms)
+}
+
+/// Returns the memory that counts towards `maxmemory`.
+pub fn used_bytes(info: &Info) -> u64 {
+    let number = |name| info.number(name).unwrap_or(0);
+    number("used_memory").saturating_sub(number("mem_not_counted_for_evict"))
+}
+
+/// Returns the memory of the container or machine.
+pub fn usable_bytes(info: &Info) -> u64 {
+    lowest_limit(info, &LIMITS[1..]).map_or(u64::MAX, |(_, limit)| limit)
 }
 
 /// Returns the memory of the keys that are deleted or overwritten, with their share of the indexes and expiry times.
@@ -82,15 +116,14 @@ fn overheads(master: &Master) -> (u64, u64, u64) {
     }
 }
 
-fn needed_bytes(slot: &SlotUse, master: &Master) -> u64 {
+fn needed_bytes(slot: &SlotUse, master: &Master, is_rounded: bool) -> u64 {
     let (per_key, per_expiry, per_element) = overheads(master);
     let overhead =
         slot.keys * per_key + slot.expiring_keys * per_expiry + slot.memory.unpacked_elements * per_element;
-    slot.memory.bytes.saturating_add(overhead)
+    slot.memory.bytes.saturating_add(overhead + if is_rounded { slot.rounding_bytes } else { 0 })
 }
 
-fn lowest_limit(info: &Info) -> Option<(&'static str, u64)> {
-    let limits = ["maxmemory", "container_memory_limit", "total_system_memory"];
-    let limits = limits.into_iter().filter_map(|name| Some((name, info.number(name)?)));
+fn lowest_limit(info: &Info, names: &[&'static str]) -> Option<(&'static str, u64)> {
+    let limits = names.iter().filter_map(|&name| Some((name, info.number(name)?)));
     limits.filter(|(_, limit)| *limit > 0).min_by_key(|(_, limit)| *limit)
 }

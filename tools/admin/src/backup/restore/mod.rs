@@ -8,6 +8,7 @@ mod checkpoint;
 mod checks;
 mod clear;
 mod compare;
+mod headroom;
 mod index_size;
 mod indexes;
 mod large;
@@ -30,10 +31,13 @@ use crate::clock::Stopwatch;
 use crate::error::Error;
 use changes::Changes;
 use checkpoint::Checkpoint;
+use headroom::{Headroom, Limit};
 use scope::Scope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
 use target::Target;
+
+pub use memory::usable_bytes;
 
 /// How often the keys are sent if masters are replaced meanwhile.
 const PASSES_MAX: usize = 3;
@@ -168,25 +172,36 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let watch = Stopwatch::start();
     let (mut target, job) = prepare(args)?;
     let found = Checkpoint::read(&mut target)?;
+    let earlier = found.as_ref().map(|checkpoint| checkpoint.limits.clone()).unwrap_or_default();
     let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| job.continues(checkpoint)));
     if found.is_none() {
         checks::no_keys(&target, job.selection.db, job.mode, is_unfinished)?;
     }
     checks::can_hold(&mut target, &job)?;
     let changes = Changes::find(&mut target, &job)?;
-    if found.is_none() && !args.no_memory_check {
-        memory::check(&target, &job, &changes)?;
-    }
-    let Some(approval) = changes.plan(&target, &job).approve(&changes.permit(&job), args.consent)? else {
+    let headrooms = if found.is_none() && !args.no_memory_check {
+        memory::check(&mut target, &job, &changes, &earlier)?
+    } else {
+        headroom::continued(&mut target, &earlier)
+    };
+    let mut plan = changes.plan(&target, &job);
+    plan.steps.extend(headrooms.iter().map(Headroom::step));
+    let Some(approval) = plan.approve(&changes.permit(&job), args.consent)? else {
         return Ok(());
     };
     // The user can have taken long to answer.
     target.reconnect()?;
-    write(&mut target, &job, found, |target| begin(target, &job, &changes, &approval)).inspect_err(|_| {
-        print_error!("The restore is unfinished. The same command continues it.");
+    let limits = Vec::from_iter(headrooms.iter().map(|headroom| headroom.limit.clone()));
+    let found = found.map(|checkpoint| Checkpoint { limits: limits.clone(), ..checkpoint });
+    headroom::during(&mut target, &headrooms, |target| {
+        write(target, &job, found, |target| begin(target, &job, &changes, &limits, &approval)).inspect_err(
+            |_| {
+                print_error!("The restore is unfinished. The same command continues it.");
+            },
+        )?;
+        compare::run(target, &job, changes.libraries.restored())?;
+        target.retry(|target| changes.indexes.check_created(target, &job))
     })?;
-    compare::run(&mut target, &job, changes.libraries.restored())?;
-    target.retry(|target| changes.indexes.check_created(target, &job))?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
 }
@@ -230,6 +245,7 @@ fn begin(
     target: &mut Target,
     job: &Job,
     changes: &Changes,
+    limits: &[Limit],
     approval: &Approval,
 ) -> Result<Checkpoint, Error> {
     let mut checkpoint = Checkpoint {
@@ -238,6 +254,7 @@ fn begin(
         done: Position::default(),
         keys: 0,
         unix_ms: 0,
+        limits: limits.to_vec(),
     };
     changes.libraries.load(target, job, approval)?;
     if job.mode == Mode::Replace {

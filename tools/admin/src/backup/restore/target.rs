@@ -266,6 +266,10 @@ impl Target {
         databases.filter(|(db, _)| wanted.is_none_or(|wanted| wanted == *db)).map(|(_, keys)| keys).sum()
     }
 
+    pub fn auth(&self) -> &Auth {
+        self.deployment.auth()
+    }
+
     pub fn is_cluster(&self) -> bool {
         self.deployment.kind == Kind::Cluster
     }
