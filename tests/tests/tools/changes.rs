@@ -130,6 +130,7 @@ fn the_plan_names_what_a_lower_memory_limit_does() {
         ("maxmemory-policy allkeys-lru --dry-run", "keys that do not fit"),
         ("maxmemory 0", "done"),
         ("maxmemory-policy allkeys-lru", "done"),
+        ("maxmemory 75% --dry-run", "Nothing is deleted"),
         ("maxmemory 1g --dry-run", "Nothing is deleted"),
         ("maxmemory 8mb", "keys that do not fit"),
     ] {

@@ -261,6 +261,20 @@ fn a_running_migration_is_shown_cancelled_and_continued_after_a_failover() {
 }
 
 #[test]
+fn a_new_replica_has_its_data_and_limit_when_the_command_ends() {
+    let mut cluster =
+        Cluster::start(&[Kind::Balas; 2], &["enable-debug-command yes", "rdb-key-save-delay 10000"]);
+    let new = cluster.nodes.pop().unwrap();
+    cluster.form(1);
+    cluster.nodes[0].ok(&["DEBUG", "POPULATE", "150"]);
+    cluster.nodes[0].ok(&["CONFIG", "SET", "maxmemory", "75%"]);
+    let line = format!("cluster add-node {} {} --replica", new.address(), cluster.nodes[0].address());
+    assert_output(balas(&line), 0, "is a replica");
+    assert_eq!(new.ask(&["DBSIZE"]), "150");
+    assert!(new.ask(&["INFO", "setup"]).contains("maxmemory_percentage:75%"));
+}
+
+#[test]
 fn a_new_replica_goes_to_a_master_without_one_rather_than_to_one_whose_replica_restarts() {
     let mut cluster = Cluster::start(&[Kind::Balas; 4], &["cluster-node-timeout 60000"]);
     let new = cluster.nodes.pop().unwrap();

@@ -31,6 +31,9 @@ pub struct AddNode {
     /// Make it a master without slots
     #[arg(long, group = "role")]
     pub no_slots: bool,
+    /// Do not wait until the replica has the data of its master
+    #[arg(long)]
+    pub no_wait: bool,
     /// Do not give it the users and directives of the other nodes
     #[arg(long)]
     pub keep_settings: bool,

@@ -4,12 +4,13 @@ use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
 use super::users;
 use crate::approval::{Data, Loss};
+use crate::backup::usable_bytes;
 use crate::error::Error;
 use crate::setup::rules::Credentials;
 use crate::setup::{Topic, command};
 use crate::survey::Role;
 use crate::table::bytes;
-use client::{field, printable};
+use client::{Info, field, printable};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -74,25 +75,25 @@ enum Shortage {
 fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>, Error> {
     let info = node.client.info()?;
     let (limit, policy) = match name {
-        "maxmemory" => (limit_bytes(value)?, info.text("maxmemory_policy")),
+        "maxmemory" => (limit_bytes(value, &info)?, info.text("maxmemory_policy")),
         "maxmemory-policy" => (info.number("maxmemory"), value),
         _ => return Ok(None),
     };
     if node.role != Role::Master
         || info.keys() == 0
-        || limit == Some(0)
+        || matches!(limit, None | Some(0))
         || limit >= info.number("used_memory")
     {
         return Ok(None);
     }
     if policy.eq_ignore_ascii_case("noeviction") {
-        return Ok(limit.map(|_| Shortage::RefusesWrites));
+        return Ok(Some(Shortage::RefusesWrites));
     }
     Ok(Some(Shortage::Evicts(Loss::deletion(&node.address, Data::Evicted, None))))
 }
 
-/// Returns `None` for a value that only the node can interpret, such as `75%`.
-fn limit_bytes(value: &str) -> Result<Option<u64>, Error> {
+/// Returns `None` for an invalid value, which the node will refuse.
+fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
     const UNITS: [(&str, u64); 8] = [
         ("", 1),
         ("b", 1),
@@ -104,8 +105,8 @@ fn limit_bytes(value: &str) -> Result<Option<u64>, Error> {
         ("gb", 1 << 30),
     ];
     let value = value.to_ascii_lowercase();
-    match UNITS.iter().find_map(|(unit, factor)| factor.checked_mul(value.strip_suffix(unit)?.parse().ok()?))
-    {
+    let mut units = UNITS.into_iter().chain([("%", usable_bytes(info) / 100)]);
+    match units.find_map(|(unit, factor)| factor.checked_mul(value.strip_suffix(unit)?.parse().ok()?)) {
         Some(limit @ 1..MAXMEMORY_MIN) => Err(Error::Usage(format!(
             "a maxmemory of {} has no room for keys. Give a unit, as in 4gb",
             bytes(limit)

@@ -10,8 +10,8 @@ use crate::operations::cluster::{Cluster, Member};
 use crate::operations::{creator, losses, membership, replicas, steady};
 use crate::plan::transfers::{self, Transfer};
 use crate::plan::{MASTERS_MIN, recovery};
-use client::Address;
 use client::topology::Node;
+use client::{Address, Client};
 
 const NODE_ID_LEN: usize = 40;
 /// In this time, a synchronous master that has all writes drops a replica that has just failed.
@@ -64,6 +64,9 @@ fn add_replica(
     joining.run(changer, &approval)?;
     membership::replicate(&mut changer.cluster, joining.member, master, &approval)?;
     changer.wait(steady::disagreement)?;
+    if !args.no_wait {
+        wait_for_data(changer, &args.node)?;
+    }
     print_line!("{} is a replica of {address}.", args.node);
     if gives_share {
         changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
@@ -76,6 +79,26 @@ fn add_replica(
     changer.reach(&goals, &approval).inspect_err(|_| {
         print_line!("If {address} has some slots already, run add-node for that master instead.");
     })
+}
+
+/// Waits for the first sync of a replica. There is no timeout while the sync runs.
+fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Error> {
+    loop {
+        let mut is_syncing = false;
+        let outcome = changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+            let info = Client::open(replica, &cluster.auth).and_then(|mut client| client.info());
+            is_syncing = info.as_ref().is_ok_and(|info| info.text("master_sync_in_progress") == "1");
+            match info {
+                Err(error) => Some(error.to_string()),
+                Ok(_) if is_syncing => Some(format!("{replica} copies the data of its master")),
+                Ok(info) => (info.text("master_link_status") == "down")
+                    .then(|| format!("{replica} has no link to its master")),
+            }
+        });
+        if !is_syncing || !matches!(outcome, Err(Error::TimedOut { .. })) {
+            return outcome;
+        }
+    }
 }
 
 /// Whether a master without slots needs replicas to accept writes, and has enough with `new`.

@@ -24,9 +24,22 @@ pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
             Topic::Directive => own.is_some() && !IMMUTABLE.contains(&name),
             Topic::Library | Topic::Index | Topic::Definition => false,
         };
-        (can_be_set && own != Some(wanted)).then_some(Gap { topic, name, own, wanted })
+        let takes_percentage = topic == Topic::Directive && name == b"maxmemory" && node.tells_unsaved();
+        let percentage = takes_percentage.then(|| percentage_of(models, wanted)).flatten();
+        (can_be_set && own != Some(wanted)).then_some(Gap {
+            topic,
+            name,
+            own,
+            wanted: percentage.unwrap_or(wanted),
+        })
     };
     differences::items(models).into_iter().filter_map(gap).collect()
+}
+
+/// Returns the percentage from which a model has this `maxmemory`. The bytes may not fit another machine.
+fn percentage_of<'a>(models: &Nodes<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
+    let (_, model) = models.iter().find(|(_, one)| one.get(Topic::Directive, b"maxmemory") == Some(bytes))?;
+    Some(model.report.text("maxmemory_percentage").as_bytes()).filter(|text| !text.is_empty())
 }
 
 /// Returns the users that `node` has, and none of the `models`.

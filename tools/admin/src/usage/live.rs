@@ -169,9 +169,7 @@ fn notes(report: &Report, hits: u64) -> Vec<String> {
         ));
     }
     if hits > 0 {
-        notes.push(format!(
-            "This has added {hits} to keyspace_hits on Redis, Valkey or an earlier release of Balas."
-        ));
+        notes.push(format!("This has added {hits} to keyspace_hits on Redis, Valkey or Balas 0.1.0."));
     }
     notes
 }
