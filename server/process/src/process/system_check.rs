@@ -3,6 +3,7 @@
 //!
 //! Memory overcommit causes a warning only if it is off. The default is enough, because snapshots do not fork.
 
+use nix::sys::prctl::set_thp_disable;
 use os::clock;
 use os::limits::cpu_of_process;
 use std::process::ExitCode;
@@ -97,8 +98,9 @@ fn overcommit_is_on() -> Finding {
 /// Not all memory of the server may be in huge pages. It prevents that itself, unless `disable-thp` is off.
 fn huge_pages_are_off() -> Finding {
     let warning = "You have Transparent Huge Pages (THP) support enabled in your kernel. This will create latency and memory \
-        usage issues with Redis, where 'disable-thp' is off. To fix this issue run the command 'echo madvise > \
+        usage issues with Redis, and the server cannot disable it. To fix this issue run the command 'echo madvise > \
         /sys/kernel/mm/transparent_hugepage/enabled' as root, and add it to your /etc/rc.local in order to retain \
         the setting after a reboot. Redis must be restarted after THP is disabled (set to 'madvise' or 'never').";
-    check_setting(super::huge_pages::SYSTEM_SETTING, |modes| modes.contains("[always]"), warning)
+    let is_bad = |modes: &str| modes.contains("[always]") && set_thp_disable(true).is_err();
+    check_setting(super::huge_pages::SYSTEM_SETTING, is_bad, warning)
 }
