@@ -169,7 +169,9 @@ fn a_new_node_gets_users_directives_and_the_password_of_links() {
         node.ok(&["ACL", "SETUSER", "shop", "on", ">sesame", "role=reader", "(~a +set)"]);
     }
     let first = &cluster.nodes[0];
-    assert_output(run(first, "change keep-password default", "sesame"), 0, "done on 3 of 3");
+    for _ in 0..2 {
+        assert_output(run(first, "change keep-password default", "sesame"), 0, "done on 3 of 3");
+    }
     let mut new = Server::start(Kind::Balas, &["cluster-enabled yes", "maxmemory 2gb", "user own on"]);
     let line = format!("cluster add-node {} {} --no-slots -a sesame", new.address(), first.address());
     let output = balas(&line);

@@ -45,6 +45,10 @@ pub fn run(mut command: ChangeCommand) -> Result<(), Error> {
         // An earlier run may have removed the old password from some nodes.
         let auth = if args.target.sentinels { &mut logins.sentinels } else { &mut logins.servers };
         passwords::log_in_with(auth, args.name.as_bytes(), &input);
+        // The first node gets this login before its kind is known.
+        if logins.sentinels.command().is_none() {
+            passwords::log_in_with(&mut logins.sentinels, args.name.as_bytes(), &input);
+        }
     }
     let nodes = &mut Nodes::find(command.target(), &logins)?;
     let stages = match &command {

@@ -16,9 +16,10 @@ use crate::setup::{Command, Topic, command};
 use crate::survey::sentinel::{address_of, has_flag};
 use client::{Auth, Client, Info};
 
-/// Replaces the password of a login, if it is one of this user.
+/// Sets the password of a login, if it is one of this user. A node that needs none ignores it.
 pub fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
-    if auth.command().is_some() && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
+    let may_use_certificate = auth.command().is_none() && auth.socket.tls.is_some();
+    if !may_use_certificate && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
         auth.password = Some(password.to_vec());
     }
 }
