@@ -100,6 +100,8 @@ pub struct ThreadStats {
     /// The counters of commands, by [`Command::id`](command_table::Command::id).
     pub commands: Box<[CommandStats]>,
     pub processed: Counter,
+    /// The commands that were refused before they ran. It is never reset.
+    pub refused: Counter,
     pub hits: Counter,
     pub misses: Counter,
     pub net_in_bytes: Counter,

@@ -223,6 +223,24 @@ fn scripts_count_as_processor_time() {
 }
 
 #[test]
+fn a_pipeline_stops_after_a_slow_command_and_after_refused_ones() {
+    for (rules, commands) in [
+        ("limit:cpu=1%", "DEBUG SLEEP 0.5\r\n".to_owned()),
+        ("limit:ops=1 -get", "GET key\r\n".repeat(50)),
+        ("limit:ops=1", "UNKNOWN\r\n".repeat(50)),
+    ] {
+        let server = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+        create_alice(&server, rules);
+        let mut client = log_in(&server);
+        client.send_bytes((commands + "SET key 1\r\n").as_bytes());
+        client.receive();
+        assert_eq!(server.ask(&["EXISTS", "key"]), "0", "{rules}");
+        ok(&mut server.client(), "ACL SETUSER alice limit:none");
+        wait_until("the pipeline has run", SOON, || server.ask(&["EXISTS", "key"]) == "1");
+    }
+}
+
+#[test]
 fn logins_above_the_limit_of_connections_are_refused() {
     let server = Server::start(Kind::Balas, &[]);
     create_alice(&server, "limit:connections=2");

@@ -68,6 +68,7 @@ impl Executor {
     fn count_error(&self, command: Option<&'static Command>, error: &ReplyError) {
         self.server.stats.count_error(error.code());
         self.stats.error_replies.add(1);
+        self.stats.refused.add(1);
         if let Some(command) = command {
             self.stats.commands[command.id].rejected.add(1);
         }

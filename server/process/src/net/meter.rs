@@ -9,7 +9,7 @@
 //! Clients of users without limits only cost a comparison: the thread's counters are read when it begins to work for
 //! another user, and once a second.
 
-use acl::{Delay, Usage, Work};
+use acl::{Delay, Resource, Usage, Work};
 use command_table::{Flags, Group, table};
 use os::clock;
 use protocol::Argv;
@@ -18,10 +18,12 @@ use session::{Conn, Session, SessionFlags, Wait, Waiting};
 use stats::ThreadStats;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The maximum number of commands between two looks at the budgets of a user with limits.
 const COMMANDS_PER_CHECK: u64 = 64;
+/// With a limit of CPU time, no command begins later than this after a look at the budgets.
+const TIME_PER_CHECK: Duration = Duration::from_millis(1);
 /// Each connection may run this many probes per second without a delay, so that a server does not look dead because of the
 /// limits of a user. A probe is a short command about the connection itself, such as PING, AUTH or CLIENT SETNAME.
 const PROBES_PER_SECOND: u8 = 5;
@@ -38,6 +40,8 @@ pub struct Meter {
     before: Work,
     /// When the thread has run this many commands in total, the budgets must be checked.
     check_at: u64,
+    /// With a limit of CPU time, they must also be checked at this time.
+    check_time: Option<Instant>,
     /// The probes that each client has run without a look at the budgets, in the second `probed_second`.
     probes: HashMap<u64, u8>,
     probed_second: i64,
@@ -51,6 +55,7 @@ impl Meter {
             usage: None,
             before: Work::default(),
             check_at: 0,
+            check_time: None,
             probes: HashMap::new(),
             probed_second: 0,
         }
@@ -87,7 +92,7 @@ impl Meter {
     pub fn report_usage(&mut self) {
         let uncounted = clock::monotonic().saturating_duration_since(self.counted_until);
         let total = Work {
-            commands: self.stats.processed.get(),
+            commands: self.commands(),
             in_bytes: self.stats.net_in_bytes.get(),
             out_bytes: self.stats.net_out_bytes.get(),
             nanos: self.stats.cycles.nanos.get() + uncounted.as_nanos() as u64,
@@ -121,7 +126,12 @@ impl Meter {
     }
 
     fn is_check_due(&self) -> bool {
-        self.stats.processed.get() >= self.check_at
+        self.commands() >= self.check_at || self.check_time.is_some_and(|time| clock::monotonic() >= time)
+    }
+
+    /// Returns the number of commands that the thread has run or refused.
+    fn commands(&self) -> u64 {
+        self.stats.processed.get() + self.stats.refused.get()
     }
 
     /// Counts the command at the beginning of `input` if it is a probe that needs no budget.
@@ -149,7 +159,8 @@ impl Meter {
         }
         if usage.wait_ms(now_ms).is_none() {
             let commands = usage.commands_left(now_ms).clamp(1, COMMANDS_PER_CHECK);
-            self.check_at = self.stats.processed.get() + commands;
+            self.check_at = self.commands() + commands;
+            self.check_time = (usage.limit(Resource::Cpu) > 0).then(|| clock::monotonic() + TIME_PER_CHECK);
             return false;
         }
         let delay = Some(Delay::begin(usage));
