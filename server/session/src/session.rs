@@ -47,6 +47,8 @@ bitflags::bitflags! {
         const TLS = 1 << 18;
         /// The user has a limit of a rate or of memory.
         const LIMITED = 1 << 19;
+        /// With `LIMITED`: the present command is one between nodes, to which the rates of the user do not apply.
+        const BETWEEN_NODES = 1 << 22;
         /// The connection was accepted above `maxclients`, and its user has not been checked yet.
         const RESERVED = 1 << 20;
         /// The client has named itself as Sentinels do, and its user may change the role of this server.
@@ -336,6 +338,13 @@ impl Session {
     /// Returns how this server sees a connection that it has accepted. `None` for a Unix socket.
     pub fn endpoints(&self) -> Option<protocol::link::Endpoints> {
         Some(protocol::link::Endpoints::new(self.peer.parse().ok()?, self.local.parse().ok()?))
+    }
+
+    /// Returns the usage for which the present command counts.
+    #[inline]
+    pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::Usage>> {
+        let is_exempt = self.is(SessionFlags::LIMITED.union(SessionFlags::BETWEEN_NODES));
+        self.membership.as_ref().filter(|_| !is_exempt).map(|membership| &membership.usage)
     }
 
     /// Counts the connection for a user instead of its present one. Returns false if the user must not have more

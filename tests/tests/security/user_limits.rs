@@ -1,5 +1,6 @@
 //! The limits of users: ACL rules that begin with `limit:`, which stock servers do not have.
 
+use balas_tests::cluster::Cluster;
 use balas_tests::resp::{Client, split_line};
 use balas_tests::server::{BOTH, Kind, Server};
 use balas_tests::wait::{SOON, now, wait_until};
@@ -292,19 +293,61 @@ fn the_largest_client_of_a_user_is_closed_if_its_buffers_exceed_the_limit() {
     assert!(usage(&server, "memory") < 1_000_000);
 }
 
+/// Uses up a minute of the `limit:ops=1` of `alice`.
+fn overdraw(server: &Server) {
+    log_in(server).call(&["EVAL", "for i = 1, 100 do redis.call('PING') end", "0"]);
+}
+
+#[test]
+fn searches_and_migrations_do_not_wait_for_the_limits_of_masteruser() {
+    let cluster = Cluster::start(
+        &[Kind::Balas; 2],
+        &["user alice on >secret ~* +@all", "masteruser alice", "masterauth secret"],
+    );
+    cluster.form(2);
+    for node in &cluster.nodes {
+        create_alice(node, "limit:ops=1");
+        overdraw(node);
+    }
+    let [first, second] = [&cluster.nodes[0], &cluster.nodes[1]];
+    assert_eq!(first.ask_line("FT.CREATE idx SCHEMA t TEXT"), "OK");
+    second.call(&["HSET", "a", "t", "word"]);
+    let query = format!("word|{}", "x".repeat(600));
+    wait_until("the key is found", SOON, || {
+        first.call(&["FT.SEARCH", "idx", &query, "NOCONTENT"]).items().len() == 2
+    });
+    first.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "0", "NODE", &second.id()]);
+    wait_until("the slot has moved", SOON, || {
+        first.ask_line("CLUSTER GETSLOTMIGRATIONS").contains("success")
+    });
+}
+
+#[test]
+fn a_command_between_nodes_exempts_no_other_command_and_no_other_user() {
+    for (rules, commands) in
+        [("", "REPLCONF capa eof\r\nGET key\r\n"), ("", "INFO\r\n"), ("-psync", "REPLCONF capa eof\r\n")]
+    {
+        let server = Server::start(Kind::Balas, &[]);
+        create_alice(&server, &format!("limit:ops=1 {rules}"));
+        overdraw(&server);
+        let mut client = log_in(&server);
+        client.send_bytes(commands.as_bytes());
+        wait_until(commands, SOON, || usage(&server, "delayed") == 1);
+    }
+}
+
 #[test]
 fn replicas_are_not_limited() {
     let master = Server::start(Kind::Balas, &[]);
     create_alice(&master, "limit:bytes=1kb limit:ops=1 limit:memory=100kb limit:cpu=1%");
+    overdraw(&master);
     let port = master.port.to_string();
     let mut replica = Server::new(
         Kind::Balas,
         &["masteruser alice", "masterauth secret", &format!("replicaof 127.0.0.1 {port}")],
     );
     replica.restart();
-    wait_until("the replica is connected", Duration::from_secs(90), || {
-        replica.info("master_link_status") == "up"
-    });
+    wait_until("the replica is connected", SOON, || replica.info("master_link_status") == "up");
     let syncs = master.info_number("sync_full");
     let value = "x".repeat(1_000_000);
     let mut writer = master.client();

@@ -10,7 +10,7 @@
 //! another user, and once a second.
 
 use acl::{Delay, Resource, Usage, Work};
-use command_table::{Flags, Group, table};
+use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
 use protocol::request::{Limits, Progress, Step};
@@ -34,7 +34,7 @@ pub struct Meter {
     stats: Arc<ThreadStats>,
     /// The thread's counters do not include the time after this.
     counted_until: Instant,
-    /// `None` for the master, and for clients that have not authenticated.
+    /// `None` for the master, for commands between nodes, and for clients that have not authenticated.
     usage: Option<Arc<Usage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
     before: Work,
@@ -75,7 +75,7 @@ impl Meter {
     /// Must be called before the thread works for a client: what it does from now on counts for the client's user.
     #[inline]
     pub fn work_for(&mut self, session: &Session) {
-        let usage = session.membership.as_ref().map(|membership| Arc::as_ptr(&membership.usage));
+        let usage = session.metered_usage().map(Arc::as_ptr);
         if usage != self.usage.as_ref().map(Arc::as_ptr) {
             self.change_user(session);
         }
@@ -84,7 +84,7 @@ impl Meter {
     #[inline(never)]
     fn change_user(&mut self, session: &Session) {
         self.report_usage();
-        self.usage = session.membership.as_ref().map(|membership| membership.usage.clone());
+        self.usage = session.metered_usage().cloned();
     }
 
     /// Adds what the thread has done for the present user to the user's counters and budgets. The rates are checked
@@ -119,10 +119,18 @@ impl Meter {
 
     /// Whether a client with limits may run the command at the beginning of `input` now. If not, it is delayed.
     pub fn may_run(&mut self, conn: &mut Conn, input: &[u8]) -> bool {
-        input.is_empty()
-            || !self.is_check_due()
-            || self.admit_probe(conn, input)
-            || !self.delay_if_over_rate(conn)
+        if input.is_empty() || !self.is_check_due() {
+            return true;
+        }
+        let next = peek(input);
+        let is_exempt = next.is_some_and(|(command, _)| is_between_nodes(&conn.session, command));
+        // No check is scheduled for an exempt command, so the one after it gets here, too.
+        conn.session.flags.set(SessionFlags::BETWEEN_NODES, is_exempt);
+        self.work_for(&conn.session);
+        let is_probe = next.is_some_and(|(command, is_short)| {
+            is_short && command.spec.group == Group::Connection && !command.has(Flags::ADMIN)
+        });
+        is_probe && self.admit_probe(conn) || !self.delay_if_over_rate(conn)
     }
 
     fn is_check_due(&self) -> bool {
@@ -134,11 +142,8 @@ impl Meter {
         self.stats.processed.get() + self.stats.refused.get()
     }
 
-    /// Counts the command at the beginning of `input` if it is a probe that needs no budget.
-    fn admit_probe(&mut self, conn: &Conn, input: &[u8]) -> bool {
-        if !begins_with_probe(input) {
-            return false;
-        }
+    /// Counts a probe. Returns whether it needs no budget.
+    fn admit_probe(&mut self, conn: &Conn) -> bool {
         let second = clock::steady_ms() / 1000;
         if std::mem::replace(&mut self.probed_second, second) != second {
             self.probes = HashMap::new();
@@ -151,8 +156,8 @@ impl Meter {
     /// Delays a client if its user has used up a rate. Returns whether it has.
     pub fn delay_if_over_rate(&mut self, conn: &mut Conn) -> bool {
         self.report_usage();
-        let Some(membership) = &conn.session.membership else { return false };
-        let (usage, now_ms) = (&membership.usage, clock::steady_ms());
+        let Some(usage) = conn.session.metered_usage() else { return false };
+        let now_ms = clock::steady_ms();
         // Replicas and Sentinels are never delayed.
         if conn.feed.is_some() || conn.session.is(SessionFlags::SENTINEL) {
             return false;
@@ -169,17 +174,28 @@ impl Meter {
     }
 }
 
-fn begins_with_probe(input: &[u8]) -> bool {
-    let input = &input[..input.len().min(PROBE_BYTES_MAX)];
-    let is_probe = |argv: Argv<'_>| {
-        table()
-            .resolve(argv)
-            .is_some_and(|command| command.spec.group == Group::Connection && !command.has(Flags::ADMIN))
+/// Whether a command belongs to replication, a backup, a slot migration or a search on all shards. Its delay would hold up
+/// other users. Only a user who may replicate is trusted with this, because a replica is never delayed anyway.
+fn is_between_nodes(session: &Session, command: &Command) -> bool {
+    let is_of_node = match command.full_name.as_str() {
+        "replconf" | "psync" | "sync" => true,
+        // A replica asks these between REPLCONF and PSYNC.
+        "info" | "cluster|myid" => session.is(SessionFlags::BETWEEN_NODES),
+        _ => command.spec.all_keys.is_some(),
     };
+    is_of_node && session.user.as_ref().is_some_and(|user| user.may_replicate())
+}
+
+/// Returns the command at the beginning of `input`, and whether it is complete and short enough for a probe.
+fn peek(input: &[u8]) -> Option<(&'static Command, bool)> {
+    let input = &input[..input.len().min(PROBE_BYTES_MAX)];
     let mut progress = Progress::default();
-    match progress.resume(input, &Limits { bulk_max: PROBE_BYTES_MAX as i64, unauthenticated: true }) {
-        Ok(Step::Command { .. }) => is_probe(Argv::new(input, &progress.ranges)),
-        Ok(Step::Inline { args, .. }) => is_probe(args.as_argv()),
-        _ => false,
+    match progress.resume(input, &Limits { bulk_max: PROBE_BYTES_MAX as i64, unauthenticated: false }) {
+        Ok(Step::Inline { args, .. }) => Some((table().resolve(args.as_argv())?, true)),
+        _ if progress.ranges.is_empty() => None,
+        step => {
+            let is_short = matches!(step, Ok(Step::Command { .. }));
+            Some((table().resolve(Argv::new(input, &progress.ranges))?, is_short))
+        }
     }
 }
