@@ -37,10 +37,15 @@ impl Acl {
     /// CONFIG REWRITE and ACL SAVE write a line for the user `default`. From then on, editing `requirepass` has no effect.
     fn warn_if_password_is_overridden(&self, settings: &Settings, file: &str) {
         let rules = self.default.rules();
+        let extra = &settings.requirepass_extra;
+        if settings.requirepass.is_empty() && !extra.is_empty() {
+            log::warning("WARNING: requirepass-extra has no effect without requirepass.");
+        }
         let effect = match () {
             () if settings.requirepass.is_empty() || !rules.is_on => return,
             () if rules.needs_no_password => "clients need NO password",
             () if !rules.accepts(&bytes_of(&settings.requirepass)) => "only the passwords of that line work",
+            () if !extra.is_empty() && !rules.accepts(&bytes_of(extra)) => "requirepass-extra does not work",
             () if rules.passwords.len() > initial_default(settings).passwords.len() => {
                 "other passwords work, too"
             }

@@ -204,3 +204,30 @@ fn requirepass_holds_beside_an_acl_file_or_the_log_says_what_overrides_it() {
     let edited = Server::start(Kind::Balas, &["requirepass fresh", "user default on >leaked +@all"]);
     assert!(edited.log().contains("overrides requirepass, so only the passwords of that line work"));
 }
+
+#[test]
+fn a_new_requirepass_replaces_the_extra_password_for_good() {
+    let mut server =
+        Server::new(Kind::Balas, &["requirepass first", "requirepass-extra second", "aclfile users.acl"]);
+    std::fs::write(server.folder.join("users.acl"), "").unwrap();
+    server.restart();
+    let mut admin = server.client();
+    admin.ok(&["AUTH", "second"]);
+    admin.ok(&["CONFIG", "SET", "requirepass", "third"]);
+    admin.ok(&["ACL", "LOAD"]);
+    assert!(server.ask_line("AUTH second").starts_with("-WRONGPASS"));
+    assert!(admin.ask(&["INFO", "setup"]).contains("requirepass-extra"));
+    admin.ok(&["CONFIG", "REWRITE"]);
+    server.restart();
+    assert!(server.ask_line("AUTH second").starts_with("-WRONGPASS"));
+    assert_eq!(server.ask_line("AUTH third"), "OK");
+}
+
+#[test]
+fn the_log_says_if_the_extra_password_has_no_effect() {
+    let alone = Server::start(Kind::Balas, &["requirepass-extra b"]);
+    assert!(alone.log().contains("requirepass-extra has no effect"));
+    let overridden =
+        Server::start(Kind::Balas, &["requirepass a", "requirepass-extra b", "user default on >a +@all"]);
+    assert!(overridden.log().contains("requirepass-extra does not work"));
+}

@@ -78,6 +78,11 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let words = [text_of(value)];
         new.set(row, &words).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
     }
+    if new.text("requirepass") != old.text("requirepass") {
+        // The new password replaces both. Otherwise, ACL LOAD or a restart would bring the second one back.
+        let extra = row_of("requirepass-extra").expect("in the table");
+        new.set(extra, &[String::new()]).expect("a valid value");
+    }
     new.normalise();
     let warning = new.warning_of_ignored(&old);
     let mut reactions = new.reactions_since(&old);
