@@ -205,6 +205,15 @@ impl Index {
         self.records.slab.iter().map(|(_, record)| &*record.key)
     }
 
+    /// Returns a range that has the numbers of all documents. A document keeps its number when it changes.
+    pub fn document_numbers(&self) -> std::ops::Range<u32> {
+        0..self.records.slab.end() as u32
+    }
+
+    pub fn key_of(&self, number: u32) -> Option<&[u8]> {
+        self.records.slab.get(number).map(|record| &*record.key)
+    }
+
     /// Whether all documents are in slots that pass the test. The time does not depend on their number.
     pub fn is_within(&self, has_slot: impl Fn(Slot) -> bool) -> bool {
         let mut from = 0;

@@ -16,6 +16,9 @@ pub enum SearchError {
     /// The node that was asked has no such index, or another version of it.
     #[error("NOINDEX This node has another definition of the index")]
     OtherIndex,
+    /// Libraries compare the whole text with that of Redis Stack.
+    #[error("Unknown Index name")]
+    NothingToDrop,
     #[error("OOM The index is not complete, because the used memory is above 'maxmemory'")]
     Unfinished,
     #[error("OOM The search needs more memory than 'search-max-memory' or the client's limit allows")]

@@ -37,6 +37,7 @@ pub use error::SearchError;
 pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use profile::Profile;
+pub use purge::is_quick_to_purge;
 pub use question::{Place, Query, Question, Scope};
 
 use cluster::Cluster;
@@ -182,8 +183,8 @@ impl Searches {
     ) -> Result<()> {
         let (searches, client, thread) = (self.clone(), session.id, session.thread);
         let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
-        // Such a job changes the catalog, and a later WAIT must cover that.
-        let writes = reach == Reach::OtherNodes && index.is_none();
+        // Such a job changes the catalog or deletes keys, and a later WAIT must cover that.
+        let writes = index.is_none();
         pool.run(index.map_or(0, |index| std::ptr::from_ref(index).addr()), move || {
             let (data, mut reply) = (&searches.data, Vec::new());
             let ticket = match job(&searches, &mut reply) {

@@ -2,15 +2,36 @@
 
 use crate::spread::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, Searches};
-use cluster_bus::RouteNode;
+use cluster_bus::{NodeId, RouteNode};
 use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};
 use protocol::{Slot, Value};
-use store::{IndexSet, LiveIndex, RemovalReason};
+use search::Index;
+use session::Mail;
+use std::ops::Range;
+use std::time::Duration;
+use store::{Access, Fields, IndexSet, LiveIndex, RemovalReason};
 
-/// Fails if another change has replaced the index.
+/// So many keys are deleted with one exclusive access.
+const STEP_KEYS: usize = 2000;
+/// Other clients run at least this long between two steps.
+const STEP_GAP: Duration = Duration::from_millis(1);
+/// The longest wait for the deletions of another shard, and for the end of a pause.
+const PATIENCE_MS: u64 = 600_000;
+const RETRY: Duration = Duration::from_millis(10);
+
+/// Whether the keys of an index are so few that other clients can wait for their deletion.
+pub fn is_quick_to_purge(index: &LiveIndex) -> bool {
+    index.scanned() >= 1.0 && index.documents() + index.pending_changes() <= STEP_KEYS
+}
+
+/// Fails if another change has dropped or replaced the index.
 fn check_unchanged(set: &IndexSet, index: &LiveIndex) -> Result<()> {
-    let is_same = set.get(index.definition.name()).is_some_and(|own| own.version == index.version);
-    if is_same { Ok(()) } else { Err(SearchError::Unsettled) }
+    let own = set.get(index.definition.name()).ok_or(SearchError::NothingToDrop)?;
+    if own.version == index.version && own.shares_contents(index) {
+        Ok(())
+    } else {
+        Err(SearchError::Unsettled)
+    }
 }
 
 impl Searches {
@@ -20,18 +41,75 @@ impl Searches {
         others.map(|&owner| claim.routing.node(owner).clone()).collect()
     }
 
-    /// Removes the keys of an index that this node serves. Requires: exclusive access.
-    fn purge_here(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
-        let set = self.data.indexes.current();
-        check_unchanged(&set, index)?;
-        let index = set
-            .get(index.definition.name())
-            .filter(|index| why != RemovalReason::Expired || index.is_overdue());
-        let is_served =
-            |key: &[u8]| self.routing().is_none_or(|routing| !routing.hidden.contains(Slot::of(key)));
-        let keys = self.indexed_keys(index.ok_or(SearchError::Unsettled)?);
-        keys.iter().filter(|key| is_served(key)).for_each(|key| self.data.remove_document(key, why));
-        Ok(())
+    fn owners_by_slot(&self) -> Vec<Option<NodeId>> {
+        let Some(routing) = self.routing() else { return Vec::new() };
+        Slot::all().map(|slot| routing.owner(slot).map(|node| node.id)).collect()
+    }
+
+    /// Like [`Searches::write_here`], but waits for the end of a pause or a handover of slots. Fails if the index has changed.
+    fn write_for(&self, index: &LiveIndex, mut write: impl FnMut() -> Result<Catalog>) -> Result<()> {
+        let deadline = Deadline::after(PATIENCE_MS);
+        loop {
+            let mut has_begun = false;
+            let result = self.write_here(|| {
+                if self.routing().is_some_and(|routing| !routing.held.is_empty()) {
+                    return Err(SearchError::Unsettled);
+                }
+                has_begun = true;
+                check_unchanged(&self.data.indexes.current(), index)?;
+                write()
+            });
+            if has_begun || self.data.is_replica() || deadline.has_passed() {
+                return result;
+            }
+            std::thread::sleep(RETRY);
+        }
+    }
+
+    /// Removes the keys of an index that this node serves, in steps. Keys that are added meanwhile may stay.
+    pub fn purge_here(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
+        // Only the first step can test this, because a deletion counts as a use.
+        let mut must_be_overdue = why == RemovalReason::Expired;
+        // An unfinished index that lacks memory gets it from the keys that it has found so far.
+        let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
+        os::memory::as_data(|| {
+            loop {
+                let is_complete =
+                    self.data.catch_up(index, Fields::All, Access::Background, &stops_scan).is_some();
+                let mut numbers = None;
+                while !numbers.as_ref().is_some_and(Range::<u32>::is_empty) {
+                    self.write_for(index, || {
+                        if std::mem::take(&mut must_be_overdue) && !index.is_overdue() {
+                            return Err(SearchError::Unsettled);
+                        }
+                        self.purge_step(index, &mut numbers, why);
+                        Ok(Catalog::default())
+                    })?;
+                    self.data.catch_up(index, Fields::Old, Access::Background, &|| false);
+                    std::thread::sleep(STEP_GAP);
+                }
+                if is_complete {
+                    return Ok(());
+                }
+            }
+        })
+    }
+
+    /// Removes the keys of the next document `numbers`, which the first step sets. Requires: exclusive access.
+    fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) {
+        // A key must stay if a write since the last step has taken it out of the index.
+        self.data.catch_up(live, Fields::Old, Access::Exclusive, &|| false);
+        let next_keys = |index: &Index| -> Vec<Box<[u8]>> {
+            let numbers = numbers.get_or_insert_with(|| index.document_numbers());
+            numbers.filter_map(|number| index.key_of(number)).take(STEP_KEYS).map(Box::from).collect()
+        };
+        let mut keys = live.read(&|| false, next_keys).unwrap_or_default();
+        if let Some(routing) = self.routing() {
+            keys.retain(|key| !routing.hidden.contains(Slot::of(key)));
+        }
+        keys.iter().for_each(|key| self.data.remove_document(key, why));
+        self.count_changes(keys.len() as u64);
+        self.data.mailboxes.post_all(|| Mail::LogMoved);
     }
 
     fn drop_everywhere(&self, index: &LiveIndex) -> Result<()> {
@@ -45,16 +123,27 @@ impl Searches {
     pub fn purge_and_drop(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
         let (name, deadline) =
             (index.definition.name(), Deadline::after(self.data.settings().search_timeout_ms));
+        if !self.has_other_masters() {
+            self.purge_here(index, why)?;
+            return self.write_for(index, || {
+                Ok(Catalog::of_edits(self.data.indexes.current().catalog.dropping(name), self.next_version()))
+            });
+        }
         // Each node deletes by its own definition, and any of them may have missed a change.
         self.change_catalog(|set| check_unchanged(set, index).map(|()| (Vec::new(), ())))?;
         for node in self.other_owners() {
             self.send_catalog(&node, &self.data.indexes.current(), &deadline)?;
         }
-        self.write_here(|| self.purge_here(index, why).map(|()| Catalog::default()))?;
-        let command = peers::command(&[b"FT._PURGE", name]);
+        let owners = self.owners_by_slot();
+        self.purge_here(index, why)?;
+        let (command, deadline) = (peers::command(&[b"FT._PURGE", name]), Deadline::after(PATIENCE_MS));
         let calls: Vec<_> =
             self.other_owners().iter().map(|node| self.send(node, &command, &deadline)).collect();
         calls.into_iter().map(|call| call.reply(|_| Some(()))).fold(Ok(()), Result::and)?;
+        if owners != self.owners_by_slot() {
+            // Keys may have moved to a shard that had finished.
+            return self.purge_and_drop(index, RemovalReason::Deleted);
+        }
         self.drop_everywhere(index)
     }
 
@@ -85,14 +174,13 @@ impl Searches {
         if !index.is_overdue() {
             return Ok(());
         }
+        if self.data.are_writes_paused() {
+            return Err(SearchError::Unsettled);
+        }
         match routing {
             // A node has brought the index along, so it was not meant for the keys of this cluster.
             Some(_) if index.version < FIRST_CLUSTER_VERSION => self.drop_everywhere(index),
-            Some(_) => self.purge_and_drop(index, RemovalReason::Expired),
-            None => self.write_here(|| {
-                self.purge_here(index, RemovalReason::Expired)?;
-                Ok(Catalog::of_edits(self.data.indexes.current().catalog.dropping(name), self.next_version()))
-            }),
+            _ => self.purge_and_drop(index, RemovalReason::Expired),
         }
     }
 }

@@ -160,6 +160,11 @@ impl Searches {
         Ok(())
     }
 
+    /// Counts changes for the save points. Requires: exclusive access.
+    pub(crate) fn count_changes(&self, count: u64) {
+        self.turns.stats.get_or_init(|| self.data.stats.thread()).changes.add(count);
+    }
+
     /// Calls `write` with exclusive access, if this node may write. Then merges and logs the records that it returns.
     pub(crate) fn write_here(&self, write: impl FnOnce() -> Result<Catalog>) -> Result<()> {
         let exclusive = self.data.gate.enter_exclusive();
@@ -168,7 +173,7 @@ impl Searches {
         }
         let taken = self.data.merge_indexes(write()?);
         if !taken.is_empty() {
-            self.turns.stats.get_or_init(|| self.data.stats.thread()).changes.add(1);
+            self.count_changes(1);
             self.data.log_own(&exclusive.proof().into(), [(0, wrapped::merge_catalog(&taken.encode()))]);
         }
         Ok(())

@@ -139,6 +139,54 @@ fn a_temporary_index_takes_its_keys_along() {
 }
 
 #[test]
+fn a_large_index_is_dropped_with_its_keys_whatever_the_limits_of_searches() {
+    const FILL: &str = "for n = 1, 40000 do redis.call('HSET', KEYS[1] .. n, 'n', n) end";
+    let directives = ["search-max-memory 1mb"];
+    let (cluster, single) = (masters(2, &directives), [Server::start(Kind::Balas, &directives)]);
+    for nodes in [&cluster.nodes[..], &single] {
+        for (node, tag) in nodes.iter().zip(["{b}", "{a}"]) {
+            node.call(&["EVAL", FILL, "1", &format!("doc:{tag}")]);
+            run(&mut node.client(), &format!("SET doc:{tag} other\n SAVE"));
+        }
+        run(&mut nodes[0].client(), &format!("{CREATE}\n FT.DROPINDEX idx DD"));
+        for node in nodes {
+            assert_eq!(["DBSIZE", "FT._LIST"].map(|line| node.ask_line(line)), ["1", ""]);
+            assert!(node.ask_line("INFO persistence").contains("rdb_changes_since_last_save:4000"));
+        }
+    }
+}
+
+#[test]
+fn other_clients_run_while_the_keys_of_an_index_are_deleted() {
+    const FILL: &str = "for n = 1, 20000 do redis.call('HSET', 'doc:' .. n, 'n', n) end";
+    const REPLACE: &str = "local keys = redis.call('KEYS', '*') if #keys == 20000 then return -1 end \
+        for _, key in ipairs(keys) do redis.call('SET', key, 'other') end return #keys";
+    let server = Server::start(Kind::Balas, &[]);
+    let (mut dropper, mut writer) = (server.client(), server.client());
+    wait_until("a write has come between two steps", SOON, || {
+        run(&mut dropper, CREATE);
+        dropper.call(&["EVAL", FILL, "0"]);
+        dropper.send(&["FT.DROPINDEX", "idx", "DD"]);
+        let mut replies = std::iter::repeat_with(|| writer.ask(&["EVAL", REPLACE, "0"])).take(1000);
+        let replaced = replies.find(|reply| reply != "-1").expect("the deletion begins");
+        assert!(!dropper.receive().is_error());
+        assert_eq!(server.ask_line("DBSIZE"), replaced, "keys that have left the index must stay");
+        replaced != "0"
+    });
+}
+
+#[test]
+fn a_profiled_search_is_a_use_of_a_temporary_index() {
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    run(client, "FT.CREATE used TEMPORARY 3 SCHEMA n TAG\n FT.CREATE waiting TEMPORARY 3 SCHEMA n TAG");
+    wait_until("only the unused index is gone", SOON, || {
+        run(client, "FT.PROFILE used SEARCH QUERY *");
+        client.ask(&["FT._LIST"]) == "used"
+    });
+}
+
+#[test]
 fn options_are_directives() {
     let (server, mut client) = start(&["loadmodule redisearch.so NOGC TIMEOUT 70000"]);
     assert_eq!(server.ask_line("FT.CONFIG GET timeout"), "TIMEOUT\n70000");

@@ -1,12 +1,14 @@
 //! The commands that nodes send each other for search. [`indexing`] has the forms of FT._SHARD.
 
-use super::common::{NOT_IN_TRANSACTION, delete_documents, find, merge, refusal, reply_later};
+use super::common::{
+    NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, find, merge, refusal, reply_later,
+};
 use super::rights::Use;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
 use indexing::{Deadline, Profile, Query, Question, Reach, SearchError};
 use persistence::index_catalog::Catalog;
-use protocol::ArgVec;
+use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Request, SpellCheck, TagValues};
 use std::sync::Arc;
 use store::{Access, LiveIndex};
@@ -81,6 +83,13 @@ fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Change)?;
+    if deletes_in_steps(cx, &index) {
+        return reply_later(cx, Reach::ThisNode, None, move |searches, out| {
+            searches
+                .purge_here(&index, store::RemovalReason::Deleted)
+                .map(|()| Reply::new(out, Resp::V2).ok())
+        });
+    }
     delete_documents(cx, &index);
     cx.reply.ok();
     Ok(())

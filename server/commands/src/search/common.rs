@@ -129,7 +129,12 @@ pub fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     true
 }
 
-/// Deletes the keys of an index that this node serves.
+/// Whether another thread must delete the keys of an index, so that other clients need not wait.
+pub fn deletes_in_steps(cx: &Cx<'_>, index: &LiveIndex) -> bool {
+    cx.may_wait() && !cx.batch.role_is_replica && !indexing::is_quick_to_purge(index)
+}
+
+/// Deletes the keys of an index that this node serves, all at once.
 pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     cx.keys.unlock();
     let mut keys = cx.server.searches.indexed_keys(index);

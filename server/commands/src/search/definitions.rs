@@ -1,11 +1,13 @@
 //! The commands that create, change and drop indexes and aliases.
 
 use super::change::{change, change_index};
-use super::common::{NOT_IN_TRANSACTION, delete_documents, refusal, reply_later, unknown_index};
+use super::common::{
+    NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, refusal, reply_later, unknown_index,
+};
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use indexing::Reach;
+use indexing::{Reach, SearchError};
 use persistence::index_catalog::{Edit, FIRST_RESERVED_ALIAS, Kind};
 use protocol::{ArgVec, Reply, Resp};
 use search::Definition;
@@ -49,8 +51,7 @@ fn drop_with_keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> HandlerResult {
-    // Libraries compare the whole text with that of Redis Stack.
-    const UNKNOWN: ReplyError = ReplyError::fixed("Unknown Index name");
+    const UNKNOWN: SearchError = SearchError::NothingToDrop;
     let index =
         cx.server.data.indexes.current().resolve(name).filter(|_| cx.session.db == 0).ok_or(UNKNOWN)?.clone();
     // Some versions of redis-py send an empty argument instead of none.
@@ -66,7 +67,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
         if is_everywhere && cx.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok) {
             return Err(ReplyError::CLUSTER_DOWN);
         }
-        if is_everywhere {
+        if is_everywhere || deletes_in_steps(cx, &index) {
             return reply_later(cx, Reach::OtherNodes, None, move |searches, out| {
                 searches
                     .purge_and_drop(&index, store::RemovalReason::Deleted)

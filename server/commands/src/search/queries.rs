@@ -47,6 +47,7 @@ fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handle
 
 fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (index, resp) = (find(cx, args, Use::Inspect)?, cx.reply.resp);
+    index.note_use();
     let kind = args.bytes()?.to_ascii_uppercase();
     // No profile lists the words of a pattern.
     args.flag("LIMITED");
