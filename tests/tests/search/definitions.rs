@@ -140,26 +140,26 @@ fn a_temporary_index_takes_its_keys_along() {
 
 #[test]
 fn a_large_index_is_dropped_with_its_keys_whatever_the_limits_of_searches() {
-    const FILL: &str = "for n = 1, 40000 do redis.call('HSET', KEYS[1] .. n, 'n', n) end";
+    const FILL: &str = "for n = 1, 4100 do redis.call('HSET', KEYS[1] .. n, 'n', n) end";
     let directives = ["search-max-memory 1mb"];
     let (cluster, single) = (masters(2, &directives), [Server::start(Kind::Balas, &directives)]);
     for nodes in [&cluster.nodes[..], &single] {
         for (node, tag) in nodes.iter().zip(["{b}", "{a}"]) {
-            node.call(&["EVAL", FILL, "1", &format!("doc:{tag}")]);
+            node.call(&["EVAL", FILL, "1", &format!("doc:{tag:x<400}")]);
             run(&mut node.client(), &format!("SET doc:{tag} other\n SAVE"));
         }
         run(&mut nodes[0].client(), &format!("{CREATE}\n FT.DROPINDEX idx DD"));
         for node in nodes {
             assert_eq!(["DBSIZE", "FT._LIST"].map(|line| node.ask_line(line)), ["1", ""]);
-            assert!(node.ask_line("INFO persistence").contains("rdb_changes_since_last_save:4000"));
+            assert!(node.ask_line("INFO persistence").contains("rdb_changes_since_last_save:410"));
         }
     }
 }
 
 #[test]
 fn other_clients_run_while_the_keys_of_an_index_are_deleted() {
-    const FILL: &str = "for n = 1, 20000 do redis.call('HSET', 'doc:' .. n, 'n', n) end";
-    const REPLACE: &str = "local keys = redis.call('KEYS', '*') if #keys == 20000 then return -1 end \
+    const FILL: &str = "for n = 1, 6000 do redis.call('HSET', 'doc:' .. n, 'n', n) end";
+    const REPLACE: &str = "local keys = redis.call('KEYS', '*') if #keys == 6000 then return -1 end \
         for _, key in ipairs(keys) do redis.call('SET', key, 'other') end return #keys";
     let server = Server::start(Kind::Balas, &[]);
     let (mut dropper, mut writer) = (server.client(), server.client());

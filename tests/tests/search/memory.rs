@@ -176,3 +176,21 @@ fn a_fast_writer_waits_for_the_index_and_loses_nothing_when_it_stops_sending() {
     assert_eq!(replies, ":1\r\n".repeat(1000));
     assert!(found(&mut client, "idx", "*").starts_with("1000 "));
 }
+
+#[test]
+fn the_queued_removals_of_small_keys_cause_no_further_eviction() {
+    const FILL: &str = "for n = 1, 20000 do redis.call('HSET', 'doc:' .. n, 'n', n) end";
+    let server =
+        Server::start(Kind::Balas, &["maxmemory-policy allkeys-random", "maxmemory-eviction-tenacity 100"]);
+    let client = &mut server.client();
+    client.call(&["EVAL", FILL, "0"]);
+    for name in ["a", "b"] {
+        run(client, &format!("FT.CREATE {name} SCHEMA n NUMERIC\n FT.SEARCH {name} * TIMEOUT 0"));
+    }
+    let info = client.ask(&["INFO", "memory"]);
+    let used = info.lines().find_map(|line| line.strip_prefix("used_memory:")).unwrap();
+    let limit_bytes = used.parse::<u64>().unwrap() / 4 * 3;
+    run(client, &format!("CONFIG SET maxmemory {limit_bytes}\n SET other 1"));
+    let keys: u64 = client.ask(&["DBSIZE"]).parse().unwrap();
+    assert!((10_000..20_000).contains(&keys), "{keys}");
+}

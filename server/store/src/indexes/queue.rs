@@ -13,6 +13,8 @@ const STAMPS: usize = 256;
 const LARGE_BYTES: usize = 256 << 10;
 /// For so many large documents, a further change counts only by its growth. That is too little if it brings new words.
 const RECENT: usize = 4;
+/// An empty queue keeps its tables if they have room for at most so many changes.
+const KEPT_CHANGES: usize = 1024;
 
 /// A high estimate of the memory that the pending changes of all indexes will need.
 pub(super) static GROWTH: Account = Account::new();
@@ -48,6 +50,10 @@ pub(super) struct Queue {
     /// The number of pending removals, and of those that were taken since `size` was measured.
     removals: usize,
     taken_removals: usize,
+    /// The memory of the keys of pending removals.
+    removal_key_bytes: usize,
+    /// The greatest capacity of `pending`, which reports less after removals.
+    pending_capacity: usize,
     size: Size,
     /// The memory of deleted keys in [`QUEUED`], and the part of it in [`GARBAGE`]. Evicting more keys would not free it sooner.
     deleted: Charge,
@@ -69,6 +75,8 @@ impl Default for Queue {
             expiry_of: HashMap::default(),
             removals: 0,
             taken_removals: 0,
+            removal_key_bytes: 0,
+            pending_capacity: 0,
             size: Size::default(),
             deleted: QUEUED.charge(0),
             garbage: GARBAGE.charge(0),
@@ -80,6 +88,10 @@ impl Default for Queue {
 
 fn stamp_of(key: &[u8]) -> usize {
     keyspace::hash::hash(key) as usize % STAMPS
+}
+
+fn memory_bytes_of(key: &[u8]) -> usize {
+    (2 * size_of::<usize>() + key.len()).next_multiple_of(16)
 }
 
 impl Queue {
@@ -95,20 +107,27 @@ impl Queue {
             self.expiry_of.insert(key.clone(), at_ms);
             self.expiries.insert((at_ms, key.clone()));
         }
-        self.removals += usize::from(document.is_none());
+        if document.is_none() {
+            self.removals += 1;
+            self.removal_key_bytes += memory_bytes_of(&key);
+        }
         let applied_bytes =
             self.recent.iter().find(|(other, _)| *other == key).map_or(0, |(_, bytes)| *bytes);
         let growth_bytes = document.as_ref().map_or(0, Document::growth_bytes).saturating_sub(applied_bytes);
         self.growth.add(growth_bytes);
         match self.pending.insert(key.clone(), (document, growth_bytes)) {
             None => self.order.push_back((self.pushed, key)),
-            Some((replaced, growth_bytes)) => self.uncount(replaced.as_ref(), growth_bytes),
+            Some((replaced, growth_bytes)) => self.uncount(&key, replaced.as_ref(), growth_bytes),
         }
+        self.pending_capacity = self.pending_capacity.max(self.pending.capacity());
         self.estimate_garbage();
     }
 
-    fn uncount(&mut self, change: Option<&Document>, growth_bytes: usize) {
-        self.removals -= usize::from(change.is_none());
+    fn uncount(&mut self, key: &[u8], change: Option<&Document>, growth_bytes: usize) {
+        if change.is_none() {
+            self.removals -= 1;
+            self.removal_key_bytes -= memory_bytes_of(key);
+        }
         self.growth.set(self.growth.bytes() - growth_bytes);
     }
 
@@ -118,15 +137,16 @@ impl Queue {
         let (number, key) = self.order.pop_front()?;
         self.taken.get_or_insert(number);
         let (document, growth_bytes) = self.pending.remove(&key)?;
-        self.uncount(document.as_ref(), growth_bytes);
+        self.uncount(&key, document.as_ref(), growth_bytes);
         self.taken_removals += usize::from(document.is_none());
         self.recent.retain(|(other, _)| *other != key);
         if let Some(bytes @ LARGE_BYTES..) = document.as_ref().map(Document::growth_bytes) {
             self.recent.truncate(RECENT - 1);
             self.recent.push_front((key.clone(), bytes));
         }
-        if self.order.is_empty() && self.order.capacity() > 1024 {
-            (self.order, self.pending) = Default::default();
+        if self.order.is_empty() && self.order.capacity() > KEPT_CHANGES {
+            (self.order, self.pending, self.pending_capacity) = Default::default();
+            self.estimate_garbage();
         }
         Some((key, document))
     }
@@ -168,11 +188,23 @@ impl Queue {
         self.estimate_garbage();
     }
 
+    /// Returns the memory of the tables, if they are freed with the last change.
+    fn transient_table_bytes(&self) -> usize {
+        if self.order.capacity() <= KEPT_CHANGES {
+            return 0;
+        }
+        let bucket_bytes = size_of::<(Key, (Option<Document>, usize))>() + 1;
+        self.pending_capacity.next_power_of_two() * bucket_bytes
+            + self.order.capacity() * size_of::<(u64, Key)>()
+    }
+
     fn estimate_garbage(&mut self) {
         let Size { documents, bytes, removed_bytes, due_bytes } = self.size;
         let each = bytes.saturating_sub(removed_bytes) / documents.max(1);
-        let pending_bytes = (self.removals + self.taken_removals).min(documents) * each;
-        self.deleted.set(removed_bytes + pending_bytes);
+        let pending_bytes =
+            (self.removals + self.taken_removals).min(documents) * each + self.removal_key_bytes;
+        // A queued removal can be larger than its key was. If it counted, each eviction would cause another one.
+        self.deleted.set(removed_bytes + pending_bytes + self.transient_table_bytes());
         self.garbage.set(due_bytes + pending_bytes);
     }
 
