@@ -3,7 +3,7 @@
 //! There are four kinds of values: a string of up to [`INLINE_MAX`] bytes after the key; a collection in the same
 //! place, if it is one block of this size; an integer, for a string that is the decimal text of an `i64`; and a
 //! `SharedObject`, for everything else. A new value is written in place if the size of the block stays the same.
-//! `entry/block.rs` shows the layout.
+//! A string is also an object if that takes less memory. `entry/block.rs` shows the layout.
 
 mod block;
 mod refs;
@@ -22,7 +22,7 @@ use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::table::Item;
 use crate::types::string::{PatchedString, StringValue, extend_with_zeros};
-use crate::types::{grow_for, usable};
+use crate::types::{allocated, grow_for, usable};
 use block::{Block, Stored, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
@@ -70,9 +70,11 @@ impl<'a> NewValue<'a> {
 
     /// Calls `write` with the value in the form in which a block stores it.
     #[inline]
-    fn store<R>(self, write: impl FnOnce(Stored<'_, SharedObject>) -> R) -> R {
+    fn store<R>(self, key_len: usize, expires: bool, write: impl FnOnce(Stored<'_, SharedObject>) -> R) -> R {
         let string = |bytes: &'a [u8], tag| match bytes.len() {
-            0..=INLINE_MAX => Stored::String { bytes, tag },
+            len @ 0..=INLINE_MAX if !is_smaller_as_object(len, key_len, expires) => {
+                Stored::String { bytes, tag }
+            }
             _ => Stored::Object(SharedObject::new(Object::string(bytes.to_vec()))),
         };
         let stored = match self {
@@ -93,6 +95,17 @@ impl<'a> NewValue<'a> {
         };
         write(stored)
     }
+}
+
+/// Whether a string takes less memory outside of its entry. For example, 1000 bytes fit a block of 1024, but need one of 1280
+/// together with their key.
+#[inline]
+fn is_smaller_as_object(len: usize, key_len: usize, expires: bool) -> bool {
+    /// Up to this length, an object saves too little for its two further allocations.
+    const SHORT: usize = 448;
+    const OBJECT_BYTES: usize = allocated(WORD_BYTES + size_of::<Object>());
+    let head = WORD_BYTES * (1 + usize::from(expires)) + key_len;
+    len > SHORT && allocated(head + WORD_BYTES) + OBJECT_BYTES + allocated(len) < allocated(head + len)
 }
 
 /// A reference to a stored value.
@@ -134,7 +147,9 @@ impl StringEncoding {
 impl Entry {
     /// `expire_at_ms` is in milliseconds since the Unix epoch.
     pub fn new(key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) -> Entry {
-        value.store(|stored| Entry(Block::new(key, stored, expire_at_ms, 0)))
+        value.store(key.len(), expire_at_ms.is_some(), |stored| {
+            Entry(Block::new(key, stored, expire_at_ms, 0))
+        })
     }
 
     #[inline]
@@ -261,7 +276,7 @@ impl Entry {
 
     /// Replaces value and expiry, and keeps the access bits. Allocates only if the size of the block changes.
     pub fn replace(&mut self, value: NewValue<'_>, expire_at_ms: Option<i64>) {
-        value.store(|stored| self.0.replace(stored, expire_at_ms));
+        value.store(self.key().len(), expire_at_ms.is_some(), |stored| self.0.replace(stored, expire_at_ms));
     }
 
     /// Sets the expiry in milliseconds since the Unix epoch. Allocates a new block only if an expiry is added

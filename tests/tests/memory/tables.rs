@@ -86,3 +86,20 @@ fn a_scan_for_a_hash_tag_visits_only_its_slot() {
     assert_eq!(reply.items()[1].items().len(), 1);
     assert_eq!(client.call_line("KEYS {tag}:*").items().len(), 1);
 }
+
+#[test]
+fn a_key_does_not_push_its_string_into_a_much_larger_block() {
+    let server = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+    let (mut client, key) = (server.client(), "cache:user:12345678");
+    for (len, max_bytes) in [(450, 550), (500, 630), (900, 1060), (1000, 1150), (1023, 1150), (1024, 1150)] {
+        let value = "v".repeat(len);
+        client.ok(&["SET", key, &value, "EX", "1000"]);
+        for _ in 0..2 {
+            let bytes = client.call(&["MEMORY", "USAGE", key]).as_i64().unwrap();
+            assert!(bytes <= max_bytes, "{bytes} bytes for {len}");
+            client.ok(&["DEBUG", "RELOAD"]);
+        }
+        client.call(&["APPEND", key, "w"]);
+        assert_eq!(client.ask(&["GET", key]), value + "w");
+    }
+}
