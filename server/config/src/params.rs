@@ -324,7 +324,7 @@ table! {
     Param::int("key-load-delay", 0, I32_MIN..=I32_MAX).hidden() =>
         /// The pause after each loaded key, in microseconds. If negative, after this many keys.
         key_load_delay_micros: i64;
-    Param::int("active-expire-effort", 1, 1..=10);
+    Param::int("active-expire-effort", 1, 1..=10) => active_expire_effort: usize;
     Param::int("hz", 10, 0..=I32_MAX).clamped(1..=500) => hz: u64;
     Param::int("min-replicas-to-write", 0, 0..=I32_MAX)
         .alias("min-slaves-to-write")

@@ -23,6 +23,10 @@ const SAMPLE_KEYS: usize = 10 * STEP;
 /// Likewise, the number of steps at random places.
 const SAMPLE_PROBES: usize = 5;
 
+/// If more than this percentage of the checked keys has expired, there is a backlog. Each step of `active-expire-effort`
+/// above 1 makes a cycle tolerate one percent less, but only within its budget.
+const BACKLOG_PERCENT: usize = 10;
+
 /// A step removes at most this many fields of a hash, and takes no further hash when it has removed as many.
 const STEP_FIELDS: usize = 256;
 
@@ -51,32 +55,33 @@ pub struct Turn {
 /// Why a run of steps has ended.
 #[derive(PartialEq)]
 pub(crate) enum End {
-    /// At most a tenth of the checked keys had expired. Other keys were not checked.
+    /// At most the tolerated share of the checked keys had expired. Other keys were not checked.
     FewExpired,
-    /// More had expired, but the budget is used up.
+    /// There is a backlog, but the budget is used up.
     Behind,
     /// Further steps are useless or forbidden.
     Done,
 }
 
-/// Runs steps until one ends a round, or until at most a tenth of the checked keys had expired. The share counts as soon as
+/// Runs steps until one ends a round, or until `effort` tolerates the share of expired keys. The share counts as soon as
 /// `is_enough` accepts the numbers of steps and checked keys, or the budget is used up.
 fn run_while_useful(
     budget: &TimeBudget,
+    effort: usize,
     is_enough: impl Fn(usize, usize) -> bool,
     mut step: impl FnMut() -> Option<Step>,
 ) -> End {
     let (mut steps, mut met, mut expired) = (0, 0, 0);
     while let Some(step) = step() {
         (steps, met, expired) = (steps + 1, met + step.met, expired + step.expired);
-        let are_few = expired * 10 <= met;
+        let are_at_most = |percent: usize| expired * 100 <= met * percent;
         if !budget.allows_step() {
-            return if are_few { End::Done } else { End::Behind };
+            return if are_at_most(BACKLOG_PERCENT) { End::Done } else { End::Behind };
         }
         if step.is_new_lap && met > 0 {
             return End::Done;
         }
-        if is_enough(steps, met) && are_few {
+        if is_enough(steps, met) && are_at_most(BACKLOG_PERCENT + 1 - effort) {
             return End::FewExpired;
         }
     }
@@ -84,8 +89,8 @@ fn run_while_useful(
 }
 
 /// Like [`run_while_useful`], for steps that visit all keys in turn.
-pub(crate) fn continue_round(budget: &TimeBudget, step: impl FnMut() -> Option<Step>) -> End {
-    run_while_useful(budget, |_, met| met >= SAMPLE_KEYS, step)
+pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<Step>) -> End {
+    run_while_useful(budget, effort, |_, met| met >= SAMPLE_KEYS, step)
 }
 
 /// Joins visits of slots with few keys to one step, because each step has a fixed cost.
@@ -177,9 +182,12 @@ impl Dataset {
             });
             step.inspect(|step| sample.add(step))
         };
-        match continue_round(budget, || step(false)) {
+        let effort = self.config.settings().active_expire_effort;
+        match continue_round(budget, effort, || step(false)) {
             // The round is among keys that stay, but with hash tags, other slots can be full of expired ones.
-            End::FewExpired => run_while_useful(budget, |steps, _| steps >= SAMPLE_PROBES, || step(true)),
+            End::FewExpired => {
+                run_while_useful(budget, effort, |steps, _| steps >= SAMPLE_PROBES, || step(true))
+            }
             end => end,
         }
     }

@@ -55,7 +55,8 @@ impl Dataset {
     /// Nothing is logged, as for all writes of a replica's own clients.
     pub(crate) fn expire_own(&self, last: &mut Option<NotedKey>, now_ms: i64, budget: &TimeBudget) -> Turn {
         let mut effects = Effects::default();
-        let end = continue_round(budget, || {
+        let effort = self.config.settings().active_expire_effort;
+        let end = continue_round(budget, effort, || {
             let noted = self.own_expiries.next(last.as_ref());
             *last = noted.last().filter(|_| noted.len() == STEP).cloned();
             noted.first()?;

@@ -58,8 +58,8 @@ fn all_nodes_of_a_cluster_must_answer() {
     let mut cluster = Cluster::start(&[Kind::Stock; 2], &["cluster-node-timeout 60000"]);
     cluster.form(2);
     assert_no_finding(&cluster.nodes[0], "Masters: 2", "Live: a cluster");
-    cluster.nodes[1].ok(&["CONFIG", "SET", "active-expire-effort", "5"]);
-    assert_output(check(&cluster.nodes[0], &[]), 0, "note: active-expire-effort has no effect");
+    cluster.nodes[1].ok(&["CONFIG", "SET", "crash-log-enabled", "no"]);
+    assert_output(check(&cluster.nodes[0], &[]), 0, "note: crash-log-enabled has no effect");
     cluster.nodes[1].kill();
     assert_output(check(&cluster.nodes[0], &[]), 1, "NOT CHECKED: the node");
 }

@@ -154,6 +154,14 @@ fn keys_that_stay_do_not_delay_the_expiry_of_others() {
 }
 
 #[test]
+fn a_higher_effort_leaves_fewer_expired_keys() {
+    // With the default effort, a tick would remove about 20 keys.
+    let node = start(&["hz 1", "active-expire-effort 10"]);
+    repeat(&mut node.client(), 60_000, "redis.call('SET', n, 1, 'PX', n % 15 == 0 and 5 or 1000000)");
+    wait_until("most expired keys are removed", SOON, || node.info_number("expired_keys") > 3_000);
+}
+
+#[test]
 fn a_writable_replica_expires_its_own_fields_and_keys() {
     let (master, replica) = (start(&[]), start(&["replica-read-only no", "hz 2"]));
     replica.replicate(master.port);
