@@ -118,6 +118,10 @@ fn a_change_locks_nobody_out() {
     ] {
         assert_output(run(&group.servers[0], &format!("change {line}"), "sesame2"), 1, reason);
     }
+    for line in ["add-password link", "keep-password default", "set-user new on --password-file -"] {
+        let output = run(&group.servers[0], &format!("change {line}"), "NOAUTH Authentication required.");
+        assert_output(output, 1, "is an error reply");
+    }
     assert_eq!(state(), before);
 }
 

@@ -23,6 +23,9 @@ use nodes::Nodes;
 use stages::{Stage, Step};
 use std::path::Path;
 
+/// How the errors begin that `balas cli acl genpass > FILE` can write in place of a password.
+const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY ", "LOADING ", "MASTERDOWN "];
+
 pub fn run(mut command: ChangeCommand) -> Result<(), Error> {
     let is_for_servers = matches!(command, ChangeCommand::Set { .. } | ChangeCommand::LoadLibrary { .. });
     if is_for_servers && command.target().sentinels {
@@ -87,6 +90,10 @@ fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
     let line = text.trim_end_matches(['\r', '\n']);
     if line.is_empty() || line.contains(['\n', '\0', char::REPLACEMENT_CHARACTER]) {
         return Err(Error::Usage(format!("the {what} must be one line of text, and not empty")));
+    }
+    if let Some(code) = ERROR_CODES.iter().find(|code| line.starts_with(**code)) {
+        let code = code.trim_end();
+        return Err(Error::Usage(format!("the {what} is an error reply ({code}), which anybody can guess")));
     }
     Ok(line.into())
 }
