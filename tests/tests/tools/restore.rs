@@ -241,7 +241,10 @@ fn a_full_server_takes_its_own_backup() {
         let server = Server::start(kind, &["enable-debug-command yes", "repl-diskless-sync-delay 0"]);
         let folder = TempFolder::new();
         // The allocator adds almost a quarter to this size.
-        run_all(&server, &["DEBUG POPULATE 6000 key 4100"]);
+        run_all(
+            &server,
+            &["DEBUG POPULATE 6000 key 4100", "CONFIG SET slowlog-max-len 8 slowlog-log-slower-than 0"],
+        );
         server.call(&["FUNCTION", "LOAD", LIBRARY]);
         let limit = server.info_number("used_memory");
         let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
@@ -249,6 +252,10 @@ fn a_full_server_takes_its_own_backup() {
         {
             server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
             assert_output(balas(&line), code, text);
+            if code == 0 {
+                let last = server.ask_line("SLOWLOG GET 1");
+                assert!(last.contains("balas:restore"), "the checkpoint outlasts the raised limit: {last}");
+            }
             assert_eq!(server.info_number("maxmemory"), limit);
             assert_eq!(server.ask_line("DBSIZE"), "6000");
         }
@@ -274,6 +281,16 @@ fn the_next_run_lowers_a_limit_that_a_killed_restore_has_raised() {
     wait_until("the restore waits", SOON, || full.info("blocked_clients") == "1");
     drop(tool);
     assert!(full.info_number("maxmemory") > limit);
+    full.ok(&["CLIENT", "UNPAUSE"]);
+    assert_output(balas(&line), 0, "Restored 2 keys");
+    assert_eq!(full.info_number("maxmemory"), limit);
+
+    // There is no checkpoint while the old keys are deleted.
+    let line = format!("{line} --replace");
+    full.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+    let tool = Tool::start(&line);
+    wait_until("the deletion waits", SOON, || full.info("blocked_clients") == "1");
+    drop(tool);
     full.ok(&["CLIENT", "UNPAUSE"]);
     assert_output(balas(&line), 0, "Restored 2 keys");
     assert_eq!(full.info_number("maxmemory"), limit);

@@ -16,7 +16,7 @@ pub struct Limit {
 }
 
 pub struct Headroom {
-    pub limit: Limit,
+    limit: Limit,
     /// The keys are not expected to arrive without it.
     pub is_required: bool,
     pub raised_bytes: u64,
@@ -66,12 +66,12 @@ impl Headroom {
         }
     }
 
-    /// Keeps a limit that somebody else has set meanwhile. Fails if the keys need clearly more than the normal limit.
-    fn lower(&self, auth: &Auth) -> Result<(), Error> {
+    /// Keeps a limit that somebody else has set meanwhile. Otherwise, returns the memory in use.
+    fn reset(&self, auth: &Auth) -> Result<Option<u64>, Error> {
         let (mut client, normal) = (Client::open(&self.address, auth)?, self.limit.bytes);
         let info = client.info()?;
         if info.number("maxmemory") != Some(self.raised_bytes) {
-            return Ok(());
+            return Ok(None);
         }
         let value = if self.limit.is_percentage {
             format!("{}%", normal.saturating_mul(100).div_ceil(usable_bytes(&info)))
@@ -79,7 +79,13 @@ impl Headroom {
             normal.to_string()
         };
         client.request(&["CONFIG", "SET", "maxmemory", &value])?;
-        let excess = used_bytes(&info).saturating_sub(normal);
+        Ok(Some(used_bytes(&info)))
+    }
+
+    /// Fails if the keys need clearly more than the normal limit.
+    fn lower(&self, auth: &Auth) -> Result<(), Error> {
+        let normal = self.limit.bytes;
+        let excess = self.reset(auth)?.unwrap_or(0).saturating_sub(normal);
         if excess > normal / 32 + BUFFER_BYTES / 2 {
             let reason = format!(
                 "needs {} more than its maxmemory, so it evicts keys or refuses writes",
@@ -95,6 +101,25 @@ impl Headroom {
 pub fn continued(target: &mut Target, earlier: &[Limit]) -> Vec<Headroom> {
     let all = target.masters.iter_mut().filter_map(|master| Headroom::of(master, earlier));
     all.filter(|one| earlier.iter().any(|limit| limit.node == one.limit.node)).collect()
+}
+
+/// Runs `work` with the normal limits. A master that fails meanwhile is left to the steps that follow.
+pub fn suspended(
+    target: &mut Target,
+    headrooms: &[Headroom],
+    work: impl FnOnce(&mut Target) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let lowered =
+        Vec::from_iter(headrooms.iter().filter(|one| matches!(one.reset(target.auth()), Ok(Some(_)))));
+    work(target)?;
+    lowered.iter().try_for_each(|one| match one.raise(target.auth()) {
+        Err(Error::Node(_)) => Ok(()),
+        raised => raised,
+    })
+}
+
+pub fn limits(headrooms: &[Headroom]) -> Vec<Limit> {
+    headrooms.iter().map(|headroom| headroom.limit.clone()).collect()
 }
 
 /// Runs `work` with the raised limits, and lowers them also if it fails.

@@ -31,7 +31,7 @@ use crate::clock::Stopwatch;
 use crate::error::Error;
 use changes::Changes;
 use checkpoint::Checkpoint;
-use headroom::{Headroom, Limit};
+use headroom::Headroom;
 use scope::Scope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
@@ -191,17 +191,20 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     };
     // The user can have taken long to answer.
     target.reconnect()?;
-    let limits = Vec::from_iter(headrooms.iter().map(|headroom| headroom.limit.clone()));
-    let found = found.map(|checkpoint| Checkpoint { limits: limits.clone(), ..checkpoint });
-    headroom::during(&mut target, &headrooms, |target| {
-        write(target, &job, found, |target| begin(target, &job, &changes, &limits, &approval)).inspect_err(
-            |_| {
+    let found = found.map(|checkpoint| Checkpoint { limits: headroom::limits(&headrooms), ..checkpoint });
+    let mut is_written = false;
+    let outcome = headroom::during(&mut target, &headrooms, |target| {
+        write(target, &job, found, |target| begin(target, &job, &changes, &headrooms, &approval))
+            .inspect_err(|_| {
                 print_error!("The restore is unfinished. The same command continues it.");
-            },
-        )?;
+            })?;
+        is_written = true;
         compare::run(target, &job, changes.libraries.restored())?;
         target.retry(|target| changes.indexes.check_created(target, &job))
-    })?;
+    });
+    // The checkpoint has the normal limits, so it stays until they are set.
+    let removed = if is_written { Checkpoint::remove(&mut target) } else { Ok(()) };
+    outcome.and(removed)?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
 }
@@ -233,7 +236,7 @@ fn write(
         target.wait_for_replicas()?;
         target.reconnect()?;
         if target.has_masters(&checkpoint.masters) {
-            return Checkpoint::remove(target);
+            return Ok(());
         }
         found = Some(checkpoint);
     }
@@ -245,7 +248,7 @@ fn begin(
     target: &mut Target,
     job: &Job,
     changes: &Changes,
-    limits: &[Limit],
+    headrooms: &[Headroom],
     approval: &Approval,
 ) -> Result<Checkpoint, Error> {
     let mut checkpoint = Checkpoint {
@@ -254,11 +257,15 @@ fn begin(
         done: Position::default(),
         keys: 0,
         unix_ms: 0,
-        limits: limits.to_vec(),
+        limits: headroom::limits(headrooms),
     };
     changes.libraries.load(target, job, approval)?;
     if job.mode == Mode::Replace {
-        target.retry(|target| clear::run(target, job, !changes.indexes.forbid_flush, approval))?;
+        // Deleting all keys can take long, and no checkpoint has the normal limits meanwhile.
+        let unneeded: &[Headroom] = if job.replaces_all() { headrooms } else { &[] };
+        headroom::suspended(target, unneeded, |target| {
+            target.retry(|target| clear::run(target, job, !changes.indexes.forbid_flush, approval))
+        })?;
     }
     target.retry(|target| changes.indexes.create(target, job, approval))?;
     checkpoint.write(target)?;
