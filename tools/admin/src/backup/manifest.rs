@@ -66,7 +66,7 @@ impl Manifest {
         let file = directory.join(NAME);
         let text = text_in(directory).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if directory.list().is_ok() => Error::Usage(format!(
-                "{} has no {NAME}, so it is no complete backup. If it holds several backups, give --latest. To restore plain \
+                "{} has no {NAME}, so it is no complete backup. If it holds several backups, name one, or give --latest. To restore plain \
                  RDB files, name each of them",
                 directory.path.display()
             )),

@@ -86,7 +86,9 @@ pub fn introduce(
         let Some(&(a, b)) = strangers.first() else { return Ok(()) };
         if watch.elapsed_ms() >= JOIN_TIMEOUT_MS {
             let (new, old) = (&cluster.node(a).address, &cluster.node(b).address);
-            let waited_for = format!("{new} and {old} to meet: each must reach the bus port of the other");
+            let waited_for = format!(
+                "{new} and {old} to meet: each must reach the bus port of the other, and both need the same cluster-secret and tls-cluster"
+            );
             return Err(Error::TimedOut { waited_for, waited_s: JOIN_TIMEOUT_MS / 1000 });
         }
         if watch.elapsed_ms() >= meet_at_ms {
