@@ -32,6 +32,7 @@ pub mod instructions;
 pub mod serving;
 pub mod speed;
 pub mod deployed;
+pub mod latency;
 pub mod threads;
 pub mod vectors;
 

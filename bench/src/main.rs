@@ -3,7 +3,7 @@
 use balas_bench::figures::{Figure, Figures};
 use balas_bench::server::{self, Server};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
-use balas_bench::{instructions, migration, restart, shapes, sync, threads, vectors};
+use balas_bench::{instructions, latency, migration, restart, shapes, sync, threads, vectors};
 use clap::Parser;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -44,6 +44,9 @@ struct Cli {
     /// Measure only throughput with the settings of --deployed, for these values of io-threads, such as 1,2,4,auto
     #[arg(long, value_delimiter = ',', value_name = "VALUES", requires = "balas")]
     threads: Vec<String>,
+    /// Measure percentiles of the latency at fixed rates of requests instead of speed
+    #[arg(long)]
+    latency: bool,
     /// Measure memory per key instead of speed
     #[arg(long)]
     memory: bool,
@@ -89,10 +92,10 @@ struct Cli {
     /// Of --failover and --sync: cluster-node-timeout
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     node_timeout: u64,
-    /// Of --data, --shapes and --migration: only what has one of these in its name
+    /// Of --data, --shapes, --latency and --migration: only what has one of these in its name
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Keep the results of --deployed, --memory, --bgsave, --restart and --failover in this file, beside its other ones
+    /// Keep the results of --deployed, --latency, --memory, --bgsave, --restart and --failover in this file, beside its other ones
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
     /// Measure nothing, and print a chart in SVG of a file of --record
@@ -152,6 +155,10 @@ fn run(args: &Cli) -> Result<(), BenchError> {
             print_and_record(deployed::measure(&programs, pipeline, args.rounds)?)?;
         }
     }
+    if args.latency {
+        let options = latency::Options { base, clients: args.clients, rounds: args.rounds, only: &args.only };
+        print_and_record(latency::measure(&programs, &options)?)?;
+    }
     if args.memory {
         record(args, memory::compare(&programs, base, args.keys.unwrap_or(2_000_000))?)?;
     }
@@ -188,6 +195,7 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     }
     if args.deployed
         || args.vectors.is_some()
+        || args.latency
         || args.sync
         || args.migration
         || args.memory
