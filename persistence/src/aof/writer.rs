@@ -65,6 +65,43 @@ impl<F: StorageFile> BackgroundSync<F> {
     }
 }
 
+/// The end of a rewrite: the new base replaces the older files. It does not touch the contents of the current increment.
+pub struct BaseSwitch<S> {
+    storage: S,
+    names: AofNames,
+    manifest: Manifest,
+    /// The increment has its temporary name.
+    is_waiting: bool,
+    /// The manifest on disk names the new base.
+    is_saved: bool,
+}
+
+impl<S: Storage> BaseSwitch<S> {
+    /// Returns the names of the removed files.
+    pub fn run(&mut self, start_offset: Option<u64>) -> io::Result<Vec<String>> {
+        let BaseSwitch { storage, names, manifest, .. } = self;
+        storage.rename(&names.path(&names.temporary_base()), &names.path(&manifest.add_base(names)))?;
+        if self.is_waiting {
+            let name = manifest.add_incr(names, start_offset);
+            storage.rename(&names.path(&names.temporary_incr()), &names.path(&name))?;
+            self.is_waiting = false;
+        }
+        manifest.retire_incrs(1);
+        save_manifest(storage, names, manifest)?;
+        self.is_saved = true;
+        for path in manifest.history.iter().map(|info| names.path(&info.name)) {
+            if storage.size(&path)?.is_some() {
+                storage.remove(&path)?;
+            }
+        }
+        let removed: Vec<String> = manifest.history.drain(..).map(|info| info.name).collect();
+        if !removed.is_empty() {
+            save_manifest(storage, names, manifest)?;
+        }
+        Ok(removed)
+    }
+}
+
 impl<S: Storage> AofWriter<S> {
     /// Continues an AOF after it was loaded. `manifest` is that of the [`super::Plan`]. If it is empty, creates an
     /// AOF whose base `write_base` writes. `start_offset` is the replication offset at the start of a new increment.
@@ -276,44 +313,43 @@ impl<S: Storage> AofWriter<S> {
     /// of the removed files.
     ///
     /// Requires: the file from [`AofWriter::create_base`] is complete and synced.
-    pub fn finish_rewrite(&mut self, start_offset: Option<u64>) -> io::Result<Vec<String>> {
+    pub fn finish_rewrite(&mut self, start_offset: Option<u64>) -> io::Result<Vec<String>>
+    where
+        S: Clone,
+    {
         self.sync()?;
-        let mut manifest = self.manifest.clone();
-        let base = manifest.add_base(&self.names);
-        let temporary = self.names.path(&self.names.temporary_base());
-        self.storage.rename(&temporary, &self.names.path(&base))?;
-        if self.is_waiting {
-            let name = manifest.add_incr(&self.names, start_offset);
-            let temporary = self.names.path(&self.names.temporary_incr());
-            self.storage.rename(&temporary, &self.names.path(&name))?;
-            // The increment has its final name now. If the manifest cannot be saved, all further writes must fail.
-            self.is_poisoned = true;
-        }
-        manifest.retire_incrs(1);
-        self.save(&manifest)?;
-        self.manifest = manifest;
-        self.checksum = self.checksum.with_base(self.new_base);
-        (self.is_waiting, self.is_poisoned) = (false, false);
-        self.remove_history()
+        let mut switch = self.begin_switch()?;
+        let result = switch.run(start_offset);
+        self.end_switch(switch);
+        result
     }
 
-    /// Removes the history files, and then their names from the manifest.
-    pub fn remove_history(&mut self) -> io::Result<Vec<String>> {
-        let mut removed = Vec::new();
-        for info in &self.manifest.history {
-            let path = self.names.path(&info.name);
-            if self.storage.size(&path)?.is_some() {
-                self.storage.remove(&path)?;
-            }
-            removed.push(info.name.clone());
+    /// Like [`AofWriter::finish_rewrite`], for another thread to run while this one continues to write.
+    ///
+    /// Requires: no call of `rotate`, `finish_rewrite` or `close` before [`AofWriter::end_switch`].
+    pub fn begin_switch(&self) -> io::Result<BaseSwitch<S>>
+    where
+        S: Clone,
+    {
+        self.refuse_if_poisoned()?;
+        Ok(BaseSwitch {
+            storage: self.storage.clone(),
+            names: self.names.clone(),
+            manifest: self.manifest.clone(),
+            is_waiting: self.is_waiting,
+            is_saved: false,
+        })
+    }
+
+    /// Takes over what a switch has done, also if it has failed.
+    pub fn end_switch(&mut self, switch: BaseSwitch<S>) {
+        if switch.is_saved {
+            self.manifest = switch.manifest;
+            self.checksum = self.checksum.with_base(self.new_base);
+            self.is_waiting = false;
         }
-        if !removed.is_empty() {
-            let mut manifest = self.manifest.clone();
-            manifest.history.clear();
-            self.save(&manifest)?;
-            self.manifest = manifest;
-        }
-        Ok(removed)
+        // The increment has its final name, but no manifest has it.
+        self.is_poisoned |= self.is_waiting && !switch.is_waiting;
     }
 
     /// Syncs the current increment and closes it.

@@ -62,7 +62,7 @@ pub struct Aof {
     durable: AtomicU64,
     /// When the `aof` thread has last finished a step that lets replies leave, by the steady clock.
     progress_ms: AtomicI64,
-    /// A rewrite is changing the files, so nothing can be written.
+    /// A rewrite is changing the files, so nothing can be synced.
     is_switching: AtomicBool,
     /// How often a sync has gone on for two seconds after a write: `aof_delayed_fsync` of INFO.
     pub delayed_syncs: AtomicU64,
@@ -217,7 +217,7 @@ impl Aof {
     /// Like [`Aof::finish`], for an orderly shutdown: also writes the replication position, so that a restart
     /// can continue with a partial resync.
     pub fn finish_for_good(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
-        if let Some(core) = &mut *self.core.lock() {
+        if let Some(core) = &mut *self.lock_idle().1 {
             core.drain(self)?;
             if let Some(position) = self.data.position(proof) {
                 core.sealer.write_final(&mut core.writer, &position)?;

@@ -24,6 +24,7 @@ mod writer;
 
 pub use format::{Purpose, Recipient, SnapshotFormat};
 pub use load::{DatasetLoader, Loaded, Staged};
+pub(crate) use pace::Throttle;
 pub(crate) use progress::Progress;
 pub use slots::SlotSnapshots;
 
@@ -34,7 +35,7 @@ use config::Settings;
 use keyspace::{SlotSaver, SnapshotId};
 use os::work_memory::{SNAPSHOT, UNMEASURED};
 use os::{clock, log};
-use pace::{Throttle, delay_keys};
+use pace::delay_keys;
 use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, GRAPH_FIELD};
 use persistence::rdb::{Dialect, SavedBy};

@@ -246,10 +246,12 @@ fn writes_are_accepted_again_when_the_disk_can_sync() {
     assert_eq!(server.ask(&["LLEN", "list"]), written.to_string());
 }
 
-/// A library for LD_PRELOAD: `posix_fadvise` adds its range, in MB, to the file `sent`.
+/// A library for LD_PRELOAD: `posix_fadvise` of a file that is being written adds its range, in MB, to the file `sent`.
 const SENT_RANGES: &str = r#"
+    #include <fcntl.h>
     #include <stdio.h>
     int posix_fadvise(int file, long offset, long len, int advice) {
+        if ((fcntl(file, F_GETFL) & O_ACCMODE) == O_RDONLY) return 0;
         FILE *log = fopen("sent", "a");
         fprintf(log, "%ld+%ld ", offset >> 20, len >> 20);
         return fclose(log);
@@ -260,11 +262,11 @@ const SENT_RANGES: &str = r#"
 fn snapshots_are_sent_to_the_disk_while_they_are_written() {
     let (folder, directives) = (TempFolder::new(), ["appendonly yes", "rdbcompression no"]);
     let server = Server::start_after(&preload(&folder, SENT_RANGES), Kind::Balas, &directives);
-    server.ask(&["SETRANGE", "k", "9000000", "x"]);
+    server.ask(&["SETRANGE", "k", "2500000", "x"]);
     for (command, directive) in
         [("SAVE", "rdb-save-incremental-fsync"), ("BGREWRITEAOF", "aof-rewrite-incremental-fsync")]
     {
-        for (value, expected) in [("yes", "0+4 4+4 "), ("no", "")] {
+        for (value, expected) in [("yes", "0+1 1+1 "), ("no", "")] {
             fs::write(server.folder.join("sent"), "").expect("a file");
             server.ok(&["CONFIG", "SET", directive, value]);
             server.ask(&[command]);
@@ -443,5 +445,46 @@ fn a_kill_during_a_rewrite_loses_no_acknowledged_write() {
         server.kill();
         server.restart();
         assert_eq!(Some(server.ask_line("GET n")), last);
+    }
+}
+
+/// A library for LD_PRELOAD: before a manifest is replaced, it turns the file `trap` into `caught`, and waits while that exists.
+const SLOW_MANIFEST: &str = r#"
+    #include <fcntl.h>
+    #include <stdio.h>
+    #include <string.h>
+    #include <unistd.h>
+    int rename(const char *old, const char *new) {
+        if (strstr(new, ".manifest") && !renameat(AT_FDCWD, "trap", AT_FDCWD, "caught"))
+            while (!access("caught", F_OK)) usleep(1000);
+        return renameat(AT_FDCWD, old, AT_FDCWD, new);
+    }
+"#;
+
+#[test]
+fn clients_are_served_while_a_rewrite_changes_the_manifest() {
+    let folder = TempFolder::new();
+    let library = preload(&folder, SLOW_MANIFEST);
+    // The first manifest adds the increment, the second one the base, and the third one drops the old files.
+    for killed_at in [2, 3] {
+        let mut server = Server::start_after(&library, Kind::Balas, &["appendonly yes", "appendfsync no"]);
+        let (trap, caught) = (server.folder.join("trap"), server.folder.join("caught"));
+        let mut writer = server.client();
+        fs::write(&trap, "").unwrap();
+        writer.call_line("BGREWRITEAOF");
+        wait_until("the first manifest", SOON, || caught.exists());
+        writer.send(&["INCR", "n"]);
+        wait_until("a reader to see the write", SOON, || server.ask_line("GET n") == "1");
+        for manifest in 2..=killed_at {
+            fs::rename(&caught, &trap).unwrap();
+            wait_until("the next manifest", SOON, || caught.exists());
+            if manifest == 2 {
+                assert_eq!(writer.receive().to_string(), "1");
+            }
+            assert_eq!(writer.ask(&["INCR", "n"]), manifest.to_string());
+        }
+        server.kill();
+        server.restart();
+        assert_eq!(server.ask_line("GET n"), killed_at.to_string());
     }
 }

@@ -4,8 +4,8 @@ use super::rewrite_state::Phase;
 use super::seal::Sealer;
 use super::writing::Core;
 use super::{Aof, aof_names, remove_temporary};
-use crate::snapshot::SnapshotFormat;
-use crate::write_back::WriteBack;
+use crate::snapshot::{SnapshotFormat, Throttle};
+use crate::write_back::{WriteBack, drop_cache};
 use config::{Settings, strerror};
 use os::{clock, log};
 use persistence::aof::{AofChecksum, AofNames, AofWriter, Checksummed, plan};
@@ -13,7 +13,7 @@ use persistence::storage::{self, Storage, StorageFile};
 use session::Mail;
 use std::io;
 use std::sync::atomic::Ordering;
-use threads::ExclusiveProof;
+use threads::{ExclusiveProof, Locked};
 
 /// A rewrite usually ends with a manifest, a base and two increments. Few file descriptors are reserved.
 const OPEN_FILES_MAX: usize = 4;
@@ -91,7 +91,7 @@ impl Aof {
             return self.rewrite_once(number);
         }
         self.close_failed();
-        // Syncs most of the data now, so that less is left to sync with exclusive access.
+        // Syncs most of the data now, so that less is left to sync while replies to writes wait.
         self.sync_beside(false)?;
         if !self.is_open() {
             let writer = self.open_waiting()?;
@@ -151,21 +151,31 @@ impl Aof {
     /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
     fn install_base(&self, number: u64, base: &Base) -> io::Result<()> {
         let settings = self.data.settings();
-        // Replies wait while the files are changed. Freeing the blocks of the old ones takes long, and happens when they are closed.
+        // Syncs wait while the files are changed. Freeing the blocks of the old ones takes long, and happens when they are closed.
         let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
         let own =
             files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
         let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
+        let mut throttle = Throttle::new(self.data.gate.threads());
+        old_files.iter().for_each(|file| drop_cache(file, || throttle.pause_if_due()));
         self.sync_beside(false)?;
-        let (_idle, mut core) = self.lock_idle();
-        let core = self.rewritten(&mut core, number)?;
+        let (_idle, mut locked) = self.lock_idle();
+        let core = self.rewritten(&mut locked, number)?;
         core.writer.set_rdb_base(base.is_rdb);
         core.writer.set_base_checksum(base.checksum);
+        let temporary_increment = core.writer.is_waiting().then(|| core.increment_name(self));
+        let mut switch = core.writer.begin_switch()?;
+        core.gets_new_base = true;
+        drop(locked);
+        let removed = self.switch_files(|| switch.run(None));
+        let mut locked = self.core.lock();
+        let core = locked.as_mut().expect("the file is closed only with `lock_idle`");
+        core.writer.end_switch(switch);
+        core.gets_new_base = false;
         // The checksum of the last seal is that of the old files.
         core.sealer = Sealer::default();
-        let temporary_increment = core.writer.is_waiting().then(|| core.increment_name(self));
-        let removed = self.switch_files(|| core.writer.finish_rewrite(None))?;
+        let removed = removed?;
         log::notice("Background AOF rewrite terminated with success");
         if let Some(base) = &core.writer.manifest().base {
             let temporary = aof_names(&settings).temporary_base();
@@ -190,9 +200,11 @@ impl Aof {
         self.base_bytes.store(size, Ordering::Relaxed);
         self.current_bytes.store(size, Ordering::Relaxed);
         core.replaces_failed = false;
-        core.all_synced(self);
+        self.mark.advance(&core.writer);
         self.write_bell.ring();
         self.waits_for_base.store(false, Ordering::Relaxed);
+        // WAITAOF waits for the first base.
+        self.data.mailboxes.post_all(|| Mail::LogMoved);
         Ok(())
     }
 
@@ -200,10 +212,17 @@ impl Aof {
     fn write_base(&self, number: u64) -> io::Result<Base> {
         let format = SnapshotFormat::aof_base(&self.data.settings());
         let begin = |_: &mut session::Exclusive<'_>| {
-            let (_idle, mut core) = self.lock_idle();
-            let core = self.rewritten(&mut core, number)?;
+            let (idle, mut locked) = self.lock_idle();
+            let core = self.rewritten(&mut locked, number)?;
             core.drain(self)?;
             debug_assert!(core.is_caught_up(self), "the old increment ends where the snapshot begins");
+            self.data.log.forget_db();
+            core.pending = self.select_of_stream();
+            Ok((idle, locked))
+        };
+        // Commands run again, but the locks keep their writes out of the old increment.
+        let create = |(_idle, mut locked): (_, Locked<'_, Option<Core>>)| {
+            let core = self.rewritten(&mut locked, number)?;
             self.switch_files(|| core.writer.rotate(None))?;
             core.sealer = Sealer::default();
             core.all_synced(self);
@@ -211,13 +230,7 @@ impl Aof {
                 "Creating AOF incr file {} on background rewrite",
                 core.increment_name(self)
             ));
-            self.data.log.forget_db();
-            core.pending = self.select_of_stream();
-            Ok(())
-        };
-        let create = |()| {
-            let mut core = self.core.lock();
-            let file = self.rewritten(&mut core, number)?.writer.create_base()?;
+            let file = core.writer.create_base()?;
             let inner = WriteBack::new(file, self.data.settings().aof_rewrite_incremental_fsync);
             Ok(Checksummed { inner, checksum: AofChecksum::default() })
         };

@@ -69,6 +69,8 @@ pub(super) struct Core {
     slow_until: Option<Instant>,
     /// This file replaces one that has failed. Until it has a base, writes fail and replies wait.
     pub(super) replaces_failed: bool,
+    /// A rewrite is replacing the older files. This one can be written meanwhile, but not synced.
+    pub(super) gets_new_base: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -116,6 +118,7 @@ impl Aof {
             has_slack: false,
             delayed_since: None,
             slow_until: None,
+            gets_new_base: false,
             replaces_failed: !self.saves.aof_write_ok.load(Ordering::Relaxed),
         };
         self.data.set_aof_offset(Some(end));
@@ -302,6 +305,7 @@ impl Core {
     /// Whether a write will probably not block.
     fn is_write_fast(&self, aof: &Aof, now: Instant) -> bool {
         self.syncing_since.is_none()
+            && !self.gets_new_base
             && self.slow_until.is_none_or(|until| now >= until)
             && aof.saves.aof_write_ok.load(Ordering::Relaxed)
             && aof.data.log.end() - self.cursor.get() <= SMALL_BYTES as u64
@@ -422,9 +426,9 @@ impl Core {
         self.syncing_since.or(self.unsynced_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Whether replies to writes must wait for a sync, because of `aof-strict-everysec`.
+    /// Whether replies to writes must wait for a sync, because of `aof-strict-everysec` or because a rewrite delays it.
     fn is_overdue(&self, settings: &Settings) -> bool {
-        settings.aof_strict_everysec
+        (settings.aof_strict_everysec || self.gets_new_base)
             && settings.appendfsync == AppendFsync::Everysec
             && self.unsynced_for() >= STRICT_UNSYNCED
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 ///
 /// It works for as long as others have just worked. So it uses all the time in which the IO threads wait for clients, and
 /// half of the core if they never do.
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     shares_a_core: bool,
     /// The time when it began to work again.
     since: Instant,
@@ -21,12 +21,12 @@ impl Throttle {
     const MIN_TURN: Duration = Duration::from_micros(50);
     const MAX_TURN: Duration = Duration::from_millis(1);
 
-    pub(super) fn new(io_threads: usize) -> Throttle {
+    pub(crate) fn new(io_threads: usize) -> Throttle {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Throttle { shares_a_core: cores <= io_threads, since: clock::monotonic(), turn: Self::MIN_TURN }
     }
 
-    pub(super) fn pause_if_due(&mut self) {
+    pub(crate) fn pause_if_due(&mut self) {
         if !self.shares_a_core || self.since.elapsed() < self.turn {
             return;
         }
