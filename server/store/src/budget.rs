@@ -4,8 +4,10 @@ use os::clock;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// A cycle rests after this time.
-const WORK: Duration = Duration::from_micros(500);
+/// A cycle rests after a sixteenth of the time that it has run, within these limits. So the usual sample hardly delays commands
+/// on the same core, and a backlog gets most of the core.
+const MIN_WORK: Duration = Duration::from_micros(40);
+const MAX_WORK: Duration = Duration::from_micros(500);
 
 pub(crate) struct TimeBudget {
     started: Instant,
@@ -16,7 +18,7 @@ pub(crate) struct TimeBudget {
 
 impl TimeBudget {
     pub(crate) fn starting_now(length: Duration) -> TimeBudget {
-        TimeBudget { started: clock::monotonic(), length, next_rest: Cell::new(WORK) }
+        TimeBudget { started: clock::monotonic(), length, next_rest: Cell::new(MIN_WORK) }
     }
 
     pub(crate) fn used(&self) -> Duration {
@@ -34,7 +36,7 @@ impl TimeBudget {
         let used = self.used();
         if used > self.next_rest.get() {
             std::thread::sleep(clock::MIN_REST);
-            self.next_rest.set(self.used() + WORK);
+            self.next_rest.set(self.used() + (used / 16).clamp(MIN_WORK, MAX_WORK));
         }
         used <= self.length
     }

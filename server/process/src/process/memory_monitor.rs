@@ -35,7 +35,7 @@ pub fn run(server: &Server) {
             check_at = clock::monotonic() + interval;
         }
         if monitor.pass == PassState::Running && clock::monotonic() >= work_at {
-            let rest = monitor.defragment(&settings);
+            let rest = monitor.defragment(&settings, work_at.elapsed());
             work_at = clock::monotonic() + rest;
         }
         let wake_at = match monitor.pass {
@@ -194,10 +194,12 @@ impl MemoryMonitor<'_> {
         true
     }
 
-    /// Continues the pass for `active-defrag-cycle-us`. Returns how long it must rest then.
-    fn defragment(&mut self, settings: &Settings) -> Duration {
+    /// Continues the pass for at most `active-defrag-cycle-us`. Returns how long it must rest then.
+    fn defragment(&mut self, settings: &Settings, late_by: Duration) -> Duration {
         let (data, began) = (&self.server.data, clock::monotonic());
-        let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
+        // Commands on the same core wait for a cycle, so it is long only if this thread has had to wait, too.
+        let longest = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
+        let cycle = (2 * late_by).clamp(longest / 10, longest);
         let mut progress = data.defrag.step(&data.keyspace, settings);
         while progress == Progress::Continues && began.elapsed() < cycle {
             progress = data.defrag.step(&data.keyspace, settings);
