@@ -27,6 +27,25 @@ pub const fn usable(bytes: usize) -> usize {
     if block_bytes < LARGE_BYTES { block_bytes } else { allocated(bytes + LARGE_OFFSET) - LARGE_OFFSET }
 }
 
+/// Blocks of at least this size are [mapped](is_mapped).
+pub const MAPPED_BYTES: usize = 64 << 20;
+/// So are growing blocks from this size on. Linux allows 65,530 mappings by default, which is at least 255 GB of them.
+const MAPPED_GROWING_BYTES: usize = 4 << 20;
+
+/// Returns the size to ask for if a block of `bytes` is likely to grow. The allocator learns only this size, so a block to be
+/// mapped has an unusual one: it ends 8 bytes before the end of a page.
+#[inline]
+pub const fn growing(bytes: usize) -> usize {
+    const UNUSED: usize = LARGE_OFFSET + 8;
+    if bytes < MAPPED_GROWING_BYTES { bytes } else { (bytes + UNUSED).next_multiple_of(4096) - UNUSED }
+}
+
+/// Whether a block comes directly from the operating system. It then grows without a copy, but always needs new pages.
+#[inline]
+pub const fn is_mapped(bytes: usize) -> bool {
+    bytes >= MAPPED_BYTES || bytes >= MAPPED_GROWING_BYTES && bytes == growing(bytes)
+}
+
 /// Returns what a block adds to the used memory: its [`allocated`] size, unless it is large. The unused end of a large
 /// block is never touched, so it takes no physical memory.
 #[inline]

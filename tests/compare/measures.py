@@ -6,8 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from clients import WRITERS, HotKeys, Searcher, Workers
-from data import MB, STRING, Data
-from events import Deletion
+from data import MB, Data
 from scenario import Scenario
 from stage import Figure
 from trial import Outcome
@@ -168,14 +167,6 @@ class Allowance:
     reason: str
 
 
-def _has_long_strings(scenario: Scenario) -> bool:
-    return scenario.data.type is STRING and scenario.data.layout.has_few_keys
-
-
-def _recreates_long_strings(scenario: Scenario) -> bool:
-    return _has_long_strings(scenario) and scenario.has(Deletion) and scenario.has(*WRITERS)
-
-
 def _indexed_mb(data: Data) -> float:
     """Returns the size of the indexed field and the name of all keys, with 80 bytes for each key."""
     return data.layout.keys * (data.layout.element_bytes + len(data.key_prefix) + 80) / MB
@@ -199,18 +190,6 @@ ALLOWANCES = [
         lambda scenario: scenario.has(Searcher),
         lambda data, _: 0.15 * _indexed_mb(data),
         "only Balas indexes and searches",
-    ),
-    Allowance(
-        ("memory at the start", "peak memory"),
-        _has_long_strings,
-        lambda data, _: 2 * data.payload_bytes / MB,
-        "a string that grows is copied, and the allocator keeps its old blocks for a while",
-    ),
-    Allowance(
-        ("additional memory",),
-        _recreates_long_strings,
-        lambda data, _: 2 * data.payload_bytes / MB,
-        "a deleted string grows again, and the allocator keeps its old blocks for a while",
     ),
     Allowance(
         ("keys evicted",),

@@ -33,7 +33,9 @@ mod value_type;
 mod varint;
 pub mod zset;
 
-pub use crate::blocks::{LARGE_BYTES, LARGE_OFFSET, allocated, counted, usable};
+pub use crate::blocks::{
+    LARGE_BYTES, LARGE_OFFSET, MAPPED_BYTES, allocated, counted, growing, is_mapped, usable,
+};
 pub use limits::Limits;
 pub use timed::Timed;
 
@@ -58,7 +60,7 @@ impl std::error::Error for Corrupt {}
 pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
     let needed = bytes.len() + extra_bytes;
     if needed > bytes.capacity() {
-        bytes.reserve_exact(usable(needed) - bytes.len());
+        bytes.reserve_exact(growing(usable(needed)) - bytes.len());
     }
 }
 

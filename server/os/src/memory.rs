@@ -3,7 +3,7 @@
 //!
 //! The IO threads and the first other threads have their own counters, each in its own cache line.
 //!
-//! Very large blocks do not come from mimalloc, but directly from the operating system, which can enlarge them
+//! Very large blocks and long growing strings do not come from mimalloc, but directly from the operating system, which can enlarge them
 //! without copying. Otherwise, an APPEND to a string of 500 MB would sometimes take half a second.
 #![allow(unsafe_code)]
 
@@ -48,9 +48,6 @@ pub struct CountingAllocator;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Large blocks of at least this size are mapped separately.
-const MAPPED_BYTES: usize = 64 << 20;
-
 /// Where a block comes from.
 enum Source {
     Plain,
@@ -68,8 +65,8 @@ impl Source {
         match bytes {
             _ if align > PLAIN_ALIGN => Source::Aligned,
             ..LARGE_BYTES => Source::Plain,
-            LARGE_BYTES..MAPPED_BYTES => Source::Large,
-            _ => Source::Mapped,
+            _ if types::is_mapped(bytes) => Source::Mapped,
+            _ => Source::Large,
         }
     }
 }
@@ -119,7 +116,7 @@ fn mi_allocate(layout: Layout, is_zeroed: bool) -> *mut c_void {
 #[cold]
 fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
     let len = LARGE_OFFSET + bytes;
-    if bytes < MAPPED_BYTES {
+    if !types::is_mapped(bytes) {
         return block_in(mi_allocate(Layout::array::<u8>(len).expect("less than 128 MB"), is_zeroed));
     }
     let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
@@ -345,6 +342,7 @@ pub fn resident() -> Resident {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use types::MAPPED_BYTES;
 
     fn least_distance(blocks: &[Vec<u8>]) -> Option<usize> {
         let mut addresses: Vec<usize> = blocks.iter().map(|block| block.as_ptr().addr()).collect();
@@ -414,6 +412,8 @@ mod tests {
         let mut bytes = vec![1_u8];
         for len in [
             LARGE_BYTES,
+            types::growing(5 << 20),
+            types::growing(9 << 20),
             MAPPED_BYTES / 2,
             MAPPED_BYTES + 5,
             2 * MAPPED_BYTES,

@@ -5,7 +5,7 @@ mod patched;
 pub use patched::PatchedString;
 
 use super::object::{Object, TypedValue, ValueType};
-use super::{counted, grow_for};
+use super::{counted, grow_for, growing};
 use crate::mover::Mover;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -125,11 +125,18 @@ impl Object {
     }
 }
 
+/// Returns a string of zeros that is likely to grow.
+pub fn zeros(len: usize) -> Vec<u8> {
+    // New memory consists of zeros, which need not be written again.
+    let mut string = vec![0; growing(len)];
+    string.truncate(len);
+    string
+}
+
 /// Appends zeros if the string is shorter than `len`.
 pub fn extend_with_zeros(string: &mut Vec<u8>, len: usize) {
     if string.is_empty() {
-        // New memory consists of zeros, which need not be written again.
-        *string = vec![0; len];
+        *string = zeros(len);
     } else if string.len() < len {
         grow_for(string, len - string.len());
         string.resize(len, 0);
@@ -150,6 +157,7 @@ mod tests {
             string.extend_from_slice(&[7; 5000]);
             blocks += usize::from(string.capacity() != before);
             assert!(string.capacity() <= string.len() / 4 * 5 + 5000);
+            assert!(string.len() < 5 << 20 || crate::types::is_mapped(string.capacity()));
         }
         assert!(blocks < 50, "{blocks} blocks");
     }

@@ -46,7 +46,7 @@ fn change_bits<T>(
         });
         changes.sum::<Option<usize>>().ok_or(ReplyError::WRONG_TYPE)?.max(usize::from(len < min_len))
     } else {
-        let mut bytes = vec![0; min_len];
+        let mut bytes = keyspace::types::string::zeros(min_len);
         let changes = steps.into_iter().map(|(bits, step)| change(step, &mut bytes[bytes_of(bits, min_len)]));
         let changes = changes.sum::<usize>().max(1);
         cx.keys.insert(key, NewValue::made(&mut bytes), None);

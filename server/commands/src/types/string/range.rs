@@ -52,7 +52,7 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let written = entry.edit_string(offset..end, |bytes| bytes.copy_from_slice(patch));
         written.ok_or(ReplyError::WRONG_TYPE)?;
     } else {
-        let mut bytes = vec![0; end];
+        let mut bytes = keyspace::types::string::zeros(end);
         bytes[offset..].copy_from_slice(patch);
         cx.keys.insert(key, NewValue::made(&mut bytes), None);
     }
