@@ -2,6 +2,7 @@
 
 use super::len_of;
 use crate::common::prelude::*;
+use multiversion::multiversion;
 use std::borrow::Cow;
 
 /// The number of bytes that are combined at once, so that the result stays in the processor's cache.
@@ -92,7 +93,8 @@ impl Combine {
 }
 
 /// Combines the bytes of `source` into those of `result`, as far as both have some.
-fn merge(result: &mut [u8], source: &[u8], combine: impl Fn(u8, u8) -> u8) {
+#[multiversion(targets("x86_64+avx2"))]
+fn merge<F: Fn(u8, u8) -> u8>(result: &mut [u8], source: &[u8], combine: F) {
     result.iter_mut().zip(source).for_each(|(a, b)| *a = combine(*a, *b));
 }
 
