@@ -147,8 +147,9 @@ def measure_of(figure: Figure, subject: str) -> Measure:
     name, measure = FIGURES[figure]
 
     def is_fair(ours: Outcome, theirs: Outcome) -> bool:
-        """A server that has evicted or refused more has less to store."""
+        """A server that has evicted or refused more, or has not got through its writes, has less to store."""
         stock_has_less = _keys_evicted(theirs) > _keys_evicted(ours) + 10 or theirs.errors["OOM"] > ours.errors["OOM"]
+        stock_has_less |= any(kind.endswith("is unfinished") for kind in theirs.errors - ours.errors)
         stock_has_less |= not _stock_keeps_as_much(ours, theirs)
         return not (figure in (Figure.FILES, Figure.USED_MEMORY) and stock_has_less)
 
