@@ -39,6 +39,13 @@ def default_binary() -> Path:
     return max(builds, key=lambda build: build.stat().st_mtime if build.exists() else 0)
 
 
+def is_static(program: Path) -> bool:
+    """Whether it is a binary whose header names no dynamic loader."""
+    with program.open("rb") as file:
+        header = file.read(4096)
+    return header.startswith(b"\x7fELF") and b"/ld-" not in header
+
+
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/compare/run", description=__doc__)
     add = parser.add_argument
@@ -100,6 +107,8 @@ def arguments() -> argparse.Namespace:
     for program in filter(None, [options.ours, options.mixed, *options.stock]):
         if not (program.path.is_file() and os.access(program.path, os.X_OK)):
             parser.error(f"{program.path} is missing. `cargo build --release` builds Balas, tests/all installs peers")
+        if options.faults and is_static(program.path):
+            parser.error(f"{program.path} is linked statically, so it would not load the library for slow disks")
     return options
 
 
