@@ -157,6 +157,6 @@ fn recorded_messages_cannot_be_sent_again() {
     for end in [recorded.len(), 100, 500] {
         send(target, &recorded[..end.min(recorded.len())]);
     }
+    wait_until("the node has refused them", SOON, || target.log().contains("its messages were changed"));
     assert_eq!(state(target), before);
-    assert!(target.log().contains("its messages were changed"), "{}", target.log());
 }

@@ -114,7 +114,7 @@ fn commands_above_the_rate_are_delayed_but_none_is_lost() {
 
 #[test]
 fn large_arguments_and_replies_of_delayed_clients_are_complete() {
-    ["limit:bytes=8mb", "limit:ops=8"].into_iter().for_each(exchange_large_values);
+    ["limit:bytes=3mb", "limit:ops=8"].into_iter().for_each(exchange_large_values);
 }
 
 fn exchange_large_values(limit: &str) {
