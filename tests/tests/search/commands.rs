@@ -191,7 +191,7 @@ fn a_slow_search_delays_neither_writes_nor_searches_of_its_index() {
 
 #[test]
 fn the_cpu_limit_of_a_user_includes_its_searches() {
-    let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=10%", "search-timeout 0"]);
+    let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=2%", "search-timeout 0"]);
     let query = slow_query(&mut client, 10);
     run(&mut client, "AUTH ann x");
     let is_delayed = |_| {

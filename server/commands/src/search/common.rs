@@ -100,7 +100,7 @@ pub fn reply_later(
     index: Option<&LiveIndex>,
     job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
-    let usage = cx.session.membership.as_ref().map(|membership| membership.usage.clone());
+    let usage = cx.session.metered_usage().cloned();
     let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
     cx.server.searches.submit(reach, index, cx.session, move |searches, out| {
         let (result, nanos) = with_cpu_nanos(|| limit.run(|| job(searches, out)));
