@@ -146,7 +146,11 @@ impl Replication {
         self.dialects.note_release(&handshake);
         self.dialects.note_replica(dialect, self.data.log.end());
         self.backlog_used_ms.store(clock::steady_ms(), Ordering::Relaxed);
-        self.data.share_history();
+        if handshake.snapshot_only {
+            self.data.offer_history();
+        } else {
+            self.data.share_history();
+        }
         self.recorder.ring();
         conn.session.flags.insert(SessionFlags::REPLICA);
         conn.feed = Some(feed);

@@ -150,6 +150,12 @@ impl Dataset {
         self.log.set_backlog(Backlog::InUse);
     }
 
+    /// Records that a backup has the replication ID, so that a replica could begin with it.
+    pub fn offer_history(&self) {
+        self.history.is_shared.store(true, Relaxed);
+        self.log.offer_backlog();
+    }
+
     pub fn lineage(&self, has_keys: bool) -> Lineage {
         let (mut lineage, is_provisional) = (self.history.past.lock().clone(), self.history.is_provisional());
         if self.log.is_active() || self.is_replica() {

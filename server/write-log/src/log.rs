@@ -47,14 +47,14 @@ pub struct WriteLog {
 /// Whether the log keeps its end for replicas that reconnect.
 ///
 /// ```text
-///  Absent ── a restart with an offset ──▶ Offered ── a replica or master connects (also from Absent) ──▶ InUse
+///  Absent ─── a restart, or a backup ───▶ Offered ── a replica or master connects (also from Absent) ──▶ InUse
 ///    ▲                                       │                                                            │
 ///    └───────────────────────────────────────┴──── a master has no replica for `repl-backlog-ttl` ────────┘
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Backlog {
     Absent,
-    /// The last process may have had no replicas, and no room for a backlog. So it does not count for `maxmemory`.
+    /// There may be no replicas, and no room for a backlog. So it does not count for `maxmemory`.
     Offered,
     InUse,
 }
@@ -222,6 +222,15 @@ impl WriteLog {
         self.has_backlog.store(backlog != Backlog::Absent, Ordering::Relaxed);
         tail.backlog = backlog;
         tail.resize_backlog();
+    }
+
+    /// Offers a backlog, unless there is one.
+    pub fn offer_backlog(&self) {
+        let mut tail = self.tail.lock();
+        if !self.has_backlog.swap(true, Ordering::Relaxed) {
+            tail.backlog = Backlog::Offered;
+            tail.resize_backlog();
+        }
     }
 
     /// Whether the log keeps its end, so that a replica could continue from it.
@@ -590,30 +599,41 @@ impl Tail {
     }
 
     /// Splits large commands into chunks, so that their memory can be freed piece by piece.
-    fn push(&mut self, bytes: &[u8]) {
-        let chunk_bytes = self.chunk_bytes as usize;
-        for piece in bytes.chunks(chunk_bytes) {
-            self.push_piece(piece, chunk_bytes);
+    fn push(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            bytes = &bytes[self.push_piece(bytes)..];
         }
     }
 
-    fn push_piece(&mut self, bytes: &[u8], chunk_bytes: usize) {
+    /// Appends as many bytes as fit one chunk, and returns their number.
+    fn push_piece(&mut self, bytes: &[u8]) -> usize {
+        let (start, chunk_bytes) = (self.end, self.chunk_bytes as usize);
         match self.chunks.back_mut() {
-            Some(Chunk { bytes: Bytes::Own(own), .. }) if own.len() + bytes.len() <= chunk_bytes => {
-                let room_before = own.capacity();
-                own.extend_from_slice(bytes);
-                self.end += bytes.len() as u64;
+            Some(Chunk { bytes: Bytes::Own(own), .. }) if own.len() < chunk_bytes => {
+                let (len, room_before) = (chunk_bytes.min(own.len() + bytes.len()), own.capacity());
+                let piece = &bytes[..len - own.len()];
+                if len > room_before {
+                    own.reserve_exact((2 * room_before).min(chunk_bytes).max(len) - own.len());
+                }
+                own.extend_from_slice(piece);
+                self.end += piece.len() as u64;
                 if own.capacity() != room_before {
                     self.chunk_room_bytes += counted(own.capacity()) - counted(room_before);
                     self.note_memory();
                 }
                 if !self.aof_only.is_empty() {
-                    self.place_aof_only(self.end - bytes.len() as u64);
+                    self.place_aof_only(start);
                 }
             }
-            // The vector grows as needed, because a small log must not use the memory of a whole chunk.
-            _ => self.push_chunk(Bytes::Own(bytes.to_vec())),
+            last => {
+                // A small log, or the text between two shared values, must not use the memory of a whole chunk.
+                let follows_full = matches!(last, Some(Chunk { bytes: Bytes::Own(_), .. }));
+                let mut own = Vec::with_capacity(if follows_full { chunk_bytes } else { 0 });
+                own.extend_from_slice(&bytes[..bytes.len().min(chunk_bytes)]);
+                self.push_chunk(Bytes::Own(own));
+            }
         }
+        (self.end - start) as usize
     }
 
     fn push_chunk(&mut self, bytes: Bytes) {

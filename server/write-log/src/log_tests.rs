@@ -76,6 +76,18 @@ fn a_small_backlog_has_small_chunks() {
 }
 
 #[test]
+fn the_memory_of_the_log_exceeds_its_bytes_by_about_a_chunk() {
+    for write_bytes in [60, 1000, 30_000, 140_000] {
+        let log = WriteLog::new(10 << 20);
+        while log.append_stream(&vec![b'x'; write_bytes]) < 4 << 20 {}
+        assert!(
+            log.memory_bytes().0 < log.held_bytes() + CHUNK_BYTES + 4096,
+            "writes of {write_bytes} bytes"
+        );
+    }
+}
+
+#[test]
 fn transient_commands_are_only_for_replicas() {
     let log = WriteLog::new(1 << 20);
     let (replica, aof) = (log.cursor_at(0).unwrap(), log.cursor_at(0).unwrap());

@@ -24,6 +24,13 @@ fn the_backlog_counts_only_while_replicas_use_it() {
     );
     wait_until_counted(&server, little_bytes);
 
+    let mut backup = server.client();
+    backup.call_line("REPLCONF rdb-only 1");
+    assert!(backup.psync("?", "-1").contains("FULLRESYNC"));
+    drop(backup);
+    write(&server);
+    wait_until_counted(&server, little_bytes);
+
     server.terminate();
     server.restart();
     write(&server);
