@@ -284,3 +284,15 @@ fn a_new_replica_goes_to_a_master_without_one_rather_than_to_one_whose_replica_r
     let plan = balas(&format!("cluster add-node {} {seed} --replica --dry-run", new.address()));
     assert_output(plan, 0, &format!("a replica of {alone}"));
 }
+
+#[test]
+fn add_node_continues_with_a_node_that_has_forgotten_the_cluster() {
+    let cluster = Cluster::start(&[Kind::Balas; 4], &[]);
+    cluster.form(3);
+    let (seed, new) = (&cluster.nodes[0], &cluster.nodes[3]);
+    // As after a crash before nodes.conf was saved.
+    new.ok(&["CLUSTER", "RESET", "SOFT"]);
+    let line = format!("cluster add-node {} {} --no-slots", new.address(), seed.address());
+    assert_output(balas(&line), 0, "is a master with 0 slots");
+    assert_eq!(new.view().len(), 4);
+}

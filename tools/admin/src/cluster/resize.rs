@@ -29,6 +29,7 @@ pub fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
 fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut Changer::connect(&args.change, interrupt)?;
     changer.wait_at_most(steady::PATIENCE_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
+    finish_meeting(changer, &args.node)?;
     if args.replica {
         // After the timeout, that master counts as lost.
         changer.wait(steady::missing_empty_master).or_else(|_| interrupt.check())?;
@@ -43,6 +44,20 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     match master {
         Some(master) => add_replica(changer, args, &joining, master),
         None => add_master(changer, args, &joining),
+    }
+}
+
+/// A node that crashes while it joins can forget the members, which still know it. It would ignore their pings for ever.
+fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Error> {
+    let new = creator::connect(address, &changer.cluster.auth)?;
+    let cluster = &mut changer.cluster;
+    match cluster.find(&new.node.id) {
+        Some(member)
+            if new.view.nodes.len() == 1 && new.node.slots.is_empty() && !changer.consent.dry_run =>
+        {
+            membership::introduce(cluster, &[member], changer.interrupt, &mut |_, _| ())
+        }
+        _ => Ok(()),
     }
 }
 
