@@ -47,8 +47,9 @@ class Settings(Deployment):
 
     @property
     def cache_bytes(self) -> int:
-        """The last release needs megabytes for each database, which eviction cannot free."""
-        return CACHE_BYTES + (3 << 20 if self.has(Feature.LAST_RELEASE) and self.has(Feature.DATABASES) else 0)
+        """The last release needs megabytes for each database and thread, which eviction cannot free."""
+        costly = self.has(Feature.DATABASES) + self.has(Feature.THREADS)
+        return CACHE_BYTES + (costly * 3 << 20 if self.has(Feature.LAST_RELEASE) else 0)
 
     def has(self, feature: Feature) -> bool:
         return feature in self.scenario.features
