@@ -161,6 +161,11 @@ impl Node {
         self.is_valkey = header.flags.any(NodeFlags::VALKEY);
     }
 
+    /// Whether it takes part in atomic migrations, or has sent nothing since this process started.
+    pub fn may_know_transfers(&self) -> bool {
+        self.knows_transfers || !self.seen_alive
+    }
+
     pub fn has(&self, flags: NodeFlags) -> bool {
         self.flags.any(flags)
     }

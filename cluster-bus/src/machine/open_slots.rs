@@ -83,10 +83,10 @@ impl Machine {
     }
 
     /// Returns the open slots for a heartbeat on `link`. They use only the link from the master to its replica, so that
-    /// they arrive in order.
+    /// they arrive in order. A replica that has sent nothing yet gets them too, because a Balas one would forget them otherwise.
     pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
-        if link.is_incoming() || node.master != Some(self.me) || !node.is_balas {
+        if link.is_incoming() || node.master != Some(self.me) || node.seen_alive && !node.is_balas {
             return Vec::new();
         }
         let mut groups: BTreeMap<(Direction, NodeId), Vec<Slot>> = BTreeMap::new();

@@ -244,6 +244,43 @@ fn the_successors_of_both_sides_clean_up() {
 }
 
 #[test]
+fn a_successor_knows_the_migrations_of_a_master_that_has_just_restarted() {
+    for is_atomic in [true, false] {
+        let mut cluster =
+            Cluster::start(&[Kind::Balas; 4], &["cluster-node-timeout 60000", "enable-debug-command yes"]);
+        cluster.form(2);
+        let [source, target, _, replica] = &mut cluster.nodes[..] else { unreachable!() };
+        if is_atomic {
+            start_moving_slowly(source, target);
+            wait_until("the replica has keys", SOON, || keys_of_slot_0(replica) > 0);
+        } else {
+            start_migration(0, source, target);
+        }
+        target.ok(&["CLUSTER", "SAVECONFIG"]);
+        // The replica hears the new process, which does not hear the replica.
+        source.pause();
+        replica.pause();
+        target.kill();
+        target.restart_with(&["cluster-announce-hostname restarted"]);
+        target.ok(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-2"]);
+        replica.resume();
+        wait_until("a heartbeat has arrived", SOON, || {
+            replica.ask_line("CLUSTER NODES").contains("restarted")
+        });
+        target.kill();
+        replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        source.resume();
+        if is_atomic {
+            assert_ends(replica, "failed");
+            assert_eq!(keys_of_slot_0(replica), 0);
+        } else {
+            let open = format!("[0-<-{}]", source.id());
+            wait_until("the import goes on", SOON, || replica.myself().slots.contains(&open));
+        }
+    }
+}
+
+#[test]
 fn a_migration_fails_rather_than_lose_a_late_expiry_of_set_members() {
     use Kind::{Balas, Valkey9};
     if !Valkey9.is_installed() {

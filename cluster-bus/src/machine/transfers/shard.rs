@@ -11,12 +11,12 @@ use crate::wire::{Extension, Header, Heartbeat};
 const CONFIRMATION_MS: i64 = 1000;
 
 impl Machine {
-    /// Returns the migrations for a heartbeat to a node.
+    /// Returns the migrations for a heartbeat to a node. A replica forgets those that a heartbeat of its master lacks.
     pub(crate) fn transfers_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
         let is_told = !link.is_incoming() && node.master == Some(self.me) || self.me().master == Some(peer);
         self.transfers()
-            .filter(|_| is_told && node.knows_transfers)
+            .filter(|_| is_told && node.may_know_transfers())
             .cloned()
             .map(Extension::Transfer)
             .collect()
@@ -90,8 +90,9 @@ impl Machine {
         if entry.is_known {
             return;
         }
-        let lacks =
-            |idx: NodeIdx| self.nodes[idx].knows_transfers && !entry.confirmed.contains(&self.nodes[idx].id);
+        let lacks = |idx: NodeIdx| {
+            self.nodes[idx].may_know_transfers() && !entry.confirmed.contains(&self.nodes[idx].id)
+        };
         let waited_ms = cx.steady_ms - entry.since_ms;
         let is_known = match self.commit_rule() {
             Some(rule) => {
