@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Commands help above this debt.
 const MAX_DEBT: usize = 8192;
-/// A larger `active-defrag-max-scan-fields` would lock a slot for milliseconds.
-const MAX_STEP_BLOCKS: usize = 4000;
+/// The limit of `active-defrag-max-scan-fields`. Commands on the same core or slot wait for a step, which takes about 40 µs.
+const MAX_STEP_BLOCKS: usize = 128;
 
 #[derive(Default)]
 pub struct Defrag {

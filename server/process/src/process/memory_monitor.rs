@@ -199,7 +199,7 @@ impl MemoryMonitor<'_> {
         let (data, began) = (&self.server.data, clock::monotonic());
         // Commands on the same core wait for a cycle, so it is long only if this thread has had to wait, too.
         let longest = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
-        let cycle = (2 * late_by).clamp(longest / 10, longest);
+        let cycle = (late_by + late_by * data.defrag.cpu_percent() / 100).clamp(longest / 10, longest);
         let mut progress = data.defrag.step(&data.keyspace, settings);
         while progress == Progress::Continues && began.elapsed() < cycle {
             progress = data.defrag.step(&data.keyspace, settings);
