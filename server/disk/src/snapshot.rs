@@ -221,8 +221,10 @@ impl Snapshots {
     ) -> io::Result<W> {
         let mut exclusive = self.data.gate.enter_exclusive();
         let paused_at = clock::monotonic();
+        // This locks slots, and the result of `begin` may hold locks that come after those.
+        let dialect = self.dialect_for(format);
         let begun = begin(&mut exclusive)?;
-        let moment = self.moment(&exclusive.proof().into(), format, self.progress.clone());
+        let moment = self.moment(&exclusive.proof().into(), format, dialect, self.progress.clone());
         // From now on, commands save a slot before they change it.
         let id = self.data.keyspace.begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
@@ -249,14 +251,24 @@ impl Snapshots {
     fn take_alone(&self, sole: &SoleAccess<'_>, format: &SnapshotFormat, out: impl Write) -> io::Result<()> {
         self.is_writing_alone.store(true, Ordering::Relaxed);
         // The progress in INFO may be that of a snapshot in the background.
-        let result = self.write(&self.moment(sole, format, Arc::default()), &Walk::Alone, out);
+        let result = self.write(
+            &self.moment(sole, format, self.dialect_for(format), Arc::default()),
+            &Walk::Alone,
+            out,
+        );
         self.is_writing_alone.store(false, Ordering::Relaxed);
         result.map(drop)
     }
 
     /// Begins a snapshot.
-    fn moment(&self, sole: &SoleAccess<'_>, format: &SnapshotFormat, progress: Arc<Progress>) -> Moment {
-        let (settings, dialect) = (self.data.settings(), self.dialect_for(format));
+    fn moment(
+        &self,
+        sole: &SoleAccess<'_>,
+        format: &SnapshotFormat,
+        dialect: Dialect,
+        progress: Arc<Progress>,
+    ) -> Moment {
+        let settings = self.data.settings();
         let keys = self.data.keyspace.len();
         progress.begin(keys as u64);
         Moment {

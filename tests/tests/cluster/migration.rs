@@ -391,6 +391,8 @@ fn a_target_takes_slots_only_when_its_aof_has_a_base() {
     set_keys(source, 100, 10);
     target.ok(&["SET", "a", "own"]);
     target.ok(&["CONFIG", "SET", "rdb-key-save-delay", "1000000", "appendonly", "yes"]);
+    // Otherwise, each imported key would delay it, too.
+    wait_until("the snapshot has begun", SOON, || target.log().contains("on background rewrite"));
     start_moving(source, target);
     assert_ends(source, "success");
     assert!(target.info_number("aof_base_size") > 0);
