@@ -3,7 +3,7 @@
 use balas_tests::folder::TempFolder;
 use balas_tests::missing::tool;
 use balas_tests::server::{Kind, Server, free_ports, signal};
-use balas_tests::wait::wait_until;
+use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpListener};
@@ -219,6 +219,12 @@ fn ctrl_c_during_the_start_stops_all_nodes() {
         let port = test.port.to_string();
         let mut up = test.command(&test.up_args(&["--port", &port])).stderr(Stdio::null()).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(delay_ms));
+        // If the tests are a background job, the tool ignores SIGINT until it has its handler.
+        wait_until("SIGINT is not ignored", SOON, || {
+            let status = fs::read_to_string(format!("/proc/{}/status", up.id())).unwrap();
+            let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
+            u64::from_str_radix(ignored.trim(), 16).unwrap() & 2 == 0
+        });
         signal(up.id(), "INT");
         assert!(up.wait().unwrap().code().is_none_or(|code| code <= 1), "no panic");
         test.assert_nothing_runs();
