@@ -127,7 +127,9 @@ mod tests {
     #[test]
     fn the_chart_of_the_manual_shows_the_recorded_figures() {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-        let figures = Figures::read(&docs.join("benchmarks.tsv")).unwrap();
-        assert_eq!(draw(&figures), std::fs::read_to_string(docs.join("benchmarks.svg")).unwrap());
+        for path in ["benchmarks", "latency"].map(|name| docs.join(name)) {
+            let figures = Figures::read(&path.with_extension("tsv")).unwrap();
+            assert_eq!(draw(&figures), std::fs::read_to_string(path.with_extension("svg")).unwrap());
+        }
     }
 }
