@@ -1,5 +1,6 @@
 """The recipes that change a running deployment."""
 
+from harness.waiting import wait_until
 from manual import section
 from support import GroupRecipe, Recipe
 
@@ -26,7 +27,11 @@ class Cluster(GroupRecipe):
 
     def test_adding_and_removing_nodes(self) -> None:
         node = self.cluster()["10.0.0.1:6379"]
-        self.follow(*section("docs/production.md", "Try it"))
+        (checks,) = section("docs/production.md", "Try it")
+        # `cluster test` also judges the latency, which the recipes beside this one raise.
+        wait_until("the checks succeed", lambda: self.shell(" && ".join(checks.commands))[0] == 0)
+        self.assertEqual(checks.missing_output(self.must(checks.commands[0])), [])
+        self.record(checks)
         self.follow(*section("docs/memory.md", "When the memory is too small"))
         self.assertEqual(self.info(node)["maxmemory"], str(3 << 30))
 
