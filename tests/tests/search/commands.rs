@@ -194,11 +194,10 @@ fn the_cpu_limit_of_a_user_includes_its_searches() {
     let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=2%", "search-timeout 0"]);
     let query = slow_query(&mut client, 10);
     run(&mut client, "AUTH ann x");
-    let is_delayed = |_| {
-        assert_eq!(found(&mut client, "words", &query), "0");
-        !server.info("user_ann").contains("delays=0")
-    };
-    assert!((0..100).any(is_delayed));
+    assert_eq!(found(&mut client, "words", &query), "0");
+    // The delay is 50 times as long as a search, so these replies are not awaited.
+    (0..10).for_each(|_| client.send(&["FT.SEARCH", "words", &query]));
+    wait_until("the user is delayed", SOON, || !server.info("user_ann").contains("delays=0"));
 }
 
 #[test]
