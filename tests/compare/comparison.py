@@ -4,7 +4,7 @@ import math
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 
 import trial
 from events import Deletion
@@ -65,10 +65,10 @@ class Comparison:
                 self.large.append(self._run_pair(self.size))
                 if not self.is_quick and any(map(self._needs_small_size, MEASURES)):
                     self.small.append(self._run_pair(self.size // GROWTH))
+                differences = [difference for measure in self.measures() if (difference := self._judge(measure))]
             except ServerFailure as failure:
                 # A crash is no noise.
                 return [Difference("failure", str(failure))]
-            differences = [difference for measure in self.measures() if (difference := self._judge(measure))]
             if all(difference.allowance for difference in differences):
                 break
         return differences
@@ -98,6 +98,15 @@ class Comparison:
         # Long enough for each measure to become clearly worse.
         return Pair(ours.result() if ours else run(self.ours, patience_seconds=2.5 * theirs.seconds + 2), theirs)
 
+    @cached_property
+    def _with_room_for_backlog(self) -> Outcome | None:
+        """A backlog displaces more keys the better they are packed, so Balas may use for it what it has saved."""
+        ours, theirs = self.large[-1].ours, self.large[-1].theirs
+        spare_bytes = min(ours.backlog_growth_bytes, theirs.maxmemory_bytes - ours.maxmemory_bytes)
+        if spare_bytes <= 0 or theirs.backlog_growth_bytes <= 0:
+            return None
+        return trial.run(self.ours, self.scenario, self.size, PATIENCE_SECONDS, False, spare_bytes)
+
     def _is_worse(self, measure: Measure, allowed: float) -> bool:
         fair = [pair for pair in self.large if measure.is_fair(pair.ours, pair.theirs)]
         ours = [measure.of(pair.ours) - allowed for pair in fair]
@@ -126,6 +135,10 @@ class Comparison:
             first = self.large[0]
             allowed += max(0, 100 * first.theirs.memory_before_bytes / first.ours.memory_before_bytes - 100)
             causes.append("stock has a higher `maxmemory` for the same data, and the deletion makes that free")
+        if measure.is_loss and measure in MEASURES and self._is_worse(measure, allowed) and self._with_room_for_backlog:
+            worst = max(measure.of(pair.ours) for pair in self.large)
+            allowed += max(0, worst - measure.of(self._with_room_for_backlog))
+            causes.append("a run kept these keys with room for the new backlog, within the `maxmemory` of stock")
         reasons = f"up to {allowed:.3g} {measure.unit} more, because {' and '.join(causes)}"
         return self._difference(measure, allowed, None) or self._difference(measure, 0, reasons)
 

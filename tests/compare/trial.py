@@ -32,6 +32,8 @@ class Outcome:
     evicted_keys: int
     # By how much the used memory was below its start after an eviction.
     emptied_percent: float
+    maxmemory_bytes: int
+    backlog_growth_bytes: int
     memory_before_bytes: int
     peak_memory_bytes: int
     memory_after_bytes: int
@@ -74,6 +76,10 @@ class KeyCounter:
         self.before = self.fewest = int(self.connection.info("keyspace")["keys"])
         self.evicted = 0
         self.bytes_before = self.fewest_bytes = _counted_bytes(self.connection)
+        self.backlog_before_bytes = self.backlog_bytes = self._read_backlog_bytes()
+
+    def _read_backlog_bytes(self) -> int:
+        return int(self.connection.info("memory")["mem_replication_backlog"])
 
     def follow(self) -> None:
         while True:
@@ -81,6 +87,7 @@ class KeyCounter:
             info = self.connection.info("stats", "keyspace")
             if int(info["evicted_keys"]) > self.evicted:
                 self.fewest_bytes = min(self.fewest_bytes, _counted_bytes(self.connection))
+                self.backlog_bytes = self._read_backlog_bytes()
             self.evicted = int(info["evicted_keys"])
             # Keys that expire or are deleted are not lost.
             self.fewest = min(self.fewest, max(int(info["keys"]), self.before - self.evicted))
@@ -141,16 +148,18 @@ def _recording_totals(stage: Stage, settings: Settings) -> Iterator[None]:
             stage.record(Figure.FILES, "growth in the run", max(0, stage.usage.file_bytes() - file_bytes) / MB)
 
 
-def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outcome:
+def _perform(stage: Stage, scenario: Scenario, patience_seconds: float, spare_bytes: int) -> Outcome:
     usage, data = stage.usage, stage.data
     stage.add_probe([[data.type.length, data.key(stage.rng.randrange(data.layout.keys))] for _ in range(1000)])
     parts = sorted(scenario.clients + scenario.events, key=lambda part: part.sets_begin)
     actors = [Actor(stage, type(part).__name__, part.prepare(stage)) for part in parts]
     keys = KeyCounter(stage)
     companions = [Actor(stage, action.__name__, action) for action in [*stage.companions, keys.follow]]
+    maxmemory_bytes = 0
     if scenario.settings.limit:
         admin = stage.connect()
-        admin.call("CONFIG", "SET", "maxmemory", _counted_bytes(admin) + scenario.settings.limit.room_bytes(data))
+        maxmemory_bytes = _counted_bytes(admin) + scenario.settings.limit.room_bytes(data) + spare_bytes
+        admin.call("CONFIG", "SET", "maxmemory", maxmemory_bytes)
     memory_before = peak_memory = usage.memory_bytes()
     stage.sleep_until(stage.begin)
 
@@ -176,6 +185,8 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
         fewest_keys=keys.fewest,
         evicted_keys=keys.evicted,
         emptied_percent=100 - 100 * keys.fewest_bytes / keys.bytes_before,
+        maxmemory_bytes=maxmemory_bytes,
+        backlog_growth_bytes=keys.backlog_bytes - keys.backlog_before_bytes,
         memory_before_bytes=memory_before,
         peak_memory_bytes=max(peak_memory, usage.own_peak_bytes()),
         memory_after_bytes=usage.memory_bytes(),
@@ -188,15 +199,20 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float) -> Outco
     )
 
 
-def run(program: Program, scenario: Scenario, size: int, patience_seconds: float, has_totals: bool) -> Outcome:
-    """Raises `ServerFailure` if the server crashes, or the scenario cannot be prepared."""
+def run(
+    program: Program, scenario: Scenario, size: int, patience_seconds: float, has_totals: bool, spare_bytes: int = 0
+) -> Outcome:
+    """Adds `spare_bytes` to `maxmemory`.
+
+    Raises `ServerFailure` if the server crashes, or the scenario cannot be prepared.
+    """
     with ExitStack() as cleanup:
         server = program.start(cleanup, *scenario.settings.directives(program.is_balas))
         stage = Stage(program, server, scenario.data.times(size), size, cleanup)
         try:
             _fill(stage, scenario)
             with _recording_totals(stage, scenario.settings) if has_totals else nullcontext():
-                return _perform(stage, scenario, patience_seconds)
+                return _perform(stage, scenario, patience_seconds, spare_bytes)
         except OSError as error:
             server.require_running()
             raise ServerFailure(str(error)) from error
