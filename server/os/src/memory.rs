@@ -124,8 +124,8 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
     // this mapping.
     unsafe {
         let mapping = libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0);
-        if mapping != libc::MAP_FAILED {
-            // Huge pages are faster to get and to return. Without them, the block works as well.
+        if mapping != libc::MAP_FAILED && bytes >= types::MAPPED_BYTES {
+            // Huge pages are faster to get and to return. A smaller block is often a sparse bitmap, which they would fill.
             libc::madvise(mapping, len, libc::MADV_HUGEPAGE);
         }
         block_in(mapping)
