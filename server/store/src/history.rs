@@ -179,8 +179,8 @@ impl Dataset {
     }
 
     /// Continues the history in which the dataset was saved. A former master gets an ID of its own, and the old one
-    /// stays valid up to the position.
-    pub fn resume_history(&self, proof: ExclusiveProof<'_>, position: &Position) {
+    /// stays valid up to the position. `is_shared` says whether another node may know that one.
+    pub fn resume_history(&self, proof: ExclusiveProof<'_>, position: &Position, is_shared: bool) {
         assert!(self.loading.is_alone(), "commands have used the dataset");
         let Position { replid, offset, stream_db } = position;
         let mut ids = self.history.change_ids();
@@ -191,7 +191,7 @@ impl Dataset {
         } else {
             ids.replid2.clone_from(replid);
             ids.second_offset = *offset as i64 + 1;
-            self.log.set_backlog(Backlog::Offered);
+            self.log.set_backlog(if is_shared { Backlog::Offered } else { Backlog::Absent });
         }
         drop(ids);
         self.restart_log(proof, *offset, *stream_db);

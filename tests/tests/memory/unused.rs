@@ -17,12 +17,16 @@ fn the_backlog_counts_only_while_replicas_use_it() {
     let mut server = Server::start_for_replication(Kind::Balas, &["appendonly yes", "repl-backlog-size 5mb"]);
     let little_bytes = counted_bytes(&server) + (2 << 20);
     let write = |server: &Server| (0..100).for_each(|_| server.ok(&["SET", "key", &"x".repeat(50_000)]));
-    write(&server);
-    assert_eq!(
-        ["mem_replication_backlog", "repl_backlog_active"].map(|field| server.info_number(field)),
-        [0, 0]
-    );
-    wait_until_counted(&server, little_bytes);
+    for _ in 0..2 {
+        write(&server);
+        assert_eq!(
+            ["mem_replication_backlog", "repl_backlog_active"].map(|field| server.info_number(field)),
+            [0, 0]
+        );
+        wait_until_counted(&server, little_bytes);
+        server.terminate();
+        server.restart();
+    }
 
     let mut backup = server.client();
     backup.call_line("REPLCONF rdb-only 1");
@@ -71,4 +75,16 @@ fn tables_shrink_when_their_entries_are_gone() {
         drop(client);
         wait_until_counted(&server, little_bytes);
     }
+}
+
+#[test]
+fn the_zeros_of_sparse_bitmaps_take_no_resident_memory() {
+    let server = Server::start(Kind::Balas, &[]);
+    let before_bytes = server.info_number("used_memory_rss");
+    for key in 0..50 {
+        for bit in [60_000_000, 40_000_000, 20_000_000] {
+            assert_eq!(server.ask_line(&format!("SETBIT {key} {bit} 1")), "0");
+        }
+    }
+    assert!(server.info_number("used_memory_rss") < before_bytes + (64 << 20));
 }

@@ -103,7 +103,7 @@ impl<'a> Loader<'a> {
         let exclusive = self.server.gate.enter_exclusive();
         let end = match seal {
             Some(seal) if seal.is_valid(&writer) => {
-                self.server.data.resume_history(exclusive.proof(), &seal.position);
+                self.server.data.resume_history(exclusive.proof(), &seal.position, seal.is_shared);
                 End::Sealed
             }
             Some(seal) if seal.shows_edit(&writer) => End::Edited,
@@ -282,7 +282,7 @@ impl<'a> Loader<'a> {
     fn resume_history(&self, loaded: &disk::Loaded) -> Option<Position> {
         let (replid, offset) = loaded.replication.point().filter(|(id, _)| id.len() == 40)?;
         let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
-        self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position);
+        self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);
         // Nodes that continue from this offset still have the expired keys, so their deletion is logged.
         self.server.data.log_own(self.sole, loaded.expired.iter().map(|(db, key)| (*db, [&b"DEL"[..], key])));
         Some(position)

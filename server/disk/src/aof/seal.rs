@@ -103,6 +103,8 @@ fn end_line(out: &mut Vec<u8>, checksum: u32) {
 /// The last seal that was read from a file.
 pub struct Seal {
     pub position: Position,
+    /// Another node may know the replication ID. If none does, a file has only seals of shutdowns.
+    pub is_shared: bool,
     checksum: Option<u32>,
     line: Vec<u8>,
     /// The offset in the file after the seal.
@@ -115,7 +117,7 @@ impl Seal {
     /// Returns the position in the header of an RDB base. It shows how far the AOF has come at least, but is never
     /// [valid](Seal::is_valid).
     pub fn of_base(position: Position) -> Seal {
-        Seal { position, checksum: None, line: Vec::new(), end: u64::MAX, quiet_from: None }
+        Seal { position, is_shared: false, checksum: None, line: Vec::new(), end: u64::MAX, quiet_from: None }
     }
 
     /// Replaces `last` if an annotation is a seal. It begins at `start` of the file, where `db` is selected.
@@ -142,7 +144,17 @@ impl Seal {
         let quiet_from =
             last.as_ref().and_then(|seal| seal.quiet_from).map_or(offset, |from| from.min(offset));
         let position = Position { replid, offset, stream_db };
-        *last = Some(Seal { position, checksum, line: line.to_vec(), end, quiet_from: Some(quiet_from) });
+        let is_shared = !text.starts_with(FINAL)
+            || checksum.is_none()
+            || last.as_ref().is_some_and(|seal| seal.is_shared);
+        *last = Some(Seal {
+            position,
+            is_shared,
+            checksum,
+            line: line.to_vec(),
+            end,
+            quiet_from: Some(quiet_from),
+        });
         Some(())
     }
 
