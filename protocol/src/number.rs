@@ -40,6 +40,24 @@ pub fn parse_u64(text: &[u8]) -> Option<u64> {
     }
 }
 
+/// Parses a number of bytes with an optional unit, in any case. Without digits, the number is 0. One that does not fit
+/// becomes the maximum.
+pub fn parse_bytes(text: &str) -> Option<u64> {
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let unit = match text[digits..].to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" => 1000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    let n = if digits == 0 { 0 } else { text[..digits].parse().unwrap_or(u64::MAX) };
+    Some(n.saturating_mul(unit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

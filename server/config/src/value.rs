@@ -3,6 +3,7 @@
 
 use crate::reaction::Reaction;
 use crate::types::Identity;
+use protocol::number::parse_bytes;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
@@ -298,7 +299,7 @@ impl Param {
             }
             Kind::BytesOrShare if word.ends_with('%') => share(word),
             Kind::Bytes | Kind::BytesOrShare => {
-                Ok(Value::Unsigned(bytes(word).ok_or("argument must be a memory value")?))
+                Ok(Value::Unsigned(parse_bytes(word).ok_or("argument must be a memory value")?))
             }
             Kind::MemoryOrPercent(_, max) => match word.strip_suffix('%') {
                 Some(percent) => match percent.parse::<i64>() {
@@ -387,24 +388,7 @@ fn within(n: i64, min: i64, max: i64) -> Result<Value, String> {
 /// The result for a number of bytes that does not fit. It is outside of every range.
 const TOO_LARGE: i64 = -1;
 
-/// Parses a number of bytes with an optional unit, in any case. Without digits, the number is 0.
+/// As [`parse_bytes`], for the directives that have a range.
 pub fn memory(text: &str) -> Option<i64> {
-    bytes(text).map(|bytes| bytes.try_into().unwrap_or(TOO_LARGE))
-}
-
-/// As [`memory`], but a number that does not fit becomes the maximum.
-fn bytes(text: &str) -> Option<u64> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let unit = match text[digits..].to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" => 1000,
-        "kb" => 1 << 10,
-        "m" => 1_000_000,
-        "mb" => 1 << 20,
-        "g" => 1_000_000_000,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    let n = if digits == 0 { 0 } else { text[..digits].parse().unwrap_or(u64::MAX) };
-    Some(n.saturating_mul(unit))
+    parse_bytes(text).map(|bytes| bytes.try_into().unwrap_or(TOO_LARGE))
 }

@@ -11,6 +11,7 @@ use crate::setup::{Topic, command};
 use crate::survey::Role;
 use crate::table::bytes;
 use client::{Info, field, printable};
+use protocol::number::parse_bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -94,19 +95,13 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>
 
 /// Returns `None` for an invalid value, which the node will refuse.
 fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
-    const UNITS: [(&str, u64); 8] = [
-        ("", 1),
-        ("b", 1),
-        ("k", 1000),
-        ("kb", 1 << 10),
-        ("m", 1_000_000),
-        ("mb", 1 << 20),
-        ("g", 1_000_000_000),
-        ("gb", 1 << 30),
-    ];
-    let value = value.to_ascii_lowercase();
-    let mut units = UNITS.into_iter().chain([("%", usable_bytes(info) / 100)]);
-    match units.find_map(|(unit, factor)| factor.checked_mul(value.strip_suffix(unit)?.parse().ok()?)) {
+    let limit = match value.strip_suffix('%') {
+        Some(percent) => {
+            percent.parse().ok().and_then(|percent| (usable_bytes(info) / 100).checked_mul(percent))
+        }
+        None => parse_bytes(value),
+    };
+    match limit {
         Some(limit @ 1..MAXMEMORY_MIN) => Err(Error::Usage(format!(
             "a maxmemory of {} has no room for keys. Give a unit, as in 4gb",
             bytes(limit)
