@@ -194,6 +194,7 @@ fn a_backup_that_fails_is_not_offered_and_deletes_no_other() {
     server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
 
     assert_output(store.run("backup --list s3://backups/all"), 0, "has 1 backup.");
+    assert_output(store.run("backup --list s3://backups/al"), 1, "nothing with this prefix");
     assert_output(store.run(&format!("restore s3://backups/all {node} --replace")), 1, "no complete backup");
     assert_output(store.run(&format!("restore s3://backups/all {node} --replace --latest")), 0, "all/first");
     assert_eq!(server.ask_line("GET key"), "first");

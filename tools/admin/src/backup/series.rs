@@ -34,6 +34,14 @@ pub fn name_at(unix_ms: i64) -> String {
 pub fn read(directory: &Location) -> Result<Vec<Entry>, Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
+    // A bucket has no empty directories, apart from its root.
+    if listing.files.is_empty()
+        && listing.directories.is_empty()
+        && !directory.is_local()
+        && directory.split().is_some()
+    {
+        return Err(failed(io::Error::other("the bucket has nothing with this prefix")));
+    }
     let mut entries = Vec::from_iter(Entry::read(".", directory, &listing).map_err(failed)?);
     for names in listing.directories.chunks(READERS) {
         let found = in_parallel(names, |name| {
