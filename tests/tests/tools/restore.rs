@@ -2,6 +2,7 @@
 
 use super::backup::{LIBRARY, Tool, formed};
 use super::manager::balas;
+use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, cluster_dataset, dataset, fill_server};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::assert_output;
@@ -285,15 +286,57 @@ fn the_next_run_lowers_a_limit_that_a_killed_restore_has_raised() {
     assert_output(balas(&line), 0, "Restored 2 keys");
     assert_eq!(full.info_number("maxmemory"), limit);
 
-    // There is no checkpoint while the old keys are deleted.
-    let line = format!("{line} --replace");
-    full.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
-    let tool = Tool::start(&line);
-    wait_until("the deletion waits", SOON, || full.info("blocked_clients") == "1");
-    drop(tool);
-    full.ok(&["CLIENT", "UNPAUSE"]);
-    assert_output(balas(&line), 0, "Restored 2 keys");
-    assert_eq!(full.info_number("maxmemory"), limit);
+    // There is no checkpoint while the old keys are deleted, or while the libraries are loaded.
+    let source = Server::start(Kind::Balas, &[]);
+    source.call(&["FUNCTION", "LOAD", LIBRARY]);
+    let with_library = format!("restore {}/shard-1.rdb ", save(&source, &folder, "library"));
+    for line in [line.clone(), line.replacen("restore ", &with_library, 1)] {
+        let line = format!("{line} --replace");
+        full.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+        let tool = Tool::start(&line);
+        wait_until("the restore waits", SOON, || full.info("blocked_clients") == "1");
+        drop(tool);
+        assert_eq!(full.info_number("maxmemory"), limit);
+        full.ok(&["CLIENT", "UNPAUSE"]);
+        assert_output(balas(&line), 0, "Restored 2 keys");
+        assert_eq!(full.info_number("maxmemory"), limit);
+    }
+}
+
+#[test]
+fn a_replica_that_takes_over_gets_the_raised_limit() {
+    let (source, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
+    let cluster = Cluster::start(&[Kind::Balas; 4], &["cluster-node-timeout 600000"]);
+    cluster.form(2);
+    let first = cluster.owner_of("balas:restore");
+    let tag = ["{a}", "{b}"].into_iter().find(|tag| cluster.owner_of(tag) != first).unwrap();
+    // The checks try RESTORE for the first key, which must not be on the paused master.
+    let files = [("{balas:restore}", 1), (tag, 100)].map(|(prefix, count)| {
+        run_all(&source, &["FLUSHALL", &format!("DEBUG POPULATE {count} {prefix} 60000")]);
+        save(&source, &folder, &count.to_string()) + "/shard-1.rdb"
+    });
+    let line = format!("restore {} {}", files.join(" "), cluster.nodes[first].address());
+    let (mut master, mut replica) = (&cluster.nodes[1 - first], &cluster.nodes[3 - first]);
+    let limit = master.info_number("used_memory") + 11_000_000;
+    for is_killed in [false, true] {
+        [master, &cluster.nodes[first]].iter().for_each(|node| node.ok(&["FLUSHALL", "SYNC"]));
+        replica.wait_until_in_sync(master);
+        // The keys exceed the limit of the replica by a little.
+        let tight = replica.info_number("used_memory") + 6_000_000;
+        replica.ok(&["CONFIG", "SET", "maxmemory", &tight.to_string()]);
+        run_all(master, &[&format!("CONFIG SET maxmemory {limit}"), "CLIENT PAUSE 600000 WRITE"]);
+        let tool = Tool::start(&line);
+        wait_until("the restore waits", SOON, || master.info("blocked_clients") == "1");
+        let tool = (!is_killed).then_some(tool);
+        replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        wait_until("the master steps down", SOON, || !master.is_master());
+        master.ok(&["CLIENT", "UNPAUSE"]);
+        cluster.wait_ok();
+        wait_until("it is a replica", SOON, || replica.ask_line("INFO replication").contains("state=online"));
+        assert_output(tool.map_or_else(|| balas(&line), Tool::finish), 0, "Restored 101 keys");
+        assert_eq!([master, replica].map(|node| node.info_number("maxmemory")), [limit, tight]);
+        (master, replica) = (replica, master);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Restores function libraries. All keys share them, so a restore of only some keys replaces none.
 
 use super::Job;
+use super::headroom::{self, Headroom};
 use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss, Plan};
 use crate::backup::records::SlotSet;
@@ -64,7 +65,13 @@ impl Libraries {
         (self.codes.len() - self.kept.len()) as u64
     }
 
-    pub fn load(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
+    pub fn load(
+        &self,
+        target: &mut Target,
+        job: &Job,
+        headrooms: &[Headroom],
+        approval: &Approval,
+    ) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let command: &[&[u8]] =
             if job.scope.is_whole { &[b"FUNCTION", b"LOAD", b"REPLACE"] } else { &[b"FUNCTION", b"LOAD"] };
@@ -73,9 +80,9 @@ impl Libraries {
                 for master in
                     target.masters.iter_mut().filter(|master| !master.slots.and(&self.slots).is_empty())
                 {
-                    match master.client.request(&[command, &[code]].concat()) {
+                    match headroom::request(master, headrooms, &[command, &[code]].concat()) {
                         Err(error) if !job.scope.is_whole && error.cause.is_name_taken() => {}
-                        reply => drop(reply?),
+                        reply => reply?,
                     }
                 }
                 Ok(())

@@ -29,7 +29,7 @@ pub fn check(
     let mut headrooms = Vec::new();
     for master in &mut target.masters {
         let Some((name, limit)) = lowest_limit(&master.info, &LIMITS) else { continue };
-        let left = Headroom::left_on(master, earlier);
+        let left = Headroom::left_on(master.address(), &master.info, earlier);
         let limit = left.as_ref().map_or(limit, Headroom::normal_bytes);
         let keeps_keys = !job.replaces_all() && master.info.keys() > 0;
         // The freed memory of single keys is known only without the rounding.

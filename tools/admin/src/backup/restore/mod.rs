@@ -179,11 +179,12 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     }
     checks::can_hold(&mut target, &job)?;
     let changes = Changes::find(&mut target, &job)?;
-    let headrooms = if found.is_none() && !args.no_memory_check {
-        memory::check(&mut target, &job, &changes, &earlier)?
+    let mut headrooms = Vec::new();
+    if found.is_none() && !args.no_memory_check {
+        headrooms = memory::check(&mut target, &job, &changes, &earlier)?;
     } else {
-        headroom::continued(&mut target, &earlier)
-    };
+        headroom::add_masters(&mut target, &mut headrooms, &earlier);
+    }
     let mut plan = changes.plan(&target, &job);
     plan.steps.extend(headrooms.iter().map(Headroom::step));
     let Some(approval) = plan.approve(&changes.permit(&job), args.consent)? else {
@@ -191,20 +192,20 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     };
     // The user can have taken long to answer.
     target.reconnect()?;
-    let found = found.map(|checkpoint| Checkpoint { limits: headroom::limits(&headrooms), ..checkpoint });
-    let mut is_written = false;
-    let outcome = headroom::during(&mut target, &headrooms, |target| {
-        write(target, &job, found, |target| begin(target, &job, &changes, &headrooms, &approval))
-            .inspect_err(|_| {
-                print_error!("The restore is unfinished. The same command continues it.");
-            })?;
-        is_written = true;
-        compare::run(target, &job, changes.libraries.restored())?;
-        target.retry(|target| changes.indexes.check_created(target, &job))
+    headroom::check_allowed(&mut target, &headrooms)?;
+    headrooms.extend(headroom::left_on_replicas(&target, &earlier));
+    let written = write(&mut target, &job, found, &mut headrooms, |target, headrooms| {
+        begin(target, &job, &changes, headrooms, &approval)
     });
+    let is_written = written.is_ok();
+    let outcome = written
+        .inspect_err(|_| print_error!("The restore is unfinished. The same command continues it."))
+        .and_then(|()| compare::run(&mut target, &job, changes.libraries.restored()))
+        .and_then(|()| target.retry(|target| changes.indexes.check_created(target, &job)));
+    let lowered = headroom::lower(&target, &headrooms);
     // The checkpoint has the normal limits, so it stays until they are set.
     let removed = if is_written { Checkpoint::remove(&mut target) } else { Ok(()) };
-    outcome.and(removed)?;
+    outcome.and(lowered).and(removed)?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
 }
@@ -214,9 +215,12 @@ fn write(
     target: &mut Target,
     job: &Job,
     mut found: Option<Checkpoint>,
-    begin: impl Fn(&mut Target) -> Result<Checkpoint, Error>,
+    headrooms: &mut Vec<Headroom>,
+    begin: impl Fn(&mut Target, &[Headroom]) -> Result<Checkpoint, Error>,
 ) -> Result<(), Error> {
     for _ in 0..PASSES_MAX {
+        let limits = headroom::limits(headrooms);
+        headroom::add_masters(target, headrooms, &limits);
         let mut checkpoint = match found.take() {
             Some(checkpoint) if target.has_masters(&checkpoint.masters) => {
                 print_line!(
@@ -229,18 +233,43 @@ fn write(
                 if earlier.is_some() {
                     print_line!("A master has restarted or was replaced, so the restore begins again.");
                 }
-                begin(target)?
+                begin(target, headrooms)?
             }
         };
-        load::run(target, job, &mut checkpoint)?;
-        target.wait_for_replicas()?;
+        checkpoint.limits = headroom::limits(headrooms);
+        let sent = send(target, job, &mut checkpoint, headrooms);
+        // A new master has its normal limit until the next pass.
+        if sent.as_ref().is_err_and(|error| !is_out_of_memory(error)) {
+            return sent;
+        }
         target.reconnect()?;
         if target.has_masters(&checkpoint.masters) {
-            return Ok(());
+            return sent;
         }
         found = Some(checkpoint);
     }
     Err(Error::Unhealthy("the masters of the target keep changing".into()))
+}
+
+fn send(
+    target: &mut Target,
+    job: &Job,
+    checkpoint: &mut Checkpoint,
+    headrooms: &[Headroom],
+) -> Result<(), Error> {
+    let noted = match checkpoint.write(target) {
+        Err(error) if !is_out_of_memory(&error) => return Err(error),
+        noted => noted,
+    };
+    target.retry(|target| headroom::raise(target, headrooms))?;
+    // A master that an earlier pass has filled takes the checkpoint only with the raised limit.
+    noted.or_else(|_| checkpoint.write(target))?;
+    load::run(target, job, checkpoint)?;
+    target.wait_for_replicas()
+}
+
+fn is_out_of_memory(error: &Error) -> bool {
+    matches!(error, Error::Node(error) if error.cause.code() == "OOM")
 }
 
 /// The libraries come before the deletion, because a server can refuse them.
@@ -251,23 +280,21 @@ fn begin(
     headrooms: &[Headroom],
     approval: &Approval,
 ) -> Result<Checkpoint, Error> {
-    let mut checkpoint = Checkpoint {
+    let checkpoint = Checkpoint {
         job: job.id(),
         masters: target.run_ids(),
         done: Position::default(),
         keys: 0,
         unix_ms: 0,
-        limits: headroom::limits(headrooms),
+        limits: Vec::new(),
     };
-    changes.libraries.load(target, job, approval)?;
+    changes.libraries.load(target, job, headrooms, approval)?;
     if job.mode == Mode::Replace {
-        // Deleting all keys can take long, and no checkpoint has the normal limits meanwhile.
-        let unneeded: &[Headroom] = if job.replaces_all() { headrooms } else { &[] };
-        headroom::suspended(target, unneeded, |target| {
-            target.retry(|target| clear::run(target, job, !changes.indexes.forbid_flush, approval))
-        })?;
+        if job.replaces_all() {
+            headroom::suspend(target, headrooms);
+        }
+        target.retry(|target| clear::run(target, job, !changes.indexes.forbid_flush, approval))?;
     }
     target.retry(|target| changes.indexes.create(target, job, approval))?;
-    checkpoint.write(target)?;
     Ok(checkpoint)
 }
