@@ -34,7 +34,7 @@ fn ask_all(cluster: &Cluster, line: &str) -> Vec<String> {
 }
 
 fn found(server: &Server, index: &str) -> String {
-    server.ask_line(&format!("FT.SEARCH {index} * LIMIT 0 0"))
+    server.ask_line(&format!("FT.SEARCH {index} * LIMIT 0 0 TIMEOUT 0"))
 }
 
 #[test]
