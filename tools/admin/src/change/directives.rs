@@ -102,6 +102,9 @@ fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
         None => parse_bytes(value),
     };
     match limit {
+        Some(0) if !value.starts_with('0') => {
+            Err(Error::Usage("the maxmemory lacks its number. To remove the limit, give 0".into()))
+        }
         Some(limit @ 1..MAXMEMORY_MIN) => Err(Error::Usage(format!(
             "a maxmemory of {} has no room for keys. Give a unit, as in 4gb",
             bytes(limit)
