@@ -42,6 +42,22 @@ fn mixed_cluster() -> Cluster {
 }
 
 #[test]
+fn the_viewer_of_the_manual_leaves_no_denials() {
+    let manual = include_str!("../../../docs/dashboard.md");
+    let viewer = manual.lines().find(|line| line.contains("ACL SETUSER viewer")).unwrap();
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[NO_FAILOVER]);
+    cluster.form(1);
+    cluster.nodes[0].call(&["FUNCTION", "LOAD", LIBRARY]);
+    cluster.nodes[0].ok(&["CONFIG", "SET", "min-replicas-to-write", "1", "min-replicas-max-lag", "600"]);
+    cluster.nodes.iter().for_each(|node| assert_eq!(node.ask_line(viewer.trim()), "OK"));
+    for (tool, expected) in [("top --once", "master"), ("cluster check", "may not run ACL LIST")] {
+        let (_, output) = run(&cluster.nodes[0], &format!("{tool} --user viewer -a PASSWORD"), "");
+        assert!(output.contains(expected), "{output}");
+    }
+    cluster.nodes.iter().for_each(|node| assert_eq!(node.call(&["ACL", "LOG"]).items(), []));
+}
+
+#[test]
 fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
     let mut cluster = mixed_cluster();
     let (first, odd) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -160,6 +176,7 @@ fn a_node_knows_what_a_restart_would_lose() {
         let expected = format!("unsaved_directives:{directives}\r\nunsaved_users:{users}\r\n");
         assert!(server.ask(&["INFO", "setup"]).contains(&expected), "{line}");
     }
+    assert_output(run(&server, "change set maxmemory gb", ""), 1, "lacks its number");
     assert_output(run(&server, "change set timeout 800", ""), 1, "from its command line");
     assert_output(run(&server, "change set timeout 800 --no-save", ""), 0, "until a node restarts");
 }

@@ -57,6 +57,8 @@ pub struct Link {
     refusals: HashMap<String, (Refusal, u64)>,
     /// The same for the login.
     wrong_password: Option<(String, u64)>,
+    /// The user that the login has named, until the node refuses ACL DRYRUN.
+    user: Option<String>,
     /// The ID of the connection in CLIENT LIST.
     pub client_id: Option<u64>,
     /// The number of commands that the node has run for this link.
@@ -76,6 +78,7 @@ impl Link {
             client: None,
             refusals: HashMap::new(),
             wrong_password: None,
+            user: None,
             client_id: None,
             commands: 0,
             errors: BTreeMap::new(),
@@ -113,10 +116,14 @@ impl Link {
         {
             return Err(ClientError::Reply(reply.clone()));
         }
-        let mut result = Client::connect(&self.address, &self.logins[0]);
+        let mut log_in = |auth: &Auth| {
+            self.user = auth.command().and(auth.user.clone()).and_then(|user| String::from_utf8(user).ok());
+            Client::connect(&self.address, auth)
+        };
+        let mut result = log_in(&self.logins[0]);
         for auth in &self.logins[1..] {
             if matches!(result, Err(ClientError::Reply(_))) {
-                result = Client::connect(&self.address, auth);
+                result = log_in(auth);
             }
         }
         if let Err(error @ ClientError::Reply(reply)) = &result
@@ -182,6 +189,24 @@ impl Link {
         let refusal = Refusal::of(args, &error);
         self.refusals.insert(line, (refusal.clone(), now_ms + pause_ms));
         Ok(Err(refusal))
+    }
+
+    /// Like [`Link::optional`], for a command that only administrators should be allowed. A user who may run ACL DRYRUN
+    /// asks first, and so leaves no denial in ACL LOG.
+    pub fn privileged(&mut self, args: &[&str]) -> Optional<Value> {
+        if let Some(user) = self.user.clone() {
+            match self.optional(&[&["ACL", "DRYRUN", &user], args].concat())? {
+                Ok(verdict) if verdict.text() != "OK" => {
+                    return Ok(Err(Refusal::of(
+                        args,
+                        &ClientError::Reply(format!("NOPERM {}", verdict.text())),
+                    )));
+                }
+                Ok(_) => {}
+                Err(_) => self.user = None,
+            }
+        }
+        self.optional(args)
     }
 }
 

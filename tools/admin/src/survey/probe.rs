@@ -138,8 +138,8 @@ impl Probe {
         };
         if let Ok(sample @ Sample { error: None, .. }) = &mut outcome
             && matches!(query.scope, Scope::Live | Scope::Cluster | Scope::Sentinels)
-// A user who may not even run INFO would only fill the ACL log.
-&& !sample.info.text("run_id").is_empty()
+            // A user who may not even run INFO would only fill the ACL log.
+            && !sample.info.text("run_id").is_empty()
         {
             self.add_setup(sample, query.scope != Scope::Live || query.request.setup);
         }
@@ -160,10 +160,12 @@ impl Probe {
         let kept = self.setup.get_or_insert_with(|| {
             let mut note = None;
             let read = Setup::read(&sample.info, &mut |words| {
-                if !compares && words[0] != "INFO" {
-                    return Ok(None);
-                }
-                match link.optional(words) {
+                let reply = match words[0] {
+                    "INFO" => link.optional(words),
+                    _ if compares => link.privileged(words),
+                    _ => return Ok(None),
+                };
+                match reply {
                     Ok(reply) => Ok(reply.map_err(|refusal| _ = note.get_or_insert(refusal.reason)).ok()),
                     Err(ClientError::Reply(_)) => Ok(None),
                     Err(error) => Err(error),
@@ -244,9 +246,9 @@ impl Probe {
 
     fn read_settings(&mut self, sample: &mut Sample, names: &[&'static str]) -> Result<(), ClientError> {
         for &name in names {
-            match self.link.call(&["CONFIG", "GET", name]) {
-                Ok(reply) => sample.config.extend(field(&reply, name).map(|value| (name, value.text()))),
-                Err(ClientError::Reply(_)) => {}
+            match self.link.privileged(&["CONFIG", "GET", name]) {
+                Ok(Ok(reply)) => sample.config.extend(field(&reply, name).map(|value| (name, value.text()))),
+                Ok(Err(_)) | Err(ClientError::Reply(_)) => {}
                 Err(error) => return Err(error),
             }
         }
