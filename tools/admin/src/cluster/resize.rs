@@ -332,20 +332,35 @@ fn leave(
 }
 
 /// Returns the transfers that take all slots from a node.
-fn transfers_from(changer: &Changer<'_>, masters: &[usize], id: &str) -> Result<Vec<Transfer>, Error> {
+fn transfers_from(changer: &mut Changer<'_>, masters: &[usize], id: &str) -> Result<Vec<Transfer>, Error> {
     let Some(old) = masters.iter().position(|&master| changer.cluster.node(master).id == id) else {
         return Ok(Vec::new());
     };
-    let slots = changer.cluster.slots_of(masters);
+    let mut slots = changer.cluster.slots_of(masters);
+    // A master with too few replicas takes no slots, and may be waiting for this node as its replica.
+    let owners = (0..masters.len()).filter(|&other| other != old && !slots[other].is_empty());
+    let (able, unable): (Vec<usize>, Vec<usize>) =
+        owners.partition(|&other| has_enough_replicas(&mut changer.cluster, masters[other]));
+    let left_out = if able.is_empty() { Vec::new() } else { unable };
+    left_out.iter().for_each(|&other| slots[other].clear());
     let shares = transfers::shares_without(&slots, old);
     let shares =
         shares.ok_or_else(|| Error::Usage("the last master of a cluster cannot be removed".into()))?;
-    if !slots[old].is_empty() && shares.iter().filter(|&&share| share > 0).count() < MASTERS_MIN {
+    if !slots[old].is_empty()
+        && shares.iter().filter(|&&share| share > 0).count() + left_out.len() < MASTERS_MIN
+    {
         print_line!(
             "Warning: with fewer than {MASTERS_MIN} masters, no replica can replace a master that fails."
         );
     }
     Ok(transfers::reach(&slots, &shares))
+}
+
+/// Whether a master accepts writes when all of its replicas run.
+fn has_enough_replicas(cluster: &mut Cluster, master: usize) -> bool {
+    let id = Some(&cluster.node(master).id);
+    let replicas = cluster.nodes().filter(|node| node.master.as_ref() == id).count();
+    replicas >= cluster.members[master].needed_replicas()
 }
 
 /// Handles a node that the cluster does not know. If an earlier run has not reset it, it still knows the cluster.

@@ -13,6 +13,8 @@ use client::{Address, Info};
 pub struct Findings {
     /// Clients get errors, or no answer.
     outages: Vec<String>,
+    /// Masters that refuse writes. The cluster may have too few replicas, so the tools do not wait for this to end.
+    refusals: Vec<String>,
     /// Replicas that should be in the set, and are not. The tools wait for them.
     outsiders: Vec<String>,
     /// Why acknowledged writes can be lost. A deployment can stay like this.
@@ -107,13 +109,14 @@ impl Findings {
 
     /// Returns the findings that make a deployment unhealthy.
     pub fn problems(&self) -> impl Iterator<Item = String> {
-        self.outages.iter().chain(&self.outsiders).cloned()
+        self.outages.iter().chain(&self.refusals).chain(&self.outsiders).cloned()
     }
 
     /// Returns all findings, for an overview.
     pub fn summary(self) -> impl Iterator<Item = Problem> {
         let levels = [
             (Severity::Critical, Verdict::Unsettled, self.outages),
+            (Severity::Critical, Verdict::Fails, self.refusals),
             (Severity::Warning, Verdict::Unsettled, self.outsiders),
             (Severity::Warning, Verdict::Passes, self.warnings),
             (Severity::Note, Verdict::Passes, self.notes),
@@ -147,7 +150,7 @@ impl Findings {
         let (list, predicate) = match master.in_sync.status {
             InSyncStatus::Waiting => (&mut self.outages, "serves no keys, because it waits for other nodes"),
             InSyncStatus::TooFew => (
-                &mut self.outages,
+                &mut self.refusals,
                 "refuses writes, because fewer replicas than min-sync-replicas are in sync",
             ),
             InSyncStatus::Alone => {
