@@ -85,6 +85,10 @@ class Values(unittest.TestCase):
             with self.subTest(before=before, after=after), outcome:
                 Release(chart, **{"auth": after, "global": installed})
 
+    def test_a_tag_can_be_a_number(self) -> None:
+        for tag in ["v1", 20261231]:
+            self.assertEqual(Release(image={"tag": tag}).pod["spec"]["containers"][0]["image"], f"balas:{tag}")
+
     def test_a_backup_can_get_the_ca_of_its_store(self) -> None:
         volume, mount = {"name": "ca", "configMap": {"name": "ca"}}, {"name": "ca", "mountPath": "/ca"}
         backup = {"url": "s3://b", "extraVolumes": [volume], "extraVolumeMounts": [mount]}

@@ -71,12 +71,17 @@ class Plan(unittest.TestCase):
 
     def test_nodes_are_freed_for_a_shard_that_lacks_replicas(self) -> None:
         four = {0: "0-4999", 1: "5000-8191", 2: "8192-12287", 4: "12288-16383"}
-        self.assertEqual(plan("abcabc", 1, four, {3: 2, 5: 4}), ["remove 1"])
-        self.assertEqual(plan("abcabcabc", 2, four, {3: 2, 5: 4, 6: 0, 7: 1, 8: 0}), ["remove 7", "remove 1"])
+        self.assertEqual(plan("abcabc", 1, four, {3: 2, 5: 4}), ["remove 1", "slots"])
+        wanted = ["remove 1", "remove 7", "slots"]
+        self.assertEqual(plan("abcabcabc", 2, four, {3: 2, 5: 4, 6: 0, 7: 1, 8: 0}), wanted)
         self.assertEqual(plan("abcabc", 1, MASTERS, {1: 0, 3: 0, 5: 4}), ["remove 3"])
 
-    def test_a_shape_that_needs_other_roles_is_reported(self) -> None:
-        self.assertEqual(plan("abcabc", 0, MASTERS, REPLICAS), ["warning the cluster has 3 masters instead of 6."])
+    def test_spare_replicas_on_different_machines_form_a_missing_shard(self) -> None:
+        two = {0: "0-8191", 3: "8192-16383"}
+        self.assertEqual(plan("abcabc", 1, two, {1: 0, 2: 0, 4: 3, 5: 3}), ["remove 2"])
+        self.assertEqual(plan("abcabc", 1, two, {1: 0, 4: 3, 5: 3}), ["remove 4"])
+        self.assertEqual(plan("abcabc", 1, two, {1: 0, 5: 3}), ["master 2", "replica 4 2", "slots"])
+        self.assertEqual(plan("abcabc", 0, MASTERS, REPLICAS), ["remove 1"])
 
     def test_there_is_no_plan_during_a_failover(self) -> None:
         for slots, replicas in [(MASTERS | {1: "0-5460"}, {3: 2, 5: 4}), (MASTERS, REPLICAS | {1: 9})]:

@@ -45,6 +45,7 @@ class Pods(unittest.TestCase):
         values = {
             "config": CONFIG,
             "replicationMode": "sync",
+            "minSyncReplicas": 1,
             "tls": {"enabled": True, "existingSecret": "certificates", "authClients": True},
             "endpointType": "ip",
             "backup": {"url": "s3://backups", "extraArgs": ["--max-pause=10000"]},
@@ -96,17 +97,25 @@ class Pods(unittest.TestCase):
             old, new = new, old
 
     def test_a_cluster_shrinks_to_whole_shards_if_its_last_pods_are_in_different_ones(self) -> None:
-        namespace = self.install("bcbabcaa", config=CONFIG, masters=4)
+        values = {"config": CONFIG, "replicationMode": "sync", "minSyncReplicas": 1}
+        namespace = self.install("bcbabcaa", masters=4, **values)
         for _ in range(2):
             pod = namespace.pods.pop()
             result = pod.execute("balas", "cluster", "remove-node", pod.address)
             self.assertEqual(result.returncode, 0, result)
             pod.process.kill()
-        namespace.apply(Release(config=CONFIG, allowFewerPods=True))
+        namespace.apply(Release(allowFewerPods=True, **values))
         namespace.run_job()
         shards = namespace.shards()
         self.assertEqual([len(shard) for shard in shards], [2, 2, 2])
         self.assertEqual(self.ask_for_each_key([shard[0] for shard in shards], "get {0}"), KEYS)
+
+    def test_a_cluster_without_replicas_grows(self) -> None:
+        namespace = self.install("abcd", config=CONFIG, replicasPerMaster=0)
+        namespace.apply(Release(config=CONFIG, replicasPerMaster=0, masters=4))
+        namespace.run_job()
+        self.assertIn("cluster_size:4", namespace.pods[3].cli("cluster", "info"))
+        self.assertEqual(self.ask_for_each_key(namespace.pods, "get {0}"), KEYS)
 
     def test_a_pod_without_a_password_is_not_ready(self) -> None:
         pod = self.install("abc", config=CONFIG, replicasPerMaster=0).pods[0]

@@ -87,9 +87,9 @@ spec:
   {{- end }}
 {{- end }}
 
-{{/* What all containers have in common. */}}
+{{/* What all containers have in common. Without toJson, the tag 20261231 would become 2.0261231e+07. */}}
 {{- define "balas.container" -}}
-image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toJson | trimAll `"`) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
