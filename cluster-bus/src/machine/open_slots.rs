@@ -82,11 +82,17 @@ impl Machine {
         (kinds, replicas.len())
     }
 
+    /// Whether this is the link of a master to its replica, or to a node that the next heartbeat can make its replica.
+    pub(super) fn leads_to_follower(&self, link: LinkId, peer: NodeIdx) -> bool {
+        let (node, me) = (&self.nodes[peer], self.me());
+        !link.is_incoming() && (node.master == Some(self.me) || me.is_master() && node.shard == me.shard)
+    }
+
     /// Returns the open slots for a heartbeat on `link`. They use only the link from the master to its replica, so that
     /// they arrive in order. A replica that has sent nothing yet gets them too, because a Balas one would forget them otherwise.
     pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
-        if link.is_incoming() || node.master != Some(self.me) || node.seen_alive && !node.is_balas {
+        if !self.leads_to_follower(link, peer) || node.seen_alive && !node.is_balas {
             return Vec::new();
         }
         let mut groups: BTreeMap<(Direction, NodeId), Vec<Slot>> = BTreeMap::new();

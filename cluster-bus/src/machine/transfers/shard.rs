@@ -14,7 +14,7 @@ impl Machine {
     /// Returns the migrations for a heartbeat to a node. A replica forgets those that a heartbeat of its master lacks.
     pub(crate) fn transfers_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
-        let is_told = !link.is_incoming() && node.master == Some(self.me) || self.me().master == Some(peer);
+        let is_told = self.leads_to_follower(link, peer) || self.me().master == Some(peer);
         self.transfers()
             .filter(|_| is_told && node.may_know_transfers())
             .cloned()
