@@ -14,9 +14,10 @@ use crate::room::Size;
 use crate::writes::{PIECE_BYTES, Writes};
 use cluster_bus::Stage;
 use disk::SlotSnapshots;
+use os::work_memory::QUEUED;
 use os::{clock, log};
 use persistence::aof::commands;
-use protocol::Slot;
+use protocol::{SLOT_COUNT, Slot};
 use std::io::{self, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -24,6 +25,8 @@ use store::Fate;
 
 /// The hold begins when at most so many bytes of writes have not been sent.
 const HOLD_LAG_BYTES: u64 = 256 * 1024;
+/// About the memory of any export: an offset for each slot, and the buffers for the snapshot, the log and the connection.
+const WORK_BYTES: usize = SLOT_COUNT * size_of::<u64>() + 6 * PIECE_BYTES;
 
 struct Export<'t> {
     task: &'t Task<'t>,
@@ -48,6 +51,7 @@ struct Watch<'t> {
 
 impl Task<'_> {
     pub(crate) fn export(&self) {
+        let _work = QUEUED.charge(WORK_BYTES);
         log::notice(&format!("Connecting slot migration {}", self.job));
         let held_since = match self.establish() {
             Ok(mut export) => {

@@ -144,3 +144,15 @@ fn a_target_that_cannot_save_takes_the_slots_or_evicts_nothing() {
     move_slots(source, target, "success");
     assert_eq!(keys_of_slot_0(target), 300);
 }
+
+#[test]
+fn a_source_evicts_nothing_for_its_buffers() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    write(source, "{06S}", 300, &[]);
+    source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "2000"]);
+    limit(source, 200_000, "allkeys-lru");
+    move_slots(source, target, "success");
+    assert_eq!(keys_of_slot_0(target), 300);
+}
