@@ -16,12 +16,14 @@ pub(crate) enum Apply {
     Action(Action),
     /// Tells the state machine that writes are paused, and at which offset.
     TellPaused,
+    /// Tells the clients of this replica who follow keys in these slots that another shard has them.
+    TellLeaving(Vec<Slot>),
 }
 
 impl Apply {
     /// Whether clients can run commands meanwhile.
     fn is_in_background(&self) -> bool {
-        matches!(self, Apply::Action(Action::DeleteSlotKeys { .. }))
+        matches!(self, Apply::Action(Action::DeleteSlotKeys { .. }) | Apply::TellLeaving(_))
     }
 }
 
@@ -81,10 +83,8 @@ pub fn run(cluster: &Cluster) {
     loop {
         if cluster.decisions.wait() {
             let _background = cluster.data.gate.enter_background();
-            while let Some(Apply::Action(Action::DeleteSlotKeys { slots })) =
-                cluster.decisions.take_if(Apply::is_in_background)
-            {
-                slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot));
+            while let Some(decision) = cluster.decisions.take_if(Apply::is_in_background) {
+                execute_in_background(cluster, decision);
             }
         } else {
             let mut exclusive = cluster.data.gate.enter_exclusive();
@@ -110,7 +110,20 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     deferred.into_iter().for_each(|decision| cluster.decisions.add(decision));
 }
 
+fn execute_in_background(cluster: &Cluster, decision: Apply) {
+    match decision {
+        Apply::Action(Action::DeleteSlotKeys { slots }) => {
+            slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot))
+        }
+        Apply::TellLeaving(slots) => slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot)),
+        _ => {}
+    }
+}
+
 fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Apply) {
+    if decision.is_in_background() {
+        return execute_in_background(cluster, decision);
+    }
     let proof = ExclusiveProof::of(&exclusive);
     let Apply::Action(action) = decision else { return tell_paused(proof, cluster) };
     match action {
@@ -124,6 +137,12 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
                 routing.is_in_my_shard(slot) && owner(&before) == owner(&routing)
             });
             redirect_blocked(cluster, exclusive);
+            let has_left = |&slot: &Slot| {
+                before.is_in_my_shard(slot) && !routing.is_in_my_shard(slot) && routing.owner(slot).is_some()
+            };
+            if cluster.data.is_replica() && Slot::all().any(|slot| has_left(&slot)) {
+                cluster.decisions.add(Apply::TellLeaving(Slot::all().filter(has_left).collect()));
+            }
         }
         Action::ReplicateFrom { node, ip, port, is_successor } => {
             if !is_successor {
@@ -158,7 +177,6 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             cluster.decisions.add(Apply::TellPaused);
         }
         Action::ResumeWrites => cluster.data.holds.release(HoldOwner::Failover),
-        Action::DeleteSlotKeys { slots } => slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot)),
         // `Cluster::perform` and the bus thread carry out the others.
         _ => {}
     }

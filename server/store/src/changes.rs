@@ -12,6 +12,7 @@
 use crate::effects::Effects;
 use crate::{Dataset, lazyfree};
 use keyspace::{Db, Keyspace, SlotGuard};
+use protocol::Slot;
 use threads::{ExclusiveProof, SoleAccess};
 
 /// A change in one slot of a database. The slot shows its result, except for [`Change::Emptying`].
@@ -81,6 +82,15 @@ impl Dataset {
                 effects.ready.extend(side.blocked.iter().filter(is_changed).map(|(key, _)| (db, key.into())));
             }
         }
+    }
+
+    /// Records that a slot has left the shard of this replica. The master's deletions concern only the keys that exist.
+    pub fn record_leaving(&self, slot: Slot) {
+        let mut effects = Effects::default();
+        for db in self.keyspace.dbs().iter().filter(|db| db.is_used(slot)) {
+            self.record_change(&mut db.lock(slot), Change::Leaving, &mut effects);
+        }
+        self.send_invalidations(&mut effects.tracked);
     }
 
     /// Records a change of each slot of `db` that has keys.
