@@ -245,11 +245,14 @@ impl Cluster {
     /// Ends the [atomic migrations](store) of a stock master that this node replaces. Returns the slots of
     /// other masters whose keys are left from an atomic migration, and must be deleted.
     fn abandon_imports(&self) -> Vec<protocol::Slot> {
-        let mut slots = self.data.imports.take_slots();
-        self.view(|machine| {
+        let mut slots = self.view(|machine| {
+            let is_inherited =
+                |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
+            let mut slots = self.data.imports.take_slots(is_inherited);
             // The keys of a restored backup are the only copy.
             slots.extend(machine.discarded_slots().filter(|_| !self.data.history.is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
+            slots
         });
         slots.retain(|slot| self.data.keys_in_slot(*slot) > 0);
         if slots.is_empty() {

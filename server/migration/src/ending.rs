@@ -34,8 +34,7 @@ impl Task<'_> {
         }
         let has_moved = self.cluster.view(|machine| machine.shard_owns(&job.target, &job.slots));
         if job.operation == Operation::Import {
-            let state: &[u8] = if has_moved { b"SUCCESS" } else { b"FAILED" };
-            self.tell_valkey_replicas(&[b"FINISH", b"STATE", state, b"NAME", job.name.as_bytes()]);
+            self.announce_end(has_moved);
         }
         self.cluster.with(|machine, cx| machine.end_transfer(cx, &job.name));
         self.end(has_moved);
@@ -53,18 +52,47 @@ impl Task<'_> {
         self.job.end(has_moved);
     }
 
-    /// Sends CLUSTER SYNCSLOTS to the replicas if one of them is Valkey, which hides and deletes imported keys by it.
-    pub(crate) fn tell_valkey_replicas(&self, words: &[&[u8]]) {
+    /// Whether a replica is Valkey, and all can apply CLUSTER SYNCSLOTS.
+    fn has_valkey_replicas(&self) -> bool {
+        self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
+    }
+
+    /// Makes Valkey replicas hide the keys of an import.
+    pub(crate) fn announce_import(&self) {
+        if !self.has_valkey_replicas() {
+            return;
+        }
+        let (job, name) = (self.job, self.job.name.as_bytes());
+        let mut words: Vec<&[u8]> =
+            vec![b"ESTABLISH", b"SOURCE", job.source.as_bytes(), b"NAME", name, b"SLOTSRANGE"];
+        words.extend(job.ranges.split([' ', '-']).map(str::as_bytes));
+        let ranges =
+            job.slots.ranges().into_iter().map(|range| ((*range.start()).into(), (*range.end()).into()));
+        self.tell_replicas(&words, || self.data.imports.begin(name, ranges.collect()));
+    }
+
+    /// Ends an announced import, even if the replicas have changed since. Valkey would hide its keys for ever.
+    fn announce_end(&self, has_moved: bool) {
+        let (imports, name) = (&self.data.imports, self.job.name.as_bytes());
+        // After a restart or a full sync, this node does not know what was announced.
+        let is_inherited = matches!(self.job.failure(), Some(Failure::Inherited));
+        if imports.contains(name) || is_inherited && self.has_valkey_replicas() {
+            let state: &[u8] = if has_moved { b"SUCCESS" } else { b"FAILED" };
+            self.tell_replicas(&[b"FINISH", b"STATE", state, b"NAME", name], || imports.end(name));
+        }
+    }
+
+    /// Logs CLUSTER SYNCSLOTS and calls `record`, unless this node has become a replica.
+    fn tell_replicas(&self, words: &[&[u8]], record: impl FnOnce()) {
         let mut backoff = Backoff::default();
-        while self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
-            && !self.data.is_replica()
-        {
+        while !self.data.is_replica() {
             // Writes are paused, for example until a master with its first slots has a lease.
             let Some(step) = self.enter() else {
                 backoff.sleep();
                 continue;
             };
             self.data.log.append_transient(&encode_syncslots(words));
+            record();
             return self.leave(step);
         }
     }

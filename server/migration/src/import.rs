@@ -104,11 +104,7 @@ impl Task<'_> {
         while !self.cluster.is_settled() {
             backoff.sleep();
         }
-        let head: [&[u8]; 6] =
-            [b"ESTABLISH", b"SOURCE", job.source.as_bytes(), b"NAME", job.name.as_bytes(), b"SLOTSRANGE"];
-        self.tell_valkey_replicas(
-            &head.into_iter().chain(job.ranges.split([' ', '-']).map(str::as_bytes)).collect::<Vec<_>>(),
-        );
+        self.announce_import();
         Ok(())
     }
 

@@ -1,6 +1,6 @@
-//! The atomic migrations with which a stock master is importing slots.
+//! The atomic migrations whose imports the replication stream has announced.
 //!
-//! As its replica, this node receives the keys of slots that its master does not own yet. If the
+//! A replica receives the keys of slots that its master does not own yet. If the
 //! migration fails, the master deletes them. If this node becomes the master before that, it must do so itself:
 //! otherwise old values would come back with a later migration.
 
@@ -44,6 +44,10 @@ impl SlotImports {
         self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: true });
     }
 
+    pub fn contains(&self, name: &[u8]) -> bool {
+        self.0.lock().contains_key(name)
+    }
+
     pub fn end(&self, name: &[u8]) {
         self.0.lock().remove(name);
     }
@@ -75,8 +79,12 @@ impl SlotImports {
         *self.0.lock() = other.0.into_inner();
     }
 
-    /// Forgets all migrations, and returns their slots.
-    pub fn take_slots(&self) -> BTreeSet<Slot> {
-        std::mem::take(&mut *self.0.lock()).values().flat_map(Import::slots).collect()
+    /// Forgets the migrations whose names are not kept, and returns their slots.
+    pub fn take_slots(&self, is_kept: impl Fn(&[u8]) -> bool) -> BTreeSet<Slot> {
+        let mut imports = self.0.lock();
+        let (kept, taken): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut *imports).into_iter().partition(|(name, _)| is_kept(name));
+        *imports = kept;
+        taken.values().flat_map(Import::slots).collect()
     }
 }

@@ -98,13 +98,14 @@ fn clients_see_only_moved_and_keep_their_writes() {
     let cluster = Cluster::of_six(&["replication-mode sync"]);
     let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
     let moved = format!("-MOVED 0 127.0.0.1:{}", target.port);
-    let [mut blocked, mut subscriber, mut watcher, mut cache, mut writer] = [(); 5].map(|()| source.client());
+    let [mut blocked, mut subscriber, mut watcher, mut writer] = [(); 4].map(|()| source.client());
     blocked.send(&["BLPOP", "{06S}list", "0"]);
     subscriber.call(&["SSUBSCRIBE", "{06S}news"]);
     watcher.ok(&["WATCH", "{06S}missing"]);
-    ["HELLO 3", "CLIENT TRACKING ON", "GET {06S}missing"]
-        .into_iter()
-        .for_each(|line| drop(cache.call_line(line)));
+    let mut caches = [source, &cluster.nodes[3]].map(Server::client);
+    for line in ["HELLO 3", "READONLY", "CLIENT TRACKING ON", "GET {06S}missing"] {
+        caches.iter_mut().for_each(|cache| drop(cache.call_line(line)));
+    }
     start_moving_slowly(source, target);
     assert_eq!((target.ask(&["DBSIZE"]), target.call(&["KEYS", "*"]).items().len()), ("0".to_owned(), 0));
     assert_eq!(source.ask_line("CLUSTER SETSLOT 0 STABLE"), "-ERR Slot export in progress.");
@@ -128,7 +129,9 @@ fn clients_see_only_moved_and_keep_their_writes() {
     assert_eq!((source.ask(&["DBSIZE"]), target.ask(&["DBSIZE"])), ("0".to_owned(), "2001".to_owned()));
     assert_eq!(blocked.receive().to_string(), moved);
     assert_eq!(subscriber.receive().texts()[0], "sunsubscribe");
-    assert_eq!(cache.receive().items()[1].texts(), ["{06S}missing"]);
+    for mut cache in caches {
+        assert_eq!(cache.receive().items()[1].texts(), ["{06S}missing"]);
+    }
     watcher.ok(&["MULTI"]);
     watcher.call(&["PING"]);
     assert!(watcher.call(&["EXEC"]).items().is_empty());
@@ -477,4 +480,68 @@ fn an_empty_target_needs_no_reserve_for_keys_that_it_can_evict() {
     start_moving(source, target);
     assert_ends(source, "success");
     assert_eq!(keys_of_slot_0(target), 100);
+}
+
+/// Begins a migration that lasts for minutes, and returns when a replica of the target has a key.
+fn start_moving_until_finished(source: &Server, target: &Server, replica: &Server) {
+    set_keys(source, 300, 70_000);
+    source.ok(&["CONFIG", "SET", "rdb-key-save-delay", "500000"]);
+    start_moving(source, target);
+    wait_until("the replica has a key", SOON, || keys_of_slot_0(replica) > 0);
+}
+
+#[test]
+fn the_first_heartbeat_of_a_successor_has_its_migrations() {
+    for is_atomic in [true, false] {
+        let cluster = Cluster::start(&[Kind::Balas; 6], &[]);
+        cluster.form(2);
+        let [source, target, _, first, _, second] = &cluster.nodes[..] else { unreachable!() };
+        let first_id = first.id();
+        let knows_successor =
+            |node: &Server| node.view().iter().any(|line| line.id == first_id && line.has("master"));
+        if is_atomic {
+            start_moving_until_finished(source, target, second);
+        } else {
+            start_migration(0, source, target);
+        }
+        // The name is in the same heartbeats as the migration.
+        target.ok(&["CONFIG", "SET", "cluster-announce-hostname", "importer"]);
+        for replica in [first, second] {
+            wait_until("the replica has a heartbeat", SOON, || {
+                replica.ask_line("CLUSTER NODES").contains("importer")
+            });
+        }
+        cluster.running().for_each(|node| node.ok(&["CONFIG", "SET", "cluster-node-timeout", "600000"]));
+        [target, second].into_iter().for_each(Server::pause);
+        first.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        wait_until("the successor has sent its heartbeats", SOON, || knows_successor(source));
+        // This message leaves after all those heartbeats.
+        let mut subscriber = source.client();
+        subscriber.call(&["SUBSCRIBE", "news"]);
+        first.call(&["PUBLISH", "news", "1"]);
+        subscriber.receive();
+        first.pause();
+        second.resume();
+        wait_until("the heartbeat has arrived", SOON, || knows_successor(second));
+        second.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        wait_until("the imported keys are deleted", SOON, || keys_of_slot_0(second) == 0);
+        assert_eq!(second.ask_line("CLUSTER NODES").contains("[0-<-"), !is_atomic);
+    }
+}
+
+#[test]
+fn a_valkey_replica_shows_imported_keys_although_a_redis_replica_has_joined() {
+    use Kind::{Balas, Stock, Valkey9};
+    let cluster = Cluster::start(&[Balas, Balas, Stock, Valkey9], &[]);
+    cluster.form(2);
+    let [source, target, redis, valkey] = &cluster.nodes[..] else { unreachable!() };
+    start_moving_until_finished(source, target, valkey);
+    redis.ok(&["CLUSTER", "REPLICATE", &target.id()]);
+    wait_until("the target knows both", SOON, || {
+        target.call(&["CLUSTER", "REPLICAS", &target.id()]).items().len() == 2
+    });
+    finish_moving(source);
+    wait_until("both show the keys", SOON, || {
+        [redis, valkey].iter().all(|node| node.ask(&["DBSIZE"]) == "300")
+    });
 }
