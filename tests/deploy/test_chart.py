@@ -6,6 +6,7 @@ import shutil
 import tempfile
 import unittest
 from contextlib import nullcontext
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -57,33 +58,6 @@ class Values(unittest.TestCase):
         for values, text in cases:
             with self.subTest(values), self.assertRaisesRegex(ToolFailure, text):
                 Release(**values)
-
-    def test_an_upgrade_is_refused_if_old_and_new_pods_would_not_accept_each_other(self) -> None:
-        # In this copy, the installed objects come from the values instead of Kubernetes.
-        chart = Path(self.enterContext(tempfile.TemporaryDirectory()), "balas")
-        shutil.copytree(CHART, chart)
-        checks = chart / "templates/checks.yaml"
-        checks.write_text(re.sub(r'lookup "v1" "(\w+)"', r"coalesce $.Values.global.\1", checks.read_text()))
-        idle = {"password": "old", "newPassword": "new"}
-        add, switch, end = idle | {"rotation": "add"}, idle | {"rotation": "switch"}, {"password": "new"}
-        own = {"existingSecret": "own"}
-        for before, after, refusal in [
-            ({"password": "old"}, add, ""),
-            (add, switch, ""),
-            (add, idle, ""),
-            (switch, end, ""),
-            (switch | end, own, ""),
-            (idle, switch, "add first"),
-            (idle, add | end, "cannot change"),
-            (add, add | {"newPassword": "other"}, "cannot change"),
-            (add, end, "switch first"),
-            (add | end, own, "switch first"),
-            (switch, idle, "To end the rotation"),
-        ]:
-            installed = {found["kind"]: found for found in Release(auth=before).objects}
-            outcome = self.assertRaisesRegex(ToolFailure, refusal) if refusal else nullcontext()
-            with self.subTest(before=before, after=after), outcome:
-                Release(chart, **{"auth": after, "global": installed})
 
     def test_a_tag_can_be_a_number(self) -> None:
         for tag in ["v1", 20261231]:
@@ -137,6 +111,77 @@ class Values(unittest.TestCase):
         longest_name = 48
         for found in Release().objects:
             self.assertLessEqual(len(found["metadata"]["name"]) - len("cache-balas") + longest_name, 63)
+
+
+class Upgrades(unittest.TestCase):
+    def setUp(self) -> None:
+        self.render = cache(lambda values: Release(**json.loads(values)))
+        # In this copy, the installed objects come from the values instead of Kubernetes.
+        self.chart = Path(self.enterContext(tempfile.TemporaryDirectory()), "balas")
+        shutil.copytree(CHART, self.chart)
+        checks = self.chart / "templates/checks.yaml"
+        lookup = r'lookup "\S+" ("\w+") \S+ (\(.*?\))'
+        checks.write_text(re.sub(lookup, r"dig \1 \2 dict $.Values.global", checks.read_text()))
+
+    def expect(self, before: dict[str, Any], after: dict[str, Any], refusal: str, ready_pods: int = 6) -> None:
+        """The secret `own` is a copy of that of the chart, and `other` has the password `other`."""
+        release = self.render(json.dumps(before))
+        release.find("StatefulSet")["status"] = {"readyReplicas": ready_pods}
+        installed = {found["kind"]: {found["metadata"]["name"]: found} for found in release.objects}
+        secrets = installed.setdefault("Secret", {})
+        secrets |= {"own": secrets.get("cache-balas", {}), "other": {"data": {"password": "b3RoZXI="}}}
+        outcome = self.assertRaisesRegex(ToolFailure, refusal) if refusal else nullcontext()
+        with self.subTest(before=before, after=after), outcome:
+            Release(self.chart, **after, **{"global": installed})
+
+    def test_old_and_new_pods_must_accept_each_other(self) -> None:
+        idle = {"password": "old", "newPassword": "new"}
+        add, switch, end = idle | {"rotation": "add"}, idle | {"rotation": "switch"}, {"password": "new"}
+        own, other = {"existingSecret": "own"}, {"existingSecret": "other"}
+        for before, after, refusal in [
+            ({"password": "old"}, add, ""),
+            (add, switch, ""),
+            (add, idle, ""),
+            (switch, end, ""),
+            (switch | end, own, ""),
+            (idle, switch, "add first"),
+            (idle, add | end, "cannot change"),
+            (add, add | {"newPassword": "other"}, "cannot change"),
+            (add, end, "switch first"),
+            (add | end, own, "switch first"),
+            (switch, idle, "To end the rotation"),
+            (idle, own, ""),
+            (other, {"password": "other"}, ""),
+            (idle, {"existingSecret": "missing"}, ""),
+            ({"existingSecret": "missing"}, end, ""),
+            (idle, end, "another password"),
+            (idle, other, "another password"),
+            (other, {}, "another password"),
+        ]:
+            self.expect({"auth": before}, {"auth": after}, refusal)
+
+    def test_redirects_name_hosts_only_while_all_pods_announce_them(self) -> None:
+        names = {"endpointType": "hostname"}
+        between = names | {"config": "cluster-preferred-endpoint-type ip"}
+        for one, other, refusal in [({}, names, "redirect"), ({}, between, ""), (between, names, "")]:
+            self.expect(one, other, refusal)
+            self.expect(other, one, refusal)
+        self.expect({}, {"tls": TLS}, "")
+
+    def test_shards_keep_the_replicas_that_their_pods_need(self) -> None:
+        strict, spread = {"replicationMode": "sync", "minSyncReplicas": 1}, {"masters": 6, "replicasPerMaster": 0}
+        self.expect(strict, spread, "Lower minSyncReplicas first")
+        self.expect(strict | {"minSyncReplicas": 0}, spread, "")
+        self.expect(spread, strict, "Raise minSyncReplicas later")
+        self.expect({"replicasPerMaster": 0}, strict | {"masters": 4}, "")
+        self.expect(strict | {"masters": 4}, strict | {"allowFewerPods": True}, "")
+
+    def test_pods_must_leave_the_cluster_before_they_are_removed(self) -> None:
+        four, allowed = {"masters": 4}, {"allowFewerPods": True}
+        self.expect(four, {}, "allowFewerPods")
+        self.expect(four, allowed, "", ready_pods=7)
+        self.expect(four | allowed, allowed, "still in the cluster", ready_pods=7)
+        self.expect(four | allowed, allowed, "")
 
 
 class Production(unittest.TestCase):

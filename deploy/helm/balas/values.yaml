@@ -45,7 +45,7 @@ tls:
   authClients: false
 
 # What redirects name: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. The default is `hostname` with TLS, because a
-# certificate cannot list the addresses of pods.
+# certificate cannot list the addresses of pods. A change takes two upgrades, as docs/kubernetes.md describes.
 endpointType: ""
 clusterDomain: cluster.local
 

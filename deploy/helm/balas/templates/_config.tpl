@@ -29,3 +29,8 @@ tls-cluster yes
 {{ . }}
 {{- end }}
 {{- end }}
+
+{{/* The last value of a directive. The argument is a list of its name and the text of a redis.conf. */}}
+{{- define "balas.directive" -}}
+{{- regexFindAll (printf `(?m)^ *%s +\S+` (first .)) (last .) -1 | last | default "" | splitList " " | last -}}
+{{- end }}

@@ -15,18 +15,21 @@
 {{- if contains "\n" (toString $auth.newPassword) }}
 {{- fail "auth.newPassword has a line feed, which would be a part of the password. Write its file with printf %s." }}
 {{- end }}
-{{- /* During each step of a rotation, the old and the new pods must accept each other. */}}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
-{{- $before := dig "data" "rotation" "" . }}
-{{- if and (not $before) (eq (toString $auth.rotation) "switch") }}
-{{- fail "The running pods do not accept the new password. Upgrade with auth.rotation=add first." }}
-{{- end }}
-{{- if or $before $auth.rotation }}
-{{- $secret := lookup "v1" "Secret" $.Release.Namespace (include "balas.secretName" $) }}
+
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
+{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace (include "balas.secretName" .) }}
+{{- $before := dig "data" "rotation" "" $files }}
 {{- $old := dig "data" "password" "" $secret | b64dec }}
 {{- $new := dig "data" "new-password" "" $secret | b64dec }}
 {{- $given := ternary $auth dict (empty $auth.existingSecret) }}
 {{- $next := $given.password | default $old }}
+
+{{- /* During each step of a rotation, the old and the new pods must accept each other. */}}
+{{- if and $files (or $before $auth.rotation) }}
+{{- if and (not $before) (eq (toString $auth.rotation) "switch") }}
+{{- fail "The running pods do not accept the new password. Upgrade with auth.rotation=add first." }}
+{{- end }}
 {{- if $auth.rotation }}
 {{- if or (ne $next $old) (and $before (ne ($given.newPassword | default $new) $new)) }}
 {{- fail "The running pods have other passwords. auth.password and auth.newPassword cannot change while auth.rotation is set." }}
@@ -39,8 +42,53 @@
 {{- fail "The running pods use the new password. To end the rotation, make it auth.password, or the key password of your secret." }}
 {{- end }}
 {{- end }}
+
+{{- if $installed }}
+{{- $container := first $installed.spec.template.spec.containers }}
+{{- $oldCount := int $installed.spec.replicas }}
+{{- $count := include "balas.nodeCount" . | int }}
+{{- $oldConfig := dig "data" "redis.conf" "" $files }}
+{{- $newConfig := include "balas.config" . }}
+
+{{- /* A secret that does not exist yet, or has been deleted, cannot be compared. */}}
+{{- range $container.env }}
+{{- if and (eq .name "REDISCLI_AUTH") (ne $before "switch") }}
+{{- $used := lookup "v1" "Secret" $.Release.Namespace (dig "valueFrom" "secretKeyRef" "name" "" .) | dig "data" "password" "" | b64dec }}
+{{- if and $used (ne $used $next) (or $next (not $auth.existingSecret)) }}
+{{- fail "The running pods have another password, so new pods and jobs could not log in. Keep it, or change it with auth.rotation." }}
 {{- end }}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
-{{- if and (gt (dig "spec" "replicas" 0 $installed | int) (include "balas.nodeCount" . | int)) (not .Values.allowFewerPods) }}
+{{- end }}
+{{- end }}
+
+{{- /* A change of TLS replaces all pods at once, so old and new pods never meet. */}}
+{{- if eq (include "balas.directive" (list "tls-cluster" $oldConfig)) (include "balas.directive" (list "tls-cluster" $newConfig)) }}
+{{- $hadNames := has "--cluster-announce-hostname" $container.args }}
+{{- $hasNames := eq (include "balas.endpointType" .) "hostname" }}
+{{- $preferred := include "balas.directive" (list "cluster-preferred-endpoint-type" (ternary $oldConfig $newConfig $hadNames)) }}
+{{- if and (ne $hadNames $hasNames) (eq $preferred "hostname") }}
+{{- fail "Pods would redirect clients to the host '?'. First upgrade with endpointType=hostname and 'cluster-preferred-endpoint-type ip' in config." }}
+{{- end }}
+{{- end }}
+
+{{- if gt $oldCount $count }}
+{{- if not .Values.allowFewerPods }}
 {{- fail "This would remove pods that may have slots. Run 'balas cluster remove-node' for them, then set allowFewerPods=true." }}
+{{- end }}
+{{- /* Helm can reuse the value of an earlier upgrade, which confirms nothing. A pod that has left the cluster is not ready. */}}
+{{- if and (eq (dig "data" "allow-fewer-pods" "" $files) "true") (gt (dig "status" "readyReplicas" 0 $installed | int) $count) }}
+{{- fail "This would remove pods that are still in the cluster. Run 'balas cluster remove-node' for them, and wait until they are not ready." }}
+{{- end }}
+{{- end }}
+
+{{- /* The job changes the shards while the pods are replaced, and a master that lacks replicas takes neither writes nor slots. */}}
+{{- $oldMasters := dig "data" "masters" .Values.masters $files | int }}
+{{- $oldReplicas := sub (div $oldCount $oldMasters) 1 }}
+{{- $oldMinimum := include "balas.directive" (list "min-sync-replicas" $oldConfig) | int }}
+{{- $newMinimum := include "balas.directive" (list "min-sync-replicas" $newConfig) | int }}
+{{- if and (gt (int .Values.masters) $oldMasters) (lt (int .Values.replicasPerMaster) $oldMinimum) }}
+{{- fail "The running pods would refuse writes with so few replicas. Lower minSyncReplicas first, in an upgrade of its own." }}
+{{- end }}
+{{- if and (lt (int .Values.masters) $oldMasters) (gt $newMinimum (max $oldReplicas $oldMinimum)) }}
+{{- fail "New pods would refuse writes until their shards have more replicas. Raise minSyncReplicas later, in an upgrade of its own." }}
+{{- end }}
 {{- end }}

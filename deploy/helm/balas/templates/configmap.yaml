@@ -13,4 +13,5 @@ data:
   masters: {{ int .Values.masters | quote }}
   # For the checks of the next upgrade.
   rotation: {{ .Values.auth.rotation | default "" | quote }}
+  allow-fewer-pods: {{ .Values.allowFewerPods | default false | quote }}
   {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}
