@@ -110,6 +110,25 @@ class Pods(unittest.TestCase):
         self.assertEqual([len(shard) for shard in shards], [2, 2, 2])
         self.assertEqual(self.ask_for_each_key([shard[0] for shard in shards], "get {0}"), KEYS)
 
+    def test_the_recipe_for_shrinking_leaves_no_shard_without_its_replica(self) -> None:
+        def manage(*arguments: str) -> None:
+            result = namespace.pods[0].execute("balas", "cluster", *arguments, namespace.pods[0].address)
+            self.assertEqual(result.returncode, 0, result)
+            self.assertNotIn("refuses writes", result.stdout)
+
+        # In synchronous mode, a pause of a second could change the roles.
+        config = f"{CONFIG}\nmin-replicas-to-write 1\ncluster-manual-failover-timeout 60000"
+        namespace = self.install("bcbabcaa", masters=4, config=config)
+        other, last = namespace.pods[6:]
+        (spare,) = (master for master, replica in namespace.shards() if replica is last)
+        self.assertEqual(last.cli("cluster", "failover"), "OK")
+        wait_until("the last pod is a master", lambda: last.cli("role").startswith("master"))
+        manage("remove-node", last.address)
+        manage("add-node", "--replica-of", other.address, spare.address)
+        manage("remove-node", other.address)
+        del namespace.pods[6:]
+        self.expect_shards(namespace, 3)
+
     def test_a_cluster_without_replicas_grows(self) -> None:
         namespace = self.install("abcd", config=CONFIG, replicasPerMaster=0)
         namespace.apply(Release(config=CONFIG, replicasPerMaster=0, masters=4))
