@@ -88,3 +88,12 @@ fn the_zeros_of_sparse_bitmaps_take_no_resident_memory() {
     }
     assert!(server.info_number("used_memory_rss") < before_bytes + (64 << 20));
 }
+
+#[test]
+fn a_reply_that_is_longer_than_the_earlier_ones_leaves_no_memory_behind() {
+    let server = Server::start(Kind::Balas, &["io-threads 1", "latency-tracking no"]);
+    let mut client = server.client();
+    let before_bytes = counted_bytes(&server);
+    client.call(&["ECHO", &"x".repeat(50_000)]);
+    wait_until_counted(&server, before_bytes + 20_000);
+}

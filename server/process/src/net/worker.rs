@@ -101,6 +101,10 @@ impl Worker {
             conn.session.last_used_ms = turn.batch.now_ms;
             return self.run_kept_input(turn, conn);
         }
+        if self.outbox.replies.bytes.capacity() == 0 {
+            // Growing with the replies, it would evict keys later.
+            self.outbox.replies.bytes.reserve(REPLIES_BYTES);
+        }
         let len = self.input.receive(conn, &self.executor.stats, turn.batch.now_ms)?;
         if len == 0 {
             return if conn.input.is_empty() { Ok(()) } else { self.run_kept_input(turn, conn) };
