@@ -425,7 +425,7 @@ table! {
     Param::int("search-min-stem-len", 4, 2..=i64::MAX);
     Param::int("search-min-phonetic-term-len", 3, 1..=i64::MAX);
     Param::int("search-workers", 0, 0..=i64::MAX).harmless();
-    Param::int("search-max-doctablesize", 1000000, 1..=i64::MAX).immutable().harmless();
+    Param::int("search-max-doctablesize", 1000000, 1..=i64::MAX).constant().harmless();
     Param::int("search-fork-gc-run-interval", 30, 0..=i64::MAX).harmless();
     Param::int("search-fork-gc-clean-threshold", 100, 0..=i64::MAX).harmless();
     Param::bool("search-enable-unstable-features", false).harmless();

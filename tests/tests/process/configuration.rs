@@ -229,6 +229,17 @@ fn config_set_accepts_and_refuses_the_same_values_as_stock() {
     assert!(differences.is_empty(), "{} values differ:\n{}", differences.len(), differences.join("\n"));
 }
 
+/// Programs that copy the result of CONFIG GET know only the immutable parameters of Redis.
+#[test]
+fn each_parameter_that_stock_lacks_accepts_its_own_value() {
+    let servers = BOTH.map(|kind| Server::start(kind, &[]));
+    let [stock, balas] = servers.each_ref().map(|server| parameters(&mut server.client()));
+    let mut client = servers[1].client();
+    for (name, value) in balas.iter().filter(|(name, _)| !stock.contains_key(*name)) {
+        assert_eq!(client.ask(&["CONFIG", "SET", name, value]), "OK", "{name}");
+    }
+}
+
 const PASSWORD: &str = "a \"secret\" with\ttabs # and 'quotes'";
 
 /// Values that the test of CONFIG REWRITE sets. None is a default, and Redis 7.0 has all of these parameters.
