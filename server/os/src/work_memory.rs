@@ -13,7 +13,7 @@ pub static SHARED_WITH_SNAPSHOT: Account = Account::new();
 pub static UNMEASURED: Account = Account::new();
 /// The messages that wait in the cluster bus, in both directions.
 pub static BUS: Account = Account::new();
-/// Messages on their way to the buffers of clients, and values that wait to be freed.
+/// Messages on their way to the buffers of clients, values that wait to be freed, and buffers that soon will be.
 pub static QUEUED: Account = Account::new();
 /// The Lua states of all threads, with their garbage.
 pub static LUA: Account = Account::new();

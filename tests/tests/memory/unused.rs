@@ -90,10 +90,15 @@ fn the_zeros_of_sparse_bitmaps_take_no_resident_memory() {
 }
 
 #[test]
-fn a_reply_that_is_longer_than_the_earlier_ones_leaves_no_memory_behind() {
-    let server = Server::start(Kind::Balas, &["io-threads 1", "latency-tracking no"]);
+fn a_reply_that_has_been_sent_evicts_no_keys() {
+    let directives =
+        ["io-threads 1", "latency-tracking no", "slowlog-log-slower-than -1", "maxmemory-policy allkeys-lru"];
+    let server = Server::start(Kind::Balas, &directives);
     let mut client = server.client();
-    let before_bytes = counted_bytes(&server);
-    client.call(&["ECHO", &"x".repeat(50_000)]);
-    wait_until_counted(&server, before_bytes + 20_000);
+    (0..400).for_each(|_| drop(client.call(&["RPUSH", "list", &"x".repeat(1000)])));
+    server.ok(&["CONFIG", "SET", "maxmemory", &(counted_bytes(&server) + 40_000).to_string()]);
+    for count in [60, 400] {
+        assert_eq!(client.call(&["LRANGE", "list", &format!("-{count}"), "-1"]).items().len(), count);
+        assert_eq!(client.ask(&["LLEN", "list"]), "400");
+    }
 }

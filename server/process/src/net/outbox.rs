@@ -17,6 +17,8 @@ use super::turn::Turn;
 use super::uncommitted::CommitWaits;
 use commands::exec::{Conditions, Replies};
 use config::AppendFsync;
+use keyspace::types::counted;
+use os::work_memory::{Charge, QUEUED};
 use os::{clock, write_some};
 use session::{Conn, Output, SMALL_REPLIES_BYTES, SessionFlags, SharedString, Ticket, has_memory_limit};
 use stats::ThreadStats;
@@ -81,6 +83,8 @@ enum Until {
 pub struct Outbox {
     /// The new replies to the present client. Empty between clients.
     pub replies: Replies,
+    /// The room that a long reply has left in that buffer. No key is evicted for it.
+    pub spare: Charge,
     /// The length of the new replies up to the end of the last large string. They are in the connection already.
     string_bytes: usize,
     pub phase: Phase,
@@ -104,6 +108,7 @@ impl Outbox {
     pub fn new(stats: Arc<ThreadStats>) -> Outbox {
         Outbox {
             replies: Replies { bytes: Vec::new(), show_keys: false },
+            spare: QUEUED.charge(0),
             string_bytes: 0,
             phase: Phase::Serving,
             deferred: Vec::new(),
@@ -308,6 +313,7 @@ impl Outbox {
         self.stats.writes.add(1);
         loop {
             let written = self.write_part(conn, max_bytes.min(conn.uncommitted.free_bytes()))?;
+            self.spare.set(counted(self.replies.bytes.capacity()).saturating_sub(counted(REPLIES_BYTES)));
             conn.uncommitted.note_sent(written);
             self.stats.net_out_bytes.add(written as u64);
             conn.session.totals.out_bytes += written as u64;

@@ -66,6 +66,7 @@ impl Worker {
     pub fn shrink(&mut self, has_clients: bool) {
         self.executor.shrink();
         self.outbox.replies.bytes.shrink_to(if has_clients { REPLIES_BYTES } else { 0 });
+        self.outbox.spare.set(0);
         if !has_clients {
             self.input = Input::default();
         }
