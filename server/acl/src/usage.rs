@@ -108,6 +108,10 @@ impl Usage {
         self.limits[resource as usize].load(Relaxed)
     }
 
+    pub fn limits_cpu(&self) -> bool {
+        self.limit(Resource::Cpu) > 0
+    }
+
     /// Sets the limits. If they change, all budgets are full again, so that no client waits because of an old limit.
     pub(crate) fn set_limits(&self, limits: &Limits) {
         let mut is_changed = false;

@@ -61,6 +61,12 @@ pub fn steady_ms() -> i64 {
     now.tv_sec * 1000 + now.tv_nsec / 1_000_000
 }
 
+/// Returns the CPU time of the calling thread.
+pub fn thread_cpu_nanos() -> u64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    (time.tv_sec * 1_000_000_000 + time.tv_nsec) as u64
+}
+
 /// Returns what the wall clock would show if nobody had set it since the first call, in milliseconds.
 pub fn stable_wall_ms() -> i64 {
     static DIFFERENCE_MS: OnceLock<i64> = OnceLock::new();

@@ -224,6 +224,20 @@ fn scripts_count_as_processor_time() {
 }
 
 #[test]
+fn waiting_for_the_script_of_another_user_is_no_processor_time() {
+    let server = Server::start(Kind::Balas, &["io-threads 2"]);
+    create_alice(&server, "limit:cpu=200%");
+    // The two clients are on different threads.
+    let (mut client, mut other) = (log_in(&server), server.client());
+    let begun = now();
+    while begun.elapsed() < Duration::from_millis(500) {
+        other.send(&["EVAL", "for i = 1, 1e6 do end redis.call('SET', KEYS[1], 1)", "1", "key"]);
+        wait_until("the script has ended", SOON, || client.call(&["DEL", "key"]).to_string() == "1");
+    }
+    assert!(Duration::from_micros(usage(&server, "cpu_usec")) < begun.elapsed() / 4);
+}
+
+#[test]
 fn a_pipeline_stops_after_a_slow_command_and_after_refused_ones() {
     for (rules, commands) in [
         ("limit:cpu=1%", "DEBUG SLEEP 0.5\r\n".to_owned()),

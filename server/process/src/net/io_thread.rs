@@ -69,7 +69,7 @@ impl IoThread {
                 continue;
             }
             let (log_end, began) = (server.data.log.end(), self.worker.executor.start_batch());
-            self.worker.meter.start_batch(began);
+            self.worker.meter.start_batch(began, server.gate.threads());
             self.worker.outbox.phase = Phase::Serving;
             // Before new commands, because clients may know of the events that the messages are about.
             if has_mail {

@@ -9,7 +9,7 @@
 //! Clients of users without limits only cost a comparison: the thread's counters are read when it begins to work for
 //! another user, and once a second.
 
-use acl::{Delay, Resource, Usage, Work};
+use acl::{Delay, Usage, Work};
 use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
@@ -38,6 +38,9 @@ pub struct Meter {
     usage: Option<Arc<Usage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
     before: Work,
+    /// The result of [`Meter::cpu_nanos`] at that time.
+    cpu_nanos_before: Option<u64>,
+    has_other_threads: bool,
     /// When the thread has run this many commands in total, the budgets must be checked.
     check_at: u64,
     /// With a limit of CPU time, they must also be checked at this time.
@@ -54,6 +57,8 @@ impl Meter {
             counted_until: clock::monotonic(),
             usage: None,
             before: Work::default(),
+            cpu_nanos_before: None,
+            has_other_threads: false,
             check_at: 0,
             check_time: None,
             probes: HashMap::new(),
@@ -62,7 +67,8 @@ impl Meter {
     }
 
     /// Must be called when a batch begins.
-    pub fn start_batch(&mut self, now: Instant) {
+    pub fn start_batch(&mut self, now: Instant, threads: usize) {
+        self.has_other_threads = threads > 1;
         self.counted_until = now;
     }
 
@@ -85,6 +91,12 @@ impl Meter {
     fn change_user(&mut self, session: &Session) {
         self.report_usage();
         self.usage = session.metered_usage().cloned();
+        self.cpu_nanos_before = self.cpu_nanos();
+    }
+
+    /// Returns the thread's CPU time, if the user would otherwise be delayed for having waited for the commands of other threads.
+    fn cpu_nanos(&self) -> Option<u64> {
+        (self.has_other_threads && self.usage.as_ref()?.limits_cpu()).then(clock::thread_cpu_nanos)
     }
 
     /// Adds what the thread has done for the present user to the user's counters and budgets. The rates are checked
@@ -97,7 +109,11 @@ impl Meter {
             out_bytes: self.stats.net_out_bytes.get(),
             nanos: self.stats.cycles.nanos.get() + uncounted.as_nanos() as u64,
         };
-        let work = total.since(&std::mem::replace(&mut self.before, total));
+        let mut work = total.since(&std::mem::replace(&mut self.before, total));
+        let cpu_nanos = self.cpu_nanos();
+        if let Some((now, before)) = cpu_nanos.zip(std::mem::replace(&mut self.cpu_nanos_before, cpu_nanos)) {
+            work.nanos = work.nanos.min(now.saturating_sub(before));
+        }
         self.check_at = 0;
         if let Some(usage) = &self.usage {
             usage.spend(&work, clock::steady_ms);
@@ -165,7 +181,7 @@ impl Meter {
         if usage.wait_ms(now_ms).is_none() {
             let commands = usage.commands_left(now_ms).clamp(1, COMMANDS_PER_CHECK);
             self.check_at = self.commands() + commands;
-            self.check_time = (usage.limit(Resource::Cpu) > 0).then(|| clock::monotonic() + TIME_PER_CHECK);
+            self.check_time = usage.limits_cpu().then(|| clock::monotonic() + TIME_PER_CHECK);
             return false;
         }
         let delay = Some(Delay::begin(usage));
