@@ -185,6 +185,10 @@ impl Usage {
         }
     }
 
+    pub fn is_at_connection_limit(&self) -> bool {
+        (1..=self.connections.load(Relaxed)).contains(&self.limit(Resource::Connections))
+    }
+
     pub fn is_over_memory(&self) -> bool {
         let limit_bytes = self.limit(Resource::Memory);
         limit_bytes > 0 && self.memory_bytes.load(Relaxed) > limit_bytes

@@ -190,6 +190,28 @@ fn a_slow_search_delays_neither_writes_nor_searches_of_its_index() {
 }
 
 #[test]
+fn a_client_that_stops_sending_gets_its_quick_searches_and_ends_a_slow_one() {
+    use std::io::{Read, Write};
+    let (server, mut client) = start(&[]);
+    let pipe = |commands: &str| {
+        let (mut socket, mut replies) =
+            (std::net::TcpStream::connect(("127.0.0.1", server.port)).unwrap(), String::new());
+        socket.write_all(commands.as_bytes()).unwrap();
+        socket.shutdown(std::net::Shutdown::Write).unwrap();
+        _ = socket.read_to_string(&mut replies);
+        replies
+    };
+    wait_until("the searches are quick", SOON, || {
+        pipe(&"FT.SEARCH idx *\r\n".repeat(20)) == "*1\r\n:0\r\n".repeat(20)
+    });
+    let query = slow_query(&mut client, 50_000);
+    run(&mut client, "CLIENT SETNAME searcher");
+    client.send(&["FT.SEARCH", "words", &query, "TIMEOUT", "0"]);
+    drop(client);
+    wait_until("the client is gone", SOON, || !server.ask_line("CLIENT LIST").contains("searcher"));
+}
+
+#[test]
 fn the_cpu_limit_of_a_user_includes_its_searches() {
     let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=2%", "search-timeout 0"]);
     let query = slow_query(&mut client, 10);

@@ -4,7 +4,7 @@ use super::Closed;
 use super::lookahead::Lookahead;
 use protocol::link::LinkEnd;
 use protocol::request::Progress;
-use session::{Conn, SessionFlags};
+use session::{Conn, SessionFlags, Wait};
 use stats::ThreadStats;
 use std::collections::BTreeSet;
 use std::io;
@@ -108,5 +108,9 @@ impl Input {
 #[inline]
 pub fn is_suspended(conn: &Conn) -> bool {
     let has_sent_much = || conn.input.len() >= MOST_WAITING_BYTES;
-    conn.waiting.as_ref().is_some_and(|waiting| waiting.wait.stops_reading() || has_sent_much())
+    conn.waiting.as_ref().is_some_and(|waiting| {
+        waiting.wait.stops_reading()
+            || has_sent_much()
+            || conn.peer_closed && matches!(waiting.wait, Wait::Search)
+    })
 }

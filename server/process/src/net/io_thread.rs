@@ -5,7 +5,7 @@ use super::reassign::Plan;
 use super::turn::Turn;
 use super::waits::{self, WaitCheck, Waits};
 use super::worker::Worker;
-use super::{Closed, busy_server, input};
+use super::{Closed, busy_server, input, limits};
 use commands::exec::end_command;
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -182,7 +182,7 @@ impl IoThread {
         self.work_on(turn, token, |worker, turn, conn| {
             conn.peer_closed |= ready.closed;
             if turn.limits_user_of(conn) && !worker.meter.may_serve(conn) {
-                return if conn.peer_closed { Err(Closed) } else { Ok(()) };
+                return if limits::is_abandoned(conn, turn.batch.now_ms) { Err(Closed) } else { Ok(()) };
             }
             if ready.writable && !conn.is_sent() {
                 worker.flush(turn, conn)?;
@@ -243,11 +243,13 @@ impl IoThread {
                 self.resume(turn, token, None);
             }
         }
+        let batch_ms = turn.batch.now_ms;
         self.waits.delayed.begin_round();
         while let Some(client) = self.waits.delayed.pop() {
             if let Some(conn) = turn.state().get_mut(client)
                 && conn.waiting.as_ref().is_some_and(|waiting| matches!(waiting.wait, Wait::Delayed))
             {
+                conn.session.last_used_ms = batch_ms;
                 let token = conn.token;
                 self.resume(turn, token, None);
             }

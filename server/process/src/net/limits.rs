@@ -3,8 +3,8 @@
 use super::Closed;
 use commands::exec::{Batch, reply_limit};
 use config::{BufferLimit, Settings};
-use os::log;
-use session::{ClientType, Conn, SMALL_REPLIES_BYTES, SessionFlags, View};
+use os::{clock, log};
+use session::{ClientType, Conn, SMALL_REPLIES_BYTES, SessionFlags, View, Wait};
 use stats::ThreadStats;
 
 /// The buffers of a connection are shrunk after this idle time.
@@ -13,6 +13,10 @@ const SPARE_ROOM_MS: i64 = 2_000;
 const UNAUTHENTICATED_OUTPUT_BYTES: usize = SMALL_REPLIES_BYTES + 1024;
 /// The time for a login if connections are needed for other clients.
 const LOGIN_MS: i64 = 10_000;
+/// A client that has closed its side waits this long for progress.
+const LINGER_MS: i64 = 10_000;
+/// Its search gets less time, because that keeps a core busy.
+const SEARCH_LINGER_MS: i64 = 1_000;
 /// The maximum query buffer before authentication: an AUTH with the longest name and password.
 const UNAUTHENTICATED_INPUT_BYTES: usize = 33 * 1024;
 
@@ -75,11 +79,31 @@ pub fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
 /// Whether a client that has closed its side has waited long enough for its last replies. Most such clients have given up,
 /// and while a disk hangs, their attempts would use up `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
-    const LINGER_MS: i64 = 10_000;
+    if conn.peer_closed
+        && conn.waiting.as_ref().is_some_and(|waiting| matches!(waiting.wait, Wait::Delayed | Wait::Search))
+    {
+        return is_full || is_abandoned(conn, now_ms);
+    }
     conn.peer_closed
         && conn.session.is(SessionFlags::CLOSE_AFTER_REPLY)
         && (conn.held_until > 0 || !conn.uncommitted.is_empty())
         && (is_full || now_ms - conn.session.last_used_ms > LINGER_MS)
+}
+
+/// Whether a waiting client has closed its side, and its remaining commands are dropped. They are kept during short waits that
+/// Redis does not have, for clients like `printf … | nc`.
+pub fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
+    let idle_ms = now_ms - conn.session.last_used_ms;
+    conn.peer_closed
+        && match conn.waiting.as_ref().map(|waiting| waiting.wait) {
+            Some(Wait::Indexing) => false,
+            Some(Wait::Search) => idle_ms > SEARCH_LINGER_MS,
+            Some(Wait::Delayed) => conn.session.metered_usage().is_some_and(|usage| {
+                usage.is_at_connection_limit()
+                    || idle_ms + usage.wait_ms(clock::steady_ms()).unwrap_or(0) > LINGER_MS
+            }),
+            _ => true,
+        }
 }
 
 /// Whether a client has exceeded `timeout`. Replicas, monitors, subscribers and blocked clients may be idle.

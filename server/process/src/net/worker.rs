@@ -2,7 +2,7 @@
 
 use super::busy_server::ClientServer;
 use super::input::{self, Input, Parser};
-use super::limits::{close_for_query, is_query_too_large};
+use super::limits::{close_for_query, is_abandoned, is_query_too_large};
 use super::memory::ClientEviction;
 use super::meter::Meter;
 use super::outbox::{Outbox, Phase, REPLIES_BYTES};
@@ -87,10 +87,7 @@ impl Worker {
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
     pub fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if input::is_suspended(conn) {
-            // The writes of a client that only the indexes delay are not lost when it disconnects.
-            let is_indexing =
-                conn.waiting.as_ref().is_some_and(|waiting| matches!(waiting.wait, Wait::Indexing));
-            return if conn.peer_closed && !is_indexing { Err(Closed) } else { Ok(()) };
+            return if is_abandoned(conn, turn.batch.now_ms) { Err(Closed) } else { Ok(()) };
         }
         if turn.holds_for_receipt(conn) {
             // Further writes would make the replies wait for ever more messages.
