@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 const NANOS_PER_MS: i64 = 1_000_000;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
+const NANOS_PER_PERCENT: u64 = NANOS_PER_SECOND as u64 / 100;
 /// A user that has consumed less than its limit may catch up on this much time at once.
 const SAVED_NANOS: i64 = NANOS_PER_SECOND;
 /// A user waits at most this long, even if a single command has consumed more.
@@ -25,9 +26,16 @@ struct Budget {
 }
 
 impl Budget {
-    fn spend(&self, amount: u64, per_second: u64, now_nanos: i64) {
+    fn nanos_to_earn(amount: u64, per_second: u64) -> i64 {
         let nanos = u128::from(amount) * NANOS_PER_SECOND as u128 / u128::from(per_second);
-        let nanos = i64::try_from(nanos).unwrap_or(i64::MAX).min(DEBT_MAX_NANOS);
+        i64::try_from(nanos).unwrap_or(i64::MAX).min(DEBT_MAX_NANOS)
+    }
+
+    fn spend(&self, amount: u64, per_second: u64, now_nanos: i64) {
+        self.add_debt(Budget::nanos_to_earn(amount, per_second), now_nanos);
+    }
+
+    fn add_debt(&self, nanos: i64, now_nanos: i64) {
         let spent = |at: i64| Some((at.max(now_nanos - SAVED_NANOS) + nanos).min(now_nanos + DEBT_MAX_NANOS));
         let _ = self.earned_at_nanos.fetch_update(Relaxed, Relaxed, spent);
     }
@@ -73,6 +81,8 @@ pub struct Usage {
     ops: Budget,
     bytes: Budget,
     cpu: Budget,
+    /// The moving average of the CPU time of the user's searches.
+    search_nanos: AtomicU64,
     pub connections: AtomicU64,
     pub memory_bytes: AtomicU64,
     /// The number of connections that are delayed at present.
@@ -134,7 +144,6 @@ impl Usage {
 
     /// The rates with a limit: their budget, their limit per second, and the consumption that counts.
     fn rates(&self) -> impl Iterator<Item = (&Budget, u64, fn(&Work) -> u64)> {
-        const NANOS_PER_PERCENT: u64 = NANOS_PER_SECOND as u64 / 100;
         let ops: fn(&Work) -> u64 = |work| work.commands;
         let bytes: fn(&Work) -> u64 = |work| work.in_bytes + work.out_bytes;
         let cpu: fn(&Work) -> u64 = |work| work.nanos;
@@ -157,6 +166,26 @@ impl Usage {
             let now_nanos = now_ms() * NANOS_PER_MS;
             self.rates()
                 .for_each(|(budget, per_second, amount)| budget.spend(amount(work), per_second, now_nanos));
+        }
+    }
+
+    /// Spends the expected CPU time of a search, and returns a function that replaces it with the real one. Otherwise, all
+    /// connections of the user would begin a search whenever its budget is positive.
+    pub fn begin_search(self: Arc<Self>, now_ms: fn() -> i64) -> impl FnOnce(u64) {
+        let expected = self.search_nanos.load(Relaxed);
+        self.correct_cpu(0, expected, now_ms);
+        move |nanos| {
+            self.search_nanos.store(nanos.midpoint(self.search_nanos.load(Relaxed)), Relaxed);
+            self.correct_cpu(expected, nanos, now_ms);
+            self.totals.nanos.fetch_add(nanos, Relaxed);
+        }
+    }
+
+    fn correct_cpu(&self, old_nanos: u64, new_nanos: u64, now_ms: fn() -> i64) {
+        let per_second = self.limit(Resource::Cpu) * NANOS_PER_PERCENT;
+        if per_second > 0 {
+            let [old, new] = [old_nanos, new_nanos].map(|nanos| Budget::nanos_to_earn(nanos, per_second));
+            self.cpu.add_debt(new - old, now_ms() * NANOS_PER_MS);
         }
     }
 
@@ -316,6 +345,16 @@ mod tests {
         limits.apply(b"cpu=2%").unwrap();
         usage.set_limits(&limits);
         assert_eq!(usage.wait_ms(NOW_MS), None);
+    }
+
+    #[test]
+    fn a_running_search_counts_like_the_earlier_ones() {
+        let usage = limited(&["cpu=100%"]);
+        usage.clone().begin_search(|| NOW_MS)(1_000_000_000);
+        let end = usage.clone().begin_search(|| NOW_MS);
+        assert_eq!(usage.wait_ms(NOW_MS), Some(500));
+        end(100_000_000);
+        assert_eq!(usage.wait_ms(NOW_MS), Some(100));
     }
 
     #[test]

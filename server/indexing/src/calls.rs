@@ -117,6 +117,7 @@ impl Call<'_> {
         let refused = |reply| SearchError::Refused { address: name.clone(), reply };
         match value.error() {
             None => parse(&value).ok_or_else(|| refused("its reply is not understood".into())),
+            Some(text) if *text == *SearchError::TIMEOUT.to_string() => Err(SearchError::TIMEOUT),
             Some(text) if text.starts_with("NOINDEX") => Err(SearchError::OtherIndex),
             Some(text) if text.starts_with("TRYAGAIN") || text.starts_with("READONLY") => {
                 Err(SearchError::Unsettled)

@@ -1,6 +1,6 @@
 //! The CPU time of a search on all nodes.
 
-use os::limits::cpu_of_thread;
+use os::clock::thread_cpu_nanos;
 use std::cell::Cell;
 
 thread_local! {
@@ -9,13 +9,18 @@ thread_local! {
 
 /// Runs a job. Also returns its CPU time in nanoseconds, with that of the shards that have answered it.
 pub fn with_cpu_nanos<T>(job: impl FnOnce() -> T) -> (T, u64) {
-    let before = cpu_of_thread();
+    let before = thread_cpu_nanos();
     let result = job();
-    let after = cpu_of_thread();
-    let nanos = ((after.user + after.system - before.user - before.system) * 1e9) as u64;
+    let nanos = thread_cpu_nanos() - before;
     (result, nanos.saturating_add(NANOS_OF_OTHER_NODES.take()))
 }
 
 pub(crate) fn count_other_node(nanos: u64) {
     NANOS_OF_OTHER_NODES.set(NANOS_OF_OTHER_NODES.get().saturating_add(nanos));
+}
+
+/// Runs this node's part of a search. If it fails, the answers of the other shards are not read, so each counts as much as this one.
+pub(crate) fn beside_shards<T, E>(others: usize, part: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    let before = thread_cpu_nanos();
+    part().inspect_err(|_| count_other_node((thread_cpu_nanos() - before) * others as u64))
 }

@@ -185,7 +185,12 @@ impl Searches {
         let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
         // Such a job changes the catalog or deletes keys, and a later WAIT must cover that.
         let writes = index.is_none();
-        pool.run(index.map_or(0, |index| std::ptr::from_ref(index).addr()), move || {
+        // A user with a limit of CPU time has its own lanes, so that other users do not queue behind its searches.
+        let user = session
+            .metered_usage()
+            .filter(|usage| usage.limits_cpu())
+            .map_or(0, |usage| Arc::as_ptr(usage).addr());
+        pool.run(index.map_or(0, |index| std::ptr::from_ref(index).addr() ^ user), move || {
             let (data, mut reply) = (&searches.data, Vec::new());
             let ticket = match job(&searches, &mut reply) {
                 Ok(()) => Ticket { confirms_write: writes, ..data.commits.ticket_for_all(&data.log) },

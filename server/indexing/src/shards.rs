@@ -3,7 +3,7 @@
 use crate::claim::Claim;
 use crate::messages::{self, Answer};
 use crate::question::{KeySet, Place, Query, Question, Scope};
-use crate::{Deadline, Result, SearchError, Searches, with_cpu_nanos};
+use crate::{Deadline, Result, SearchError, Searches, cpu, with_cpu_nanos};
 use cluster_bus::{Machine, NodeId, SlotSet};
 use protocol::Value;
 use search::Stats;
@@ -140,6 +140,7 @@ impl Searches {
         let own = routing.myself().master.filter(|_| reads_here).unwrap_or(routing.me);
         let others = claim.owners.iter().filter(|&&owner| owner != own).map(|&owner| routing.node(owner));
         let calls: Vec<_> = others.map(|node| (node, self.send(node, command, deadline))).collect();
+        let here = || cpu::beside_shards(calls.len(), here);
         let mut parts = Vec::from_iter(claim.owners.contains(&own).then(here).transpose()?);
         for (node, call) in calls {
             parts.push(call.reply(parse).or_else(|error| {

@@ -223,6 +223,21 @@ fn the_cpu_limit_of_a_user_includes_its_searches() {
 }
 
 #[test]
+fn other_users_do_not_queue_behind_the_searches_of_a_limited_one() {
+    let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=1000%", "search-timeout 0"]);
+    let (query, count) =
+        (slow_query(&mut client, 10_000), std::thread::available_parallelism().unwrap().get() + 20);
+    assert_eq!(found(&mut client, "words", "*"), "1 text");
+    let mut slow = Vec::from_iter((0..count).map(|_| server.client()));
+    slow.iter_mut().for_each(|client| run(client, "AUTH ann x"));
+    slow.iter_mut().for_each(|client| client.send(&["FT.SEARCH", "words", &query]));
+    wait_until("the searches have begun", SOON, || {
+        server.ask_line("CLIENT LIST").matches("cmd=ft.search").count() > count
+    });
+    assert_eq!(found(&mut client, "words", "*"), "1 text");
+}
+
+#[test]
 fn libraries_recognize_a_missing_index_and_the_positions_in_its_figures() {
     let (server, _) = start(&[]);
     let error = server.ask_line("FT.INFO other");

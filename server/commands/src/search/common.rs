@@ -2,7 +2,6 @@
 
 use super::rights::{self, Use};
 use crate::common::prelude::*;
-use acl::Work;
 use indexing::{Deadline, MemoryLimit, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
@@ -100,11 +99,13 @@ pub fn reply_later(
     index: Option<&LiveIndex>,
     job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
-    let usage = cx.session.metered_usage().cloned();
+    let count_cpu = cx.session.metered_usage().map(|usage| usage.clone().begin_search(os::clock::steady_ms));
     let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
     cx.server.searches.submit(reach, index, cx.session, move |searches, out| {
         let (result, nanos) = with_cpu_nanos(|| limit.run(|| job(searches, out)));
-        usage.iter().for_each(|usage| usage.spend(&Work { nanos, ..Work::default() }, os::clock::steady_ms));
+        if let Some(count_cpu) = count_cpu {
+            count_cpu(nanos);
+        }
         result
     })?;
     cx.wait = Some(Wait::Search);
