@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use protocol::ArgVec;
 use search::{Aggregation, CursorOptions, Table};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use store::LiveIndex;
 
 const DEFAULT_COUNT: usize = 1000;
 /// A cursor reads at least so many keys at once, because FILTER may drop most of them.
@@ -18,11 +20,19 @@ const ID_MAX: u64 = i32::MAX as u64;
 
 pub(crate) type Cursors = Mutex<BTreeMap<u64, Cursor>>;
 
+/// The user that a cursor belongs to.
+#[derive(Clone)]
+pub struct CursorOwner {
+    pub name: Vec<u8>,
+    /// The limit for all its cursors, or 0.
+    pub limit_bytes: u64,
+}
+
 pub struct Cursor {
     /// 0 until the cursor is kept.
     id: u64,
     index: Vec<u8>,
-    user: Vec<u8>,
+    user: CursorOwner,
     /// The keys that the user could read when it opened the cursor.
     patterns: Option<Vec<Box<[u8]>>>,
     rows: Table,
@@ -36,11 +46,11 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    pub fn new<Q>(query: &Query<Q>, user: &[u8], options: CursorOptions, rows: Table) -> Cursor {
+    pub fn new<Q>(query: &Query<Q>, user: &CursorOwner, options: CursorOptions, rows: Table) -> Cursor {
         Cursor {
             id: 0,
             index: query.index.definition.name().to_vec(),
-            user: user.to_vec(),
+            user: user.clone(),
             patterns: query.patterns.clone(),
             rows,
             unread: None,
@@ -74,7 +84,7 @@ impl Searches {
     pub fn open_cursor(
         &self,
         query: &Query<Aggregation>,
-        user: &[u8],
+        user: &CursorOwner,
         options: CursorOptions,
         place: Place,
     ) -> Result<Cursor> {
@@ -125,15 +135,21 @@ impl Searches {
         cursor.max_idle_ms = cursor.max_idle_ms.min(settings.search_cursor_max_idle_ms);
         let mut cursors = self.cursors.lock();
         if cursor.id == 0 {
-            let others =
-                cursors.values().filter(|other| other.index == cursor.index && other.user == cursor.user);
+            let others = cursors
+                .values()
+                .filter(|other| other.index == cursor.index && other.user.name == cursor.user.name);
             if others.count() >= settings.search_index_cursor_limit {
                 return Err(SearchError::TooManyCursors(settings.search_index_cursor_limit));
             }
         }
         if cursor.memory.bytes() > old_bytes {
-            let bytes: usize = cursors.values().chain([&cursor]).map(|cursor| cursor.memory.bytes()).sum();
-            if bytes as u64 > MemoryLimit::new(&settings, 0).all_bytes {
+            let (all, bytes) =
+                (cursors.values().chain([&cursor]), |cursor: &Cursor| cursor.memory.bytes() as u64);
+            let own_bytes: u64 =
+                all.clone().filter(|other| other.user.name == cursor.user.name).map(bytes).sum();
+            if all.map(bytes).sum::<u64>() > MemoryLimit::new(&settings, 0).all_bytes
+                || (1..own_bytes).contains(&cursor.user.limit_bytes)
+            {
                 return Err(SearchError::NoRoomForCursor);
             }
         }
@@ -143,12 +159,16 @@ impl Searches {
         Ok(cursors.entry(cursor.id).or_insert(cursor).id)
     }
 
+    pub fn index_of_cursor(&self, id: u64) -> Option<Arc<LiveIndex>> {
+        self.data.indexes.current().get(&self.cursors.lock().get(&id)?.index).cloned()
+    }
+
     /// Removes a cursor of this user and index. It is not returned if the user has lost rights.
-    pub fn take_cursor<Q>(&self, query: &Query<Q>, user: &[u8], id: u64) -> Option<Cursor> {
+    pub fn take_cursor<Q>(&self, query: &Query<Q>, user: &CursorOwner, id: u64) -> Option<Cursor> {
         let mut cursors = self.cursors.lock();
-        cursors
-            .get(&id)
-            .filter(|cursor| cursor.user == user && cursor.index == query.index.definition.name())?;
+        cursors.get(&id).filter(|cursor| {
+            cursor.user.name == user.name && cursor.index == query.index.definition.name()
+        })?;
         let is_valid = |cursor: &Cursor| {
             !cursor.has_expired(clock::steady_ms()) && cursor.is_readable_with(query.patterns.as_deref())
         };

@@ -31,7 +31,7 @@ mod aggregation;
 mod cursors;
 
 pub use cpu::with_cpu_nanos;
-pub use cursors::Cursor;
+pub use cursors::{Cursor, CursorOwner};
 pub use deadline::Deadline;
 pub use error::SearchError;
 pub use memory_limit::MemoryLimit;

@@ -154,3 +154,23 @@ fn cursors_evict_nothing_and_load_only_their_pages() {
     run(client, "SET a b");
     assert_eq!(server.info_number("evicted_keys"), 0);
 }
+
+#[test]
+fn the_cursors_of_a_user_stay_within_its_limit_of_memory() {
+    let (server, mut other) = start(&["user ann on nopass ~* +@all limit:memory=1mb"]);
+    let (client, open) = (&mut server.client(), "FT.AGGREGATE idx * LOAD * SORTBY 1 @n WITHCURSOR COUNT 1");
+    (0..20).for_each(|n| run(client, &format!("HSET doc:{n} n {n} body {}", "x".repeat(10_000))));
+    (0..10).for_each(|_| run(&mut other, open));
+    run(client, &format!("AUTH ann x\n {open}"));
+    assert!((0..10).any(|_| ask(client, open).starts_with("-OOM")));
+    run(&mut other, open);
+}
+
+#[test]
+fn a_cursor_keeps_its_index_when_the_alias_moves() {
+    let (_server, mut client) = start(&[]);
+    run(&mut client, "HSET doc:1 n 1\n HSET doc:2 n 1\n FT.ALIASADD live idx\n FT.CREATE new SCHEMA t TEXT");
+    let (_, id) = page(&mut client, "FT.AGGREGATE live * LOAD 1 @n WITHCURSOR COUNT 1");
+    run(&mut client, "FT.ALIASUPDATE live new");
+    assert_eq!(ask(&mut client, &format!("FT.CURSOR READ live {id} COUNT 5")), "1 n 1 0");
+}

@@ -4,16 +4,20 @@ use super::common::{deadline, find, query, refusal, run};
 use super::rights::Use;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
-use indexing::{Cursor, Deadline, Place, Query, SearchError, Searches};
+use indexing::{Cursor, CursorOwner, Deadline, Place, Query, SearchError, Searches};
 use os::clock;
 use protocol::{ArgVec, Reply, Resp};
 use search::{Aggregation, Hybrid, Table};
 use std::sync::Arc;
 use store::LiveIndex;
 
+fn owner(cx: &Cx<'_>) -> CursorOwner {
+    let limit_bytes = cx.session.metered_usage().map_or(0, |usage| usage.limit(acl::Resource::Memory));
+    CursorOwner { name: cx.session.user_name().to_vec(), limit_bytes }
+}
+
 fn aggregate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, user, resp) =
-        (query::<Aggregation>(cx, args)?, cx.session.user_name().to_vec(), cx.reply.resp);
+    let (query, user, resp) = (query::<Aggregation>(cx, args)?, owner(cx), cx.reply.resp);
     run(cx, &query.index.clone(), move |searches, place, out| {
         let Some(options) = query.request.cursor else {
             let table = searches.aggregate(&query, place)?;
@@ -67,7 +71,7 @@ pub fn reply_hybrid(
 fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Search)?;
     let query = hybrid_query(cx, args, index)?;
-    let (user, resp) = (cx.session.user_name().to_vec(), cx.reply.resp);
+    let (user, resp) = (owner(cx), cx.reply.resp);
     run(cx, &query.index.clone(), move |searches, place, out| {
         let is_late = &|| query.deadline.has_passed();
         let Some(options) = query.request.cursor else {
@@ -97,11 +101,14 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, ReplyError> {
     let (index, patterns) = (find(cx, args, Use::Search)?, readable_patterns(cx, args));
     let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
+    // An alias may have moved since the cursor was opened.
+    let is_alias = args.argv().get(2) != index.definition.name();
+    let index = cx.server.searches.index_of_cursor(request).filter(|_| is_alias).unwrap_or(index);
     Ok(Query { index, request, args: ArgVec::default(), patterns, deadline: deadline(cx, None) })
 }
 
 fn read_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (query, user, resp) = (cursor_query(cx, args)?, cx.session.user_name().to_vec(), cx.reply.resp);
+    let (query, user, resp) = (cursor_query(cx, args)?, owner(cx), cx.reply.resp);
     // Clients repeat the options of WITHCURSOR.
     if args.flag("MAXIDLE") {
         args.u64()?;
@@ -119,7 +126,7 @@ fn read_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn delete_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let query = cursor_query(cx, args)?;
-    let cursor = cx.server.searches.take_cursor(&query, cx.session.user_name(), query.request);
+    let cursor = cx.server.searches.take_cursor(&query, &owner(cx), query.request);
     cursor.map(|_| cx.reply.ok()).ok_or(ReplyError::fixed("Cursor does not exist"))
 }
 
