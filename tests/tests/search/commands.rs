@@ -152,6 +152,15 @@ fn a_user_who_reads_and_writes_can_search_but_not_manage_indexes() {
     }
 }
 
+#[test]
+fn a_user_who_only_reads_cannot_delete_keys_with_a_temporary_index() {
+    let (_server, mut client) = start(&["user ann on nopass ~* +@all -@write"]);
+    let create = "FT.CREATE temporary TEMPORARY 1 SCHEMA n NUMERIC";
+    run(&mut client, "AUTH ann x\n FT.CREATE lasting SCHEMA n NUMERIC");
+    assert!(client.call_line(create).to_string().starts_with("-NOPERM"));
+    run(&mut client, &format!("ACL SETUSER ann +hset\n {create}"));
+}
+
 /// Creates the index `words`, and returns a query that compares each of its 20,000 words so many times.
 fn slow_query(client: &mut Client, times: usize) -> String {
     run(client, "FT.CREATE words PREFIX 1 text SCHEMA text TEXT NOSTEM");

@@ -26,7 +26,7 @@ fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(EXISTS);
     }
     let definition = Definition::parse(&words).map_err(refusal)?;
-    rights::check(cx, args, &definition, Use::Change)?;
+    rights::check_creation(cx, args, &definition)?;
     change(cx, args, &[], move |set| match set.resolve(definition.name()) {
         Some(_) => Err(EXISTS),
         None => Ok((defining(&definition), None)),

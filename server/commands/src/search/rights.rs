@@ -33,17 +33,24 @@ pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpos
     let Some(denied) = prefixes.find(|prefix| !rules.allows_prefix(&call, prefix, flags)) else {
         return Ok(());
     };
+    Err(refuse(cx, args, (DenialReason::AllKeys, &[denied, b"*"].concat())))
+}
+
+/// FT.CREATE is not in `@write`, but a temporary index deletes its keys. So a user who may only read cannot create one.
+pub fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
+    if definition.idle_max_ms.is_some()
+        && restricted_user(cx.session).is_some_and(|user| !user.rules().has_write_command())
+    {
+        return Err(refuse(cx, args, (DenialReason::Command, cx.command.full_name.as_bytes())));
+    }
+    check(cx, args, definition, Use::Change)
+}
+
+fn refuse(cx: &Cx<'_>, args: &Args<'_>, denial: (DenialReason, &[u8])) -> ReplyError {
     let context = match (cx.in_script, cx.in_transaction) {
         (true, _) => Context::Lua,
         (false, true) => Context::Multi,
         (false, false) => Context::Toplevel,
     };
-    let pattern = [denied, b"*"].concat();
-    Err(no_perm(&deny(
-        cx.server,
-        cx.session,
-        (cx.command, args.argv()),
-        context,
-        (DenialReason::AllKeys, &pattern),
-    )))
+    no_perm(&deny(cx.server, cx.session, (cx.command, args.argv()), context, denial))
 }
