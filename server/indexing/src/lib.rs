@@ -61,6 +61,8 @@ const INDEXER_TICK: Duration = Duration::from_secs(1);
 const INDEXER_NAP: Duration = Duration::from_millis(1);
 /// It does so many steps for one index before it looks at all others, which may be thousands.
 const INDEXER_STEPS: usize = 32;
+/// A look at all indexes takes time. Unless one has more to do, it naps once for so many of them.
+const INDEXES_PER_NAP: usize = 200;
 
 pub struct Searches {
     data: Arc<Dataset>,
@@ -135,8 +137,14 @@ impl Searches {
         let mut was_busy = false;
         loop {
             let mut has_worked = self.data.restore_graphs();
+            let (mut indexes, mut most_steps) = (0, 0);
             for index in self.data.indexes.current().iter() {
-                has_worked |= (0..INDEXER_STEPS).take_while(|_| self.work_on(index)).count() > 0;
+                indexes += 1;
+                most_steps = most_steps.max((0..INDEXER_STEPS).take_while(|_| self.work_on(index)).count());
+            }
+            has_worked |= most_steps > 0;
+            if most_steps < INDEXER_STEPS {
+                std::thread::sleep(INDEXER_NAP * (indexes / INDEXES_PER_NAP) as u32);
             }
             match (has_worked, std::mem::replace(&mut was_busy, has_worked)) {
                 (true, _) => {}
