@@ -355,6 +355,13 @@ class Workers(Part):
         for number, worker in enumerate(workers):
             worker.send(encode(["BLPOP", f"jobs:{number % self.queues}", 0]) * self.JOBS_EACH)
         stage.add_listeners(workers)
+        admin = stage.connect()
+
+        def have_shrunk() -> bool:
+            return not any("cmd=blpop" in c and "rbs=16384" in c for c in admin.call("CLIENT", "LIST").splitlines())
+
+        # Stock soon frees 15 KB of each new connection. After `maxmemory` is set, that would be room for keys.
+        stage.wait_until("the reply buffers have shrunk", have_shrunk)
         jobs = (["RPUSH", f"jobs:{number % self.queues}", "job"] for number in range(len(workers) * self.JOBS_EACH))
         return stage.sender(pipelines(jobs, 10))
 

@@ -129,7 +129,7 @@ class Comparison:
 
     def _judge(self, measure: Measure) -> Difference | None:
         rows = [row for row in ALLOWANCES if measure.name in row.measures and row.applies(self.scenario)]
-        allowed = sum(row.bound(self.scenario.data.times(self.size), self.size) for row in rows)
+        allowed = sum(row.bound(self.scenario.data.times(self.size)) for row in rows)
         causes = [row.reason for row in rows]
         if measure.name == "keys evicted" and self.scenario.has(Deletion):
             first = self.large[0]

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from clients import WRITERS, HotKeys, Searcher, Workers
+from clients import WRITERS, HotKeys, Searcher
 from data import MB, Data
 from scenario import Scenario
 from stage import Figure
@@ -163,8 +163,8 @@ class Allowance:
 
     measures: tuple[str, ...]
     applies: Callable[[Scenario], bool]
-    # In the unit of the measures, from the data at its real size and that size.
-    bound: Callable[[Data, int], float]
+    # In the unit of the measures, from the data at its real size.
+    bound: Callable[[Data], float]
     reason: str
 
 
@@ -177,25 +177,19 @@ ALLOWANCES = [
     Allowance(
         ("memory at the start", "peak memory", "memory at the end", "used memory (growth after the clients have left)"),
         lambda scenario: scenario.has(Searcher),
-        lambda data, _: 6 * _indexed_mb(data),
+        lambda data: 6 * _indexed_mb(data),
         "only Balas has an index",
     ),
     Allowance(
         ("additional memory",),
         lambda scenario: scenario.has(Searcher) and scenario.has(*WRITERS, HotKeys),
-        lambda data, _: 3 * _indexed_mb(data),
+        lambda data: 3 * _indexed_mb(data),
         "only Balas indexes what is written, which is up to half of the data",
     ),
     Allowance(
         ("CPU time",),
         lambda scenario: scenario.has(Searcher),
-        lambda data, _: 0.15 * _indexed_mb(data),
+        lambda data: 0.15 * _indexed_mb(data),
         "only Balas indexes and searches",
-    ),
-    Allowance(
-        ("keys evicted",),
-        lambda scenario: scenario.has(Workers),
-        lambda data, size: 100 * Workers.CONNECTIONS * size * 15 * 1024 / data.estimated_memory_bytes,
-        "stock shrinks the buffer of each new connection by 15 KB after `maxmemory` is set, which is room for keys",
     ),
 ]
