@@ -180,12 +180,14 @@ fn delayed_clients_can_be_killed_and_can_disconnect() {
 }
 
 #[test]
-fn a_delayed_client_without_replies_loses_nothing_when_it_disconnects() {
-    let server = Server::start(Kind::Balas, &[]);
-    create_alice(&server, "limit:ops=100");
-    log_in(&server).send_bytes(format!("CLIENT REPLY OFF\r\n{}", "INCR n\r\n".repeat(130)).as_bytes());
-    wait_until("all commands have run", SOON, || server.ask(&["GET", "n"]) == "130");
-    wait_until("the connection is closed", SOON, || usage(&server, "connections") == 0);
+fn a_delayed_client_loses_nothing_when_it_disconnects() {
+    for mode in ["OFF", "ON"] {
+        let server = Server::start(Kind::Balas, &[]);
+        create_alice(&server, "limit:ops=100");
+        log_in(&server).send_bytes(format!("CLIENT REPLY {mode}\r\n{}", "INCR n\r\n".repeat(130)).as_bytes());
+        wait_until("all commands have run", SOON, || server.ask(&["GET", "n"]) == "130");
+        wait_until("the connection is closed", SOON, || usage(&server, "connections") == 0);
+    }
 }
 
 #[test]

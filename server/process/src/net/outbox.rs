@@ -20,7 +20,9 @@ use config::AppendFsync;
 use keyspace::types::counted;
 use os::work_memory::{Charge, QUEUED};
 use os::{clock, write_some};
-use session::{Conn, Output, SMALL_REPLIES_BYTES, SessionFlags, SharedString, Ticket, has_memory_limit};
+use session::{
+    Conn, Output, SMALL_REPLIES_BYTES, SessionFlags, SharedString, Ticket, Wait, has_memory_limit,
+};
 use stats::ThreadStats;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -358,7 +360,8 @@ impl Outbox {
     /// that were read still run, as in Redis.
     #[cold]
     fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
-        if !conn.is_interrupted {
+        let wait = conn.waiting.as_ref().map(|waiting| waiting.wait);
+        if !conn.is_interrupted && !matches!(wait, Some(Wait::Delayed | Wait::Indexing | Wait::Search)) {
             return Err(Closed);
         }
         // If the error was temporary, later replies would take the place of the discarded ones.
