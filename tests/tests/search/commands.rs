@@ -280,3 +280,13 @@ fn a_word_on_which_its_stemmer_panics_is_found_as_it_is() {
     run(&mut client, "FT.CREATE greek LANGUAGE greek SCHEMA t TEXT\n HSET key t αντιθετε");
     assert_eq!(found(&mut client, "greek", "αντιθετε"), "1 key");
 }
+
+#[test]
+fn a_dictionary_is_shown_only_to_readers_of_its_prefix() {
+    let (_server, mut client) = start(&["user ann on nopass %R~ann:* +@all"]);
+    run(&mut client, "FT.DICTADD ann:words cab\n FT.DICTADD bob:words car\n AUTH ann x");
+    for command in ["FT.DICTDUMP", "FT.SPELLCHECK idx cat TERMS INCLUDE"] {
+        assert!(client.call_line(&format!("{command} ann:words")).to_string().contains("cab"));
+        assert!(client.call_line(&format!("{command} bob:words")).to_string().contains("NOPERM"));
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::aggregations::{hybrid_query, reply_hybrid};
 use super::common::{find, query, query_of, refusal, run};
-use super::rights::Use;
+use super::rights::{self, Use};
 use crate::common::prelude::*;
 use indexing::{Deadline, Place, Query, SearchError, Searches};
 use persistence::index_catalog::Kind;
@@ -103,6 +103,7 @@ fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (query, is_resp3) = (query::<SpellCheck>(cx, args)?, cx.reply.resp == Resp::V3);
     let set = cx.server.data.indexes.current();
     let dictionary = |name: &Vec<u8>| {
+        rights::check_prefixes(cx, args, std::slice::from_ref(name), Use::Inspect)?;
         let list = Some(set.catalog.list(Kind::Dictionary, name)).filter(|list| !list.is_empty());
         list.ok_or_else(|| ReplyError::new([b"Dict does not exist: ", &name[..]].concat()))
     };

@@ -45,7 +45,9 @@ fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> Handle
 }
 
 fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let list = cx.server.data.indexes.current().catalog.list(Kind::Dictionary, args.bytes()?);
+    let name = args.bytes()?;
+    rights::check_prefixes(cx, args, &[name.to_vec()], Use::Inspect)?;
+    let list = cx.server.data.indexes.current().catalog.list(Kind::Dictionary, name);
     let mut terms = Vec::from_iter(list.terms());
     terms.sort_unstable();
     cx.reply.set(terms.len());
