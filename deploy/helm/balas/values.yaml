@@ -14,6 +14,8 @@ masters: 3
 replicasPerMaster: 1
 # Confirms that the pods which an upgrade removes have left the cluster.
 allowFewerPods: false
+# Confirms one upgrade that can cause an outage or lose data. The refusal of that upgrade has the code.
+confirmUpgrade: ""
 
 # With `sync`, a master replies when its in-sync replicas have the write, so a failover loses no acknowledged write.
 replicationMode: async

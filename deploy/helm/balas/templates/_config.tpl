@@ -30,7 +30,21 @@ tls-cluster yes
 {{- end }}
 {{- end }}
 
-{{/* The last value of a directive. The argument is a list of its name and the text of a redis.conf. */}}
-{{- define "balas.directive" -}}
-{{- regexFindAll (printf `(?m)^ *%s +\S+` (first .)) (last .) -1 | last | default "" | splitList " " | last -}}
+{{/* The last value of each directive in the text of a redis.conf, as JSON, with the defaults that the checks need. */}}
+{{- define "balas.directives" -}}
+{{- $names := dict "dir" "." "dbfilename" "dump.rdb" "appenddirname" "appendonlydir" "appendfilename" "appendonly.aof" "cluster-config-file" "nodes.conf" }}
+{{- $found := merge (dict "port" "6379" "tls-cluster" "no" "tls-replication" "no" "cluster-databases" "1" "save" "3600 1") $names }}
+{{- range regexFindAll `(?m)^[ \t]*\w.*` . -1 }}
+{{- $words := regexSplit `\s+` (trim .) 2 }}
+{{- $name := first $words | lower | replace "slave" "replica" }}
+{{- $value := last $words | trimAll `"'` }}
+{{- $path := regexReplaceAll `^/data(/|$)` $value "" | clean }}
+{{- $_ := set $found $name (ternary $path (lower $value) (hasKey $names $name)) }}
+{{- end }}
+{{- toJson $found }}
+{{- end }}
+
+{{/* The replicas that a master needs for a write. The argument is the result of balas.directives. */}}
+{{- define "balas.minReplicas" -}}
+{{- max (get . "min-replicas-to-write") (ternary (get . "min-sync-replicas") 0 (eq (get . "replication-mode") "sync")) -}}
 {{- end }}

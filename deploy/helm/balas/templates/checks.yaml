@@ -47,8 +47,8 @@
 {{- $container := first $installed.spec.template.spec.containers }}
 {{- $oldCount := int $installed.spec.replicas }}
 {{- $count := include "balas.nodeCount" . | int }}
-{{- $oldConfig := dig "data" "redis.conf" "" $files }}
-{{- $newConfig := include "balas.config" . }}
+{{- $oldConfig := dig "data" "redis.conf" "" $files | include "balas.directives" | fromJson }}
+{{- $newConfig := include "balas.config" . | include "balas.directives" | fromJson }}
 
 {{- /* A secret that does not exist yet, or has been deleted, cannot be compared. */}}
 {{- range $container.env }}
@@ -61,10 +61,10 @@
 {{- end }}
 
 {{- /* A change of TLS replaces all pods at once, so old and new pods never meet. */}}
-{{- if eq (include "balas.directive" (list "tls-cluster" $oldConfig)) (include "balas.directive" (list "tls-cluster" $newConfig)) }}
+{{- if eq (get $oldConfig "tls-cluster") (get $newConfig "tls-cluster") }}
 {{- $hadNames := has "--cluster-announce-hostname" $container.args }}
 {{- $hasNames := eq (include "balas.endpointType" .) "hostname" }}
-{{- $preferred := include "balas.directive" (list "cluster-preferred-endpoint-type" (ternary $oldConfig $newConfig $hadNames)) }}
+{{- $preferred := get (ternary $oldConfig $newConfig $hadNames) "cluster-preferred-endpoint-type" }}
 {{- if and (ne $hadNames $hasNames) (eq $preferred "hostname") }}
 {{- fail "Pods would redirect clients to the host '?'. First upgrade with endpointType=hostname and 'cluster-preferred-endpoint-type ip' in config." }}
 {{- end }}
@@ -83,12 +83,12 @@
 {{- /* The job changes the shards while the pods are replaced, and a master that lacks replicas takes neither writes nor slots. */}}
 {{- $oldMasters := dig "data" "masters" .Values.masters $files | int }}
 {{- $oldReplicas := sub (div $oldCount $oldMasters) 1 }}
-{{- $oldMinimum := include "balas.directive" (list "min-sync-replicas" $oldConfig) | int }}
-{{- $newMinimum := include "balas.directive" (list "min-sync-replicas" $newConfig) | int }}
+{{- $oldMinimum := include "balas.minReplicas" $oldConfig | int }}
+{{- $newMinimum := include "balas.minReplicas" $newConfig | int }}
 {{- if and (gt (int .Values.masters) $oldMasters) (lt (int .Values.replicasPerMaster) $oldMinimum) }}
-{{- fail "The running pods would refuse writes with so few replicas. Lower minSyncReplicas first, in an upgrade of its own." }}
+{{- fail "The running pods would refuse writes with so few replicas. Lower minSyncReplicas or min-replicas-to-write first, in an upgrade of its own." }}
 {{- end }}
 {{- if and (lt (int .Values.masters) $oldMasters) (gt $newMinimum (max $oldReplicas $oldMinimum)) }}
-{{- fail "New pods would refuse writes until their shards have more replicas. Raise minSyncReplicas later, in an upgrade of its own." }}
+{{- fail "New pods would refuse writes until their shards have more replicas. Raise minSyncReplicas or min-replicas-to-write later, in an upgrade of its own." }}
 {{- end }}
 {{- end }}

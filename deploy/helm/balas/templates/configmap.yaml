@@ -1,4 +1,4 @@
-{{- $minInSync := ternary (int .Values.minSyncReplicas) 0 (eq (toString .Values.replicationMode) "sync") }}
+{{- $minReplicas := include "balas.config" . | include "balas.directives" | fromJson | include "balas.minReplicas" }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -8,7 +8,7 @@ data:
   redis.conf: |
     {{- include "balas.config" . | nindent 4 }}
   # For stop.sh: the other nodes of a shard that must be ready before one stops. With them, the shard accepts writes.
-  needed-peers: {{ min (add1 $minInSync) .Values.replicasPerMaster | quote }}
+  needed-peers: {{ min (add1 $minReplicas) .Values.replicasPerMaster | quote }}
   # For the job of the next upgrade.
   masters: {{ int .Values.masters | quote }}
   # For the checks of the next upgrade.

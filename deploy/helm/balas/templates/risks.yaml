@@ -1,0 +1,87 @@
+{{- /* Refuses the changes that can cause an outage or lose data, until they are confirmed. */}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
+{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
+{{- if and $installed $files }}
+{{- $pod := $installed.spec.template.spec }}
+{{- $container := first $pod.containers }}
+{{- $old := include "balas.directives" (get $files.data "redis.conf") | fromJson }}
+{{- $new := include "balas.directives" (include "balas.config" .) | fromJson }}
+{{- $oldReplicas := sub (div $installed.spec.replicas ($files.data.masters | default .Values.masters)) 1 | max 0 }}
+{{- $replicas := int .Values.replicasPerMaster }}
+{{- $risks := list }}
+
+{{- /* The directives that must not change, each with the effect of a change. */}}
+{{- $fixed := dict "dir" "New pods would not find their data." "cluster-config-file" "New pods would forget their cluster." }}
+{{- range list "tls-cluster" "tls-replication" }}
+{{- $_ := set $fixed . "Old and new pods could not connect, so you must delete all pods at once." }}
+{{- end }}
+{{- $needed := dict (ternary "tls-port" "port" (not (empty .Values.tls.enabled))) "6379" "http-port" "9121" "cluster-enabled" "yes" }}
+{{- $needed = merge $needed (dict "cluster-announce-port" "6379" "cluster-announce-tls-port" "6379" "cluster-announce-bus-port" "16379") }}
+{{- range $name, $value := set $needed "cluster-announce-ip" "" }}
+{{- if not (has (get $new $name) (list $value "")) }}
+{{- $_ := set $fixed $name "Clients, probes or other pods could not use the new pods." }}
+{{- end }}
+{{- end }}
+{{- if and (ne (include "balas.endpointType" .) "hostname") (eq (get $new "cluster-preferred-endpoint-type") "hostname") }}
+{{- $_ := set $fixed "cluster-preferred-endpoint-type" "Pods would redirect clients to the host '?'. Use endpointType." }}
+{{- end }}
+{{- if lt (get $new "cluster-databases" | int) (get $old "cluster-databases" | int) }}
+{{- $_ := set $fixed "cluster-databases" "The databases that go away must be empty, also in the AOF." }}
+{{- end }}
+{{- if min $oldReplicas $replicas }}
+{{- if and (contains "failover" (get $old "shutdown-on-sigterm")) (not (contains "failover" (get $new "shutdown-on-sigterm"))) }}
+{{- $_ := set $fixed "shutdown-on-sigterm" "Masters would stop without a handover." }}
+{{- end }}
+{{- else }}
+{{- /* A pod with save points writes a dump when it stops. An AOF can be left over from an earlier configuration. */}}
+{{- $sources := list "appendonly" "appenddirname" "appendfilename" }}
+{{- if eq $new.appendonly "no" }}
+{{- $sources = ternary (list "appendonly") (list "dbfilename") (or (empty $old.save) (contains "nosave" (get $old "shutdown-on-sigterm"))) }}
+{{- end }}
+{{- range $sources }}
+{{- $_ := set $fixed . "New pods could load old data, or none. Add replicas first, in an upgrade of its own." }}
+{{- end }}
+{{- end }}
+{{- range $name, $effect := $fixed }}
+{{- if ne (get $old $name) (get $new $name) }}
+{{- $risks = append $risks (printf "%s changes from '%s' to '%s'. %s" $name (get $old $name) (get $new $name) $effect) }}
+{{- end }}
+{{- end }}
+
+{{- if and (gt (include "balas.minReplicas" $new | int) $replicas) (le (include "balas.minReplicas" $old | int) $oldReplicas) }}
+{{- $risks = append $risks "config requires more replicas than replicasPerMaster, so no write could succeed." }}
+{{- end }}
+
+{{- $hostname := print "$(POD_NAME)." (include "balas.nodeDomain" .) }}
+{{- if and (eq (get $new "cluster-preferred-endpoint-type") "hostname") (has "--cluster-announce-hostname" $container.args) (not (has $hostname $container.args)) }}
+{{- $risks = append $risks "clusterDomain changes. Redirects would name hosts that DNS or the certificate may not know." }}
+{{- end }}
+
+{{- $mounts := list }}
+{{- range list $container.volumeMounts .Values.extraVolumeMounts }}
+{{- $mounts = append $mounts (regexFindAll (printf `"/data/%s/?"` (regexQuoteMeta $new.appenddirname)) (toJson .) -1 | len) }}
+{{- end }}
+{{- if and (ne (first $mounts) (last $mounts)) (not (min $oldReplicas $replicas)) }}
+{{- $risks = append $risks "extraVolumeMounts moves the AOF to another volume. Add replicas first, in an upgrade of its own." }}
+{{- end }}
+
+{{- range $volume := $pod.volumes }}
+{{- if and (eq .name "tls") $.Values.tls.enabled }}
+{{- range dig "secret" "items" list . }}
+{{- if eq .path "ca.crt" }}
+{{- $oldCa := lookup "v1" "Secret" $.Release.Namespace ($volume.secret.secretName) | dig "data" .key "" | b64dec | nospace }}
+{{- $newCa := lookup "v1" "Secret" $.Release.Namespace ($.Values.tls.existingSecret) | dig "data" $.Values.tls.caKey "" | b64dec | nospace }}
+{{- if not (or (contains $oldCa $newCa) (contains $newCa $oldCa)) }}
+{{- $risks = append $risks "The CA changes, so old and new pods could not connect. First upgrade to a file with both CAs." }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Helm can reuse values, so a code holds only for these risks and this state of the release. */}}
+{{- $code := print $risks $installed.metadata.generation | sha256sum | trunc 6 | print "risk-" }}
+{{- if and $risks (ne (toString .Values.confirmUpgrade) $code) }}
+{{- fail (printf "This upgrade can cause an outage or lose data. %s To upgrade anyway, set confirmUpgrade=%s" (join " " $risks) $code) }}
+{{- end }}
+{{- end }}
