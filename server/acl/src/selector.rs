@@ -270,7 +270,7 @@ impl Selector {
         Ok(())
     }
 
-    pub(crate) fn allows_command(&self, command: &Command, argv: Argv<'_>) -> bool {
+    fn allows_command(&self, command: &Command, argv: Argv<'_>) -> bool {
         use command_table::Flags;
         let has_bit = self.commands[command.id / 64] & 1 << (command.id % 64) != 0;
         if self.all_commands || has_bit || command.has(Flags::NO_AUTH) {

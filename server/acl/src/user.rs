@@ -8,7 +8,7 @@ use crate::role::{self, Roles, Subject};
 use crate::selector::{DenialReason, Selector, find};
 use crate::usage::Usage;
 use arc_swap::ArcSwap;
-use command_table::{Acl, Command, KeyFlags, table};
+use command_table::{Command, KeyFlags};
 use config::bytes_of;
 use protocol::{ArgVec, Argv};
 use sha2::{Digest, Sha256};
@@ -261,15 +261,6 @@ impl Rules {
             }
         }
         Err(denied)
-    }
-
-    /// Whether any command of the category `@write` is allowed.
-    pub fn has_write_command(&self) -> bool {
-        let no_args = ArgVec::default();
-        let mut writes = table().each().filter(|command| command.spec.acl_categories().contains(Acl::WRITE));
-        writes.any(|command| {
-            self.selectors().any(|selector| selector.allows_command(command, no_args.as_argv()))
-        })
     }
 
     /// Whether one selector allows reading a key, with whatever command.

@@ -157,8 +157,20 @@ fn a_user_who_only_reads_cannot_delete_keys_with_a_temporary_index() {
     let (_server, mut client) = start(&["user ann on nopass ~* +@all -@write"]);
     let create = "FT.CREATE temporary TEMPORARY 1 SCHEMA n NUMERIC";
     run(&mut client, "AUTH ann x\n FT.CREATE lasting SCHEMA n NUMERIC");
-    assert!(client.call_line(create).to_string().starts_with("-NOPERM"));
-    run(&mut client, &format!("ACL SETUSER ann +hset\n {create}"));
+    for rule in ["+xadd", "(~tmp:* +@all)", "(db=1 ~* +@all)", "(%R~* +@all)"] {
+        assert_eq!(client.ask(&["ACL", "SETUSER", "ann", rule]), "OK");
+        assert!(client.call_line(create).to_string().starts_with("-NOPERM"), "{rule}");
+    }
+    run(&mut client, &format!("ACL SETUSER ann +del\n {create}"));
+}
+
+#[test]
+fn an_indexing_error_shows_no_value_to_a_user_who_only_writes() {
+    let (server, mut client) = start(&["user ann on nopass ~* +@all -@read"]);
+    run(&mut client, "AUTH ann x\n FT.CREATE tokens SCHEMA token NUMERIC\n HSET key token secret");
+    wait_until("the error is shown", SOON, || server.ask_line("FT.INFO tokens").contains("secret"));
+    let info = client.ask(&["FT.INFO", "tokens"]);
+    assert!(info.contains("last indexing error") && !info.contains("secret"), "{info}");
 }
 
 /// Creates the index `words`, and returns a query that compares each of its 20,000 words so many times.

@@ -121,11 +121,14 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Inspect)?;
     let (is_resp3, deadline) =
         (cx.reply.resp == Resp::V3, Deadline::of_client(cx.session, cx.settings.search_timeout_ms));
+    // FT.INFO is not in `@read`, and an error can quote a value.
+    let shows_values = rights::may_run(cx, "ft.search", &index.definition, Use::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {
-        let (stats, scanned) = match place {
+        let (mut stats, scanned) = match place {
             Place::Here(access) => searches.stats_here(&index, access),
             Place::AllShards { .. } => searches.stats_of_shards(&index, &deadline)?,
         };
+        stats.last_failure.take_if(|_| !shows_values);
         search::info(&index.definition, &stats, scanned, out, is_resp3);
         Ok(())
     })

@@ -3,6 +3,8 @@
 use crate::common::prelude::*;
 use crate::exec::rights::{database_scope, deny, restricted_user};
 use acl::{Context, DenialReason, no_perm};
+use command_table::{Command, table};
+use protocol::{ArgVec, Argv};
 use search::Definition;
 
 /// What a command does with an index.
@@ -21,29 +23,49 @@ pub fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use
 }
 
 pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpose: Use) -> HandlerResult {
-    let (user, flags) = match (restricted_user(cx.session), purpose) {
-        (None, _) | (_, Use::Search) => return Ok(()),
-        (Some(user), Use::Inspect) => (user, key!(ACCESS)),
-        (Some(user), Use::Change) => (user, key!(UPDATE)),
-    };
-    let (rules, scope) = (user.rules(), database_scope(&cx.server.config, cx.session));
-    let of_all_keys = prefixes.is_empty().then_some(&b""[..]);
-    let mut prefixes = prefixes.iter().map(Vec::as_slice).chain(of_all_keys);
-    let call = acl::Call::new(cx.command, args.argv(), scope);
-    let Some(denied) = prefixes.find(|prefix| !rules.allows_prefix(&call, prefix, flags)) else {
-        return Ok(());
-    };
-    Err(refuse(cx, args, (DenialReason::AllKeys, &[denied, b"*"].concat())))
+    match denied_prefix(cx, (cx.command, args.argv()), prefixes, purpose) {
+        Some(denied) => Err(refuse(cx, args, (DenialReason::AllKeys, &[denied, b"*"].concat()))),
+        None => Ok(()),
+    }
 }
 
-/// FT.CREATE is not in `@write`, but a temporary index deletes its keys. So a user who may only read cannot create one.
+/// Whether the client may use another command on all keys of an index.
+pub fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: Use) -> bool {
+    let words = ArgVec::from_iter([name.as_bytes()]);
+    table().original(name.as_bytes()).is_some_and(|command| {
+        denied_prefix(cx, (command, words.as_argv()), definition.prefixes(), purpose).is_none()
+    })
+}
+
+fn denied_prefix<'p>(
+    cx: &Cx<'_>,
+    (command, argv): (&Command, Argv<'_>),
+    prefixes: &'p [Vec<u8>],
+    purpose: Use,
+) -> Option<&'p [u8]> {
+    let flags = match purpose {
+        Use::Search => return None,
+        Use::Inspect => key!(ACCESS),
+        Use::Change => key!(UPDATE),
+    };
+    let rules = restricted_user(cx.session)?.rules();
+    let call = acl::Call::new(command, argv, database_scope(&cx.server.config, cx.session));
+    let of_all_keys = prefixes.is_empty().then_some(&b""[..]);
+    prefixes
+        .iter()
+        .map(Vec::as_slice)
+        .chain(of_all_keys)
+        .find(|prefix| !rules.allows_prefix(&call, prefix, flags))
+}
+
+/// FT.CREATE is not in `@write`, but a temporary index deletes its keys.
 pub fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
-    if definition.idle_max_ms.is_some()
-        && restricted_user(cx.session).is_some_and(|user| !user.rules().has_write_command())
-    {
+    check(cx, args, definition, Use::Change)?;
+    let may_delete = |name| may_run(cx, name, definition, Use::Change);
+    if definition.idle_max_ms.is_some() && !["del", "unlink", "ft.dropindex"].into_iter().any(may_delete) {
         return Err(refuse(cx, args, (DenialReason::Command, cx.command.full_name.as_bytes())));
     }
-    check(cx, args, definition, Use::Change)
+    Ok(())
 }
 
 fn refuse(cx: &Cx<'_>, args: &Args<'_>, denial: (DenialReason, &[u8])) -> ReplyError {
