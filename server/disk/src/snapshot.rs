@@ -24,7 +24,6 @@ mod writer;
 
 pub use format::{Purpose, Recipient, SnapshotFormat};
 pub use load::{DatasetLoader, Loaded, Staged};
-pub(crate) use pace::Throttle;
 pub(crate) use progress::Progress;
 pub use slots::SlotSnapshots;
 
@@ -45,7 +44,7 @@ use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use store::Dataset;
+use store::{Dataset, Throttle};
 use threads::SoleAccess;
 use writer::SnapshotWriter;
 
@@ -302,12 +301,12 @@ impl Snapshots {
                 let (mut throttle, mut result) = (Throttle::new(self.data.gate.threads()), Ok(()));
                 // Saves the slots that commands have not saved. After each one, the closure writes the queue.
                 keyspace.walk_snapshot(id, || {
-                    result = write_queue(is_wanted, &mut || throttle.pause_if_due());
+                    result = write_queue(is_wanted, &mut || _ = throttle.pause_if_due());
                     if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 });
                 result?;
                 // Commands may have added keys after the last slot.
-                write_queue(is_wanted, &mut || throttle.pause_if_due())?;
+                write_queue(is_wanted, &mut || _ = throttle.pause_if_due())?;
             }
             Walk::Alone => {
                 for db in keyspace.dbs() {

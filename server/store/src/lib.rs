@@ -3,6 +3,7 @@
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
 mod budget;
+mod throttle;
 mod busy;
 mod changes;
 mod commits;
@@ -42,6 +43,7 @@ pub use pubsub::{confirm_subscription, shard_channel_gone};
 pub use removed::{RemovalReason, SlotDeletion};
 pub use room::{make_room, note_removal_by_master};
 pub use search::transient_bytes as transient_index_bytes;
+pub use throttle::Throttle;
 pub use waiters::{Waiters, error_reply, timeout_reply};
 
 use config::{Config, Settings};

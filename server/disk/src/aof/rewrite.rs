@@ -4,7 +4,7 @@ use super::rewrite_state::Phase;
 use super::seal::Sealer;
 use super::writing::Core;
 use super::{Aof, aof_names, remove_temporary};
-use crate::snapshot::{SnapshotFormat, Throttle};
+use crate::snapshot::SnapshotFormat;
 use crate::write_back::{WriteBack, drop_cache};
 use config::{Settings, strerror};
 use os::{clock, log};
@@ -13,6 +13,7 @@ use persistence::storage::{self, Storage, StorageFile};
 use session::Mail;
 use std::io;
 use std::sync::atomic::Ordering;
+use store::Throttle;
 use threads::{ExclusiveProof, Locked};
 
 /// A rewrite usually ends with a manifest, a base and two increments. Few file descriptors are reserved.
@@ -158,7 +159,7 @@ impl Aof {
         let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
         let mut throttle = Throttle::new(self.data.gate.threads());
-        old_files.iter().for_each(|file| drop_cache(file, || throttle.pause_if_due()));
+        old_files.iter().for_each(|file| drop_cache(file, || _ = throttle.pause_if_due()));
         self.sync_beside(false)?;
         let (_idle, mut locked) = self.lock_idle();
         let core = self.rewritten(&mut locked, number)?;

@@ -1,41 +1,7 @@
-//! What slows a snapshot down: IO threads on the same core, and `rdb-key-save-delay`.
+//! The delay of `rdb-key-save-delay`.
 
 use config::Config;
-use os::clock;
-use std::time::{Duration, Instant};
-
-/// Lets other threads run regularly, if the `snapshot` thread shares a core with IO threads. Otherwise, commands would
-/// have to wait until the scheduler interrupts it, which takes milliseconds.
-///
-/// It works for as long as others have just worked. So it uses all the time in which the IO threads wait for clients, and
-/// half of the core if they never do.
-pub(crate) struct Throttle {
-    shares_a_core: bool,
-    /// The time when it began to work again.
-    since: Instant,
-    /// How long it works before it lets others run.
-    turn: Duration,
-}
-
-impl Throttle {
-    const MIN_TURN: Duration = Duration::from_micros(50);
-    const MAX_TURN: Duration = Duration::from_millis(1);
-
-    pub(crate) fn new(io_threads: usize) -> Throttle {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        Throttle { shares_a_core: cores <= io_threads, since: clock::monotonic(), turn: Self::MIN_TURN }
-    }
-
-    pub(crate) fn pause_if_due(&mut self) {
-        if !self.shares_a_core || self.since.elapsed() < self.turn {
-            return;
-        }
-        let begin = clock::monotonic();
-        std::thread::yield_now();
-        self.since = clock::monotonic();
-        self.turn = self.since.duration_since(begin).clamp(Self::MIN_TURN, Self::MAX_TURN);
-    }
-}
+use std::time::Duration;
 
 /// Makes a snapshot slow, for tests, as `rdb-key-save-delay` requires. A positive value is a delay for each key, in
 /// microseconds. A negative value is a number of keys for which the delay is one microsecond.

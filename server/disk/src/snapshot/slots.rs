@@ -2,13 +2,14 @@
 //! wait for a snapshot of the dataset, nor make one wait.
 
 use super::collector::Collector;
-use super::pace::{Throttle, delay_keys};
+use super::pace::delay_keys;
 use super::writer::{KeyEncoder, SnapshotWriter};
 use super::{Progress, Snapshots};
 use keyspace::SlotSaver;
 use protocol::Slot;
 use std::io::{self, Write};
 use std::sync::Arc;
+use store::Throttle;
 
 /// Takes snapshots of one slot after the other, on the thread that has created it.
 pub struct SlotSnapshots<'s> {
@@ -49,7 +50,8 @@ impl SlotSnapshots<'_> {
         loop {
             let is_complete = data.keyspace.step_slot_snapshot(slot);
             let delay = |keys| delay_keys(&data.config, keys, &is_wanted);
-            self.collector.drain(&data.keyspace, &mut writer, db, delay, || self.throttle.pause_if_due())?;
+            self.collector
+                .drain(&data.keyspace, &mut writer, db, delay, || _ = self.throttle.pause_if_due())?;
             if is_complete {
                 return Ok(());
             }

@@ -10,9 +10,9 @@ use os::{log, memory};
 use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use store::lazyfree;
-use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
+use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample, URGENT_PERCENT};
 use store::tracking::Invalidations;
+use store::{Throttle, lazyfree};
 use threads::Loading;
 
 /// The wait for a slot that another thread has locked.
@@ -51,6 +51,7 @@ struct MemoryMonitor<'a> {
     server: &'a Server,
     stats: Arc<ThreadStats>,
     pass: PassState,
+    throttle: Throttle,
     limits: Vec<Limit>,
     limits_read_at: Option<Instant>,
     /// The smallest limit to which the settings were adapted.
@@ -70,6 +71,7 @@ impl MemoryMonitor<'_> {
             server,
             stats: server.stats.thread(),
             pass: PassState::None,
+            throttle: Throttle::new(server.gate.threads()),
             limits: Vec::new(),
             limits_read_at: None,
             limit_bytes: Container::own().last_limit_bytes(),
@@ -197,20 +199,25 @@ impl MemoryMonitor<'_> {
     /// Continues the pass for at most `active-defrag-cycle-us`. Returns how long it must rest then.
     fn defragment(&mut self, settings: &Settings, late_by: Duration) -> Duration {
         let (data, began) = (&self.server.data, clock::monotonic());
-        // Commands on the same core wait for a cycle, so it is long only if this thread has had to wait, too.
+        // Commands on the same core wait for an urgent cycle, so it is long only if this thread has had to wait, too.
         let longest = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
-        let cycle = (late_by + late_by * data.defrag.cpu_percent() / 100).clamp(longest / 10, longest);
+        let is_urgent = data.defrag.cpu_percent() == URGENT_PERCENT;
+        let cycle = if is_urgent { (2 * late_by).clamp(longest / 10, longest) } else { longest };
         let mut progress = data.defrag.step(&data.keyspace, settings);
-        while progress == Progress::Continues && began.elapsed() < cycle {
+        let mut waited = Duration::ZERO;
+        while progress == Progress::Continues && began.elapsed() < cycle + waited {
+            if !is_urgent {
+                waited += self.throttle.pause_if_due();
+            }
             progress = data.defrag.step(&data.keyspace, settings);
         }
         if progress == Progress::Complete {
             self.pass = PassState::Complete;
         }
         // Beyond this, the thread has had to wait for a core.
-        let took = began.elapsed().min(cycle + Duration::from_millis(1));
+        let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
         let rest = took * (100 - data.defrag.cpu_percent()) / data.defrag.cpu_percent();
-        rest.max(if progress == Progress::Blocked { BLOCKED_DELAY } else { MIN_REST })
+        rest.saturating_sub(waited).max(if progress == Progress::Blocked { BLOCKED_DELAY } else { MIN_REST })
     }
 
     /// Returns [`Sample::measured_bytes`].
