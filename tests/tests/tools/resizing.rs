@@ -159,6 +159,29 @@ fn a_full_cache_shrinks_to_a_smaller_node_and_keeps_its_hot_keys() {
 }
 
 #[test]
+fn an_empty_cache_takes_slots_that_barely_fit_or_do_not() {
+    for room_bytes in [5_000_000, 11_000_000] {
+        let cluster =
+            Cluster::start(&[Kind::Balas; 4], &["maxmemory-policy allkeys-lru", "repl-backlog-size 3mb"]);
+        cluster.form(2);
+        let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+        let (mut router, value) = (Router::new(cluster.ports()), "v".repeat(10_000));
+        let keys = (0..2000).map(|n| format!("key:{n}"));
+        for key in keys.filter(|key| protocol::slot_of(key.as_bytes()).get() < 8000) {
+            router.call(&key, &["SET", &key, &value]);
+        }
+        target.ok(&[
+            "CONFIG",
+            "SET",
+            "maxmemory",
+            &(target.info_number("used_memory") + room_bytes).to_string(),
+        ]);
+        assert_output(balas(&format!("cluster remove-node {}", source.address())), 0, "Done with");
+        assert!(migration_states(target).iter().all(|state| state == "success"));
+    }
+}
+
+#[test]
 fn many_small_keys_with_an_expiry_are_not_evicted_for_large_ones_that_cannot_fit() {
     let cluster = Cluster::start(&[Kind::Balas; 2], &["maxmemory-policy volatile-lru"]);
     cluster.form(2);

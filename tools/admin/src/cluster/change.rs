@@ -188,7 +188,7 @@ impl<'a> Changer<'a> {
         let flows =
             Vec::from_iter(plan.iter().map(|one| (masters[one.source], masters[one.target], &one.slots[..])));
         for (target, shortage) in room::shortages(&mut self.cluster, &flows, self.interrupt)? {
-            self.plan.steps.push(shortage.describe(&self.cluster.node(target).address));
+            self.plan.steps.extend(shortage.describe(&self.cluster.node(target).address));
         }
         Ok(())
     }

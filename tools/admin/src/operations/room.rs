@@ -19,7 +19,7 @@ const ROUNDS_MAX: u64 = 16;
 /// The slots that go from one member to another.
 pub type Flow<'s> = (usize, usize, &'s [u16]);
 
-/// A target that has less free memory than its new keys need.
+/// A target that may have less free memory than its new keys need.
 pub struct Shortage {
     memory: Memory,
     /// The memory of each slot that it gets.
@@ -77,6 +77,11 @@ impl Shortage {
         sum(self.slots.values()).saturating_sub(self.memory.free_bytes)
     }
 
+    /// Returns how much fits without evictions, although sizes are estimates, and the keys also fill the backlog.
+    fn sure_bytes(&self) -> u64 {
+        self.memory.free_bytes / 2
+    }
+
     /// Returns the memory that is left for keys that can be evicted, after the moves. `None` if the others do not fit.
     fn cache_bytes(&self) -> Option<u64> {
         let memory = &self.memory;
@@ -84,24 +89,27 @@ impl Shortage {
         evictable_bytes.saturating_add(memory.free_bytes).checked_sub(self.lasting_bytes)
     }
 
-    /// Returns the line of a plan.
-    pub fn describe(&self, target: &Address) -> String {
+    /// Returns the line of a plan, unless the keys are expected to fit.
+    pub fn describe(&self, target: &Address) -> Option<String> {
         let (bytes, policy) = (table::bytes(self.missing_bytes()), &self.memory.policy);
-        match self.cache_bytes() {
+        (self.missing_bytes() > 0).then(|| match self.cache_bytes() {
             Some(_) => format!("{target} will evict about {bytes} of keys to make room ({policy})."),
             None => format!(
                 "Warning: {target} lacks about {bytes} of memory, and cannot evict that much ({policy})."
             ),
-        }
+        })
     }
 
     /// Returns the round of each slot. Slots that will not fit stay together, so that the target refuses them before it evicts.
     fn rounds(&self) -> impl Iterator<Item = (u16, u64)> {
-        let least_bytes = self.missing_bytes().div_ceil(ROUNDS_MAX);
-        let round_bytes = self.cache_bytes().map_or(u64::MAX, |bytes| least_bytes.max(bytes / ROUND_DIVISOR));
+        let total_bytes = sum(self.slots.values());
+        let least_bytes = (total_bytes - self.sure_bytes()).div_ceil(ROUNDS_MAX);
+        let rounds_help = self.missing_bytes() > 0 || self.lasting_bytes < total_bytes;
+        let round_bytes =
+            self.cache_bytes().filter(|_| rounds_help).map(|bytes| least_bytes.max(bytes / ROUND_DIVISOR));
         self.slots.iter().scan(0_u64, move |sum, (&slot, &bytes)| {
             *sum = sum.saturating_add(bytes);
-            Some((slot, sum.saturating_sub(self.memory.free_bytes) / round_bytes))
+            Some((slot, round_bytes.map_or(0, |bytes| sum.saturating_sub(self.sure_bytes()).div_ceil(bytes))))
         })
     }
 }
@@ -145,7 +153,7 @@ fn shortage(
         shortage.lasting_bytes = shortage.lasting_bytes.saturating_add(lasting_bytes);
         shortage.slots.extend(slots.iter().copied().zip(bytes));
     }
-    Ok(Some(shortage).filter(|shortage| shortage.missing_bytes() > 0))
+    Ok(Some(shortage).filter(|shortage| sum(shortage.slots.values()) > shortage.sure_bytes()))
 }
 
 /// Divides moves into rounds, each of which must end before the next one begins.
