@@ -25,6 +25,7 @@ use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -71,6 +72,8 @@ pub(crate) enum HandshakeError {
 pub struct Identities {
     path: PathBuf,
     keys: Mutex<Keys>,
+    /// Locked during a save.
+    saving: Mutex<()>,
 }
 
 struct Keys {
@@ -78,10 +81,11 @@ struct Keys {
     public: Key,
     others: BTreeMap<NodeId, Key>,
     is_changed: bool,
+    has_file: bool,
 }
 
 impl Identities {
-    /// Reads the keys. A node that has none gets a new one, which is saved when it meets another node.
+    /// Reads the keys. A node that has none gets a new one, which is saved before its first handshake.
     pub fn open(conf: &Path) -> io::Result<Identities> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
         let keys = match text_file::read(&path, Syntax::Nodes) {
@@ -95,7 +99,7 @@ impl Identities {
             Err(error) if error.kind() == io::ErrorKind::NotFound => new_keys()?,
             Err(error) => return Err(error),
         };
-        Ok(Identities { path, keys: Mutex::new(keys) })
+        Ok(Identities { path, keys: Mutex::new(keys), saving: Mutex::default() })
     }
 
     /// Returns the node ID that belongs to this node's key.
@@ -108,8 +112,19 @@ impl Identities {
         self.keys.lock().is_changed
     }
 
+    /// Must be called before a handshake. Other nodes remember this one's key, and would refuse a new one after a crash.
+    pub(crate) async fn save_own_key(self: &Arc<Self>) {
+        if !self.keys.lock().has_file {
+            self.keys.lock().is_changed = true;
+            let identities = self.clone();
+            // A full disk must not cut the node off. The next tick tries again.
+            let _ = tokio::task::spawn_blocking(move || identities.save_changes()).await;
+        }
+    }
+
     /// Writes the file, if necessary. Only its owner can read it.
     pub(crate) fn save_changes(&self) -> io::Result<()> {
+        let _saving = self.saving.lock();
         let text = {
             let mut keys = self.keys.lock();
             if !std::mem::take(&mut keys.is_changed) {
@@ -123,7 +138,9 @@ impl Identities {
         let name = self.path.file_name().expect("the name of a file").to_string_lossy();
         let temporary = format!("{name}.tmp-{}", std::process::id());
         let saved = write_atomically(folder, &*name, &temporary, |file| file.write_all(text.as_bytes()));
-        saved.inspect_err(|_| self.keys.lock().is_changed = true)
+        saved
+            .inspect(|_| self.keys.lock().has_file = true)
+            .inspect_err(|_| self.keys.lock().is_changed = true)
     }
 
     /// Forgets the key of a node, so that it is accepted with another one.
@@ -150,7 +167,7 @@ fn new_keys() -> io::Result<Keys> {
     let pair = builder(&[0; KEY_BYTES]).generate_keypair().map_err(io::Error::other)?;
     let key = |bytes: Vec<u8>| Key::try_from(bytes).map_err(|_| io::Error::other("a key of another length"));
     let (private, public) = (key(pair.private)?, key(pair.public)?);
-    Ok(Keys { private, public, others: BTreeMap::new(), is_changed: false })
+    Ok(Keys { private, public, others: BTreeMap::new(), is_changed: false, has_file: false })
 }
 
 fn builder(secret: &Key) -> Builder<'_> {
@@ -174,7 +191,7 @@ fn parse(text: &str) -> Option<Keys> {
         let (id, key) = line.split_once(' ')?;
         Some((NodeId::parse(id.as_bytes())?, parse_key(key)?))
     });
-    Some(Keys { private, public, others: others.collect::<Option<_>>()?, is_changed: false })
+    Some(Keys { private, public, others: others.collect::<Option<_>>()?, is_changed: false, has_file: true })
 }
 
 /// An authenticated connection: the ID of the node at its other end, and the keys for the messages.

@@ -142,6 +142,7 @@ impl Security {
         let mut peer = None;
         if let Some(secret) = secret {
             stream.write_all(GREETING).await?;
+            self.identities.save_own_key().await;
             peer = Some(identity::connect(&self.identities, secret, self.own_id, &mut stream).await?);
         } else if self.policy.is_auth_required {
             return Err(LinkError::Unauthenticated);
@@ -191,6 +192,7 @@ impl Security {
             if secrets.is_empty() {
                 return Err(LinkError::NoSecret);
             }
+            self.identities.save_own_key().await;
             let peer = identity::accept(&self.identities, secrets, self.own_id, &mut stream).await?;
             return Ok(Opened { stream, ends, peer: Some(peer), first: Vec::new(), has_tls: *has_tls });
         }

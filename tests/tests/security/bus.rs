@@ -160,3 +160,21 @@ fn recorded_messages_cannot_be_sent_again() {
     wait_until("the node has refused them", SOON, || target.log().contains("its messages were changed"));
     assert_eq!(state(target), before);
 }
+
+#[test]
+fn a_node_that_crashes_right_after_its_first_handshake_is_accepted_again() {
+    let [mut new, old] = [(); 2].map(|()| {
+        Server::start(Kind::Balas, &["cluster-enabled yes", "cluster-secret a-secret-of-this-cluster"])
+    });
+    let id = new.id();
+    let is_linked = || {
+        old.ask_line("CLUSTER NODES").lines().any(|line| line.starts_with(&id) && line.contains(" connected"))
+    };
+    old.ok(&["CLUSTER", "MEET", "127.0.0.1", &new.port.to_string()]);
+    wait_until("the nodes have met", SOON, is_linked);
+    new.kill();
+    assert!(new.folder.join("nodes.conf.keys").exists());
+    wait_until("the link is lost", SOON, || !is_linked());
+    new.restart();
+    wait_until("the nodes are linked again", SOON, is_linked);
+}
