@@ -186,6 +186,9 @@ class Operator:
 
     def _listed(self) -> dict[str, dict[str, list[range]]]:
         """Returns the files of each complete backup, by its location."""
+        listing = self._terminal.start(f"backup --list {self._cluster.backups}")
+        if not listing.succeeds() and "nothing with this prefix" in listing.output:
+            return {}
         output = self._terminal.require(f"backup --list --json {self._cluster.backups} 2>/dev/null")
         return {
             backup["location"]: {
