@@ -102,3 +102,11 @@ fn a_reply_that_has_been_sent_evicts_no_keys() {
         assert_eq!(client.ask(&["LLEN", "list"]), "400");
     }
 }
+
+#[test]
+fn the_buffer_of_the_aof_does_not_count() {
+    let server = Server::start(Kind::Balas, &["appendonly yes", "appendfsync always"]);
+    let before_bytes = counted_bytes(&server);
+    assert_eq!(server.ask(&["RPUSH", "list", &"x".repeat(2_000_000)]), "1");
+    wait_until_counted(&server, before_bytes + 3_000_000);
+}

@@ -218,7 +218,7 @@ impl Aof {
             core.drain(self)?;
             debug_assert!(core.is_caught_up(self), "the old increment ends where the snapshot begins");
             self.data.log.forget_db();
-            core.pending = self.select_of_stream();
+            core.pending.clone_from(&self.select_of_stream());
             Ok((idle, locked))
         };
         // Commands run again, but the locks keep their writes out of the old increment.

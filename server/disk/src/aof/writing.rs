@@ -3,6 +3,8 @@
 use super::seal::Sealer;
 use super::{Aof, aof_names};
 use config::{AppendFsync, Settings, strerror};
+use keyspace::types::counted;
+use os::work_memory::{Charge, QUEUED};
 use os::{clock, log};
 use persistence::aof::{AofWriter, SyncOutcome, commands};
 use persistence::storage;
@@ -18,6 +20,8 @@ use write_log::Cursor;
 const CHUNK_BYTES: usize = 4 << 20;
 /// The maximum size of one write by an IO thread. It takes less than a millisecond.
 const SMALL_BYTES: usize = 256 << 10;
+/// The room for a seal after a write.
+const SEAL_BYTES: usize = 128;
 /// If a write by an IO thread takes longer than this, the `aof` thread writes for the time `AVOID_FILE`.
 const SLOW_WRITE: Duration = Duration::from_millis(10);
 const AVOID_FILE: Duration = Duration::from_secs(1);
@@ -48,6 +52,8 @@ pub(super) struct Core {
     cursor: Cursor,
     /// Bytes that were read from the log, but not written yet.
     pub(super) pending: Vec<u8>,
+    /// As in Redis, this buffer does not count for `maxmemory`.
+    pending_memory: Charge,
     /// Whether `pending` ends at the end of a command.
     is_pending_whole: bool,
     /// Whether the file ends at the end of a command.
@@ -108,6 +114,7 @@ impl Aof {
             sealer: Sealer::default(),
             cursor,
             pending: self.select_of_stream(),
+            pending_memory: QUEUED.charge(0),
             is_pending_whole: true,
             is_whole: true,
             noted_s: 0,
@@ -323,7 +330,9 @@ impl Core {
     /// part again.
     fn write_some(&mut self, aof: &Aof, most_bytes: usize, now: Instant) -> io::Result<()> {
         if self.pending.is_empty() {
+            self.reserve(aof.data.log.end().saturating_sub(self.cursor.get()) as usize, most_bytes);
             let moved = aof.data.log.read_durable(&self.cursor, most_bytes, &mut self.pending);
+            self.pending_memory.set(counted(self.pending.capacity()));
             debug_assert!(moved.is_ok(), "the log keeps what the AOF has not read");
             let moved = moved.map_err(|_| io::Error::other("the log was cut before it was written"))?;
             self.is_pending_whole = moved < most_bytes;
@@ -345,13 +354,24 @@ impl Core {
             aof.current_bytes.fetch_add(self.writer.size_bytes() - size_before, Ordering::Relaxed);
             if self.pending.len() <= SMALL_BYTES {
                 // Frees the memory of earlier large writes.
-                self.pending.shrink_to(SMALL_BYTES);
+                self.pending.shrink_to(SMALL_BYTES + SEAL_BYTES);
             }
             self.pending.clear();
+            self.pending_memory.set(counted(self.pending.capacity()));
             self.is_whole = self.is_pending_whole;
         }
         self.written_offset = self.cursor.get();
         Ok(())
+    }
+
+    /// Enlarges the empty buffer for the unread log and a seal. It is charged first, or other threads would evict keys for it.
+    fn reserve(&mut self, unread_bytes: usize, most_bytes: usize) {
+        if unread_bytes.min(most_bytes) + SEAL_BYTES > self.pending.capacity() {
+            let bytes = (2 * unread_bytes).min(most_bytes) + SEAL_BYTES;
+            self.pending = Vec::new();
+            self.pending_memory.set(counted(bytes));
+            self.pending.reserve_exact(bytes);
+        }
     }
 
     /// Whether the file needs a seal although there are no new commands. Pings and messages get one for each half of the
