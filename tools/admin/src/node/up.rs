@@ -59,6 +59,8 @@ impl<'a> LocalDeployment<'a> {
                 if let Err(error) = process::stop_all(&nodes, self.interrupt) {
                     print_error!("balas: {error}");
                 }
+                // That misses a node whose PID file is empty, because it is just writing it.
+                self.started.iter_mut().for_each(Started::kill);
                 self.folder.remove_created();
             } else {
                 let subject = self.words.subject;
