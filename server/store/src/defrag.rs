@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Commands help above this debt.
 const MAX_DEBT: usize = 8192;
-/// The limit of `active-defrag-max-scan-fields`. Commands on the same core or slot wait for a step, which takes about 10 µs.
+/// The limit of `active-defrag-max-scan-fields`. Commands on the same core or slot wait for a step.
 const MAX_STEP_BLOCKS: usize = 32;
 
 #[derive(Default)]
