@@ -400,7 +400,7 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
             }
         })?;
     }
-    changer.cluster.absent.iter().for_each(|absent| print_line!("Leaving out {}", absent.error));
+    changer.cluster.absent.iter().for_each(|absent| print_line!("Leaving out a node: {}", absent.error));
     let repairs = changer.plan_repairs()?;
     if repairs.is_empty() {
         print_line!("No slot needs a repair.");
