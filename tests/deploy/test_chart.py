@@ -27,6 +27,13 @@ def pods(release: Release) -> list[Any]:
     return [found["spec"]["template"] for found in release.objects if "template" in found.get("spec", {})]
 
 
+def confirmed_release(**values: Any) -> Release:
+    try:
+        return Release(**values)
+    except ToolFailure as refusal:
+        return Release(**values, confirmUpgrade=re.findall(r"risk-\w{6}", str(refusal))[0])
+
+
 class Values(unittest.TestCase):
     def test_the_schema_lists_exactly_the_values(self) -> None:
         schema = json.loads((CHART / "values.schema.json").read_text())
@@ -58,6 +65,22 @@ class Values(unittest.TestCase):
         for values, text in cases:
             with self.subTest(values), self.assertRaisesRegex(ToolFailure, text):
                 Release(**values)
+
+    def test_config_must_not_break_the_pods(self) -> None:
+        mounts = [{"name": "more", "mountPath": "/etc/More/"}]
+        for name, wrong, right in [
+            ("bind", "127.0.0.1 -::1", "* -::*"),
+            ("bind", "10.0.0.0", "0.0.0.0"),
+            ("port", "7000", "6379"),
+            ("cluster-port", "17000", "0"),
+            ("cluster-announce-ip", "127.0.0.1", '""'),
+            ("cluster-seeds", '""', "cache-balas-nodes other"),
+            ("daemonize", "yes", "no"),
+            ("include", "/etc/redis/a.conf", "/etc/More/a.conf"),
+        ]:
+            Release(config=f"{name} {right}", extraVolumeMounts=mounts)
+            with self.subTest(name), self.assertRaisesRegex(ToolFailure, f"{name} changes"):
+                Release(config=f"{name} {wrong}", extraVolumeMounts=mounts)
 
     def test_a_tag_can_be_a_number(self) -> None:
         for tag in ["v1", 20261231]:
@@ -115,7 +138,7 @@ class Values(unittest.TestCase):
 
 class Upgrades(unittest.TestCase):
     def setUp(self) -> None:
-        self.render = cache(lambda values: Release(**json.loads(values)))
+        self.render = cache(lambda values: confirmed_release(**json.loads(values)))
         # In this copy, the installed objects come from the values instead of Kubernetes.
         self.chart = Path(self.enterContext(tempfile.TemporaryDirectory()), "balas")
         shutil.copytree(CHART, self.chart)
@@ -188,6 +211,7 @@ class Upgrades(unittest.TestCase):
             (1, "", "cluster-announce-ip 127.0.0.1\ncluster-config-file a", "announce-ip ch.*forget"),
             (1, "cluster-databases 2", "shutdown-on-sigterm save", "must be empty.*handover"),
             (1, "", "cluster-preferred-endpoint-type hostname\nmin-slaves-to-write 2", "redirect.*no write"),
+            (1, "include /a", "include /a\nmaxmemory 1gb", ""),
             (1, "appendonly no", "appenddirname a", ""),
             (0, "", 'dir "/data/"\nappendonly YES\ncluster-config-file /data/nodes.conf\ndbfilename a\n# port 1', ""),
             (0, "", "appendonly no", ""),

@@ -14,7 +14,7 @@ masters: 3
 replicasPerMaster: 1
 # Confirms that the pods which an upgrade removes have left the cluster.
 allowFewerPods: false
-# Confirms one upgrade that can cause an outage or lose data. The refusal of that upgrade has the code.
+# Confirms one installation or upgrade that can cause an outage or lose data. Its refusal has the code.
 confirmUpgrade: ""
 
 # With `sync`, a master replies when its in-sync replicas have the write, so a failover loses no acknowledged write.
@@ -52,6 +52,7 @@ endpointType: ""
 clusterDomain: cluster.local
 
 # Lines of redis.conf. They follow those of the chart, such as `appendonly yes` and `cluster-node-timeout 5000`, and override them.
+# `requirepass` and `masterauth` have no effect here, because `auth` sets them.
 config: ""
 
 # On port 9121, each pod serves the dashboard, which needs the password, and /metrics, which needs it only with

@@ -1,26 +1,39 @@
 {{- /* Refuses the changes that can cause an outage or lose data, until they are confirmed. */}}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
 {{- $files := lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
+{{- $old := include "balas.directives" (dig "data" "redis.conf" "" $files) | fromJson }}
+{{- $new := include "balas.directives" (include "balas.config" .) | fromJson }}
+{{- $risks := list }}
+
+{{- /* The directives on which the pods depend, each with a pattern of the values that work. This needs no installed release. */}}
+{{- $needed := dict (ternary "tls-port" "port" (not (empty .Values.tls.enabled))) "6379" "http-port" "9121" "cluster-port" "0|16379" }}
+{{- $needed = merge $needed (dict "cluster-announce-port" "0|6379" "cluster-announce-tls-port" "0|6379" "cluster-announce-bus-port" "0|16379") }}
+{{- $needed = merge $needed (dict "cluster-announce-ip" "" "cluster-enabled" "yes" "daemonize" "no" "replicaof" "no one") }}
+{{- $_ := set $needed "bind" `(.*\s)?-?(\*|0\.0\.0\.0)(\s.*)?` }}
+{{- $_ := set $needed "cluster-seeds" (printf `.*%s-nodes.*` (include "balas.name" .)) }}
+{{- $mounted := list }}
+{{- range .Values.extraVolumeMounts }}
+{{- $mounted = append $mounted (print (toString .mountPath | clean | lower | regexQuoteMeta) "(/.*)?") }}
+{{- end }}
+{{- range $name, $pattern := set $needed "include" (join "|" $mounted) }}
+{{- $value := get $new $name }}
+{{- $isInstalled := and (hasKey $old $name) (eq $value (get $old $name)) }}
+{{- if and (hasKey $new $name) (not $isInstalled) (not (regexMatch (printf "^(%s)$" $pattern) $value)) }}
+{{- $effect := ternary "The file is in none of extraVolumeMounts." "Clients, probes or other pods could not use the new pods." (eq $name "include") }}
+{{- $risks = append $risks (printf "%s changes to '%s'. %s" $name $value $effect) }}
+{{- end }}
+{{- end }}
+
 {{- if and $installed $files }}
 {{- $pod := $installed.spec.template.spec }}
 {{- $container := first $pod.containers }}
-{{- $old := include "balas.directives" (get $files.data "redis.conf") | fromJson }}
-{{- $new := include "balas.directives" (include "balas.config" .) | fromJson }}
 {{- $oldReplicas := sub (div $installed.spec.replicas ($files.data.masters | default .Values.masters)) 1 | max 0 }}
 {{- $replicas := int .Values.replicasPerMaster }}
-{{- $risks := list }}
 
 {{- /* The directives that must not change, each with the effect of a change. */}}
 {{- $fixed := dict "dir" "New pods would not find their data." "cluster-config-file" "New pods would forget their cluster." }}
 {{- range list "tls-cluster" "tls-replication" }}
 {{- $_ := set $fixed . "Old and new pods could not connect, so you must delete all pods at once." }}
-{{- end }}
-{{- $needed := dict (ternary "tls-port" "port" (not (empty .Values.tls.enabled))) "6379" "http-port" "9121" "cluster-enabled" "yes" }}
-{{- $needed = merge $needed (dict "cluster-announce-port" "6379" "cluster-announce-tls-port" "6379" "cluster-announce-bus-port" "16379") }}
-{{- range $name, $value := set $needed "cluster-announce-ip" "" }}
-{{- if not (has (get $new $name) (list $value "")) }}
-{{- $_ := set $fixed $name "Clients, probes or other pods could not use the new pods." }}
-{{- end }}
 {{- end }}
 {{- if and (ne (include "balas.endpointType" .) "hostname") (eq (get $new "cluster-preferred-endpoint-type") "hostname") }}
 {{- $_ := set $fixed "cluster-preferred-endpoint-type" "Pods would redirect clients to the host '?'. Use endpointType." }}
@@ -78,10 +91,10 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- end }}
 
 {{- /* Helm can reuse values, so a code holds only for these risks and this state of the release. */}}
-{{- $code := print $risks $installed.metadata.generation | sha256sum | trunc 6 | print "risk-" }}
+{{- $code := print $risks (dig "metadata" "generation" 0 $installed) | sha256sum | trunc 6 | print "risk-" }}
 {{- if and $risks (ne (toString .Values.confirmUpgrade) $code) }}
-{{- fail (printf "This upgrade can cause an outage or lose data. %s To upgrade anyway, set confirmUpgrade=%s" (join " " $risks) $code) }}
-{{- end }}
+{{- fail (printf "These values can cause an outage or lose data. %s To use them anyway, set confirmUpgrade=%s" (join " " $risks) $code) }}
 {{- end }}
