@@ -136,6 +136,47 @@ class Pods(unittest.TestCase):
         self.assertIn("cluster_size:4", namespace.pods[3].cli("cluster", "info"))
         self.assertEqual(self.ask_for_each_key(namespace.pods, "get {0}"), KEYS)
 
+    def test_a_fix_in_the_empty_pod_misleads_neither_the_backup_nor_the_job(self) -> None:
+        backup = {"url": "s3://backups", "extraArgs": ["--max-pause=10000"]}
+        namespace = self.install("abcabc", config=CONFIG, backup=backup)
+        lost, other = namespace.pods[:2]
+        self.assertTrue(lost.process.stop())
+        shutil.rmtree(lost.volume)
+        lost.start()
+        self.assertIn("Leaving out a node: ", other.execute("balas", "cluster", "fix", other.address).stdout)
+        self.assertIn("Give 16384 slots", lost.execute("balas", "cluster", "fix", lost.address).stdout)
+        self.assertIn(f"Saved {len(KEYS)} keys", namespace.run_backup())
+        namespace.run_job()
+        self.expect_shards(namespace, 3)
+
+    def test_the_job_resets_no_cluster_with_keys_in_any_database(self) -> None:
+        namespace = self.install("abc", config="cluster-databases 2", replicasPerMaster=0)
+        self.assertEqual(self.ask_for_each_key(namespace.pods, "move {0} 1"), ["1"] * len(KEYS))
+        lost = namespace.pods[0]
+        lost_id = lost.cli("cluster", "myid")
+        lost.process.kill()
+        shutil.rmtree(lost.volume)
+        lost.start()
+        for pod in namespace.pods[1:]:
+            pod.cli("cluster", "forget", lost_id)
+        namespace.start_job()
+        wait_until("the job waits", lambda: "Waiting" in namespace.job_log())
+        self.assertIn("it has keys", namespace.job_log())
+
+    def test_a_pod_with_wrong_settings_stops_the_update_and_can_be_replaced(self) -> None:
+        namespace = self.install("abcabc", config=CONFIG)
+        master, replica = namespace.shards()[0]
+        namespace.apply(Release(config=f"{CONFIG}\ncluster-secret {'s' * 32}"))
+        self.assertTrue(replica.process.stop())
+        replica.start()
+        wait_until("the replica is connected", lambda: "master_link_status:up" in replica.cli("info"))
+        self.assertFalse(replica.is_ready())
+        master.start_stop_hook()
+        wait_until("the master waits", master.is_waiting_to_stop)
+        for rule in ["on", "-cluster", "resetpass"]:
+            self.assertEqual(replica.cli("acl", "setuser", "default", rule), "OK")
+            self.assertEqual(replica.start_stop_hook().wait(PATIENCE_SECONDS), 0)
+
     def test_a_pod_without_a_password_is_not_ready(self) -> None:
         pod = self.install("abc", config=CONFIG, replicasPerMaster=0).pods[0]
         pod.cli("acl", "setuser", "default", "nopass")

@@ -13,10 +13,12 @@ probe() {
     timeout "$1" wget -q -Y off -O /dev/null "http://127.0.0.1:${NODE_HTTP_PORT:-9121}$2"
 }
 
-# Succeeds if the INFO in $1 is that of a master that serves keys, or of a replica that can be elected.
+# Succeeds if the INFO and CLUSTER INFO in $1 are those of a master that serves keys, or of a replica that can be elected.
 has_current_data() {
     case $1 in
     *loading:1* | *master_link_status:down* | *in_sync_status:outside* | *in_sync_status:waiting*) return 1 ;;
+    # Replication works without the cluster bus, as with another cluster-secret, but an election does not.
+    *role:slave*cluster_stats_messages_received:0*) return 1 ;;
     *loading:0*) return 0 ;;
     *) return 1 ;;
     esac

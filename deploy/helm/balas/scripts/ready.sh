@@ -11,7 +11,7 @@ fail() {
 }
 
 probe 4 '/readyz?exclude=cluster' || exit 1
-info=$(printf '%s\n' 'acl getuser default' 'config get protected-mode' 'cluster info' 'info persistence replication' |
+info=$(printf '%s\n' 'acl getuser default' 'config get protected-mode' 'info persistence replication' 'cluster info' |
     ask 127.0.0.1 "${NODE_PORT:-6379}")
 case $info in
 *flags?on?nopass*protected-mode?yes*)
@@ -24,4 +24,5 @@ case $info in
 *) fail "The node does not answer CLUSTER INFO." ;;
 esac
 # For /readyz, a replica may be without its master during a failover. The disruption budget must not count it.
-has_current_data "$info" || fail "The node is a replica that is not in sync, or a master that waits for its replicas."
+has_current_data "$info" ||
+    fail "The node is a replica that is not in sync or hears no node on the cluster bus, or a master that waits for its replicas."

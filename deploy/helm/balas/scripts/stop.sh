@@ -28,7 +28,7 @@ field() {
 }
 
 info_of() {
-    ask "$1" "$2" info server persistence replication
+    printf '%s\n' 'info server persistence replication' 'cluster info' | ask "$1" "$2"
 }
 
 # Prints the number of other nodes in this shard that have its data.
@@ -65,6 +65,11 @@ is_cluster_stopping() {
     done
     [ $((2 * staying)) -lt "$masters" ]
 }
+
+# If the node's settings shut this script out, it could never see the end of the wait. The timeout exceeds auth-delay-max.
+case $(timeout 10 redis-cli -h 127.0.0.1 -p "$own_port" cluster myid 2>&1) in
+*WRONGPASS* | *NOPERM* | *'Connection refused'* | *[Cc]ertificate* | *'cluster support disabled'*) exit 0 ;;
+esac
 
 subscriber='' looks=0
 trap '[ -z "$subscriber" ] || kill "$subscriber" 2>/dev/null' EXIT

@@ -31,9 +31,13 @@ spec:
                 - -c
                 - |
                   for node in $NODES; do
-                    timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info | grep -q '^cluster_size:[1-9]' && break
+                    case $(timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info) in
+                    *cluster_known_nodes:1[!0-9]*) ;;
+                    *cluster_size:[1-9]*) exec balas backup "$node" "$@" ;;
+                    esac
                   done
-                  exec balas backup "$node" "$@"
+                  echo "No pod answers as a member of the cluster." >&2
+                  exit 1
                 - backup
                 - {{ quote $backup.url }}
                 - --dated
