@@ -40,6 +40,31 @@ fn a_client_that_is_unblocked_twice_gets_one_reply() {
 }
 
 #[test]
+fn a_transaction_can_use_a_key_and_then_end_the_wait_for_it() {
+    for kind in both() {
+        let [server, master] = [(); 2].map(|()| Server::start(kind, &["user app on nopass ~* +@all"]));
+        let follow = format!("REPLICAOF 127.0.0.1 {}", master.port);
+        for (user, line) in [
+            ("app", "CLIENT UNBLOCK <id>"),
+            ("app", "CLIENT KILL ID <id>"),
+            ("app", "ACL DELUSER app"),
+            ("default", &follow),
+        ] {
+            let (mut waiter, mut other) = (server.client(), server.client());
+            waiter.ok(&["AUTH", user, "a"]);
+            let line = line.replace("<id>", &waiter.ask(&["CLIENT", "ID"]));
+            waiter.send(&["BLPOP", "list", "0"]);
+            wait_until("the client waits", SOON, || server.info_number("blocked_clients") == 1);
+            for queued in ["MULTI", "DEL list", &line, "LLEN list"] {
+                other.call_line(queued);
+            }
+            assert_eq!(other.call_line("EXEC").items().len(), 3, "{kind:?} {line}");
+            wait_until(&line, SOON, || server.info_number("blocked_clients") == 0);
+        }
+    }
+}
+
+#[test]
 fn quit_and_the_query_buffer_limit_close_connections_during_a_slow_script() {
     for kind in both() {
         let server = Server::start(kind, &["client-query-buffer-limit 1mb"]);

@@ -4,7 +4,7 @@ use crate::common::prelude::*;
 use crate::exec::usage::{self, Sizes};
 use crate::exec::{call, rights};
 use acl::Context;
-use command_table::{DbSlot, Target, collect_places};
+use command_table::{DbSlot, Flags, Target, collect_places};
 use os::clock;
 use protocol::Slot;
 use session::{LargeArguments, Multi, Queue, Queued, Session, Wait};
@@ -99,6 +99,10 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
             cx.stats.error_replies.add(1);
             cx.reply.error(&error);
             continue;
+        }
+        if command.has(Flags::EXCLUSIVE) && cx.exclusive.is_some() {
+            // The command may lock slots by itself, for example to unblock a client.
+            cx.keys.unlock();
         }
         cx.command = command;
         cx.keys.focus(target.slot());
