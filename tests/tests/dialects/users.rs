@@ -15,7 +15,7 @@ fn logged_in(server: &Server, user: &str) -> Client {
 #[test]
 fn rules_for_databases_work_as_in_valkey() {
     const COMMANDS: &str = "GET a, PING, DBSIZE, WATCH a, SELECT 0, SELECT 99, SELECT x, MULTI, SELECT 1, GET a, \
-        SELECT 0, EXEC, MULTI, SELECT 2, GET a, EXEC, MOVE a 0, MOVE a 1, COPY a b, SWAPDB 1 2, \
+        SELECT 0, EXEC, MULTI, SELECT 2, SELECT 99, GET a, EXEC, MOVE a 0, MOVE a 1, COPY a b, SWAPDB 1 2, \
         SWAPDB 1 3, FLUSHALL, FLUSHDB, ACL DRYRUN app SELECT 3, ACL DRYRUN app FLUSHALL, ACL SETUSER b db=, \
         ACL SETUSER b db=-1, ACL SETUSER b resetdbs (db=3,1) (+get), ACL GETUSER b, ACL GETUSER app";
     if !Kind::Valkey9.is_installed() {

@@ -104,7 +104,7 @@ pub(super) fn admit(
     {
         // The commands of a transaction that cannot run any more need no memory, and must not decide the reply to EXEC.
         if !multi.aborted && !session.watch_broken.load(Ordering::Acquire) {
-            queue::push(multi, &found, invocation);
+            queue::push(multi, &found, invocation, batch.settings.databases);
         }
         if session.is(SessionFlags::TRACKING) {
             trim_tracked(server, batch, session, out);

@@ -20,12 +20,13 @@ pub fn takes(session: &Session, command: &Command) -> bool {
 }
 
 /// Adds a command that has passed its checks to a transaction.
-pub(super) fn push(multi: &mut Multi, found: &Found, invocation: &Invocation<'_>) {
+pub(super) fn push(multi: &mut Multi, found: &Found, invocation: &Invocation<'_>, databases: usize) {
     multi.needs_exclusive |= found.command.spec.flags.intersects(NEED_EXCLUSIVE);
     multi.flags |= found.flags;
     multi.common_flags &= found.flags;
     if let DatabaseSpec::Selects = found.command.spec.databases {
-        multi.selected_db = parse_i64(invocation.argv.get(1)).and_then(|db| db.try_into().ok());
+        let db = parse_i64(invocation.argv.get(1)).and_then(|db| usize::try_from(db).ok());
+        multi.selected_db = db.filter(|&db| db < databases).or(multi.selected_db);
     }
     multi.queue.push(found.command, invocation.argv, found.target, invocation.large);
 }
