@@ -105,8 +105,10 @@ fn the_necessary_rights_are_sufficient() {
         ("%R~k:*", "JSON.GET k:j; BF.EXISTS k:b a; BF.SCANDUMP k:b 0; FT.INFO alias"),
         (
             "%W~k:*",
-            "JSON.SET k:j $.n 1; JSON.ARRAPPEND k:j $.a 1; JSON.DEL k:j; BF.ADD k:b b; FT.DROPINDEX misfit DD",
+            "JSON.SET k:j $.n 1; JSON.ARRAPPEND k:j $.a 1; JSON.DEL k:j; BF.ADD k:b b; FT.CREATE w PREFIX 1 k: SCHEMA a TAG",
         ),
+        ("%R~k* %W~k:*", "FT.DEL idx k:s; FT.DROPINDEX misfit DD"),
+        ("-ft.config +ft.config|get", "FT.CONFIG GET *"),
         (
             "~?:* db=0",
             "FT.CREATE new PREFIX 2 a: b:c SCHEMA a TAG; FT.ALTER new SCHEMA ADD b TAG; FT.ALIASUPDATE alias new",
@@ -119,6 +121,34 @@ fn the_necessary_rights_are_sufficient() {
         }
         assert!(client.call_line("FT.INFO mine").is_error());
         assert!(stage.server.ask_line("ACL LOG 1").contains("object\nown*"));
+    }
+}
+
+#[test]
+fn each_of_the_necessary_rights_is_checked() {
+    let mut stage = Stage::standalone(&[]);
+    for (rules, lines) in [
+        (
+            "%W~*",
+            "FT.DROPINDEX idx DD; FT.ALTER idx SCHEMA ADD b TAG; FT.ALIASADD new idx; FT.SYNUPDATE idx g b",
+        ),
+        ("%W~*", "FT.CREATE new TEMPORARY 1 FILTER @n>1 SCHEMA n NUMERIC"),
+        ("~own", "FT.DEL idx own"),
+        ("~* -ft.config|set", "FT.CONFIG SET TIMEOUT 1"),
+        ("~* -@admin", "FT.CONFIG SET TIMEOUT 1; FT.CONFIG GET *"),
+        ("~* -@slow", "FT.DROPINDEX idx DD; FT.DROP idx; FT.TAGVALS idx tag"),
+        ("~* -@blocking", "WAIT 0 1"),
+        (
+            "~* db=0",
+            "CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE a; CLUSTER CANCELSLOTMIGRATIONS; CLUSTER MIGRATION CANCEL ALL",
+        ),
+    ] {
+        stage.admin.ok(&split_line(&format!("ACL SETUSER user reset on nopass +@all {rules}")));
+        let mut client = stage.server.client();
+        client.ok(&["AUTH", "user", "a"]);
+        for line in lines.split("; ") {
+            assert!(client.call_line(line).to_string().starts_with("-NOPERM"), "{rules}: {line}");
+        }
     }
 }
 

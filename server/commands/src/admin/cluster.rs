@@ -51,6 +51,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .syntax("message...")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("migrateslots", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::migrateslots)
+        .databases(DatabaseSpec::All)
         .since("9.0.0")
         .summary("Moves slots of this node to other masters, each range in one step.")
         .complexity("O(N) where N is the total number of slots in the ranges.")
@@ -60,10 +61,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Lists the running and the last atomic slot migrations.")
         .complexity("O(N) where N is the number of listed migrations."),
     row::cluster("cancelslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::cancelslotmigrations)
+        .databases(DatabaseSpec::All)
         .since("9.0.0")
         .summary("Cancels the atomic slot migrations of which this node is the source.")
         .complexity("O(N) where N is the number of running migrations."),
     row::cluster("migration", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE), migrations::migration)
+        .databases(DatabaseSpec::All)
         .since("8.4.0")
         .summary("Begins, cancels or lists atomic slot migrations.")
         .complexity("O(N) where N is the total number of slots in the ranges.")

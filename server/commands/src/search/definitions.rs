@@ -171,13 +171,13 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(1). The index is built again in the background")
         .syntax("index SCHEMA ADD=field..."),
     row::search("ft.dropindex", -2, flags!(WRITE | EXCLUSIVE), dropindex)
-        .acl(acl!(SEARCH | WRITE | DANGEROUS))
+        .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("2.0.0")
         .summary("Removes an index, and with DD its keys.")
         .complexity("O(1), or O(N) with DD, where N is the number of keys in the index")
         .syntax("index [DD]"),
     row::search("ft.drop", -2, flags!(WRITE | EXCLUSIVE), drop_with_keys)
-        .acl(acl!(SEARCH | WRITE | DANGEROUS))
+        .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("1.0.0")
         .summary("Removes an index, and without KEEPDOCS its keys.")
         .complexity("O(N) where N is the number of keys in the index")

@@ -6,7 +6,7 @@ use crate::common::element;
 use crate::common::prelude::*;
 
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    find(cx, args, Use::Search)?;
+    find(cx, args, Use::Inspect)?.note_use();
     let key = args.key()?;
     args.flag("DD");
     args.finish()?;

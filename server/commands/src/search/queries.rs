@@ -158,7 +158,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(N) where N is the number of matches")
         .syntax("index kind option..."),
     row::search("ft.tagvals", 3, flags!(READONLY | WALKS), tag_values)
-        .acl(acl!(SEARCH | READ | DANGEROUS))
+        .acl(acl!(SEARCH | READ | SLOW | DANGEROUS))
         .since("1.0.0")
         .summary("Returns the distinct tags of a field.")
         .complexity("O(N) where N is the number of tags")

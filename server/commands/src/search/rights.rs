@@ -18,7 +18,11 @@ pub enum Use {
     Change,
 }
 
+/// As in Redis, changing an index also needs the right to read its keys.
 pub fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
+    if let Use::Change = purpose {
+        check_prefixes(cx, args, definition.prefixes(), Use::Inspect)?;
+    }
     check_prefixes(cx, args, definition.prefixes(), purpose)
 }
 
@@ -58,11 +62,14 @@ fn denied_prefix<'p>(
         .find(|prefix| !rules.allows_prefix(&call, prefix, flags))
 }
 
-/// FT.CREATE is not in `@write`, but a temporary index deletes its keys.
+/// FT.CREATE is not in `@write`, but a temporary index deletes its keys. This also shows which of them match its FILTER.
 pub fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
+    if definition.idle_max_ms.is_none() {
+        return check_prefixes(cx, args, definition.prefixes(), Use::Change);
+    }
     check(cx, args, definition, Use::Change)?;
     let may_delete = |name| may_run(cx, name, definition, Use::Change);
-    if definition.idle_max_ms.is_some() && !["del", "unlink", "ft.dropindex"].into_iter().any(may_delete) {
+    if !["del", "unlink", "ft.dropindex"].into_iter().any(may_delete) {
         return Err(refuse(cx, args, (DenialReason::Command, cx.command.full_name.as_bytes())));
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use super::config_set;
 use crate::common::prelude::*;
+use crate::exec::handlers::Handler;
 use config::{SEARCH_OPTIONS, row_of, search_directive};
 use protocol::{ArgVec, Resp, glob};
 
@@ -18,14 +19,7 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     config_set(cx, &mut Args::new(ArgVec::from_iter([directive.as_bytes(), value]).as_argv(), 0))
 }
 
-fn config(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    if args.flag("SET") {
-        return set(cx, args);
-    }
-    let explains = args.flag("HELP");
-    if !explains && !args.flag("GET") {
-        return Err(ReplyError::SYNTAX);
-    }
+fn get(cx: &mut Cx<'_>, args: &mut Args<'_>, explains: bool) -> HandlerResult {
     let (pattern, is_resp3) = (args.bytes()?, cx.reply.resp == Resp::V3);
     let found = Vec::from_iter(
         SEARCH_OPTIONS.iter().filter(|(name, _)| glob::matches_any_case(pattern, name.as_bytes())),
@@ -51,10 +45,22 @@ fn config(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] =
-    &[row::search("ft.config", -3, flags!(ADMIN | NOSCRIPT | EXCLUSIVE), config)
+const fn subcommand(name: &'static str, handler: Handler) -> CommandSpec {
+    row::search(name, -3, flags!(ADMIN | NOSCRIPT | EXCLUSIVE), handler)
         .acl(acl!(SEARCH | ADMIN))
         .since("1.0.0")
-        .summary("Shows or changes the parameters of search.")
         .complexity("O(1)")
-        .syntax("action option [value]")];
+}
+
+const CONFIG: &[CommandSpec] = &[
+    subcommand("get", |cx, args| get(cx, args, false))
+        .summary("Shows parameters of search.")
+        .syntax("option"),
+    subcommand("help", |cx, args| get(cx, args, true))
+        .summary("Shows parameters of search with their directives.")
+        .syntax("option"),
+    subcommand("set", set).summary("Changes a parameter of search.").syntax("option value"),
+];
+
+pub const COMMANDS: &[CommandSpec] =
+    &[row::container("ft.config", flags!(), CONFIG).since("1.0.0").summary("The parameters of search.")];
