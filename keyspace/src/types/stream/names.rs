@@ -1,60 +1,90 @@
 //! A sorted map for the names of groups and consumers. Most have few names, and a node of a B-tree has room for eleven.
 
 use crate::mover::{Mover, is_name_sparse};
+use Names::{Few, Many};
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 
 const MAX_FEW: usize = 8;
 
-/// **Invariant:** `few` is sorted, and it or `many` is empty.
-#[derive(Clone, Default, Debug)]
-pub(super) struct Names<V> {
-    few: Vec<(Box<[u8]>, V)>,
-    many: BTreeMap<Box<[u8]>, V>,
+type Named<V> = (Box<[u8]>, V);
+
+#[derive(Clone, Debug)]
+pub(super) enum Names<V> {
+    /// Sorted by name.
+    Few(Vec<Named<V>>),
+    Many(BTreeMap<Box<[u8]>, V>),
+}
+
+impl<V> Default for Names<V> {
+    fn default() -> Names<V> {
+        Few(Vec::new())
+    }
+}
+
+fn place<V>(few: &[Named<V>], name: &[u8]) -> Result<usize, usize> {
+    few.binary_search_by(|(held, _)| (**held).cmp(name))
 }
 
 impl<V> Names<V> {
     pub fn len(&self) -> usize {
-        self.few.len() + self.many.len()
-    }
-
-    fn place(&self, name: &[u8]) -> Result<usize, usize> {
-        self.few.binary_search_by(|(held, _)| (**held).cmp(name))
+        match self {
+            Few(few) => few.len(),
+            Many(many) => many.len(),
+        }
     }
 
     pub fn get(&self, name: &[u8]) -> Option<&V> {
-        self.place(name).map_or_else(|_| self.many.get(name), |at| Some(&self.few[at].1))
+        match self {
+            Few(few) => place(few, name).ok().map(|at| &few[at].1),
+            Many(many) => many.get(name),
+        }
     }
 
     pub fn get_mut(&mut self, name: &[u8]) -> Option<&mut V> {
-        self.place(name).map_or_else(|_| self.many.get_mut(name), |at| Some(&mut self.few[at].1))
+        match self {
+            Few(few) => place(few, name).ok().map(|at| &mut few[at].1),
+            Many(many) => many.get_mut(name),
+        }
     }
 
     /// Returns `false`, and changes nothing, if the name exists.
     pub fn insert(&mut self, name: &[u8], value: V) -> bool {
-        let (Err(at), None) = (self.place(name), self.many.get(name)) else { return false };
-        if self.many.is_empty() && self.few.len() < MAX_FEW {
-            self.few.reserve_exact(1);
-            self.few.insert(at, (name.into(), value));
-        } else {
-            self.many.extend(std::mem::take(&mut self.few));
-            self.many.insert(name.into(), value);
+        match self {
+            Few(few) => {
+                let Err(at) = place(few, name) else { return false };
+                few.reserve_exact(1);
+                few.insert(at, (name.into(), value));
+                if few.len() > MAX_FEW {
+                    *self = Many(few.drain(..).collect());
+                }
+                true
+            }
+            Many(many) => !many.contains_key(name) && many.insert(name.into(), value).is_none(),
         }
-        true
     }
 
     pub fn remove(&mut self, name: &[u8]) -> Option<V> {
-        self.place(name).map_or_else(|_| self.many.remove(name), |at| Some(self.few.remove(at).1))
+        match self {
+            Few(few) => place(few, name).ok().map(|at| few.remove(at).1),
+            Many(many) => many.remove(name),
+        }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &V)> {
-        let few = self.few.iter().map(|(name, value)| (&**name, value));
-        few.chain(self.many.iter().map(|(name, value)| (&**name, value)))
+        let (few, many) = match self {
+            Few(few) => (few.iter(), Default::default()),
+            Many(many) => (Default::default(), many.iter()),
+        };
+        few.map(|(name, value)| (&**name, value)).chain(many.map(|(name, value)| (&**name, value)))
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut V)> {
-        let few = self.few.iter_mut().map(|(name, value)| (&**name, value));
-        few.chain(self.many.iter_mut().map(|(name, value)| (&**name, value)))
+        let (few, many) = match self {
+            Few(few) => (few.iter_mut(), Default::default()),
+            Many(many) => (Default::default(), many.iter_mut()),
+        };
+        few.map(|(name, value)| (&**name, value)).chain(many.map(|(name, value)| (&**name, value)))
     }
 
     pub fn values(&self) -> impl Iterator<Item = &V> {
@@ -66,19 +96,29 @@ impl<V> Names<V> {
     }
 
     pub fn values_in(&self, names: (Bound<&[u8]>, Bound<&[u8]>)) -> impl Iterator<Item = &V> {
-        let few = self.few.iter().filter(move |(name, _)| RangeBounds::<[u8]>::contains(&names, &**name));
-        few.map(|(_, value)| value).chain(self.many.range::<[u8], _>(names).map(|(_, value)| value))
+        let (few, many) = match self {
+            Few(few) => (few.iter(), Default::default()),
+            Many(many) => (Default::default(), many.range::<[u8], _>(names)),
+        };
+        let few = few.filter(move |(name, _)| RangeBounds::<[u8]>::contains(&names, &**name));
+        few.map(|(_, value)| value).chain(many.map(|(_, value)| value))
     }
 
     /// Moves the map and its names, but not what the values point to.
     pub fn defragment(&mut self, mover: &mut Mover) {
-        let Names { few, many } = self;
-        mover.vec(few);
-        few.iter_mut().for_each(|(name, _)| mover.bytes(name));
-        if mover
-            .must_move_tree(many.len(), |is_sparse| many.keys().any(|name| is_name_sparse(name, is_sparse)))
-        {
-            *many = std::mem::take(many).into_iter().map(|(name, value)| (name.clone(), value)).collect();
+        match self {
+            Few(few) => {
+                mover.vec(few);
+                few.iter_mut().for_each(|(name, _)| mover.bytes(name));
+            }
+            Many(many) => {
+                if mover.must_move_tree(many.len(), |is_sparse| {
+                    many.keys().any(|name| is_name_sparse(name, is_sparse))
+                }) {
+                    *many =
+                        std::mem::take(many).into_iter().map(|(name, value)| (name.clone(), value)).collect();
+                }
+            }
         }
     }
 }
