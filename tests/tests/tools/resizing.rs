@@ -319,3 +319,27 @@ fn add_node_continues_with_a_node_that_has_forgotten_the_cluster() {
     assert_output(balas(&line), 0, "is a master with 0 slots");
     assert_eq!(new.view().len(), 4);
 }
+
+/// With its old ID, gossip would make all nodes forget it again.
+#[test]
+fn a_replica_that_has_missed_its_removal_joins_with_a_new_id() {
+    for (option, outcome, keys) in
+        [("--replica", "is a replica of", "1"), ("--no-slots", "is a master with 0 slots", "0")]
+    {
+        let mut cluster =
+            Cluster::start(&[Kind::Balas; 4], &["appendonly yes", "repl-diskless-sync-delay 0"]);
+        cluster.form(3);
+        let mut removed = cluster.nodes.pop().unwrap();
+        let (seed, old_id) = (&cluster.nodes[0], removed.id());
+        seed.ok(&["SET", "b", "1"]);
+        removed.wait_until_in_sync(seed);
+        removed.terminate();
+        assert_output(balas(&format!("cluster remove-node {old_id} {}", seed.address())), 0, "has left");
+        removed.restart();
+        let line = format!("cluster add-node {} {} {option}", removed.address(), seed.address());
+        assert_output(balas(&line), 0, outcome);
+        assert_ne!(removed.id(), old_id);
+        assert!(cluster.nodes.iter().all(|node| node.ask_line("CLUSTER NODES").contains(&removed.id())));
+        assert_eq!(removed.ask_line("DBSIZE"), keys);
+    }
+}

@@ -69,7 +69,7 @@ fn add_replica(
 ) -> Result<(), Error> {
     let Node { id, address, .. } = changer.cluster.node(master).clone();
     changer.plan.steps.push(format!("Make {} a replica of {address}.", args.node));
-    if changer.cluster.node(joining.member).master.as_ref() != Some(&id) {
+    if !joining.is_new && changer.cluster.node(joining.member).master.as_ref() != Some(&id) {
         changer.plan.losses.extend(losses::of_dataset(&mut changer.cluster, joining.member)?);
     }
     let gives_share = args.replica && completes_shard(&mut changer.cluster, master, joining.member);
@@ -170,8 +170,8 @@ fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Res
         Some(name) => cluster.successor(&changer.require(name)?.id),
         None if !args.replica => return Ok(None),
         None => match &new.node.master {
-            Some(id) => cluster.successor(id),
-            None => in_need.or_else(|| membership::least_replicated(cluster, &new.node.id)),
+            Some(id) if cluster.find(&new.node.id).is_some() => cluster.successor(id),
+            _ => in_need.or_else(|| membership::least_replicated(cluster, &new.node.id)),
         },
     };
     if new.node.slot_count() > 0 {
@@ -229,12 +229,25 @@ impl Joining {
         let permit = Permit::of(&libraries);
         changer.plan.steps.push(format!("Add {} to the cluster.", node.node.address));
         changer.plan.losses.extend(libraries);
+        let member = cluster.members.len();
         cluster.members.push(node);
-        Ok(Joining { member: cluster.members.len() - 1, is_new: true, as_master, permit })
+        if is_former_replica {
+            changer.plan.losses.extend(losses::of_dataset(cluster, member)?);
+            // The rest of the plan is for the node after its reset.
+            let node = &mut cluster.members[member].node;
+            (node.master, node.flags) = (None, vec!["myself".to_owned(), "master".to_owned()]);
+        }
+        Ok(Joining { member, is_new: true, as_master, permit })
     }
 
     fn run(&self, changer: &mut Changer<'_>, approval: &Approval) -> Result<(), Error> {
         if self.is_new {
+            changer.cluster.members[self.member].refresh()?;
+            if !changer.cluster.node(self.member).is_master() {
+                // It has missed its removal.
+                membership::reset(&mut changer.cluster, self.member, approval, changer.interrupt)?;
+                changer.cluster.members[self.member].refresh()?;
+            }
             let [first, new] = changer.cluster.pair(0, self.member);
             // A master that refuses writes gets the functions with its slots.
             let gets_functions = self.as_master && !new.lacks_replicas();
