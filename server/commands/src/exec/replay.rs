@@ -1,6 +1,6 @@
 //! Loading the dataset: the AOF, by running its commands, or an RDB file.
 
-use crate::exec::obeyed::{NO_ROOM, errors_in, is_about_dialect};
+use crate::exec::obeyed::{NO_ROOM, errors_in, is_about_command, is_about_dialect};
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use command_table::{Flags, table};
 use config::Settings;
@@ -254,11 +254,18 @@ impl<'a> Loader<'a> {
                 let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
-            if let Some(error) = errors_in(&replies.bytes)
-                .find(|&error| is_about_dialect(error) || error == NO_ROOM.as_bytes())
-            {
-                let error = String::from_utf8_lossy(error).into_owned();
-                return Err(LoadError::NotUnderstood { file: file.name.clone(), offset: start, error });
+            for error in errors_in(&replies.bytes) {
+                if is_about_dialect(error) || error == NO_ROOM.as_bytes() {
+                    let error = String::from_utf8_lossy(error).into_owned();
+                    return Err(LoadError::NotUnderstood { file: file.name.clone(), offset: start, error });
+                }
+                if is_about_command(error) {
+                    log::warning(&format!(
+                        "== CRITICAL == This server is sending an error to its AOF-loading-client: '{}' after processing the command '{}'",
+                        log::error_reply(error).trim_start_matches("ERR "),
+                        command.full_name
+                    ));
+                }
             }
         }
     }
