@@ -302,6 +302,21 @@ fn a_migration_fails_rather_than_lose_a_late_expiry_of_set_members() {
 }
 
 #[test]
+fn a_target_that_reloads_keeps_keys_whose_persist_is_on_its_way() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &["enable-debug-command yes"]);
+    cluster.form(2);
+    let [source, target] = &cluster.nodes[..] else { unreachable!() };
+    let (mut client, keys) = (source.client(), (0..200).map(|n| format!("{{06S}}brief{n}")));
+    keys.clone().chain(["b".to_owned()]).for_each(|key| client.ok(&["SET", &key, "1", "EX", "3"]));
+    start_moving_slowly(source, target);
+    let persisted: i64 = keys.map(|key| client.call(&["PERSIST", &key]).as_i64().unwrap()).sum();
+    wait_until("the old expiry has passed", SOON, || source.ask_line("EXISTS b") == "0");
+    target.ok(&["DEBUG", "RELOAD"]);
+    finish_moving(source);
+    assert_eq!(target.call(&["KEYS", "*brief*"]).items().len() as i64, persisted);
+}
+
+#[test]
 fn the_successor_of_a_valkey_target_ends_its_import() {
     use Kind::{Balas, Valkey9};
     if !Valkey9.is_installed() {

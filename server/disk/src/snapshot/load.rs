@@ -147,12 +147,14 @@ impl Sink for Loading<'_, '_, '_, '_> {
     #[inline]
     fn entry(&mut self, mut entry: LoadedEntry) -> Result<(), EntryError> {
         let loader = &mut *self.loader;
-        if loader.drops_expired && entry.expire_at_ms.is_some_and(|at_ms| at_ms <= loader.now_ms) {
+        let db = self.keyspace.db(loader.db).ok_or(EntryError::Database(loader.db as u64))?;
+        let is_expired = entry.expire_at_ms.is_some_and(|at_ms| at_ms <= loader.now_ms);
+        // The source of a running import can still change the expiry.
+        if loader.drops_expired && is_expired && !db.is_hidden(protocol::Slot::of(&entry.key)) {
             loader.expired += 1;
             loader.expired_keys.iter_mut().for_each(|keys| keys.push((loader.db, entry.key.to_vec())));
             return Ok(());
         }
-        let db = self.keyspace.db(loader.db).ok_or(EntryError::Database(loader.db as u64))?;
         entry.value.drop_expired_state(loader.now_ms);
         let mut made = entry.value.into_entry(&entry.key, entry.expire_at_ms);
         made.set_access(entry.usage.access(loader.policy, loader.now_ms));
