@@ -160,6 +160,10 @@ impl MemoryMonitor<'_> {
         if plan.purges_all_threads {
             lazyfree::purge(&server.mailboxes);
         }
+        if self.pass == PassState::None && plan.pass.is_some() {
+            // The number of IO threads can have changed.
+            self.throttle = Throttle::new(server.gate.threads());
+        }
         match plan.pass {
             Some(pace) => server.data.defrag.run(pace, server.data.eviction.evicted_keys()),
             None if self.pass != PassState::None => server.data.defrag.end(),
