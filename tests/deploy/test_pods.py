@@ -165,17 +165,32 @@ class Pods(unittest.TestCase):
 
     def test_a_pod_with_wrong_settings_stops_the_update_and_can_be_replaced(self) -> None:
         namespace = self.install("abcabc", config=CONFIG)
-        master, replica = namespace.shards()[0]
+        (master, replica), (_, evicted), _ = namespace.shards()
         namespace.apply(Release(config=f"{CONFIG}\ncluster-secret {'s' * 32}"))
         self.assertTrue(replica.process.stop())
         replica.start()
         wait_until("the replica is connected", lambda: "master_link_status:up" in replica.cli("info"))
         self.assertFalse(replica.is_ready())
+        self.assertTrue(evicted.process.stop())
+        evicted.start()
+        wait_until("the new pods hear each other", lambda: "pong_received" in replica.cli("cluster", "info"))
+        wait_until("the masters time out", lambda: "cluster_slots_ok:0" in replica.cli("cluster", "info"))
+        self.assertFalse(replica.is_ready())
         master.start_stop_hook()
         wait_until("the master waits", master.is_waiting_to_stop)
-        for rule in ["on", "-cluster", "resetpass"]:
+        for rule in ["on", "-info", "+info", "-cluster", "resetpass"]:
             self.assertEqual(replica.cli("acl", "setuser", "default", rule), "OK")
             self.assertEqual(replica.start_stop_hook().wait(PATIENCE_SECONDS), 0)
+
+    def test_broken_replicas_do_not_wait_for_each_other(self) -> None:
+        namespace = self.install("abcabcabc", config=f"{CONFIG}\nmin-replicas-to-write 1", replicasPerMaster=2)
+        _, first, second = namespace.shards()[0]
+        disconnect = "config set masteruser nobody\nclient kill type master\n"
+        first.cli(stdin=disconnect)
+        hook = second.start_stop_hook()
+        wait_until("the working replica waits", second.is_waiting_to_stop)
+        second.cli(stdin=disconnect)
+        self.assertEqual(hook.wait(PATIENCE_SECONDS), 0)
 
     def test_a_pod_without_a_password_is_not_ready(self) -> None:
         pod = self.install("abc", config=CONFIG, replicasPerMaster=0).pods[0]

@@ -13,13 +13,25 @@ probe() {
     timeout "$1" wget -q -Y off -O /dev/null "http://127.0.0.1:${NODE_HTTP_PORT:-9121}$2"
 }
 
-# Succeeds if the INFO and CLUSTER INFO in $1 are those of a master that serves keys, or of a replica that can be elected.
+# Prints INFO, CLUSTER INFO and CLUSTER NODES of the host $1 and the port $2, and the replies to the further arguments.
+info_of() {
+    host=$1 port=$2
+    shift 2
+    printf '%s\n' "$@" 'info server persistence replication' 'cluster info' 'cluster nodes' | ask "$host" "$port"
+}
+
+# Succeeds if the CLUSTER NODES in $1 are those of a replica whose master does not answer on the cluster bus.
+suspects_master() {
+    echo "$1" | awk '{ flags[$1] = $3 } $3 ~ /myself/ { master = $4 } END { exit flags[master] !~ /fail[?]/ }'
+}
+
+# Succeeds if the output of info_of in $1 is that of a master that serves keys, or of a replica that can be elected.
 has_current_data() {
     case $1 in
     *loading:1* | *master_link_status:down* | *in_sync_status:outside* | *in_sync_status:waiting*) return 1 ;;
     # Replication works without the cluster bus, as with another cluster-secret, but an election does not.
     *role:slave*cluster_stats_messages_received:0*) return 1 ;;
-    *loading:0*) return 0 ;;
+    *loading:0*) ! suspects_master "$1" ;;
     *) return 1 ;;
     esac
 }

@@ -11,8 +11,7 @@ fail() {
 }
 
 probe 4 '/readyz?exclude=cluster' || exit 1
-info=$(printf '%s\n' 'acl getuser default' 'config get protected-mode' 'info persistence replication' 'cluster info' |
-    ask 127.0.0.1 "${NODE_PORT:-6379}")
+info=$(info_of 127.0.0.1 "${NODE_PORT:-6379}" 'acl getuser default' 'config get protected-mode')
 case $info in
 *flags?on?nopass*protected-mode?yes*)
     fail "The user default has no password, so the node refuses other pods. Remove its line from the ACL file or from config."
@@ -25,4 +24,4 @@ case $info in
 esac
 # For /readyz, a replica may be without its master during a failover. The disruption budget must not count it.
 has_current_data "$info" ||
-    fail "The node is a replica that is not in sync or hears no node on the cluster bus, or a master that waits for its replicas."
+    fail "The node is a replica that is not in sync or does not hear its master on the cluster bus, or a master that waits for its replicas."

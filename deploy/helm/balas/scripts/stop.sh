@@ -27,13 +27,8 @@ field() {
     echo "$2" | sed -n "s/^$1://p"
 }
 
-info_of() {
-    printf '%s\n' 'info server persistence replication' 'cluster info' | ask "$1" "$2"
-}
-
-# Prints the number of other nodes in this shard that have its data.
+# Prints the number of other nodes in this shard that have its data. Requires: $own describes this node.
 ready_peers() {
-    own=$(info_of 127.0.0.1 "$own_port")
     master=$own count=0
     if [ "$(field role "$own")" = slave ]; then
         master=$(info_of "$(field master_host "$own")" "$(field master_port "$own")")
@@ -67,8 +62,8 @@ is_cluster_stopping() {
 }
 
 # If the node's settings shut this script out, it could never see the end of the wait. The timeout exceeds auth-delay-max.
-case $(timeout 10 redis-cli -h 127.0.0.1 -p "$own_port" cluster myid 2>&1) in
-*WRONGPASS* | *NOPERM* | *'Connection refused'* | *[Cc]ertificate* | *'cluster support disabled'*) exit 0 ;;
+case $(printf '%s\n' 'cluster myid' 'info cluster' | timeout 10 redis-cli -h 127.0.0.1 -p "$own_port" 2>&1) in
+*WRONGPASS* | *NOPERM* | *'unknown command'* | *'Connection refused'* | *[Cc]ertificate* | *'cluster support disabled'*) exit 0 ;;
 esac
 
 subscriber='' looks=0
@@ -77,6 +72,9 @@ trap '[ -z "$subscriber" ] || kill "$subscriber" 2>/dev/null' EXIT
 while probe 30 /healthz; do
     # An upgrade can change this file meanwhile.
     needed=$(cat "${0%/*}/needed-peers")
+    own=$(info_of 127.0.0.1 "$own_port")
+    # A replica that is not ready waits only for its master. Otherwise, two such replicas would wait for each other.
+    if [ "$needed" -gt 1 ] && [ "$(field role "$own")" = slave ] && ! has_current_data "$own"; then needed=1; fi
     nodes=$(ask_own cluster nodes)
     if is_unused "$nodes" || [ "$(ready_peers)" -ge "$needed" ]; then break; fi
     if [ -z "$subscriber" ]; then
