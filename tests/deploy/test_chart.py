@@ -67,20 +67,21 @@ class Values(unittest.TestCase):
                 Release(**values)
 
     def test_config_must_not_break_the_pods(self) -> None:
-        mounts = [{"name": "more", "mountPath": "/etc/More/"}]
+        Release(config="include /vault/secrets/a.conf")
         for name, wrong, right in [
             ("bind", "127.0.0.1 -::1", "* -::*"),
             ("bind", "10.0.0.0", "0.0.0.0"),
             ("port", "7000", "6379"),
-            ("cluster-port", "17000", "0"),
+            ("bind", '"::1" "127.0.0.1"', '"0.0.0.0" "::"'),
+            ("cluster-announce-bus-port", "17000", "17000\ncluster-port 17000"),
+            ("cluster-announce-tls-port", "6380", "6380\ntls-port 6380"),
             ("cluster-announce-ip", "127.0.0.1", '""'),
             ("cluster-seeds", '""', "cache-balas-nodes other"),
             ("daemonize", "yes", "no"),
-            ("include", "/etc/redis/a.conf", "/etc/More/a.conf"),
         ]:
-            Release(config=f"{name} {right}", extraVolumeMounts=mounts)
+            Release(config=f"{name} {right}")
             with self.subTest(name), self.assertRaisesRegex(ToolFailure, f"{name} changes"):
-                Release(config=f"{name} {wrong}", extraVolumeMounts=mounts)
+                Release(config=f"{name} {wrong}")
 
     def test_a_tag_can_be_a_number(self) -> None:
         for tag in ["v1", 20261231]:
@@ -211,6 +212,7 @@ class Upgrades(unittest.TestCase):
             (1, "", "cluster-announce-ip 127.0.0.1\ncluster-config-file a", "announce-ip ch.*forget"),
             (1, "cluster-databases 2", "shutdown-on-sigterm save", "must be empty.*handover"),
             (1, "", "cluster-preferred-endpoint-type hostname\nmin-slaves-to-write 2", "redirect.*no write"),
+            (1, "", "include /a\ncluster-port 17000", "cluster-port ch.*include ch"),
             (1, "include /a", "include /a\nmaxmemory 1gb", ""),
             (1, "appendonly no", "appenddirname a", ""),
             (0, "", 'dir "/data/"\nappendonly YES\ncluster-config-file /data/nodes.conf\ndbfilename a\n# port 1', ""),
@@ -222,6 +224,8 @@ class Upgrades(unittest.TestCase):
         ]:
             size = {"replicasPerMaster": replicas}
             self.expect(size | {"config": before}, size | {"config": after}, refusal)
+        mounts = [{"name": "more", "mountPath": "/etc/More/"}]
+        self.expect({}, {"config": "include /etc/More/a.conf", "extraVolumeMounts": mounts}, "")
         self.assertEqual(Release(replicasPerMaster=2, config="min-replicas-to-write 1").files["needed-peers"], "2")
 
     def test_a_code_confirms_one_upgrade(self) -> None:

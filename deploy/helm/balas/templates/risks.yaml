@@ -6,16 +6,24 @@
 {{- $risks := list }}
 
 {{- /* The directives on which the pods depend, each with a pattern of the values that work. This needs no installed release. */}}
-{{- $needed := dict (ternary "tls-port" "port" (not (empty .Values.tls.enabled))) "6379" "http-port" "9121" "cluster-port" "0|16379" }}
-{{- $needed = merge $needed (dict "cluster-announce-port" "0|6379" "cluster-announce-tls-port" "0|6379" "cluster-announce-bus-port" "0|16379") }}
+{{- $needed := dict (ternary "tls-port" "port" (not (empty .Values.tls.enabled))) "6379" "http-port" "9121" }}
+{{- range $announced, $port := dict "port" "port" "tls-port" "tls-port" "bus-port" "cluster-port" }}
+{{- $usual := ternary 16379 6379 (eq $announced "bus-port") }}
+{{- $_ := set $needed (print "cluster-announce-" $announced) (printf "0|%d" (get $new $port | int | default $usual)) }}
+{{- end }}
 {{- $needed = merge $needed (dict "cluster-announce-ip" "" "cluster-enabled" "yes" "daemonize" "no" "replicaof" "no one") }}
-{{- $_ := set $needed "bind" `(.*\s)?-?(\*|0\.0\.0\.0)(\s.*)?` }}
+{{- $_ := set $needed "bind" `(.*[\s"'])?-?(\*|0\.0\.0\.0)([\s"'].*)?` }}
 {{- $_ := set $needed "cluster-seeds" (printf `.*%s-nodes.*` (include "balas.name" .)) }}
+{{- /* Other values of these can work, such as a file in the image. So only a change of a running release is a risk. */}}
+{{- if $files }}
 {{- $mounted := list }}
 {{- range .Values.extraVolumeMounts }}
 {{- $mounted = append $mounted (print (toString .mountPath | clean | lower | regexQuoteMeta) "(/.*)?") }}
 {{- end }}
-{{- range $name, $pattern := set $needed "include" (join "|" $mounted) }}
+{{- $_ := set $needed "include" (join "|" $mounted) }}
+{{- $_ := set $needed "cluster-port" "0|16379" }}
+{{- end }}
+{{- range $name, $pattern := $needed }}
 {{- $value := get $new $name }}
 {{- $isInstalled := and (hasKey $old $name) (eq $value (get $old $name)) }}
 {{- if and (hasKey $new $name) (not $isInstalled) (not (regexMatch (printf "^(%s)$" $pattern) $value)) }}
