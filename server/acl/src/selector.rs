@@ -64,8 +64,8 @@ pub struct Selector {
     starts_with_all: bool,
     /// A bit for each [`Command::id`].
     commands: Box<[u64]>,
-    /// The first arguments with which a command is allowed that is denied otherwise.
-    first_args: BTreeMap<usize, Vec<String>>,
+    /// The first arguments with which a command is allowed or denied, regardless of `commands`.
+    first_args: BTreeMap<usize, Vec<(bool, Vec<u8>)>>,
     keys: Vec<KeyPattern>,
     pub channels: Vec<Box<[u8]>>,
     pub databases: Databases,
@@ -120,7 +120,7 @@ impl Selector {
             _ if is("resetdbs") => self.databases = Databases::Only(Default::default()),
             [b'd' | b'D', b'b' | b'B', b'=', list @ ..] => self.databases = Databases::parse(list)?,
             [sign @ (b'+' | b'-'), name @ ..] if absent::contains(name) && find(name).is_none() => {
-                self.note_rule(&String::from_utf8_lossy(name), *sign == b'+');
+                self.change_absent(name, *sign == b'+');
             }
             [b'~', pattern @ ..] => self.add_key_pattern(KeyRights::all(), pattern)?,
             [b'%', rest @ ..] => {
@@ -188,17 +188,31 @@ impl Selector {
                 "Deprecation warning: Allowing a first arg of an otherwise blocked command is a misuse of ACL and may \
                  get disabled in the future (offender: +{rule})"
             ));
-            let args = self.first_args.entry(command.id).or_default();
-            let arg = String::from_utf8_lossy(second).into_owned();
-            if !args.iter().any(|known| known.eq_ignore_ascii_case(&arg)) {
-                args.push(arg);
-            }
+            self.change_first_arg(command, second, true);
         } else {
             let sub = command.subcommand(second).ok_or(RuleError::UnknownCommand)?;
             self.change_command(sub, true);
         }
         self.note_rule(&rule, true);
         Ok(())
+    }
+
+    /// Keeps a rule for a name that is not in the command table. A subcommand of a module, such as `json.debug|memory`,
+    /// can be a first argument here.
+    fn change_absent(&mut self, name: &[u8], allow: bool) {
+        if let Some(bar) = name.iter().position(|&b| b == b'|')
+            && let Some(command) = find(&name[..bar]).filter(|command| command.subcommands.is_empty())
+        {
+            self.change_first_arg(command, &name[bar + 1..], allow);
+        }
+        self.note_rule(&String::from_utf8_lossy(name), allow);
+    }
+
+    fn change_first_arg(&mut self, command: &Command, arg: &[u8], allow: bool) {
+        let args = self.first_args.entry(command.id).or_default();
+        args.retain(|(_, known)| !known.eq_ignore_ascii_case(arg));
+        args.push((allow, arg.into()));
+        self.all_commands &= allow;
     }
 
     fn change_named(&mut self, name: &[u8], allow: bool) -> Result<(), RuleError> {
@@ -273,16 +287,18 @@ impl Selector {
     fn allows_command(&self, command: &Command, argv: Argv<'_>) -> bool {
         use command_table::Flags;
         let has_bit = self.commands[command.id / 64] & 1 << (command.id % 64) != 0;
-        if self.all_commands || has_bit || command.has(Flags::NO_AUTH) {
+        if self.all_commands || command.has(Flags::NO_AUTH) {
             return true;
         }
-        let Some(args) = self.first_args.get(&command.id).filter(|_| argv.len() > 1) else { return false };
-        args.iter().any(|arg| arg.as_bytes().eq_ignore_ascii_case(argv.get(1)))
+        let Some(args) = self.first_args.get(&command.id).filter(|_| argv.len() > 1) else { return has_bit };
+        args.iter()
+            .find(|(_, arg)| arg.eq_ignore_ascii_case(argv.get(1)))
+            .map_or(has_bit, |&(allow, _)| allow)
     }
 
     pub(crate) fn allows_key(&self, key: &[u8], flags: KeyFlags) -> bool {
         let needed = KeyRights::needed(flags);
-        self.keys.iter().any(|known| known.rights.contains(needed) && glob::matches(&known.pattern, key))
+        self.keys.iter().any(|known| known.rights.contains(needed) && matches(&known.pattern, key))
     }
 
     /// Whether all keys can be read, including those that do not exist yet.
@@ -361,7 +377,12 @@ impl Selector {
 
 /// Whether one of `patterns` allows the channel.
 pub fn is_channel_among(patterns: &[Box<[u8]>], channel: &[u8], is_pattern: bool) -> bool {
-    patterns.iter().any(|known| if is_pattern { **known == *channel } else { glob::matches(known, channel) })
+    patterns.iter().any(|known| if is_pattern { **known == *channel } else { matches(known, channel) })
+}
+
+/// Whether a pattern allows a key or a channel. As in Redis, stars do not match the empty name.
+fn matches(pattern: &[u8], name: &[u8]) -> bool {
+    if name.is_empty() { pattern.is_empty() } else { glob::matches(pattern, name) }
 }
 
 /// Splits `R~pattern`, `W~pattern` or `RW~pattern`.

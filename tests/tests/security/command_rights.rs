@@ -108,6 +108,9 @@ fn the_necessary_rights_are_sufficient() {
             "JSON.SET k:j $.n 1; JSON.ARRAPPEND k:j $.a 1; JSON.DEL k:j; BF.ADD k:b b; FT.CREATE w PREFIX 1 k: SCHEMA a TAG",
         ),
         ("%R~k* %W~k:*", "FT.DEL idx k:s; FT.DROPINDEX misfit DD"),
+        ("~k:* -@all +ft.info +json.debug|memory +ft.search|idx", "JSON.DEBUG MEMORY k:j; FT.SEARCH idx *"),
+        ("~k:* -json.debug|help", "JSON.DEBUG MEMORY k:j"),
+        ("~k:* -json.debug|memory +@json", "JSON.DEBUG MEMORY k:j"),
         ("-ft.config +ft.config|get", "FT.CONFIG GET *"),
         (
             "~?:* db=0",
@@ -135,6 +138,9 @@ fn each_of_the_necessary_rights_is_checked() {
         ("%W~*", "FT.CREATE new TEMPORARY 1 FILTER @n>1 SCHEMA n NUMERIC"),
         ("~own", "FT.DEL idx own"),
         ("~* -ft.config|set", "FT.CONFIG SET TIMEOUT 1"),
+        ("~* &* -json.debug|memory", "JSON.DEBUG MEMORY k:j"),
+        ("~* -@all +ft.search|idx", "FT.SEARCH misfit *"),
+        ("%R~* &**", "GET ''; PUBLISH '' a"),
         ("~* -@admin", "FT.CONFIG SET TIMEOUT 1; FT.CONFIG GET *"),
         ("~* -@slow", "FT.DROPINDEX idx DD; FT.DROP idx; FT.TAGVALS idx tag"),
         ("~* -@blocking", "WAIT 0 1"),
@@ -150,6 +156,17 @@ fn each_of_the_necessary_rights_is_checked() {
             assert!(client.call_line(line).to_string().starts_with("-NOPERM"), "{rules}: {line}");
         }
     }
+}
+
+#[test]
+fn a_user_that_deletes_itself_gains_no_rights() {
+    let mut stage = Stage::standalone(&[]);
+    stage.admin.ok(&split_line("ACL SETUSER user reset on nopass +@all ~own"));
+    let mut client = stage.server.client();
+    for line in ["AUTH user a", "MULTI", "ACL DELUSER user", "EVAL return(redis.call('get','k:s')) 0"] {
+        assert!(!client.call_line(line).is_error(), "{line}");
+    }
+    assert!(client.call_line("EXEC").items()[1].is_error());
 }
 
 #[test]

@@ -545,7 +545,7 @@ fn disconnect_users(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>, removed: &[Arc<U
     let server = cx.server.clone();
     let is_removed = |session: &Session| removed.iter().any(|user| session.is_user(user));
     if is_removed(cx.session) {
-        cx.session.log_out(&server.acl);
+        // The session keeps its user, so that the rest of a transaction does not get the rights of the default user.
         cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     }
     cx.each_other_client(proof, |thread, conn| {
