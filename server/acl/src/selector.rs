@@ -298,7 +298,7 @@ impl Selector {
 
     pub(crate) fn allows_key(&self, key: &[u8], flags: KeyFlags) -> bool {
         let needed = KeyRights::needed(flags);
-        self.keys.iter().any(|known| known.rights.contains(needed) && matches(&known.pattern, key))
+        self.keys.iter().any(|known| known.rights.contains(needed) && glob::matches(&known.pattern, key))
     }
 
     /// Whether all keys can be read, including those that do not exist yet.
@@ -377,12 +377,7 @@ impl Selector {
 
 /// Whether one of `patterns` allows the channel.
 pub fn is_channel_among(patterns: &[Box<[u8]>], channel: &[u8], is_pattern: bool) -> bool {
-    patterns.iter().any(|known| if is_pattern { **known == *channel } else { matches(known, channel) })
-}
-
-/// Whether a pattern allows a key or a channel. As in Redis, stars do not match the empty name.
-fn matches(pattern: &[u8], name: &[u8]) -> bool {
-    if name.is_empty() { pattern.is_empty() } else { glob::matches(pattern, name) }
+    patterns.iter().any(|known| if is_pattern { **known == *channel } else { glob::matches(known, channel) })
 }
 
 /// Splits `R~pattern`, `W~pattern` or `RW~pattern`.

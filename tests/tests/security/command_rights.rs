@@ -111,6 +111,7 @@ fn the_necessary_rights_are_sufficient() {
         ("~k:* -@all +ft.info +json.debug|memory +ft.search|idx", "JSON.DEBUG MEMORY k:j; FT.SEARCH idx *"),
         ("~k:* -json.debug|help", "JSON.DEBUG MEMORY k:j"),
         ("~k:* -json.debug|memory +@json", "JSON.DEBUG MEMORY k:j"),
+        ("%R~* &**", "GET ''; PUBLISH '' a"),
         ("-ft.config +ft.config|get", "FT.CONFIG GET *"),
         (
             "~?:* db=0",
@@ -140,7 +141,6 @@ fn each_of_the_necessary_rights_is_checked() {
         ("~* -ft.config|set", "FT.CONFIG SET TIMEOUT 1"),
         ("~* &* -json.debug|memory", "JSON.DEBUG MEMORY k:j"),
         ("~* -@all +ft.search|idx", "FT.SEARCH misfit *"),
-        ("%R~* &**", "GET ''; PUBLISH '' a"),
         ("~* -@admin", "FT.CONFIG SET TIMEOUT 1; FT.CONFIG GET *"),
         ("~* -@slow", "FT.DROPINDEX idx DD; FT.DROP idx; FT.TAGVALS idx tag"),
         ("~* -@blocking", "WAIT 0 1"),
