@@ -182,6 +182,30 @@ class Pods(unittest.TestCase):
             self.assertEqual(replica.cli("acl", "setuser", "default", rule), "OK")
             self.assertEqual(replica.start_stop_hook().wait(PATIENCE_SECONDS), 0)
 
+    def test_a_master_that_has_missed_its_failover_does_not_wait_to_stop(self) -> None:
+        namespace = self.install("abcabc", config=CONFIG)
+        master, replica = namespace.shards()[0]
+        namespace.apply(Release(config=f"{CONFIG}\ncluster-secret {'s' * 32}"))
+        master.process.kill()
+        wait_until("the replica has taken over", lambda: replica.cli("role").startswith("master"))
+        master.start()
+        self.assertEqual(master.start_stop_hook().wait(PATIENCE_SECONDS), 0)
+
+    def test_a_replica_that_has_missed_its_removal_counts_only_after_the_job(self) -> None:
+        namespace = self.install("abcabc", config=CONFIG)
+        master, replica = namespace.shards()[0]
+        old_id = replica.cli("cluster", "myid")
+        self.assertTrue(replica.process.stop())
+        self.assertIn("has left", master.execute("balas", "cluster", "remove-node", old_id, master.address).stdout)
+        replica.start()
+        wait_until("the replica is connected", lambda: "master_link_status:up" in replica.cli("info"))
+        self.assertFalse(replica.is_ready())
+        hook = master.start_stop_hook()
+        wait_until("the master waits", master.is_waiting_to_stop)
+        namespace.run_job()
+        self.expect_shards(namespace, 3)
+        self.assertEqual(hook.wait(PATIENCE_SECONDS), 0)
+
     def test_broken_replicas_do_not_wait_for_each_other(self) -> None:
         namespace = self.install("abcabcabc", config=f"{CONFIG}\nmin-replicas-to-write 1", replicasPerMaster=2)
         _, first, second = namespace.shards()[0]

@@ -20,6 +20,22 @@ info_of() {
     printf '%s\n' "$@" 'info server persistence replication' 'cluster info' 'cluster nodes' | ask "$host" "$port"
 }
 
+# Prints the field $1 of the INFO in $2.
+field() {
+    echo "$2" | sed -n "s/^$1://p"
+}
+
+# Prints the ID of the node with the CLUSTER NODES in $1.
+id_of() {
+    echo "$1" | awk '$3 ~ /myself/ { print $1 }'
+}
+
+# Succeeds if the output of info_of in $1 is that of a replica that was removed while it was down. Only the others know that.
+is_forgotten() {
+    [ "$(field role "$1")" = slave ] &&
+        ask "$(field master_host "$1")" "$(field master_port "$1")" cluster count-failure-reports "$(id_of "$1")" | grep -q 'Unknown node'
+}
+
 # Succeeds if the CLUSTER NODES in $1 are those of a replica whose master does not answer on the cluster bus.
 suspects_master() {
     echo "$1" | awk '{ flags[$1] = $3 } $3 ~ /myself/ { master = $4 } END { exit flags[master] !~ /fail[?]/ }'
@@ -31,7 +47,7 @@ has_current_data() {
     *loading:1* | *master_link_status:down* | *in_sync_status:outside* | *in_sync_status:waiting*) return 1 ;;
     # Replication works without the cluster bus, as with another cluster-secret, but an election does not.
     *role:slave*cluster_stats_messages_received:0*) return 1 ;;
-    *loading:0*) ! suspects_master "$1" ;;
+    *loading:0*) ! suspects_master "$1" && ! is_forgotten "$1" ;;
     *) return 1 ;;
     esac
 }

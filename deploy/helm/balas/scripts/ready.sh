@@ -24,4 +24,4 @@ case $info in
 esac
 # For /readyz, a replica may be without its master during a failover. The disruption budget must not count it.
 has_current_data "$info" ||
-    fail "The node is a replica that is not in sync or does not hear its master on the cluster bus, or a master that waits for its replicas."
+    fail "The node is a replica that is not in sync, is cut off from the cluster bus or has been removed, or a master that waits for its replicas."

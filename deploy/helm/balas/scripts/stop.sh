@@ -22,11 +22,6 @@ log() {
     ask_own eval 'redis.log(redis.LOG_WARNING, ARGV[1])' 0 "$1" >/dev/null
 }
 
-# Prints the field $1 of the INFO in $2.
-field() {
-    echo "$2" | sed -n "s/^$1://p"
-}
-
 # Prints the number of other nodes in this shard that have its data. Requires: $own describes this node.
 ready_peers() {
     master=$own count=0
@@ -48,11 +43,29 @@ is_unused() {
     echo "$1" | awk '$3 ~ /myself/ && $3 ~ /master/ && NF == 8 { found = 1 } END { exit !found }'
 }
 
+# Prints the addresses of the masters with slots in the CLUSTER NODES in $1.
+masters_in() {
+    echo "$1" | awk '$3 ~ /master/ && NF > 8 { sub(/@.*/, "", $2); print $2 }'
+}
+
+# Succeeds if the node with the CLUSTER NODES in $1 counts as failed in a cluster that serves all slots without it. A node that
+# is cut off from the cluster bus learns of no failover, and would wait for a shard that has changed.
+is_replaced() {
+    for master in $(masters_in "$1"); do
+        info=$(info_of "${master%:*}" "${master##*:}")
+        if [ "$(field cluster_slots_ok "$info")" = 16384 ]; then
+            echo "$info" | grep -q "^$(id_of "$1") .*,fail[ ,]"
+            return
+        fi
+    done
+    return 1
+}
+
 # Succeeds if most masters in the CLUSTER NODES in $1 are gone or wait to stop. No replica can be elected then, and none may
 # return, as after `helm uninstall`.
 is_cluster_stopping() {
     masters=0 staying=0
-    for master in $(echo "$1" | awk '$3 ~ /master/ && NF > 8 { sub(/@.*/, "", $2); print $2 }'); do
+    for master in $(masters_in "$1"); do
         masters=$((masters + 1))
         if [ "$(ask "${master%:*}" "${master##*:}" pubsub numsub "$CHANNEL" | tail -n 1)" = 0 ]; then
             staying=$((staying + 1))
@@ -76,7 +89,7 @@ while probe 30 /healthz; do
     # A replica that is not ready waits only for its master. Otherwise, two such replicas would wait for each other.
     if [ "$needed" -gt 1 ] && [ "$(field role "$own")" = slave ] && ! has_current_data "$own"; then needed=1; fi
     nodes=$(ask_own cluster nodes)
-    if is_unused "$nodes" || [ "$(ready_peers)" -ge "$needed" ]; then break; fi
+    if is_unused "$nodes" || [ "$(ready_peers)" -ge "$needed" ] || is_replaced "$nodes"; then break; fi
     if [ -z "$subscriber" ]; then
         log "The pod is to stop, and waits until $needed other node(s) of its shard are ready. SHUTDOWN ends the wait."
         redis-cli -h 127.0.0.1 -p "$own_port" subscribe "$CHANNEL" >/dev/null 2>&1 &

@@ -92,7 +92,7 @@ spec:
               command: [sh, /etc/balas/ready.sh]
             periodSeconds: 3
             # Longer than the timeouts in the script. If it were killed, its children would stay as zombies of the server.
-            timeoutSeconds: 10
+            timeoutSeconds: 15
             failureThreshold: 2
           {{- with int .Values.shardWaitSeconds }}
           lifecycle:
