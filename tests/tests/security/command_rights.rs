@@ -111,7 +111,7 @@ fn the_necessary_rights_are_sufficient() {
         ("~k:* -@all +ft.info +json.debug|memory +ft.search|idx", "JSON.DEBUG MEMORY k:j; FT.SEARCH idx *"),
         ("~k:* -json.debug|help", "JSON.DEBUG MEMORY k:j"),
         ("~k:* -json.debug|memory +@json", "JSON.DEBUG MEMORY k:j"),
-        ("%R~* &**", "GET ''; PUBLISH '' a"),
+        ("%W~* &**", "SET '' a; PUBLISH '' a"),
         ("-ft.config +ft.config|get", "FT.CONFIG GET *"),
         (
             "~?:* db=0",
