@@ -214,6 +214,27 @@ fn a_killed_restore_continues_unless_a_master_has_lost_its_keys() {
 }
 
 #[test]
+fn a_restore_is_not_complete_while_a_failover_would_undo_it() {
+    let (cluster, folder) =
+        (Cluster::start(&[Kind::Balas; 2], &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    cluster.form(1);
+    let [master, replica] = &cluster.nodes[..] else { unreachable!() };
+    master.ok(&["SET", "a", "saved"]);
+    let line = format!("restore {} {} --merge", save(master, &folder, "b"), master.address());
+    master.ok(&["SET", "a", "damaged"]);
+    replica.wait_until_in_sync(master);
+    run_all(master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
+    assert_output(balas(&format!("{line} --wait 0")), 0, "has a replica that lacks the restored keys");
+
+    master.ok(&["SET", "a", "damaged"]);
+    let tool = std::thread::spawn(move || balas(&line));
+    wait_until("the key is restored", SOON, || master.ask_line("GET a") == "saved");
+    replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_output(tool.join().unwrap(), 0, "begins again");
+    assert_eq!(replica.ask_line("GET a"), "saved");
+}
+
+#[test]
 fn a_target_that_cannot_take_all_keys_keeps_its_own() {
     let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
     run_all(&server, &["DEBUG POPULATE 5000 key 1000", "ACL SETUSER few on nopass ~* +@all -restore"]);

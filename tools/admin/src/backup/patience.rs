@@ -45,6 +45,7 @@ pub fn sleep(ms: u64) {
     let _ = clock::pause(ms, &Interrupt::default());
 }
 
+#[derive(Clone)]
 pub struct Patience {
     limit_ms: u64,
     /// The time since the first of the present problems.

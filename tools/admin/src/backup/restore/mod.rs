@@ -15,6 +15,7 @@ mod large;
 mod libraries;
 mod load;
 mod memory;
+mod replicas;
 mod scope;
 mod target;
 
@@ -243,6 +244,9 @@ fn write(
             return sent;
         }
         target.reconnect()?;
+        if sent.is_ok() {
+            replicas::wait_for_copies(target, &checkpoint.masters)?;
+        }
         if target.has_masters(&checkpoint.masters) {
             return sent;
         }
