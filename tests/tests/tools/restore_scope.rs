@@ -84,6 +84,21 @@ fn the_file_of_one_shard_changes_no_other_shard() {
 }
 
 #[test]
+fn no_shard_is_emptied_while_another_refuses_writes() {
+    for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
+        let (cluster, folder) = (formed(kind, 3), TempFolder::new());
+        write(&cluster, "old");
+        let (directory, saved) = (save(&cluster.nodes[0], &folder, "b"), ask_all(&cluster, "DBSIZE"));
+        for node in &cluster.nodes {
+            node.ok(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+            assert_output(restore(&directory, node, "--replace --wait 0"), 1, "NOREPLICAS");
+            assert_eq!(ask_all(&cluster, "DBSIZE"), saved);
+            node.ok(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+        }
+    }
+}
+
+#[test]
 fn a_sentinel_stands_for_its_shard_of_a_cluster() {
     let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
     let monitor = format!("sentinel monitor first 127.0.0.1 {} 1", cluster.nodes[0].port);

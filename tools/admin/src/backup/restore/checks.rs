@@ -6,6 +6,7 @@ use crate::backup::contents::Contents;
 use crate::backup::progress::counted;
 use crate::backup::records::CHECKPOINT_KEY;
 use crate::error::Error;
+use crate::survey::{InSync, InSyncStatus};
 use client::{Info, printable};
 use persistence::rdb::{Recipient, library};
 use protocol::Slot;
@@ -34,11 +35,37 @@ pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
         )));
     }
     target.retry(Target::check_no_open_slots)?;
+    target.retry(|target| accepts_writes(target, job))?;
     let mut used = Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0);
     used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
     for master in &mut target.masters {
         if let Some(reason) = refusal(master, job)? {
             return Err(Error::Usage(format!("{} cannot take these files: {reason}", master.address())));
+        }
+    }
+    Ok(())
+}
+
+/// If one master refused writes, `--replace` would empty the others and then fail to fill them.
+fn accepts_writes(target: &mut Target, job: &Job) -> Result<(), Error> {
+    let clears_slots = job.mode == Mode::Replace && job.scope.pattern.is_none();
+    let is_written = |slot: Slot| {
+        job.contents.slots[slot.index()].keys > 0
+            || slot == Slot::of(CHECKPOINT_KEY)
+            || clears_slots && job.scope.slots.contains(slot)
+    };
+    let may_refuse = |Master { info, .. }: &Master| {
+        info.number("min_slaves_good_slaves").is_some()
+            || InSync::of(info).status == InSyncStatus::TooFew
+            || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
+    };
+    for master in target.masters.iter_mut().filter(|master| may_refuse(master)) {
+        // This write needs neither a slot nor memory, and no library has an empty name.
+        if Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot))
+            && let Err(error) = master.client.request(&["FUNCTION", "DELETE", ""])
+            && (error.cause.code() == "NOREPLICAS" || error.cause.code() == "MISCONF")
+        {
+            return Err(error.into());
         }
     }
     Ok(())
