@@ -182,14 +182,17 @@ class Pods(unittest.TestCase):
             self.assertEqual(replica.cli("acl", "setuser", "default", rule), "OK")
             self.assertEqual(replica.start_stop_hook().wait(PATIENCE_SECONDS), 0)
 
-    def test_a_master_that_has_missed_its_failover_does_not_wait_to_stop(self) -> None:
+    def test_a_master_that_has_missed_its_failover_holds_up_neither_its_stop_nor_the_backup(self) -> None:
         namespace = self.install("abcabc", config=CONFIG)
         master, replica = namespace.shards()[0]
-        namespace.apply(Release(config=f"{CONFIG}\ncluster-secret {'s' * 32}"))
+        backup = {"url": "s3://backups", "extraArgs": ["--max-pause=10000", "--wait=10"]}
+        namespace.apply(Release(config=f"{CONFIG}\ncluster-secret {'s' * 32}", backup=backup))
         master.process.kill()
         wait_until("the replica has taken over", lambda: replica.cli("role").startswith("master"))
         master.start()
         self.assertEqual(master.start_stop_hook().wait(PATIENCE_SECONDS), 0)
+        wait_until("the other masters time out", lambda: "cluster_slots_ok:546" in master.cli("cluster", "info"))
+        self.assertIn(f"Saved {len(KEYS)} keys", namespace.run_backup())
 
     def test_a_replica_that_has_missed_its_removal_counts_only_after_the_job(self) -> None:
         namespace = self.install("abcabc", config=CONFIG)
@@ -205,6 +208,21 @@ class Pods(unittest.TestCase):
         namespace.run_job()
         self.expect_shards(namespace, 3)
         self.assertEqual(hook.wait(PATIENCE_SECONDS), 0)
+
+    def test_the_job_removes_a_lost_id_that_the_first_pod_does_not_know(self) -> None:
+        namespace = self.install("abcabc", config=CONFIG)
+        (first, successor), (_, lost), _ = namespace.shards()
+        self.assertTrue(first.process.stop())
+        lost.process.kill()
+        for pod in [first, lost]:
+            shutil.rmtree(pod.volume)
+            pod.start()
+        result = first.execute(
+            "balas", "cluster", "add-node", "--replica-of", successor.address, first.address, successor.address
+        )
+        self.assertEqual(result.returncode, 0, result)
+        namespace.run_job()
+        self.expect_shards(namespace, 3)
 
     def test_broken_replicas_do_not_wait_for_each_other(self) -> None:
         namespace = self.install("abcabcabc", config=f"{CONFIG}\nmin-replicas-to-write 1", replicasPerMaster=2)

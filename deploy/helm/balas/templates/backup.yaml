@@ -26,15 +26,18 @@ spec:
             - name: backup
               {{- include "balas.container" . | nindent 14 }}
               # The tool needs the address of one pod. That of the service leads to another pod with each connection.
+              # A pod for which the cluster is down is the last choice, because it may have missed a failover.
               args:
                 - sh
                 - -c
                 - |
-                  for node in $NODES; do
-                    case $(timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info) in
-                    *cluster_known_nodes:1[!0-9]*) ;;
-                    *cluster_size:[1-9]*) exec balas backup "$node" "$@" ;;
-                    esac
+                  for state in ok fail; do
+                    for node in $NODES; do
+                      case $(timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info) in
+                      *cluster_known_nodes:1[!0-9]*) ;;
+                      *cluster_state:$state*cluster_size:[1-9]*) exec balas backup "$node" "$@" ;;
+                      esac
+                    done
                   done
                   echo "No pod answers as a member of the cluster." >&2
                   exit 1
