@@ -9,6 +9,7 @@ use balas_tests::load::Router;
 use balas_tests::output::assert_output;
 use balas_tests::sentinel;
 use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 
 fn restore(source: &str, target: &Server, options: &str) -> (Option<i32>, String) {
@@ -95,6 +96,13 @@ fn no_shard_is_emptied_while_another_refuses_writes() {
             assert_eq!(ask_all(&cluster, "DBSIZE"), saved);
             node.ok(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
         }
+        // FLUSHALL works in a cluster that is down.
+        let (seed, down) = (&cluster.nodes[0], &cluster.nodes[2]);
+        down.ok(&["CONFIG", "SET", "cluster-allow-reads-when-down", "yes"]);
+        down.ok(&["CLUSTER", "DELSLOTS", "16383"]);
+        wait_until("it is down", SOON, || down.ask_line("CLUSTER INFO").contains("cluster_state:fail"));
+        assert_output(restore(&directory, seed, "--replace --wait 0"), 1, "finds the cluster down");
+        assert_eq!(ask_all(&cluster, "DBSIZE"), saved);
     }
 }
 

@@ -59,9 +59,17 @@ fn accepts_writes(target: &mut Target, job: &Job) -> Result<(), Error> {
             || InSync::of(info).status == InSyncStatus::TooFew
             || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
     };
-    for master in target.masters.iter_mut().filter(|master| may_refuse(master)) {
+    let is_cluster = target.is_cluster();
+    let is_needed = |master: &Master| Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot));
+    for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
+        if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
+            return Err(Error::refused(
+                master.address(),
+                "refuses writes, because it finds the cluster down",
+            ));
+        }
         // This write needs neither a slot nor memory, and no library has an empty name.
-        if Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot))
+        if may_refuse(master)
             && let Err(error) = master.client.request(&["FUNCTION", "DELETE", ""])
             && (error.cause.code() == "NOREPLICAS" || error.cause.code() == "MISCONF")
         {
