@@ -219,8 +219,10 @@ impl Joining {
         let is_former_replica = !node.node.is_master() && cluster.is_known_to(&node);
         let view = node.view.clone();
         node.view.nodes.retain(|line| !is_ours(line));
+        // The other nodes that such a replica knows have been removed, too.
+        let follows_member = node.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some());
         // With slots, either the node or their present owner would delete its keys.
-        if !is_former_replica || node.view.nodes.len() > 1 {
+        if !follows_member && (!is_former_replica || node.view.nodes.len() > 1) {
             creator::require_empty(&mut node)?;
         }
         node.view = view;
