@@ -129,6 +129,10 @@ fn a_redis_replica_replaces_a_balas_master() {
         lists(&second.ask_line("CLUSTER NODES"), &replica, "slave")
             && lists(&nodes[1].machine.nodes_text(Default::default()), &replica, "slave")
     });
+    // Gossip names no slots, and nobody replaces a master without slots.
+    drive_until("the replica has heard from each master", &mut nodes, |_| {
+        stock.ask_line("CLUSTER INFO").contains("cluster_slots_assigned:16384")
+    });
     let dead = nodes.remove(0);
     drop(dead);
     drive_until("the Redis replica is a master", &mut nodes, |nodes| {

@@ -64,7 +64,7 @@ fn flushed_keys_cause_no_eviction_of_new_ones() {
 /// The allocator rounds most of these sizes up by about a fifth.
 #[test]
 fn the_writes_that_a_replica_has_not_read_do_not_count_for_eviction() {
-    let master = Server::start(Kind::Balas, &["repl-backlog-size 16kb"]);
+    let master = Server::start(Kind::Balas, &["repl-backlog-size 16kb", "repl-timeout 3600"]);
     let replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
     replica.wait_until_linked();
     replica.pause();
