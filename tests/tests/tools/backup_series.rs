@@ -136,3 +136,17 @@ fn a_restore_maps_one_database_to_another() {
     assert_eq!(owner.ask_line("GET key"), "3");
     assert!(owner.call(&["FT._LIST"]).items().is_empty());
 }
+
+#[test]
+fn the_loopback_addresses_of_two_machines_are_two_deployments() {
+    let (mut server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let prune = format!("backup {} {} --dated --keep 1", server.address(), folder.file("series"));
+    save(&server, &folder.file("series/other"), 0);
+    let path = folder.file("series/other/manifest.json");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(&path, text.replace(r#""machine":""#, r#""machine":"other-"#)).unwrap();
+    for expected in ["Deleted 0 backups, and kept 2", "Deleted 1 backup, and kept 2"] {
+        server.restart();
+        assert_output(balas(&prune), 0, expected);
+    }
+}

@@ -24,6 +24,8 @@ pub struct Manifest {
     pub created_unix_ms: i64,
     /// The address that the tool was given.
     pub source: String,
+    /// The host name of the tool's machine, if `source` is a loopback address. Earlier releases do not say.
+    pub machine: Option<String>,
     /// The value of `--master`.
     pub master: Option<String>,
     /// No write is included without those that were acknowledged before it began.
@@ -55,6 +57,13 @@ impl Listed {
     pub fn ranges(&self) -> impl Iterator<Item = SlotRange> {
         self.slots.iter().map(|&[first, last]| SlotRange { first, last })
     }
+}
+
+/// Returns [`Manifest::machine`].
+pub fn machine_of(client::Address { host, .. }: &client::Address) -> Option<String> {
+    let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().filter(|_| is_local)?;
+    Some(name.trim().to_owned())
 }
 
 impl Manifest {

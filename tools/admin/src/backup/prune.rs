@@ -44,11 +44,16 @@ fn is_kept(backup: &Manifest, all: &[Entry], retention: Retention, now_ms: i64) 
 }
 
 fn supersedes(new: &Manifest, old: &Manifest) -> bool {
+    let may_be_same_machine =
+        new.machine.as_ref().zip(old.machine.as_ref()).is_none_or(|(new, old)| new == old);
     let is_of_old_shard = |file: &Listed| {
-        old.files.iter().any(|old| old.node == file.node || old.replication_id == file.replication_id)
+        old.files.iter().any(|old| {
+            may_be_same_machine && old.node == file.node || old.replication_id == file.replication_id
+        })
     };
+    let has_same_source = may_be_same_machine && new.source == old.source && new.master == old.master;
     new.created_unix_ms > old.created_unix_ms
-        && (new.source == old.source && new.master == old.master || new.files.iter().any(is_of_old_shard))
+        && (has_same_source || new.files.iter().any(is_of_old_shard))
         && old.slots().without(&new.slots()).is_empty()
 }
 

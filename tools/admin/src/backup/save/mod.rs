@@ -93,6 +93,7 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         format: manifest::FORMAT,
         created_unix_ms,
         source: seed.to_string(),
+        machine: manifest::machine_of(seed),
         master: args.access.master.clone(),
         one_moment: saved.paused_ms.is_some() || listed.len() == 1,
         cluster: Some(saver.is_cluster),
