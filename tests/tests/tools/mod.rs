@@ -18,6 +18,7 @@ mod problems;
 mod pty;
 mod resizing;
 mod restore;
+mod restore_limits;
 mod restore_scope;
 mod roles;
 mod secrets;

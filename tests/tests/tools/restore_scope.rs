@@ -270,3 +270,22 @@ fn a_dump_with_few_slots_replaces_functions_if_all_slots_are_named() {
         assert_eq!(ask_all(&cluster, "FCALL version 0"), [version; 2]);
     }
 }
+
+#[test]
+fn a_replica_that_only_the_sentinel_knows_must_get_the_keys() {
+    let (master, folder) = (Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+    let replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
+    replica.wait_until_linked();
+    let mut sentinel =
+        Server::new(Kind::Balas, &[&format!("sentinel monitor m 127.0.0.1 {} 1", master.port)]);
+    sentinel::launch(&mut sentinel);
+    sentinel.wait_until_ready();
+    wait_until("it knows the replica", SOON, || {
+        !sentinel.call(&["SENTINEL", "REPLICAS", "m"]).items().is_empty()
+    });
+    master.ok(&["SET", "a", "1"]);
+    let backup = save(&sentinel, &folder, "b");
+    assert!(!restore(&backup, &sentinel, "--replace").1.contains("Warning"));
+    run_all(&master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
+    assert_output(restore(&backup, &sentinel, "--replace --wait 0"), 0, "lacks the restored keys");
+}

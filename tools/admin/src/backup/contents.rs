@@ -183,6 +183,7 @@ impl Contents {
 
 /// Decodes a value if Balas has its type, and if it needs little memory for that. Returns `None` if it is empty.
 pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
+    const MODULE_BYTES_MAX: u64 = 16 << 20;
     let check = |value: &[u8], supplement: &[u8]| {
         raw.form.check(&raw.key, value, supplement).map_err(|error| {
             let (key, offset) = (printable(&raw.key), raw.range.start);
@@ -201,6 +202,16 @@ pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<F
                 })
             })?;
             Ok(sum)
+        }
+        // A JSON document can need several times the length of its text.
+        Body::Whole
+            if raw.form.module().is_some() && raw.form.is_supported() && raw.bytes <= MODULE_BYTES_MAX =>
+        {
+            let mut value = Vec::new();
+            file.section(raw.range.clone())
+                .read_to_end(&mut value)
+                .map_err(|error| file.fault(error.to_string()))?;
+            check(&value, &raw.supplement)
         }
         _ => Ok(Some(Footprint { bytes: raw.bytes, unpacked_elements: 0 })),
     }

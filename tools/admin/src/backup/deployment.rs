@@ -107,7 +107,7 @@ impl Deployment {
 
     /// A Sentinel can monitor one shard of a cluster.
     fn monitored_layout(&self) -> Result<Layout, Error> {
-        let master = self.monitored_master()?;
+        let master = address_of(&self.monitored_master()?);
         let mut client = Client::open(&master, self.auth())?;
         let info = client.info()?;
         if info.text("cluster_enabled") != "1" {
@@ -120,14 +120,28 @@ impl Deployment {
         Ok(Layout { shards: vec![Shard { master, slots }], view: Some(view) })
     }
 
-    fn monitored_master(&self) -> Result<Address, Error> {
+    /// Returns the number of replicas that the Sentinel could promote. Fails during a failover.
+    pub fn monitored_replicas(&self) -> Result<usize, Error> {
+        let master = self.monitored_master()?;
+        if master.text("flags").contains("failover_in_progress") {
+            return Err(Error::refused(&self.seed, "is replacing the master"));
+        }
+        let question = ["SENTINEL", "REPLICAS", master.text("name")];
+        let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&question)?;
+        let is_able = |replica: &Info| {
+            !replica.text("flags").contains("s_down") && replica.text("slave-priority") != "0"
+        };
+        Ok(reply.items().iter().map(Info::from_pairs).filter(is_able).count())
+    }
+
+    fn monitored_master(&self) -> Result<Info, Error> {
         let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
         let masters: Vec<Info> = reply.items().iter().map(Info::from_pairs).collect();
         let is_wanted = |master: &&Info| match &self.master_name {
             Some(name) => master.text("name") == name,
             None => masters.len() == 1,
         };
-        masters.iter().find(is_wanted).map(address_of).ok_or_else(|| {
+        masters.iter().find(is_wanted).cloned().ok_or_else(|| {
             let names: Vec<String> = masters.iter().map(|master| printable(master.text("name"))).collect();
             Error::Usage(match names.is_empty() {
                 true => format!("{} monitors no master", self.seed),

@@ -35,10 +35,14 @@ impl Checkpoint {
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    pub fn write(&mut self, target: &mut Target) -> Result<(), Error> {
+    /// Returns false if the master of the key is full. That must not stop the restore of other shards.
+    pub fn write(&mut self, target: &mut Target) -> Result<bool, Error> {
         self.unix_ms = target.now_ms();
         let text = serde_json::to_vec(self).expect("the fields are texts and numbers");
-        call(target, &[b"SET", CHECKPOINT_KEY, &text]).map(drop)
+        match call(target, &[b"SET", CHECKPOINT_KEY, &text]) {
+            Err(error) if super::is_out_of_memory(&error) => Ok(false),
+            reply => reply.map(|_| true),
+        }
     }
 
     pub fn remove(target: &mut Target) -> Result<(), Error> {

@@ -1,5 +1,6 @@
 //! The reasons to refuse a restore before it changes anything.
 
+use super::census::Census;
 use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::Contents;
@@ -35,7 +36,6 @@ pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
         )));
     }
     target.retry(Target::check_no_open_slots)?;
-    target.retry(|target| accepts_writes(target, job))?;
     let mut used = Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0);
     used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
     for master in &mut target.masters {
@@ -47,7 +47,7 @@ pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
 }
 
 /// If one master refused writes, `--replace` would empty the others and then fail to fill them.
-fn accepts_writes(target: &mut Target, job: &Job) -> Result<(), Error> {
+pub fn accepts_writes(target: &mut Target, job: &Job, lost: &Census) -> Result<(), Error> {
     let clears_slots = job.mode == Mode::Replace && job.scope.pattern.is_none();
     let is_written = |slot: Slot| {
         job.contents.slots[slot.index()].keys > 0
@@ -60,7 +60,10 @@ fn accepts_writes(target: &mut Target, job: &Job) -> Result<(), Error> {
             || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
     };
     let is_cluster = target.is_cluster();
-    let is_needed = |master: &Master| Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot));
+    let is_needed = |master: &Master| {
+        lost.of(master.slots.iter()).keys > 0
+            || Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot))
+    };
     for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
         if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
             return Err(Error::refused(

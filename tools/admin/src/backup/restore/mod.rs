@@ -180,6 +180,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     }
     checks::can_hold(&mut target, &job)?;
     let changes = Changes::find(&mut target, &job)?;
+    target.retry(|target| checks::accepts_writes(target, &job, &changes.census))?;
     let mut headrooms = Vec::new();
     if found.is_none() && !args.no_memory_check {
         headrooms = memory::check(&mut target, &job, &changes, &earlier)?;
@@ -193,6 +194,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     };
     // The user can have taken long to answer.
     target.reconnect()?;
+    target.retry(|target| checks::accepts_writes(target, &job, &changes.census))?;
     headroom::check_allowed(&mut target, &headrooms)?;
     headrooms.extend(headroom::left_on_replicas(&target, &earlier));
     let written = write(&mut target, &job, found, &mut headrooms, |target, headrooms| {
@@ -261,13 +263,12 @@ fn send(
     checkpoint: &mut Checkpoint,
     headrooms: &[Headroom],
 ) -> Result<(), Error> {
-    let noted = match checkpoint.write(target) {
-        Err(error) if !is_out_of_memory(&error) => return Err(error),
-        noted => noted,
-    };
+    let is_noted = checkpoint.write(target)?;
     target.retry(|target| headroom::raise(target, headrooms))?;
     // A master that an earlier pass has filled takes the checkpoint only with the raised limit.
-    noted.or_else(|_| checkpoint.write(target))?;
+    if !is_noted {
+        checkpoint.write(target)?;
+    }
     load::run(target, job, checkpoint)?;
     target.wait_for_replicas()
 }

@@ -2,7 +2,7 @@
 //! and is then replaced by a replica that lacks them.
 
 use super::target::{Master, Target};
-use crate::backup::deployment::{online_replicas, view_of};
+use crate::backup::deployment::{Deployment, Kind, online_replicas, view_of};
 use crate::error::Error;
 use client::attribute;
 use std::collections::HashMap;
@@ -13,13 +13,14 @@ const GETACK_BYTES: u64 = 37;
 /// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--wait`, it only
 /// warns, because a replica can stay behind for other reasons.
 pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
-    let (mut ends, mut patience, is_cluster) = (HashMap::new(), target.patience.clone(), target.is_cluster());
+    let (mut ends, mut patience) = (HashMap::new(), target.patience.clone());
     while target.has_masters(run_ids) {
         for Master { info, .. } in &target.masters {
             ends.entry(info.text("run_id").to_owned())
                 .or_insert(info.number("master_repl_offset").unwrap_or(0));
         }
-        let check = |master: &mut Master| check_copies(master, ends[master.info.text("run_id")], is_cluster);
+        let check =
+            |master: &mut Master| check_copies(master, ends[master.info.text("run_id")], &target.deployment);
         let outcome = target.masters.iter_mut().try_for_each(check);
         let continues = outcome.is_err_and(|obstacle| {
             let waited = patience.wait(obstacle);
@@ -37,14 +38,16 @@ pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Er
 }
 
 /// Fails unless each replica that could replace the master has acknowledged the offset `end`.
-fn check_copies(master: &mut Master, end: u64, is_cluster: bool) -> Result<(), Error> {
-    let needed = if is_cluster {
-        // A master that is cut off cannot mark a node as failed.
-        let view = view_of(&mut master.client)?;
-        let replicas = view.myself().into_iter().flat_map(|myself| view.replicas_of(&myself.id));
-        replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()
-    } else {
-        online_replicas(&master.info).len()
+fn check_copies(master: &mut Master, end: u64, deployment: &Deployment) -> Result<(), Error> {
+    let needed = match deployment.kind {
+        Kind::Cluster => {
+            // A master that is cut off cannot mark a node as failed.
+            let view = view_of(&mut master.client)?;
+            let replicas = view.myself().into_iter().flat_map(|myself| view.replicas_of(&myself.id));
+            replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()
+        }
+        Kind::Sentinel => deployment.monitored_replicas()?,
+        Kind::Server => online_replicas(&master.info).len(),
     };
     let offsets = master
         .info

@@ -78,6 +78,11 @@ impl Master {
         let ahead_ms =
             part(0).zip(part(1)).map_or(0, |(s, us)| s.saturating_mul(1000) + us / 1000 - unix_ms());
         set_timeout(&mut client, TIMEOUT)?;
+        // A large value can exceed `maxmemory-clients`. The user may not be allowed to ask for this.
+        match client.request(&["CLIENT", "NO-EVICT", "ON"]).map_err(Error::from) {
+            Err(error) if !error.is_reply() => return Err(error),
+            _ => {}
+        }
         Ok(Master {
             recipient: recipient(address, &info)?,
             client,
@@ -181,7 +186,7 @@ pub struct Sent {
 }
 
 pub struct Target {
-    deployment: Deployment,
+    pub deployment: Deployment,
     pub masters: Vec<Master>,
     /// For each slot, the number of its master.
     owners: Vec<Option<usize>>,
