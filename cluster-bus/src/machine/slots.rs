@@ -87,8 +87,7 @@ impl Machine {
     ///
     /// If this node's shard loses its last slot, this node becomes a replica of the claimer, if that is its successor
     /// or `cluster-allow-replica-migration` allows it. Otherwise, the keys in the lost slots are deleted.
-    /// Slots that this node is importing do not change, unless the claimer has replaced the
-    /// master that they come from.
+    /// An import stays open if its slot gets another owner, so that a repair finds the keys that have arrived.
     ///
     /// Recently imported slots are defended, see [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
     pub(super) fn apply_slot_claims(
@@ -113,10 +112,6 @@ impl Machine {
             let has_priority = self.slots.is_unclaimed(slot)
                 || owner.is_some_and(|owner| self.nodes[owner].config_epoch < epoch);
             if !has_priority {
-                continue;
-            }
-            let source = self.slots.importing.get(&slot);
-            if source.is_some_and(|source| self.nodes[*source].shard != self.nodes[claimer].shard) {
                 continue;
             }
             was_migrating |= self.slots.migrating.get(&slot) == Some(&claimer);

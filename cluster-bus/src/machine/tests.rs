@@ -541,6 +541,19 @@ fn a_slot_is_imported_from_the_successor_of_its_owner() {
     }
 }
 
+#[test]
+fn an_abandoned_import_does_not_hide_the_next_owner_of_its_slot() {
+    let mut cluster = Cluster::connected(3, 3);
+    let (slot, [old, new]) = (Slot::new(0).unwrap(), [0, 2].map(|at| cluster.id(at)));
+    for at in [1, 2] {
+        cluster.call(at, |m, cx| m.set_slot_importing(cx, slot, old.as_bytes())).unwrap();
+    }
+    cluster.call(2, |m, cx| m.set_slot_node(cx, slot, new.as_bytes(), 0)).unwrap();
+    cluster.tick(20);
+    assert!(cluster.machines.iter().all(|m| m.routing().owner(slot).unwrap().id.to_string() == new));
+    assert!(cluster.machines[1].routing().importing_from(slot).is_some());
+}
+
 /// A compromised member could otherwise make all further elections impossible.
 #[test]
 fn no_message_raises_the_epoch_by_much() {
