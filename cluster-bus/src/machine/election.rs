@@ -51,7 +51,7 @@ pub(super) enum Cause {
     },
     /// This replica is a [member](super::in_sync), and its master sends no beats.
     Silent,
-    /// This node is a synchronous master, and voters have pledged themselves to a candidate that has disappeared.
+    /// This node is a master, and voters have pledged themselves to a candidate that has disappeared.
     Opposed,
     Manual,
 }
@@ -419,14 +419,25 @@ impl Machine {
     }
 
     /// Counts the vote of a master. Ignores a second vote of the same master, and votes for other epochs.
-    pub(super) fn count_vote(&mut self, sender: NodeIdx, header: &Header<'_>) {
-        let attempt = self.election.attempts.iter_mut().find(|attempt| attempt.epoch == header.current_epoch);
+    pub(super) fn count_vote(&mut self, sender: NodeIdx, epoch: Epoch) {
+        let attempt = self.election.attempts.iter_mut().find(|attempt| attempt.epoch == epoch);
         if let Some(attempt) = attempt
             && self.nodes[sender].is_voter()
             && !attempt.voters.contains(&sender)
         {
             attempt.voters.push(sender);
             self.todo.failover = true;
+        }
+    }
+
+    /// A voter of release 0.1.0 votes for no master. Its grant of a lease shows as well that it has not heard of a winner.
+    pub(super) fn count_grant_as_vote(&mut self, cx: &Cx<'_>, voter: NodeIdx, requested_ms: i64) {
+        if let Some(attempt) = self.election.attempts.last()
+            && !self.nodes[voter].in_sync.knows_reelection
+            && cx.steady_ms - requested_ms <= cx.now_ms - self.election.starts_ms
+            && self.is_outbidding_replica(cx)
+        {
+            self.count_vote(voter, attempt.epoch);
         }
     }
 

@@ -220,7 +220,8 @@ impl Machine {
         let is_granted = self.config.grants_leases()
             && self.me().is_voter()
             && self.nodes[master].is_voter()
-            && !self.votes_against(master);
+            && !self.votes_against(master)
+            && !self.votes_for_predecessor(cx, master);
         if !is_granted || !self.note_serving(cx, master, link) {
             return;
         }
@@ -254,6 +255,7 @@ impl Machine {
         }
         let promise_ms = promise_ms.min(self.config.promise_ms());
         self.clear_doubt(voter, sent_ms);
+        self.count_grant_as_vote(cx, voter, sent_ms);
         let lease = &mut self.nodes[voter].lease;
         lease.unanswered_ms.take_if(|unanswered_ms| *unanswered_ms <= sent_ms);
         lease.granted_ms = lease.granted_ms.max(Some(sent_ms));

@@ -12,6 +12,9 @@
 //!
 //! Redis pauses writes and reads the offset in one thread. Here, writes run on other threads, so the offset is sent
 //! only after the server has answered that all writes have ended.
+//!
+//! A replica that falls silent after its vote request may have won, and would take the slots when it returns. So after the
+//! timeout, the master is re-elected in a greater epoch before it resumes writes.
 
 use super::node::NodeIdx;
 use super::send::Audience;
@@ -143,8 +146,26 @@ impl Machine {
         self.manual = ManualFailover::default();
     }
 
+    /// Whether the replica of this paused, asynchronous master may have won, and a re-election would make that void. Without
+    /// leases, it may have accepted writes. A master that has lost data must not outbid the replica that has it.
+    pub(super) fn can_outbid_replica(&self, cx: &Cx<'_>) -> bool {
+        self.manual.writes_paused()
+            && !self.manual.is_rescue
+            && !self.is_synchronous()
+            && self.failover_replica().is_some_and(|idx| self.nodes[idx].lease.grants_leases)
+            && self.is_confirmed_by_leases(cx)
+            && self.has_voted_for_successor()
+            && (!self.has_synchronous_shard() || self.all_know_reelection())
+    }
+
+    /// Whether a manual failover has timed out, and this master uses the rest of the pause for its re-election.
+    pub(super) fn is_outbidding_replica(&self, cx: &Cx<'_>) -> bool {
+        let is_due = |ends_ms| (1..self.config.manual_failover_timeout_ms).contains(&(cx.now_ms - ends_ms));
+        self.manual.ends_ms.is_some_and(is_due) && self.can_outbid_replica(cx)
+    }
+
     pub(super) fn expire_manual_failover(&mut self, cx: &mut Cx<'_>) {
-        if self.manual.ends_ms.is_some_and(|ends_ms| ends_ms < cx.now_ms) {
+        if self.manual.ends_ms.is_some_and(|ends_ms| ends_ms < cx.now_ms) && !self.is_outbidding_replica(cx) {
             log(cx, LogLevel::Warning, "Manual failover timed out.".to_owned());
             self.reset_manual_failover(cx);
         } else if self.manual.has_caught_up()

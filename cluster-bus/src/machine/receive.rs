@@ -68,7 +68,7 @@ impl Machine {
             }
             Body::AuthAck => {
                 if let Some(sender) = sender {
-                    self.count_vote(sender, header);
+                    self.count_vote(sender, header.current_epoch);
                 }
             }
             Body::MfStart => {

@@ -1,5 +1,6 @@
 mod elections;
 mod in_sync;
+mod lost_winner;
 mod preferences;
 mod replica_migration;
 mod transfers;
@@ -10,6 +11,9 @@ use crate::wire::{Body, Heartbeat, Message, MessageType, ShortMessage};
 use crate::{NodeFlags, NodesConf};
 use protocol::Slot;
 use protocol::link::Endpoints;
+
+/// Gets the sender, the receiver and a message, which it may change. Returns whether that arrives.
+type Filter = dyn Fn(usize, usize, &mut Message<'_>) -> bool;
 
 /// State machines without a network: messages arrive at once.
 struct Cluster {
@@ -30,6 +34,7 @@ struct Cluster {
     absent: Vec<usize>,
     /// The two sides of a link see different addresses.
     has_proxy: bool,
+    filter: Option<Box<Filter>>,
 }
 
 impl Cluster {
@@ -46,6 +51,7 @@ impl Cluster {
             loses_heartbeats: false,
             absent: Vec::new(),
             has_proxy: false,
+            filter: None,
         };
         for at in 0..count {
             let mut out = Vec::new();
@@ -103,6 +109,13 @@ impl Cluster {
                     _ => None,
                 });
                 if let Some((peer, theirs)) = ends.filter(|(peer, _)| self.deaf != Some(*peer)) {
+                    let frame = match (&self.filter, Message::decode(frame)) {
+                        (Some(passes), Ok(mut message)) => {
+                            passes(at, peer, &mut message).then(|| message.encode_shared())
+                        }
+                        _ => Some(frame.clone()),
+                    };
+                    let Some(frame) = &frame else { return };
                     self.call(peer, |m, cx| m.step(cx, Event::Packet { link: theirs, frame }));
                 }
             }

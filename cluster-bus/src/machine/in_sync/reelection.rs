@@ -28,8 +28,26 @@ impl Machine {
         (is_overdue && is_in_office).then_some(*pledge)
     }
 
+    /// Whether this master has voted for one of its replicas, which has not withdrawn.
+    pub(crate) fn has_voted_for_successor(&self) -> bool {
+        self.pledges_against(self.me, self.me().config_epoch).next().is_some()
+    }
+
+    /// Whether this node has voted to re-elect the predecessor of `master`, which can still win with that vote.
+    pub(crate) fn votes_for_predecessor(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
+        let is_recent = |pledged_ms| cx.steady_ms - pledged_ms < self.config.manual_failover_timeout_ms;
+        self.pledges_against(master, self.nodes[master].config_epoch)
+            .filter_map(|pledge| self.nodes.find(&pledge.candidate))
+            .any(|idx| {
+                self.nodes[idx].is_master() && self.nodes[idx].in_sync.pledged_ms.is_some_and(is_recent)
+            })
+    }
+
     /// Whether this master must be re-elected, and may win.
     pub(crate) fn needs_reelection(&self, cx: &Cx<'_>) -> bool {
+        if self.is_in_manual_failover() {
+            return self.is_outbidding_replica(cx);
+        }
         let epoch = self.me().config_epoch;
         let is_opposed = || {
             self.overdue_pledge(cx, self.me).is_some()
@@ -37,7 +55,6 @@ impl Machine {
         };
         (self.in_sync.as_master.is_some() || self.needs_backing_as_voter())
             && !self.is_in_doubt()
-            && !self.is_in_manual_failover()
             && is_opposed()
             && !self.has_successor(self.me, epoch)
             && self.has_voters_for_sets()
