@@ -20,6 +20,7 @@ mod resizing;
 mod restore;
 mod restore_limits;
 mod restore_scope;
+mod restore_unfinished;
 mod roles;
 mod secrets;
 mod sentinel;

@@ -269,9 +269,13 @@ fn a_full_server_takes_its_own_backup() {
         );
         server.call(&["FUNCTION", "LOAD", LIBRARY]);
         let limit = server.info_number("used_memory");
-        let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
-        for (limit, code, text) in [(limit, 0, "The target has 6000 keys."), (limit / 6 * 5, 1, "maxmemory")]
-        {
+        let backup = save(&server, &folder, "b");
+        for (db, limit, code, text) in [
+            ("", limit, 0, "The target has 6000 keys."),
+            ("/0", limit, 0, "The target has 6000 keys."),
+            ("", limit / 6 * 5, 1, "maxmemory"),
+        ] {
+            let line = format!("restore {backup} redis://{}{db} --replace", server.address());
             server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
             assert_output(balas(&line), code, text);
             if code == 0 {
@@ -307,7 +311,7 @@ fn the_next_run_lowers_a_limit_that_a_killed_restore_has_raised() {
     assert_output(balas(&line), 0, "Restored 2 keys");
     assert_eq!(full.info_number("maxmemory"), limit);
 
-    // There is no checkpoint while the old keys are deleted, or while the libraries are loaded.
+    // The limit is normal while the old keys are deleted, and while the libraries are loaded.
     let source = Server::start(Kind::Balas, &[]);
     source.call(&["FUNCTION", "LOAD", LIBRARY]);
     let with_library = format!("restore {}/shard-1.rdb ", save(&source, &folder, "library"));

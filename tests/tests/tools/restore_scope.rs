@@ -289,3 +289,25 @@ fn a_replica_that_only_the_sentinel_knows_must_get_the_keys() {
     run_all(&master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
     assert_output(restore(&backup, &sentinel, "--replace --wait 0"), 0, "lacks the restored keys");
 }
+
+#[test]
+fn a_function_that_has_moved_returns_to_its_library() {
+    for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
+        let (server, folder) = (Server::start(kind, &["repl-diskless-sync-delay 0"]), TempFolder::new());
+        let load = |(library, function): (&str, &str)| {
+            let code = format!(
+                "#!lua name={library}\nredis.register_function('{function}', function() return '{library}' end)"
+            );
+            assert_eq!(server.call(&["FUNCTION", "LOAD", "REPLACE", &code]).to_string(), library);
+        };
+        [("a", "moved"), ("b", "old")].into_iter().for_each(load);
+        let backup = save(&server, &folder, "b");
+        [("a", "new"), ("b", "moved")].into_iter().for_each(load);
+        assert_output(
+            balas(&format!("restore {backup} {} --replace", server.address())),
+            0,
+            "2 function libraries",
+        );
+        assert_eq!(server.ask_line("FCALL moved 0"), "a");
+    }
+}

@@ -83,6 +83,9 @@ impl Archive {
         if !manifest.one_moment {
             text += " Its shards are not of one moment.";
         }
+        if manifest.is_during_restore() {
+            text += " It was made during a restore, and can lack keys.";
+        }
         if manifest.slot_count < SLOT_COUNT {
             text += &format!(" It has only {} of the {SLOT_COUNT} slots.", manifest.slot_count);
         }

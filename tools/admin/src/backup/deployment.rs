@@ -23,7 +23,7 @@ pub struct Deployment {
     pub kind: Kind,
     logins: Logins,
     master_name: Option<String>,
-    /// The nodes of a cluster, which are asked if the seed does not answer.
+    /// The nodes of a cluster, which are asked if the seed does not answer, or has left.
     members: Vec<Address>,
 }
 
@@ -151,7 +151,13 @@ impl Deployment {
     }
 
     fn cluster_layout(&mut self) -> Result<Layout, Error> {
-        let ask = |address: &Address| view_of(&mut Client::open(address, self.auth())?);
+        let ask = |address: &Address| {
+            let view = view_of(&mut Client::open(address, self.auth())?)?;
+            if view.nodes.iter().all(|node| node.slots.is_empty()) {
+                return Err(Error::Usage(format!("the cluster of {address} has no master with slots")));
+            }
+            Ok(view)
+        };
         let view = ask(&self.seed)
             .or_else(|error| self.members.iter().find_map(|node| ask(node).ok()).ok_or(error))?;
         self.members = view.members().map(|node| node.address.clone()).collect();
@@ -159,9 +165,6 @@ impl Deployment {
         let mut shards: Vec<Shard> =
             masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
         shards.sort_by_key(|shard| shard.slots[0]);
-        if shards.is_empty() {
-            return Err(Error::Usage(format!("the cluster of {} has no master with slots", self.seed)));
-        }
         Ok(Layout { shards, view: Some(view) })
     }
 }

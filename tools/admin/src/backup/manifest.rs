@@ -47,6 +47,9 @@ pub struct Listed {
     pub slots: Vec<[u16; 2]>,
     /// The keys in these slots. `None` if the tool could not read the version of the file.
     pub keys: Option<u64>,
+    /// The file has the checkpoint of an unfinished restore, so the backup can lack keys.
+    #[serde(default)]
+    pub during_restore: bool,
     /// The address of the node that has sent the file.
     pub node: String,
     pub replication_id: String,
@@ -69,6 +72,10 @@ pub fn machine_of(client::Address { host, .. }: &client::Address) -> Option<Stri
 impl Manifest {
     pub fn slots(&self) -> SlotSet {
         SlotSet::of(self.files.iter().flat_map(Listed::ranges))
+    }
+
+    pub fn is_during_restore(&self) -> bool {
+        self.files.iter().any(|file| file.during_restore)
     }
 
     pub fn read(directory: &Location) -> Result<Manifest, Error> {

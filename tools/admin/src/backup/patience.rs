@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 const NOTICE_MS: u64 = 1000;
 
 /// The codes of the errors during a failover, a migration, a restart or a slow script.
-const PASSING: [&str; 11] = [
+const PASSING: [&str; 12] = [
     "ASK",
     "BUSY",
     "CLUSTERDOWN",
@@ -23,6 +23,7 @@ const PASSING: [&str; 11] = [
     "READONLY",
     "TRYAGAIN",
     "UNBLOCKED",
+    "UNCOMMITTED",
 ];
 
 pub fn is_passing(error: &Error) -> bool {

@@ -54,6 +54,7 @@ fn supersedes(new: &Manifest, old: &Manifest) -> bool {
     let has_same_source = may_be_same_machine && new.source == old.source && new.master == old.master;
     new.created_unix_ms > old.created_unix_ms
         && (has_same_source || new.files.iter().any(is_of_old_shard))
+        && (!new.is_during_restore() || old.is_during_restore())
         && old.slots().without(&new.slots()).is_empty()
 }
 

@@ -79,7 +79,7 @@ pub struct Key<'k> {
 }
 
 impl Key<'_> {
-    fn is_checkpoint(&self) -> bool {
+    pub fn is_checkpoint(&self) -> bool {
         self.db == 0 && self.raw.key == CHECKPOINT_KEY
     }
 }

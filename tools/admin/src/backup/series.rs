@@ -117,14 +117,23 @@ pub fn latest(directory: &Location) -> Result<Location, Error> {
     let Some(entry) = entries.pop() else {
         return Err(Error::Usage(format!("{} has no complete backup", directory.path.display())));
     };
-    let slots = entry.manifest.slots();
+    let name_of = |entry: &Entry| printable(entry.location.path.display().to_string());
+    let (newest, slots) = (name_of(&entry), entry.manifest.slots());
+    if entry.manifest.is_during_restore()
+        && let Some(other) = entries.iter().rfind(|other| !other.manifest.is_during_restore()).map(name_of)
+    {
+        return Err(Error::Usage(format!(
+            "the latest backup, {newest}, was made during a restore. The last one before that is {other}. Name a \
+             backup, without --latest"
+        )));
+    }
     if let Some(other) = entries.iter().rfind(|other| !other.manifest.slots().without(&slots).is_empty()) {
-        let [newest, other] = [&entry, other].map(|one| printable(one.location.path.display().to_string()));
+        let other = name_of(other);
         return Err(Error::Usage(format!(
             "the latest backup, {newest}, lacks slots that {other} has. Name a backup, without --latest"
         )));
     }
-    print_error!("The latest backup is {}.", printable(entry.location.path.display().to_string()));
+    print_error!("The latest backup is {newest}.");
     Ok(entry.location)
 }
 

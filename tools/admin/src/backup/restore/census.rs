@@ -1,4 +1,4 @@
-//! Counts and measures the keys of the target that a restore deletes or overwrites.
+//! Counts and measures the keys of the target that a restore deletes or overwrites, or has written before an interruption.
 
 use super::indexes::Indexes;
 use super::target::{Master, Target};
@@ -36,7 +36,7 @@ impl Census {
             }
         } else if job.mode == Mode::Replace {
             census = target.retry(|target| Census::of_scope(target, job, indexes))?;
-        } else if job.mode == Mode::Merge && target.keys() > 0 {
+        } else if target.keys_in(job.selection.db) > 0 {
             let question = question(&mut target.masters[0]);
             compare::ask_for_keys(target, job, "planning", question, |key, reply| {
                 census.add(key.db, &key.name, &reply, indexes);
@@ -62,7 +62,7 @@ impl Census {
 
     /// `reply` answers the [`question`].
     fn add(&mut self, db: u64, key: &[u8], reply: &Value, indexes: &Indexes) {
-        let Some(bytes @ 1..) = reply.integer().filter(|_| (db, key) != (0, CHECKPOINT_KEY)) else { return };
+        let Some(bytes @ 1..) = reply.integer() else { return };
         let documents = if db == 0 { indexes.present_for(key) } else { 0 };
         let tally = &mut self.slots[Slot::of(key).index()];
         *tally = tally.plus(Tally { keys: 1, bytes: bytes as u64, documents });

@@ -31,10 +31,11 @@ impl Changes {
             plan.steps
                 .push(format!("Leaves out {} of other databases or slots.", keys(job.contents.other_keys)));
         }
-        let verb = if job.mode == Mode::Replace { "Deletes" } else { "Overwrites" };
-        let databases = self.census.databases.iter();
-        plan.steps.extend(databases.map(|(db, count)| format!("{verb} {} of database {db}.", keys(*count))));
         if let Some(effect) = job.mode.effect() {
+            let verb = if job.mode == Mode::Replace { "Deletes" } else { "Overwrites" };
+            let databases = self.census.databases.iter();
+            plan.steps
+                .extend(databases.map(|(db, count)| format!("{verb} {} of database {db}.", keys(*count))));
             plan.losses = self.lost_keys(target, job, effect);
         }
         self.libraries.declare(&mut plan, job);

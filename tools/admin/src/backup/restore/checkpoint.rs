@@ -10,9 +10,9 @@ use client::Value;
 use protocol::Slot;
 use serde::{Deserialize, Serialize};
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// See [`super::Job::id`].
+    /// See [`super::Job::id`]. Empty until the old keys are deleted, so that no run continues from there.
     pub job: String,
     /// The run IDs of the masters that have got the keys.
     pub masters: Vec<String>,
@@ -38,11 +38,14 @@ impl Checkpoint {
     /// Returns false if the master of the key is full. That must not stop the restore of other shards.
     pub fn write(&mut self, target: &mut Target) -> Result<bool, Error> {
         self.unix_ms = target.now_ms();
-        let text = serde_json::to_vec(self).expect("the fields are texts and numbers");
-        match call(target, &[b"SET", CHECKPOINT_KEY, &text]) {
+        match call(target, &[b"SET", CHECKPOINT_KEY, &self.text()]) {
             Err(error) if super::is_out_of_memory(&error) => Ok(false),
             reply => reply.map(|_| true),
         }
+    }
+
+    pub fn text(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("the fields are texts and numbers")
     }
 
     pub fn remove(target: &mut Target) -> Result<(), Error> {

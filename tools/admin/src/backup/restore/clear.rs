@@ -1,18 +1,27 @@
-//! `--replace`: deletes the keys of the target that the files could have.
+//! `--replace`: deletes the keys of the target that the files could have. The checkpoint stays, as a warning to backups.
 
 use super::Job;
+use super::checkpoint::Checkpoint;
 use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss};
 use crate::backup::patience::sleep;
+use crate::backup::records::CHECKPOINT_KEY;
 use crate::clock::{POLL_MS, Stopwatch};
 use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::Info;
+use protocol::Slot;
 
 /// Other clients can keep a server freeing values.
 const FREEING_MS_MAX: u64 = 600_000;
 
-pub fn run(target: &mut Target, job: &Job, may_flush: bool, approval: &Approval) -> Result<(), Error> {
+pub fn run(
+    target: &mut Target,
+    job: &Job,
+    checkpoint: &Checkpoint,
+    may_flush: bool,
+    approval: &Approval,
+) -> Result<(), Error> {
     let mut parts = Vec::new();
     for master in &mut target.masters {
         let keys = job.scope.keys_in(&job.scope.slots.and(&master.slots));
@@ -23,7 +32,7 @@ pub fn run(target: &mut Target, job: &Job, may_flush: bool, approval: &Approval)
         }
     }
     in_parallel(parts, |(master, keys)| {
-        if !(job.replaces_all() && may_flush && flush(master)?) {
+        if !(job.replaces_all() && may_flush && flush(master, checkpoint)?) {
             master.call_for_keys(&keys, &[b"UNLINK"], |_, _, _| {})?;
         }
         wait_until_freed(master)
@@ -32,11 +41,19 @@ pub fn run(target: &mut Target, job: &Job, may_flush: bool, approval: &Approval)
 }
 
 /// Returns false if FLUSHALL is renamed or forbidden.
-fn flush(master: &mut Master) -> Result<bool, Error> {
+fn flush(master: &mut Master, checkpoint: &Checkpoint) -> Result<bool, Error> {
+    master.select(0)?;
     match master.client.request(&["FLUSHALL", "ASYNC"]) {
-        Err(error) if error.cause.is_unavailable() => Ok(false),
-        reply => Ok(reply.map(|_| true)?),
+        Err(error) if error.cause.is_unavailable() => return Ok(false),
+        reply => reply?,
+    };
+    if master.slots.contains(Slot::of(CHECKPOINT_KEY))
+        && let Err(error) = master.client.request(&[&b"SET"[..], CHECKPOINT_KEY, &checkpoint.text()])
+        && error.cause.code() != "OOM"
+    {
+        return Err(error.into());
     }
+    Ok(true)
 }
 
 /// The old and the new keys may not fit together.

@@ -1,14 +1,11 @@
 //! Compares the keys of the target with those of the files.
 
 use super::checkpoint::Checkpoint;
-use super::target::{Batch, Target};
+use super::target::{Batch, CLOCK_MARGIN_MS, Target};
 use super::{Job, Mode};
 use crate::backup::progress::{self, counted};
 use crate::error::Error;
 use client::{Value, printable};
-
-/// Allows for the error with which the clocks of the masters are known.
-const CLOCK_MARGIN_MS: i64 = 1000;
 
 #[derive(Default)]
 struct Absent {

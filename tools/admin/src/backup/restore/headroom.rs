@@ -4,11 +4,11 @@
 
 use super::memory::{BUFFER_BYTES, usable_bytes, used_bytes};
 use super::target::{Master, Target};
-use crate::backup::deployment::online_replicas;
+use crate::backup::deployment::{Kind, online_replicas};
 use crate::backup::patience::is_passing;
 use crate::error::Error;
 use crate::table::bytes;
-use client::{Address, Auth, Client, ClientError, Info, NodeError};
+use client::{Address, Client, ClientError, Info, NodeError};
 use protocol::reply::write_command;
 use serde::{Deserialize, Serialize};
 
@@ -82,20 +82,27 @@ impl Headroom {
     }
 
     /// Keeps a limit that somebody else has set meanwhile. Otherwise, returns the memory in use.
-    fn reset(&self, auth: &Auth) -> Result<Option<u64>, Error> {
-        let mut client = Client::open(&self.address, auth)?;
+    fn reset(&self, target: &Target) -> Result<Option<u64>, Error> {
+        let mut client = Client::open(&self.address, target.auth())?;
         let info = client.info()?;
         if !self.is_raised(&info) {
             return Ok(None);
         }
         client.request(&["CONFIG", "SET", "maxmemory", &self.normal_value(&info)])?;
+        // The Sentinel that has made it a replica has saved the raised limit, with the same command.
+        if target.deployment.kind == Kind::Sentinel
+            && info.text("role") != "master"
+            && !info.text("config_file").is_empty()
+        {
+            client.request(&["CONFIG", "REWRITE"])?;
+        }
         Ok(Some(used_bytes(&info)))
     }
 
     /// Fails if the keys need clearly more than the normal limit.
-    fn lower(&self, auth: &Auth) -> Result<(), Error> {
+    fn lower(&self, target: &Target) -> Result<(), Error> {
         let normal = self.limit.bytes;
-        let excess = self.reset(auth)?.unwrap_or(0).saturating_sub(normal);
+        let excess = self.reset(target)?.unwrap_or(0).saturating_sub(normal);
         if excess > normal / 32 + BUFFER_BYTES / 2 {
             let reason = format!(
                 "needs {} more than its maxmemory, so it evicts keys or refuses writes",
@@ -107,7 +114,7 @@ impl Headroom {
     }
 }
 
-fn find<'h>(headrooms: &'h [Headroom], address: &Address) -> Option<&'h Headroom> {
+pub fn find<'h>(headrooms: &'h [Headroom], address: &Address) -> Option<&'h Headroom> {
     headrooms.iter().find(|one| one.address == *address)
 }
 
@@ -189,13 +196,13 @@ pub fn raise(target: &mut Target, headrooms: &[Headroom]) -> Result<(), Error> {
 
 /// Sets the normal limits, before the checkpoint is deleted. A node that fails is left to [`lower`].
 pub fn suspend(target: &Target, headrooms: &[Headroom]) {
-    headrooms.iter().for_each(|one| drop(one.reset(target.auth())));
+    headrooms.iter().for_each(|one| drop(one.reset(target)));
 }
 
 pub fn lower(target: &Target, headrooms: &[Headroom]) -> Result<(), Error> {
     let mut outcome = Ok(());
     for headroom in headrooms {
-        match headroom.lower(target.auth()) {
+        match headroom.lower(target) {
             // A master that has failed starts with its normal limit.
             Err(error @ Error::Node(_)) => print_error!("Warning: maxmemory may still be raised on {error}"),
             lowered => outcome = outcome.and(lowered),

@@ -1,7 +1,7 @@
 //! Sends a value that is too large to keep in memory. After an error, it is sent again from its beginning.
 
 use super::load::{PAYLOAD_AT, UNREPLICATED_BYTES_MAX, with_command};
-use super::target::{Master, Target};
+use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::backup::archive::RdbFile;
 use crate::backup::records::{Key, ReadError};
 use crate::error::Error;
@@ -32,6 +32,13 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part)? {
             (type_name, elements) = (of.name(), elements + len);
         }
+        // After an interruption, the next run leaves the key out if it has expired by then.
+        if let Some(at_ms) = raw.expire_at_ms {
+            write_command(
+                &mut commands,
+                [&b"PEXPIREAT"[..], &raw.key, at_ms.to_string().as_bytes()].into_iter(),
+            );
+        }
         write_command(&mut commands, [&b"PING"[..]].into_iter());
         if std::mem::replace(&mut is_running, true) {
             read_until_pong(master)?;
@@ -44,15 +51,10 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         Ok(master.write(&commands)?)
     })?;
     read_until_pong(master)?;
-    // Fields may have expired meanwhile.
-    if !raw.form.has_expiring_fields() {
+    let may_have_expired = raw.form.has_expiring_fields()
+        || raw.expire_at_ms.is_some_and(|at_ms| at_ms <= master.now_ms() + CLOCK_MARGIN_MS);
+    if !may_have_expired {
         check_complete(master, &raw.key, type_name, elements)?;
-    }
-    if let Some(at_ms) = raw.expire_at_ms {
-        master
-            .client
-            .request(&[&b"PEXPIREAT"[..], &raw.key[..], at_ms.to_string().as_bytes()])
-            .map_err(Error::from)?;
     }
     Ok(())
 }

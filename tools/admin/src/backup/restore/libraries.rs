@@ -7,7 +7,7 @@ use crate::approval::{Approval, Data, Effect, Loss, Plan};
 use crate::backup::records::SlotSet;
 use crate::error::Error;
 use client::printable;
-use persistence::rdb::library;
+use persistence::rdb::{functions, library};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -73,24 +73,28 @@ impl Libraries {
         approval: &Approval,
     ) -> Result<(), Error> {
         approval.require(&self.losses)?;
-        let command: &[&[u8]] =
-            if job.scope.is_whole { &[b"FUNCTION", b"LOAD", b"REPLACE"] } else { &[b"FUNCTION", b"LOAD"] };
-        for code in &self.codes {
+        let all = functions::dump(self.codes.iter().map(Vec::as_slice));
+        // They are replaced together, because a function can have moved from one to another.
+        let commands: Vec<Vec<&[u8]>> = if job.scope.is_whole && !self.codes.is_empty() {
+            vec![vec![b"FUNCTION", b"RESTORE", &all, b"REPLACE"]]
+        } else {
+            self.codes.iter().map(|code| vec![&b"FUNCTION"[..], b"LOAD", code]).collect()
+        };
+        for command in commands {
             let load = |target: &mut Target| {
                 for master in
                     target.masters.iter_mut().filter(|master| !master.slots.and(&self.slots).is_empty())
                 {
-                    match headroom::request(master, headrooms, &[command, &[code]].concat()) {
+                    match headroom::request(master, headrooms, &command) {
                         Err(error) if !job.scope.is_whole && error.cause.is_name_taken() => {}
                         reply => reply?,
                     }
                 }
                 Ok(())
             };
-            target.retry(load).map_err(|error| {
-                let name = printable(library::name(code));
-                Error::Unhealthy(format!("the function library '{name}' cannot be loaded: {error}"))
-            })?;
+            target
+                .retry(load)
+                .map_err(|error| Error::Unhealthy(format!("a function library cannot be loaded: {error}")))?;
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ mod scope;
 mod target;
 
 use super::archive::Archive;
-use super::contents::{Contents, Position};
+use super::contents::Contents;
 use super::deployment::Deployment;
 use super::manifest::hex;
 use super::progress::counted;
@@ -36,7 +36,7 @@ use headroom::Headroom;
 use scope::Scope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
-use target::Target;
+use target::{Master, Target};
 
 pub use memory::usable_bytes;
 
@@ -97,6 +97,14 @@ impl Job {
     /// Whether no key of the target stays.
     fn replaces_all(&self) -> bool {
         self.mode == Mode::Replace && self.scope.has_all_keys()
+    }
+
+    /// Whether no key of this master stays.
+    fn empties(&self, master: &Master) -> bool {
+        self.mode == Mode::Replace
+            && self.scope.pattern.is_none()
+            && master.slots.without(&self.scope.slots).is_empty()
+            && master.info.databases().all(|(db, _)| self.scope.has_db(db))
     }
 
     /// Whether the scope has all keys that an index can have.
@@ -182,10 +190,11 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let changes = Changes::find(&mut target, &job)?;
     target.retry(|target| checks::accepts_writes(target, &job, &changes.census))?;
     let mut headrooms = Vec::new();
-    if found.is_none() && !args.no_memory_check {
-        headrooms = memory::check(&mut target, &job, &changes, &earlier)?;
-    } else {
+    if found.is_some() || args.no_memory_check {
         headroom::add_masters(&mut target, &mut headrooms, &earlier);
+    }
+    if !args.no_memory_check {
+        memory::check(&mut target, &job, &changes, &earlier, &mut headrooms)?;
     }
     let mut plan = changes.plan(&target, &job);
     plan.steps.extend(headrooms.iter().map(Headroom::step));
@@ -285,21 +294,20 @@ fn begin(
     headrooms: &[Headroom],
     approval: &Approval,
 ) -> Result<Checkpoint, Error> {
-    let checkpoint = Checkpoint {
-        job: job.id(),
+    let mut checkpoint = Checkpoint {
         masters: target.run_ids(),
-        done: Position::default(),
-        keys: 0,
-        unix_ms: 0,
-        limits: Vec::new(),
+        limits: headroom::limits(headrooms),
+        ..Checkpoint::default()
     };
     changes.libraries.load(target, job, headrooms, approval)?;
     if job.mode == Mode::Replace {
         if job.replaces_all() {
             headroom::suspend(target, headrooms);
         }
-        target.retry(|target| clear::run(target, job, !changes.indexes.forbid_flush, approval))?;
+        checkpoint.write(target)?;
+        target
+            .retry(|target| clear::run(target, job, &checkpoint, !changes.indexes.forbid_flush, approval))?;
     }
     target.retry(|target| changes.indexes.create(target, job, approval))?;
-    Ok(checkpoint)
+    Ok(Checkpoint { job: job.id(), ..checkpoint })
 }

@@ -2,7 +2,7 @@
 //! and is then replaced by a replica that lacks them.
 
 use super::target::{Master, Target};
-use crate::backup::deployment::{Deployment, Kind, online_replicas, view_of};
+use crate::backup::deployment::{Deployment, Kind, view_of};
 use crate::error::Error;
 use client::attribute;
 use std::collections::HashMap;
@@ -19,8 +19,9 @@ pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Er
             ends.entry(info.text("run_id").to_owned())
                 .or_insert(info.number("master_repl_offset").unwrap_or(0));
         }
-        let check =
-            |master: &mut Master| check_copies(master, ends[master.info.text("run_id")], &target.deployment);
+        let check = |master: &mut Master| {
+            check_copies(master, ends[master.info.text("run_id")], &target.deployment, target.replicas_seen)
+        };
         let outcome = target.masters.iter_mut().try_for_each(check);
         let continues = outcome.is_err_and(|obstacle| {
             let waited = patience.wait(obstacle);
@@ -38,7 +39,12 @@ pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Er
 }
 
 /// Fails unless each replica that could replace the master has acknowledged the offset `end`.
-fn check_copies(master: &mut Master, end: u64, deployment: &Deployment) -> Result<(), Error> {
+fn check_copies(
+    master: &mut Master,
+    end: u64,
+    deployment: &Deployment,
+    replicas_seen: usize,
+) -> Result<(), Error> {
     let needed = match deployment.kind {
         Kind::Cluster => {
             // A master that is cut off cannot mark a node as failed.
@@ -47,7 +53,8 @@ fn check_copies(master: &mut Master, end: u64, deployment: &Deployment) -> Resul
             replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()
         }
         Kind::Sentinel => deployment.monitored_replicas()?,
-        Kind::Server => online_replicas(&master.info).len(),
+        // A replica that has left may have been promoted. Stock Sentinels tell its master only seconds later.
+        Kind::Server => replicas_seen,
     };
     let offsets = master
         .info

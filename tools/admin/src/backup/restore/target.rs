@@ -6,7 +6,7 @@ use crate::backup::deployment::{
     Deployment, Kind, check_is_master, check_no_open_slot, online_replicas, set_timeout, view_of,
 };
 use crate::backup::patience::{Patience, is_passing, unix_ms};
-use crate::backup::records::SlotSet;
+use crate::backup::records::{CHECKPOINT_KEY, SlotSet};
 use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::topology::SlotRange;
@@ -22,6 +22,8 @@ use std::time::Duration;
 /// A server can need long for a large value, or for FLUSHALL.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICA_WAIT_MS: &str = "5000";
+/// Allows for the error with which the clocks of the masters are known.
+pub const CLOCK_MARGIN_MS: i64 = 1000;
 
 const BATCH_COMMANDS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
@@ -97,6 +99,11 @@ impl Master {
         self.client.address()
     }
 
+    /// Returns the Unix time by its clock.
+    pub fn now_ms(&self) -> i64 {
+        unix_ms() + self.ahead_ms
+    }
+
     /// Waits for the reply, so that no key is written to another database after an error.
     pub fn select(&mut self, db: u64) -> Result<(), Error> {
         if db != self.db {
@@ -113,7 +120,8 @@ impl Master {
         sent.map_err(|error| ClientError::Lost(error).at(self.address()).into())
     }
 
-    /// Runs `command` with each of these keys as its last argument. `take` gets the database, the key and the reply.
+    /// Runs `command` with each of these keys as its last argument, except for the checkpoint. `take` gets the database,
+    /// the key and the reply.
     pub fn call_for_keys(
         &mut self,
         keys: &Keys,
@@ -132,7 +140,9 @@ impl Master {
                     return Err(Error::refused(self.address(), "answers SCAN with something else"));
                 };
                 let mut found: Vec<&[u8]> = found.items().iter().filter_map(Value::bytes).collect();
-                found.retain(|key| keys.slots.contains(&Slot::of(key).get()));
+                found.retain(|key| {
+                    keys.slots.contains(&Slot::of(key).get()) && (db, *key) != (0, CHECKPOINT_KEY)
+                });
                 let mut commands = Vec::new();
                 found
                     .iter()
@@ -191,13 +201,20 @@ pub struct Target {
     /// For each slot, the number of its master.
     owners: Vec<Option<usize>>,
     pub patience: Patience,
+    /// The most replicas that a master has had since the start of the tool.
+    pub replicas_seen: usize,
 }
 
 impl Target {
     /// Does not wait for a target that is not ready.
     pub fn open(deployment: Deployment, wait_s: u32) -> Result<Target, Error> {
-        let mut target =
-            Target { deployment, masters: Vec::new(), owners: Vec::new(), patience: Patience::new(wait_s) };
+        let mut target = Target {
+            deployment,
+            masters: Vec::new(),
+            owners: Vec::new(),
+            patience: Patience::new(wait_s),
+            replicas_seen: 0,
+        };
         target.connect()?;
         Ok(target)
     }
@@ -208,6 +225,8 @@ impl Target {
         self.masters = in_parallel(&shards, |shard| {
             Master::connect(&shard.master, &shard.slots, self.deployment.auth())
         })?;
+        let replicas = self.masters.iter().map(|master| online_replicas(&master.info).len());
+        self.replicas_seen = replicas.fold(self.replicas_seen, usize::max);
         self.owners = vec![None; SLOT_COUNT];
         for (number, shard) in shards.iter().enumerate() {
             shard
@@ -257,7 +276,7 @@ impl Target {
 
     /// Returns the Unix time of the master whose clock is furthest ahead.
     pub fn now_ms(&self) -> i64 {
-        unix_ms() + self.masters.iter().map(|master| master.ahead_ms).max().unwrap_or(0)
+        self.masters.iter().map(Master::now_ms).max().unwrap_or_else(unix_ms)
     }
 
     /// Returns the number of keys at the time of connecting.

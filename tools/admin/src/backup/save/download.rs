@@ -105,7 +105,7 @@ impl<'d> Download<'d> {
         let (file, path) =
             (directory.create(&name, link.source.memory_bytes())?, directory.location.path.join(&name));
         let mut copy = Copying { link, end, file, path, hash: Sha256::new(), bytes: 0, error: None };
-        let keys = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
+        let (keys, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
         let Copying { link, mut file, path, hash, bytes, .. } = copy;
         drop(link);
         file.finish().map_err(|error| Error::file("write", path, error))?;
@@ -115,6 +115,7 @@ impl<'d> Download<'d> {
             sha256: hex(&hash.finalize()),
             slots: slots.iter().map(|range| [range.first, range.last]).collect(),
             keys,
+            during_restore,
             node,
             replication_id: position.id,
             replication_offset: position.offset,
@@ -180,12 +181,15 @@ struct Copying<'c> {
 }
 
 impl Copying<'_> {
-    /// Copies the whole snapshot. Returns `None` if it has a format that only newer servers know.
-    fn count_keys(&mut self, slots: SlotSet) -> Result<Option<u64>, Error> {
+    /// Copies the whole snapshot. Returns the number of keys, unless only newer servers know its format, and whether one is
+    /// the checkpoint of a restore.
+    fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<u64>, bool), Error> {
+        let mut has_checkpoint = false;
         let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);
         let end = records::read(self, slots, |record| {
             if let Record::Key(key) = record {
                 keys += 1;
+                has_checkpoint |= key.is_checkpoint();
                 if key.raw.range.end >= next_offset {
                     transfers.bar.inc(keys - shown_keys);
                     (shown_keys, next_offset) = (keys, key.raw.range.end + BYTES_PER_UPDATE);
@@ -209,7 +213,7 @@ impl Copying<'_> {
         };
         let mut rest = vec![0; 64 << 10];
         while self.copy(&mut rest)? > 0 {}
-        Ok(keys)
+        Ok((keys, has_checkpoint))
     }
 
     fn copy(&mut self, buffer: &mut [u8]) -> Result<usize, Error> {

@@ -102,7 +102,14 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     };
     saver.directory.commit(&manifest, files)?;
     report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
-    metric::report(&mut saver.deployment, args, created_unix_ms);
+    if manifest.is_during_restore() {
+        print_error!(
+            "Warning: a restore into {seed} is unfinished, so this backup can lack keys. Finish the restore, or delete \
+             the key balas:restore."
+        );
+    } else {
+        metric::report(&mut saver.deployment, args, created_unix_ms);
+    }
     Ok(())
 }
 

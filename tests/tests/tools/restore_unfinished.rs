@@ -1,0 +1,82 @@
+//! What else can happen while `balas restore` is unfinished.
+
+use super::backup::{Tool, formed};
+use super::manager::balas;
+use super::restore::{run_all, save};
+use balas_tests::folder::TempFolder;
+use balas_tests::output::assert_output;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+
+/// Runs a restore up to its first write to `server`, which stays paused.
+fn held_at(server: &Server, line: &str) -> Tool {
+    server.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    let tool = Tool::start(line);
+    wait_until("the restore waits", SOON, || server.info("blocked_clients") == "1");
+    tool
+}
+
+#[test]
+fn a_backup_of_the_target_does_not_displace_the_source() {
+    let cluster = formed(Kind::Balas, 2);
+    // The first master has the checkpoint.
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    first.ok(&["SET", "b", "saved"]);
+    for options in ["--replace", "--replace --match *"] {
+        let folder = TempFolder::new();
+        second.ok(&["SET", "a", "saved"]);
+        let source = save(first, &folder, "source");
+        let restore = format!("restore {} {} --latest {options}", folder.display(), first.address());
+        let tool = held_at(second, &restore);
+        wait_until("only the checkpoint is left", SOON, || {
+            first.call(&["KEYS", "*"]).texts() == ["balas:restore"]
+        });
+        drop(tool);
+        second.ok(&["CLIENT", "UNPAUSE"]);
+
+        let backup = format!("backup {} {} --dated --keep 1", first.address(), folder.display());
+        assert_output(balas(&backup), 0, "is unfinished, so this backup can lack keys");
+        assert_output(balas(&backup), 0, "Deleted 1 backup, and kept 2.");
+        assert_output(balas(&restore), 1, &format!("The last one before that is {source}."));
+        assert_output(
+            balas(&format!("restore {source} {} {options}", first.address())),
+            0,
+            "Restored 2 keys",
+        );
+        assert_output(balas(&backup), 0, "Deleted 2 backups, and kept 1.");
+    }
+}
+
+#[test]
+fn a_restore_continues_only_if_the_rest_still_fits() {
+    let (server, folder) = (Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]), TempFolder::new());
+    let mut client = server.client();
+    (0..600).for_each(|n| drop(client.call(&["SADD", "large", &format!("{n:10000}")])));
+    run_all(&server, &["EXPIRE large 100000", "ACL SETUSER default -scard"]);
+    let line = format!("restore {} {} --map-db 0:5", save(&server, &folder, "b"), server.address());
+    assert_output(balas(&line), 1, "The restore is unfinished");
+    client.ok(&["SELECT", "5"]);
+    assert_ne!(client.ask(&["TTL", "large"]), "-1");
+
+    let limit = format!("CONFIG SET maxmemory {}", server.info_number("used_memory") + 6_000_000);
+    run_all(&server, &["ACL SETUSER default +scard", &limit, "SETRANGE new 4000000 x"]);
+    assert_output(balas(&line), 1, "Raise the limit");
+    run_all(&server, &["DEL new"]);
+    assert_output(balas(&line), 0, "Continuing");
+    assert_eq!(server.info_number("evicted_keys"), 0);
+}
+
+#[test]
+fn a_replica_that_is_promoted_behind_the_back_of_its_master_is_missed() {
+    let [master, replica] = [(); 2].map(|()| Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
+    let folder = TempFolder::new();
+    master.ok(&["SET", "a", "saved"]);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &master.port.to_string()]);
+    replica.wait_until_in_sync(&master);
+    let line = format!("restore {} {} --replace --wait 0", save(&master, &folder, "b"), master.address());
+    let tool = held_at(&master, &line);
+    replica.ok(&["REPLICAOF", "NO", "ONE"]);
+    wait_until("the replica has left", SOON, || master.info("connected_slaves") == "0");
+    master.ok(&["CLIENT", "UNPAUSE"]);
+    assert_output(tool.finish(), 0, "After a failover, restore again");
+}
