@@ -100,8 +100,7 @@ impl Machine {
         let is_reachable = |idx: NodeIdx| idx == self.me || self.answered_links(idx).next().is_some();
         let voters = self.nodes.iter().filter(|(idx, node)| node.is_voter() && is_reachable(*idx)).count();
         if self.handover.departure == Departure::Accepted {
-            let is_running = (self.failover_replica().is_some_and(is_reachable)
-                || self.can_outbid_replica(cx))
+            let is_running = (self.failover_replica().is_some_and(is_reachable) || self.can_outbid_replica())
                 && voters >= self.quorum();
             return if is_running { HandoverProgress::Running } else { HandoverProgress::Impossible };
         }

@@ -94,7 +94,7 @@ impl Machine {
     }
 
     /// Returns the other nodes of the shard of this master. A former master may not know yet that it is a replica.
-    fn shard_peers(&self) -> impl Iterator<Item = &Node> {
+    pub(super) fn shard_peers(&self) -> impl Iterator<Item = &Node> {
         let is_peer = |(idx, node): &(NodeIdx, &Node)| {
             *idx != self.me
                 && (node.master == Some(self.me) || node.shard == self.me().shard && !node.is_voter())

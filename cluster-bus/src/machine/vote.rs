@@ -151,7 +151,10 @@ impl Machine {
 
     /// Whether this node has voted for a replica of `master` that may still win, or will vote for one.
     pub(super) fn votes_against(&self, master: NodeIdx) -> bool {
-        self.votes.open.iter().any(|vote| vote.master == master)
+        self.votes
+            .open
+            .iter()
+            .any(|vote| vote.master == master && vote.epoch >= self.nodes[master].config_epoch)
             || self.votes.postponed.iter().any(|(candidate, _)| self.nodes[*candidate].master == Some(master))
     }
 

@@ -9,10 +9,11 @@
 //! ```
 //!
 //! **Invariant:** a winner has no effect on data until its first set is stored: it serves no keys, gives an intact replica
-//! no full sync, and makes no node intact. So a re-elected master can go on with the acknowledgements that it has.
+//! no full sync, and makes no node intact. So a re-elected master can go on with the acknowledgements that it has. In an
+//! asynchronous shard, a winner accepts no write without a lease, for which it needs one of these voters.
 
 use crate::in_sync::Pledge;
-use crate::machine::node::NodeIdx;
+use crate::machine::node::{Node, NodeIdx};
 use crate::machine::send::Audience;
 use crate::machine::vote::MEMBER_VOTE_MS;
 use crate::machine::{Cx, Machine};
@@ -53,12 +54,35 @@ impl Machine {
             self.overdue_pledge(cx, self.me).is_some()
                 || self.nodes.iter().any(|(_, node)| node.is_voter() && node.in_sync.overdue_epoch > epoch)
         };
-        (self.in_sync.as_master.is_some() || self.needs_backing_as_voter())
+        let is_for_sets = self.in_sync.as_master.is_some() || self.needs_backing_as_voter();
+        (is_for_sets && self.all_know_reelection() || self.lacks_only_a_lease(cx))
             && !self.is_in_doubt()
             && is_opposed()
             && !self.has_successor(self.me, epoch)
             && self.has_voters_for_sets()
-            && self.all_know_reelection()
+    }
+
+    /// Whether this asynchronous master has its data, and would accept writes if the voters granted it a lease.
+    fn lacks_only_a_lease(&self, cx: &Cx<'_>) -> bool {
+        // A predecessor that has not stepped down may have been re-elected, and still has its lease.
+        let may_have_more = |node: &Node| node.is_master() || node.repl_offset > self.replication.repl_offset;
+        self.writes_until_ms <= cx.steady_ms
+            && !self.state.is_restarted_master
+            && !self.replication.may_lack_data
+            && !self.shard_peers().any(may_have_more)
+            && self.can_outbid_winner()
+    }
+
+    /// Whether this master is asynchronous, and a winner that the voters have not heard of cannot have accepted a write.
+    pub(crate) fn can_outbid_winner(&self) -> bool {
+        let uses_leases = |(idx, node): (NodeIdx, &Node)| {
+            let matters = node.is_voter() || node.master == Some(self.me) && node.seen_alive;
+            idx == self.me || !matters || node.lease.grants_leases
+        };
+        !self.is_synchronous()
+            && self.needs_lease()
+            && self.nodes.iter().all(uses_leases)
+            && (!self.has_synchronous_shard() || self.all_know_reelection())
     }
 
     /// Whether this asynchronous master needs backing, for the elections of other shards. A winner in its shard serves at once, so

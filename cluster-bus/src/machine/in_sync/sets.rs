@@ -136,7 +136,7 @@ impl Machine {
         self.nodes[idx].is_voter() && !self.is_superseded(idx, self.nodes[idx].config_epoch, candidate)
     }
 
-    pub(crate) fn has_synchronous_shard(&self) -> bool {
+    pub(super) fn has_synchronous_shard(&self) -> bool {
         self.in_sync.sets.values().any(|set| !set.members.is_empty())
     }
 

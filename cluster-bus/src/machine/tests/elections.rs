@@ -3,7 +3,7 @@
 use super::*;
 
 /// Three masters, and node 3 as a replica of node 0 that is in sync.
-fn with_replica() -> Cluster {
+pub(super) fn with_replica() -> Cluster {
     let mut cluster = Cluster::connected(4, 3);
     cluster.replica_of(3, 0);
     cluster.set_link(3, MasterLink::Up { last_interaction_ms: cluster.now_ms });
@@ -28,7 +28,7 @@ impl Cluster {
         }
     }
 
-    fn crash_master(&mut self, event: fn(LinkId) -> Event<'static>) {
+    pub(super) fn crash_master(&mut self, event: fn(LinkId) -> Event<'static>) {
         self.remove(0, event);
         self.set_link(3, MasterLink::Down { since_ms: self.now_ms });
     }

@@ -1,4 +1,4 @@
-//! An asynchronous replica wins a manual failover, and its master does not hear of it.
+//! An asynchronous replica wins an election, and its master does not hear of it.
 
 use super::*;
 
@@ -82,4 +82,27 @@ fn a_master_without_enough_votes_resumes_after_a_second_timeout() {
     assert!(!cluster.master_has_resumed());
     cluster.tick(1);
     assert!(cluster.master_has_resumed());
+}
+
+#[test]
+fn a_restarted_master_outbids_the_winner_only_if_it_has_its_data() {
+    for (may_lack_data, owner) in [(false, MASTER), (true, WINNER)] {
+        let mut cluster = elections::with_replica();
+        let conf = NodesConf::parse(cluster.machines[MASTER].nodes_conf_text().as_bytes(), false).unwrap();
+        cluster.machines.iter_mut().for_each(|m| m.config.node_timeout_ms = 15_000);
+        cluster.filter = Some(Box::new(|from, _, message| from != WINNER || message.header.master.is_some()));
+        cluster.crash_master(|link| Event::LinkClosed { link });
+        cluster.tick(5);
+        assert!(cluster.machines[WINNER].is_master());
+        cluster.absent.clear();
+        cluster.call(MASTER, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+        let facts = ReplicationFacts { may_lack_data, ..ReplicationFacts::default() };
+        cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(facts)));
+        cluster.tick(40);
+        assert_eq!(cluster.machines[MASTER].writes_until_ms() > cluster.now_ms, owner == MASTER);
+        cluster.tick(130);
+        cluster.filter = None;
+        cluster.tick(150);
+        assert!(cluster.heals_with_owner(owner), "{may_lack_data}");
+    }
 }
