@@ -308,6 +308,9 @@ fn the_next_run_lowers_a_limit_that_a_killed_restore_has_raised() {
     drop(tool);
     assert!(full.info_number("maxmemory") > limit);
     full.ok(&["CLIENT", "UNPAUSE"]);
+    run_all(full, &[&format!("SETRANGE {{{key}}}new 900000 x")]);
+    assert_output(balas(&line), 1, "Raise the limit");
+    run_all(full, &[&format!("DEL {{{key}}}new")]);
     assert_output(balas(&line), 0, "Restored 2 keys");
     assert_eq!(full.info_number("maxmemory"), limit);
 
@@ -372,6 +375,12 @@ fn a_collection_that_is_evicted_half_way_is_an_error() {
     let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
     target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") + 4_000_000).to_string()]);
     let line = format!("restore {} {} --no-memory-check", save(&source, &folder, "b"), target.address());
+    assert_output(balas(&line), 1, "of the 600 elements of 'large'");
+    client.call(&["DEL", "large"]);
+    (0..600).for_each(|n| drop(client.call(&["HSET", "large", &n.to_string(), &format!("{n:10000}")])));
+    run_all(&source, &["HEXPIRE large 100000 FIELDS 1 0"]);
+    let line =
+        format!("restore {} {} --merge --no-memory-check", save(&source, &folder, "timed"), target.address());
     assert_output(balas(&line), 1, "of the 600 elements of 'large'");
     assert_eq!(target.ask_line("EXISTS large"), "0");
 }

@@ -22,11 +22,14 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
     // The first master has the checkpoint.
     let [first, second] = &cluster.nodes[..] else { unreachable!() };
     first.ok(&["SET", "b", "saved"]);
-    for options in ["--replace", "--replace --match *"] {
+    for (options, limit) in
+        [("--replace", "0"), ("--replace --match *", "0"), ("--replace --no-memory-check", "1")]
+    {
         let folder = TempFolder::new();
         second.ok(&["SET", "a", "saved"]);
         let source = save(first, &folder, "source");
         let restore = format!("restore {} {} --latest {options}", folder.display(), first.address());
+        first.ok(&["CONFIG", "SET", "maxmemory", limit]);
         let tool = held_at(second, &restore);
         wait_until("only the checkpoint is left", SOON, || {
             first.call(&["KEYS", "*"]).texts() == ["balas:restore"]
@@ -34,6 +37,16 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
         drop(tool);
         second.ok(&["CLIENT", "UNPAUSE"]);
 
+        first.ok(&["CONFIG", "SET", "maxmemory", "0"]);
+        let small = format!("restore {source} {} --merge --match a", first.address());
+        assert_output(balas(&small), 0, "an earlier restore is unfinished");
+        let shard = TempFolder::new();
+        assert_output(
+            balas(&format!("backup {} {} --only-node", second.address(), shard.file("b"))),
+            0,
+            "can lack keys",
+        );
+        assert_output(balas(&format!("backup --list {}", shard.display())), 0, "b was made during a restore");
         let backup = format!("backup {} {} --dated --keep 1", first.address(), folder.display());
         assert_output(balas(&backup), 0, "is unfinished, so this backup can lack keys");
         assert_output(balas(&backup), 0, "Deleted 1 backup, and kept 2.");
@@ -62,6 +75,7 @@ fn a_restore_continues_only_if_the_rest_still_fits() {
     run_all(&server, &["ACL SETUSER default +scard", &limit, "SETRANGE new 4000000 x"]);
     assert_output(balas(&line), 1, "Raise the limit");
     run_all(&server, &["DEL new"]);
+    assert_output(balas(&format!("{line} --dry-run")), 0, "Overwrites 1 key of database 5");
     assert_output(balas(&line), 0, "Continuing");
     assert_eq!(server.info_number("evicted_keys"), 0);
 }

@@ -47,7 +47,7 @@ pub struct Listed {
     pub slots: Vec<[u16; 2]>,
     /// The keys in these slots. `None` if the tool could not read the version of the file.
     pub keys: Option<u64>,
-    /// The file has the checkpoint of an unfinished restore, so the backup can lack keys.
+    /// A restore into the source was unfinished, so the backup can lack keys.
     #[serde(default)]
     pub during_restore: bool,
     /// The address of the node that has sent the file.

@@ -174,6 +174,9 @@ pub fn list(directory: &Location, is_json: bool) -> Result<(), Error> {
     if !entries.is_empty() {
         print_line!("{}", rows.to_string().trim_end());
     }
+    for entry in entries.iter().filter(|entry| entry.manifest.is_during_restore()) {
+        print_line!("{} was made during a restore, and can lack keys.", printable(&entry.name));
+    }
     print_line!("{} has {}.", directory.path.display(), counted(entries.len() as u64, "backup", "backups"));
     Ok(())
 }

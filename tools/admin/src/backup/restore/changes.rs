@@ -22,6 +22,15 @@ impl Changes {
         Ok(Changes { census: Census::take(target, job, &indexes)?, libraries, indexes })
     }
 
+    /// A restore into an empty target can meet keys of clients when it is continued.
+    fn effect(&self, job: &Job) -> Option<Effect> {
+        match job.mode {
+            Mode::Refuse if self.census.databases.is_empty() => None,
+            Mode::Refuse | Mode::Merge => Some(Effect::Overwrite),
+            Mode::Replace => Some(Effect::Delete),
+        }
+    }
+
     pub fn plan(&self, target: &Target, job: &Job) -> Plan {
         let keys = |count| counted(count, "key", "keys");
         let (present, new) = (keys(target.keys()), keys(job.contents.keys));
@@ -31,7 +40,7 @@ impl Changes {
             plan.steps
                 .push(format!("Leaves out {} of other databases or slots.", keys(job.contents.other_keys)));
         }
-        if let Some(effect) = job.mode.effect() {
+        if let Some(effect) = self.effect(job) {
             let verb = if job.mode == Mode::Replace { "Deletes" } else { "Overwrites" };
             let databases = self.census.databases.iter();
             plan.steps
@@ -67,7 +76,7 @@ impl Changes {
 
     pub fn permit(&self, job: &Job) -> Permit {
         let keys = Data::Keys(job.scope.keys_in(&job.scope.slots));
-        let mut allowed = Vec::from_iter(job.mode.effect().map(|effect| (effect, keys)));
+        let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
         if job.scope.is_whole {
             let names = job.contents.libraries.keys();
             allowed.extend(names.map(|name| (Effect::Overwrite, Data::Library(name.clone()))));

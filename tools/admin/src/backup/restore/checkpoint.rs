@@ -10,10 +10,13 @@ use client::Value;
 use protocol::Slot;
 use serde::{Deserialize, Serialize};
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// See [`super::Job::id`]. Empty until the old keys are deleted, so that no run continues from there.
+    /// See [`super::Job::id`].
     pub job: String,
+    /// The old keys are not yet deleted, so no run can continue from here.
+    #[serde(default)]
+    pub is_deleting: bool,
     /// The run IDs of the masters that have got the keys.
     pub masters: Vec<String>,
     /// The target has the keys up to and including this one.
@@ -35,21 +38,33 @@ impl Checkpoint {
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    /// Returns false if the master of the key is full. That must not stop the restore of other shards.
+    /// Returns false if the master of the key is full, and runs no script. That must not stop the restore of other shards.
     pub fn write(&mut self, target: &mut Target) -> Result<bool, Error> {
         self.unix_ms = target.now_ms();
-        match call(target, &[b"SET", CHECKPOINT_KEY, &self.text()]) {
-            Err(error) if super::is_out_of_memory(&error) => Ok(false),
+        self.write_with(|command| call(target, command))
+    }
+
+    /// Like [`Checkpoint::write`], but keeps the time. `run` sends a command to the master of the key.
+    pub fn write_with(&self, mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>) -> Result<bool, Error> {
+        const SET_IF_FULL: &[u8] = b"#!lua flags=allow-oom\nreturn redis.call('SET', KEYS[1], ARGV[1])";
+        let text = serde_json::to_vec(self).expect("the fields are texts and numbers");
+        match run(&[b"SET", CHECKPOINT_KEY, &text]) {
+            Err(error) if super::is_out_of_memory(&error) => {}
+            reply => return reply.map(|_| true),
+        }
+        match run(&[b"EVAL", SET_IF_FULL, b"1", CHECKPOINT_KEY, &text]) {
+            Err(error) if error.is_reply() => Ok(false),
             reply => reply.map(|_| true),
         }
     }
 
-    pub fn text(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("the fields are texts and numbers")
-    }
-
-    pub fn remove(target: &mut Target) -> Result<(), Error> {
-        call(target, &[b"DEL", CHECKPOINT_KEY]).map(drop)
+    /// Puts back that of an `other` restore, which is still unfinished.
+    pub fn remove(target: &mut Target, other: Option<Checkpoint>) -> Result<(), Error> {
+        let Some(other) = other else { return call(target, &[b"DEL", CHECKPOINT_KEY]).map(drop) };
+        print_error!(
+            "Warning: an earlier restore is unfinished. Finish it, or delete the key balas:restore."
+        );
+        other.write_with(|command| call(target, command)).map(drop)
     }
 }
 

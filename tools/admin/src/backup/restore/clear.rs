@@ -47,11 +47,8 @@ fn flush(master: &mut Master, checkpoint: &Checkpoint) -> Result<bool, Error> {
         Err(error) if error.cause.is_unavailable() => return Ok(false),
         reply => reply?,
     };
-    if master.slots.contains(Slot::of(CHECKPOINT_KEY))
-        && let Err(error) = master.client.request(&[&b"SET"[..], CHECKPOINT_KEY, &checkpoint.text()])
-        && error.cause.code() != "OOM"
-    {
-        return Err(error.into());
+    if master.slots.contains(Slot::of(CHECKPOINT_KEY)) {
+        checkpoint.write_with(|command| Ok(master.client.request(command)?))?;
     }
     Ok(true)
 }

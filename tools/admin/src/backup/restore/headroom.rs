@@ -114,7 +114,7 @@ impl Headroom {
     }
 }
 
-pub fn find<'h>(headrooms: &'h [Headroom], address: &Address) -> Option<&'h Headroom> {
+fn find<'h>(headrooms: &'h [Headroom], address: &Address) -> Option<&'h Headroom> {
     headrooms.iter().find(|one| one.address == *address)
 }
 

@@ -5,7 +5,7 @@ use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::backup::archive::RdbFile;
 use crate::backup::records::{Key, ReadError};
 use crate::error::Error;
-use client::{Value, printable};
+use client::{Info, Value, printable};
 use persistence::rdb::{Body, RawForm, RawKey};
 use persistence::rebuild;
 use protocol::reply::write_command;
@@ -26,7 +26,7 @@ pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Re
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
     master.client.request(&[&b"UNLINK"[..], &raw.key[..]]).map_err(Error::from)?;
     let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
-    let (mut type_name, mut elements) = ("", 0);
+    let (mut type_name, mut elements, evicted_before) = ("", 0, evicted_keys(master)?);
     raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
         commands.clear();
         if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part)? {
@@ -51,12 +51,16 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         Ok(master.write(&commands)?)
     })?;
     read_until_pong(master)?;
-    let may_have_expired = raw.form.has_expiring_fields()
+    let may_have_expired = raw.form.has_expiring_fields() && evicted_keys(master)? == evicted_before
         || raw.expire_at_ms.is_some_and(|at_ms| at_ms <= master.now_ms() + CLOCK_MARGIN_MS);
     if !may_have_expired {
         check_complete(master, &raw.key, type_name, elements)?;
     }
     Ok(())
+}
+
+fn evicted_keys(master: &mut Master) -> Result<Option<u64>, Error> {
+    Ok(Info::parse(&master.client.request(&["INFO", "stats"])?.text()).number("evicted_keys"))
 }
 
 /// A collection that is evicted between two parts would be created again, without its earlier elements.

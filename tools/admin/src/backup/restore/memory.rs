@@ -1,16 +1,19 @@
 //! Checks that each master has room for the result of a restore.
 
 use super::changes::Changes;
-use super::headroom::{self, Headroom, Limit};
+use super::checkpoint::Checkpoint;
+use super::headroom::{Headroom, Limit};
 use super::index_size::IndexSize;
 use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::SlotUse;
+use crate::backup::records::CHECKPOINT_KEY;
 use crate::error::Error;
 use crate::table;
 use client::Info;
 use persistence::Dialect;
 use persistence::rdb::Recipient;
+use protocol::Slot;
 
 /// What a master needs for the commands that wait, and for its replicas and its AOF.
 pub const BUFFER_BYTES: u64 = 4 << 20;
@@ -18,24 +21,23 @@ pub const BUFFER_BYTES: u64 = 4 << 20;
 const TABLE_BYTES_PER_KEY: u64 = 18;
 const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 
-/// Adds the masters whose `maxmemory` is raised to `headrooms`. Those that are there already have passed in the run that this
-/// one continues, with no keys to keep. `earlier` are the limits in the checkpoint.
+/// Returns the masters whose `maxmemory` is raised. `earlier` are the limits in the checkpoint.
 pub fn check(
     target: &mut Target,
     job: &Job,
     changes: &Changes,
     earlier: &[Limit],
-    headrooms: &mut Vec<Headroom>,
-) -> Result<(), Error> {
+) -> Result<Vec<Headroom>, Error> {
     let indexes = IndexSize::measure(job, &changes.indexes.resulting)?;
+    let has_checkpoint = Checkpoint::read(target)?.is_some();
+    let mut headrooms = Vec::new();
     for master in &mut target.masters {
-        if headroom::find(headrooms, master.address()).is_some() {
-            continue;
-        }
         let Some((name, limit)) = lowest_limit(&master.info, &LIMITS) else { continue };
         let left = Headroom::left_on(master.address(), &master.info, earlier);
         let limit = left.as_ref().map_or(limit, Headroom::normal_bytes);
-        let keeps_keys = !job.empties(master) && master.info.keys() > 0;
+        let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
+        let lost_keys = changes.census.of(master.slots.iter()).keys;
+        let keeps_keys = !job.empties(master) && master.info.keys() > lost_keys + checkpoints;
         // The freed memory of single keys is known only without the rounding.
         let is_rounded = !keeps_keys && master.recipient == Recipient::Balas;
         let slots = master.slots.iter().map(|slot| &job.contents.slots[usize::from(slot)]);
@@ -46,7 +48,7 @@ pub fn check(
         let used = used_bytes(&master.info);
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
         let (freed, margin) = match job.mode {
-            _ if job.empties(master) => (all, BUFFER_BYTES),
+            _ if job.empties(master) || !keeps_keys && lost_keys > 0 => (all, BUFFER_BYTES),
             // A merge that runs out of memory has deleted no key, so its estimate need not err on the safe side.
             Mode::Merge => (freed_bytes(master, changes), BUFFER_BYTES / 4),
             _ => (freed_bytes(master, changes).min(all), BUFFER_BYTES),
@@ -74,7 +76,7 @@ pub fn check(
             )));
         }
     }
-    Ok(())
+    Ok(headrooms)
 }
 
 /// Returns the memory that counts towards `maxmemory`.

@@ -26,7 +26,7 @@ use super::manifest::hex;
 use super::progress::counted;
 use super::records::{Key, ReadError, Record, Selection, SlotSet};
 use super::series;
-use crate::approval::{Approval, Effect};
+use crate::approval::Approval;
 use crate::args::backup::{DatabaseMap, Restore};
 use crate::clock::Stopwatch;
 use crate::error::Error;
@@ -50,16 +50,6 @@ enum Mode {
     Refuse = 0,
     Replace = 1,
     Merge = 2,
-}
-
-impl Mode {
-    fn effect(self) -> Option<Effect> {
-        match self {
-            Mode::Refuse => None,
-            Mode::Replace => Some(Effect::Delete),
-            Mode::Merge => Some(Effect::Overwrite),
-        }
-    }
 }
 
 /// What is restored.
@@ -91,7 +81,7 @@ impl Job {
     /// checkpoint.
     fn continues(&self, checkpoint: &Checkpoint) -> bool {
         let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
-        checkpoint.job == self.id() && (is_recent || self.mode == Mode::Refuse)
+        checkpoint.job == self.id() && !checkpoint.is_deleting && (is_recent || self.mode == Mode::Refuse)
     }
 
     /// Whether no key of the target stays.
@@ -182,6 +172,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let (mut target, job) = prepare(args)?;
     let found = Checkpoint::read(&mut target)?;
     let earlier = found.as_ref().map(|checkpoint| checkpoint.limits.clone()).unwrap_or_default();
+    let other = found.clone().filter(|checkpoint| checkpoint.job != job.id() && !job.scope.has_all_keys());
     let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| job.continues(checkpoint)));
     if found.is_none() {
         checks::no_keys(&target, job.selection.db, job.mode, is_unfinished)?;
@@ -190,11 +181,10 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let changes = Changes::find(&mut target, &job)?;
     target.retry(|target| checks::accepts_writes(target, &job, &changes.census))?;
     let mut headrooms = Vec::new();
-    if found.is_some() || args.no_memory_check {
+    if args.no_memory_check {
         headroom::add_masters(&mut target, &mut headrooms, &earlier);
-    }
-    if !args.no_memory_check {
-        memory::check(&mut target, &job, &changes, &earlier, &mut headrooms)?;
+    } else {
+        headrooms = memory::check(&mut target, &job, &changes, &earlier)?;
     }
     let mut plan = changes.plan(&target, &job);
     plan.steps.extend(headrooms.iter().map(Headroom::step));
@@ -216,7 +206,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
         .and_then(|()| target.retry(|target| changes.indexes.check_created(target, &job)));
     let lowered = headroom::lower(&target, &headrooms);
     // The checkpoint has the normal limits, so it stays until they are set.
-    let removed = if is_written { Checkpoint::remove(&mut target) } else { Ok(()) };
+    let removed = if is_written { Checkpoint::remove(&mut target, other) } else { Ok(()) };
     outcome.and(lowered).and(removed)?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
@@ -295,6 +285,8 @@ fn begin(
     approval: &Approval,
 ) -> Result<Checkpoint, Error> {
     let mut checkpoint = Checkpoint {
+        job: job.id(),
+        is_deleting: true,
         masters: target.run_ids(),
         limits: headroom::limits(headrooms),
         ..Checkpoint::default()
@@ -309,5 +301,5 @@ fn begin(
             .retry(|target| clear::run(target, job, &checkpoint, !changes.indexes.forbid_flush, approval))?;
     }
     target.retry(|target| changes.indexes.create(target, job, approval))?;
-    Ok(Checkpoint { job: job.id(), ..checkpoint })
+    Ok(Checkpoint { is_deleting: false, ..checkpoint })
 }

@@ -7,21 +7,22 @@ mod owners;
 mod pause;
 mod source;
 
-use super::deployment::{Deployment, Kind, Layout, Shard};
+use super::deployment::{Deployment, Kind, Layout, Shard, impatient};
 use super::manifest::{self, Listed, Manifest};
 use super::patience::{self, Patience, is_passing};
 use super::progress::{self, counted};
+use super::records::{CHECKPOINT_KEY, SlotSet};
 use super::storage::{Location, NewFile};
 use crate::args::backup::Backup;
 use crate::clock::Stopwatch;
 use crate::error::Error;
 use crate::parallel::in_parallel;
 use crate::table::{self, Align, Table};
-use client::Address;
+use client::{Address, Client};
 use directory::Directory;
 use download::{Download, Transfers};
 use owners::Owners;
-use protocol::SLOT_COUNT;
+use protocol::{SLOT_COUNT, Slot};
 use source::{Choice, Source};
 use std::path::Path;
 
@@ -89,7 +90,7 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         }
     };
     let (listed, files): (Vec<Listed>, Vec<NewFile>) = saved.files.into_iter().unzip();
-    let manifest = Manifest {
+    let mut manifest = Manifest {
         format: manifest::FORMAT,
         created_unix_ms,
         source: seed.to_string(),
@@ -100,6 +101,10 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         slot_count: listed.iter().map(slot_count).sum(),
         files: listed,
     };
+    let may_lack_checkpoint = !manifest.one_moment || !manifest.slots().contains(Slot::of(CHECKPOINT_KEY));
+    if may_lack_checkpoint && has_checkpoint(&mut saver.deployment) == Some(true) {
+        manifest.files.iter_mut().for_each(|file| file.during_restore = true);
+    }
     saver.directory.commit(&manifest, files)?;
     report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
     if manifest.is_during_restore() {
@@ -111,6 +116,14 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         metric::report(&mut saver.deployment, args, created_unix_ms);
     }
     Ok(())
+}
+
+/// Asks a cluster whether a restore is unfinished. The master of that key can be down, and the user may lack the right.
+fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
+    let (view, slot) = (deployment.layout().ok()?.view?, Slot::of(CHECKPOINT_KEY));
+    let owner = view.nodes.iter().find(|node| SlotSet::of(node.slots.iter().copied()).contains(slot))?;
+    let mut client = Client::open(&owner.address, &impatient(deployment.auth())).ok()?;
+    Some(client.request(&[&b"EXISTS"[..], CHECKPOINT_KEY]).ok()?.integer()? > 0)
 }
 
 fn advise_on_lost_master(error: &Error, args: &Backup) {
