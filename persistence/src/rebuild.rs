@@ -14,18 +14,20 @@ pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
 }
 
 /// Appends the commands that add a part of [`RawForm::for_each_part`] to its collection. Returns its type and the
-/// number of its elements, if it has any.
+/// number of its elements that have not expired by `at_ms`, unless it is empty.
 pub fn raw_part(
     out: &mut Vec<u8>,
     key: &[u8],
     form: RawForm,
     part: &[u8],
+    at_ms: i64,
 ) -> Result<Option<(Type, usize)>, RdbError> {
     let Some(made) = form.decode(part, &[])?.map(|value| value.into_entry(key, None)) else {
         return Ok(None);
     };
     entry(out, &made);
-    Ok(made.value().object().map(|object| (object.type_of(), object.len())))
+    let expired = made.timed_fields().map_or(0, |fields| fields.overdue_len(at_ms));
+    Ok(made.value().object().map(|object| (object.type_of(), object.len() - expired)))
 }
 
 /// Like [`entry`], for the parts of a large entry whose slot is no longer locked.

@@ -94,3 +94,18 @@ fn a_replica_that_is_promoted_behind_the_back_of_its_master_is_missed() {
     master.ok(&["CLIENT", "UNPAUSE"]);
     assert_output(tool.finish(), 0, "After a failover, restore again");
 }
+
+#[test]
+fn nothing_that_was_written_between_two_runs_outlasts_a_replacement() {
+    let (server, folder) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempFolder::new());
+    let mut client = server.client();
+    (0..200).for_each(|n| drop(client.call(&["SADD", "large", &format!("{n:10000}")])));
+    let line = format!("restore {} redis://{}/0", save(&server, &folder, "b"), server.address());
+    for first_mode in ["--replace", "--merge"] {
+        run_all(&server, &["ACL SETUSER default -scard"]);
+        assert_output(balas(&format!("{line} {first_mode}")), 1, "The restore is unfinished");
+        run_all(&server, &["ACL SETUSER default +scard", "SET new 1"]);
+        assert_output(balas(&format!("{line} --replace")), 0, "is complete");
+        assert_eq!(server.call(&["KEYS", "*"]).texts(), ["large"], "{first_mode}");
+    }
+}

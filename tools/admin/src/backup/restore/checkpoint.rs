@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 pub struct Checkpoint {
     /// See [`super::Job::id`].
     pub job: String,
-    /// The old keys are not yet deleted, so no run can continue from here.
+    /// See [`super::scope::Scope::id`].
     #[serde(default)]
-    pub is_deleting: bool,
+    pub scope: String,
     /// The run IDs of the masters that have got the keys.
     pub masters: Vec<String>,
     /// The target has the keys up to and including this one.
@@ -58,13 +58,15 @@ impl Checkpoint {
         }
     }
 
-    /// Puts back that of an `other` restore, which is still unfinished.
+    /// Puts back that of an `other` restore, which is still unfinished. It must begin anew, because its keys may have changed.
     pub fn remove(target: &mut Target, other: Option<Checkpoint>) -> Result<(), Error> {
         let Some(other) = other else { return call(target, &[b"DEL", CHECKPOINT_KEY]).map(drop) };
         print_error!(
             "Warning: an earlier restore is unfinished. Finish it, or delete the key balas:restore."
         );
-        other.write_with(|command| call(target, command)).map(drop)
+        Checkpoint { done: Position::default(), keys: 0, ..other }
+            .write_with(|command| call(target, command))
+            .map(drop)
     }
 }
 

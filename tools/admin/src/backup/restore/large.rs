@@ -5,12 +5,15 @@ use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::backup::archive::RdbFile;
 use crate::backup::records::{Key, ReadError};
 use crate::error::Error;
-use client::{Info, Value, printable};
+use client::{Value, printable};
 use persistence::rdb::{Body, RawForm, RawKey};
 use persistence::rebuild;
 use protocol::reply::write_command;
 use protocol::{Reply, Resp};
 use std::io::{self, Read, Write};
+
+/// Fields that expire within this time may be missing when their collection is complete.
+const SENDING_MS_MAX: i64 = 600_000;
 
 pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), ReadError> {
     let owner = target.owner_of(key.slot)?;
@@ -26,10 +29,11 @@ pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Re
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
     master.client.request(&[&b"UNLINK"[..], &raw.key[..]]).map_err(Error::from)?;
     let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
-    let (mut type_name, mut elements, evicted_before) = ("", 0, evicted_keys(master)?);
+    let (mut type_name, mut elements) = ("", 0);
+    let counted_at_ms = master.now_ms() + SENDING_MS_MAX;
     raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
         commands.clear();
-        if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part)? {
+        if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part, counted_at_ms)? {
             (type_name, elements) = (of.name(), elements + len);
         }
         // After an interruption, the next run leaves the key out if it has expired by then.
@@ -51,16 +55,13 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         Ok(master.write(&commands)?)
     })?;
     read_until_pong(master)?;
-    let may_have_expired = raw.form.has_expiring_fields() && evicted_keys(master)? == evicted_before
-        || raw.expire_at_ms.is_some_and(|at_ms| at_ms <= master.now_ms() + CLOCK_MARGIN_MS);
+    let now_ms = master.now_ms() + CLOCK_MARGIN_MS;
+    let may_have_expired = raw.form.has_expiring_fields() && counted_at_ms <= now_ms
+        || raw.expire_at_ms.is_some_and(|at_ms| at_ms <= now_ms);
     if !may_have_expired {
         check_complete(master, &raw.key, type_name, elements)?;
     }
     Ok(())
-}
-
-fn evicted_keys(master: &mut Master) -> Result<Option<u64>, Error> {
-    Ok(Info::parse(&master.client.request(&["INFO", "stats"])?.text()).number("evicted_keys"))
 }
 
 /// A collection that is evicted between two parts would be created again, without its earlier elements.

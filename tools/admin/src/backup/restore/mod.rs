@@ -77,11 +77,11 @@ impl Job {
         hex(&hash.finalize())
     }
 
-    /// With `--replace` and `--merge`, the saved values must win, also over those that clients have written since an old
-    /// checkpoint.
+    /// With `--merge`, the saved values must win, also over those that clients have written since an old checkpoint. With
+    /// `--replace`, no key of clients may stay at all.
     fn continues(&self, checkpoint: &Checkpoint) -> bool {
         let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
-        checkpoint.job == self.id() && !checkpoint.is_deleting && (is_recent || self.mode == Mode::Refuse)
+        checkpoint.job == self.id() && self.mode != Mode::Replace && (is_recent || self.mode == Mode::Refuse)
     }
 
     /// Whether no key of the target stays.
@@ -172,7 +172,9 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let (mut target, job) = prepare(args)?;
     let found = Checkpoint::read(&mut target)?;
     let earlier = found.as_ref().map(|checkpoint| checkpoint.limits.clone()).unwrap_or_default();
-    let other = found.clone().filter(|checkpoint| checkpoint.job != job.id() && !job.scope.has_all_keys());
+    let other = found.clone().filter(|checkpoint| {
+        checkpoint.job != job.id() && checkpoint.scope != job.scope.id() && !job.scope.has_all_keys()
+    });
     let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| job.continues(checkpoint)));
     if found.is_none() {
         checks::no_keys(&target, job.selection.db, job.mode, is_unfinished)?;
@@ -201,7 +203,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     });
     let is_written = written.is_ok();
     let outcome = written
-        .inspect_err(|_| print_error!("The restore is unfinished. The same command continues it."))
+        .inspect_err(|_| print_error!("The restore is unfinished. The same command finishes it."))
         .and_then(|()| compare::run(&mut target, &job, changes.libraries.restored()))
         .and_then(|()| target.retry(|target| changes.indexes.check_created(target, &job)));
     let lowered = headroom::lower(&target, &headrooms);
@@ -286,7 +288,7 @@ fn begin(
 ) -> Result<Checkpoint, Error> {
     let mut checkpoint = Checkpoint {
         job: job.id(),
-        is_deleting: true,
+        scope: job.scope.id(),
         masters: target.run_ids(),
         limits: headroom::limits(headrooms),
         ..Checkpoint::default()
@@ -301,5 +303,5 @@ fn begin(
             .retry(|target| clear::run(target, job, &checkpoint, !changes.indexes.forbid_flush, approval))?;
     }
     target.retry(|target| changes.indexes.create(target, job, approval))?;
-    Ok(Checkpoint { is_deleting: false, ..checkpoint })
+    Ok(checkpoint)
 }

@@ -5,9 +5,11 @@ use crate::approval::Keys;
 use crate::args::backup::Restore;
 use crate::backup::archive::Archive;
 use crate::backup::contents::Contents;
+use crate::backup::manifest::hex;
 use crate::backup::records::{Selection, SlotSet};
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
+use sha2::{Digest, Sha256};
 
 /// A range without keys is no accident if it is so many times as long as the mean distance of the used slots.
 const GAP_FACTOR: usize = 20;
@@ -48,6 +50,11 @@ impl Scope {
         // Only a merge goes on if doubtful slots have keys. A file without keys is restored for its functions.
         let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
         Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
+    }
+
+    /// Returns a text that is equal for two scopes with the same keys.
+    pub fn id(&self) -> String {
+        hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.iter())))))
     }
 
     pub fn with_doubtful(&self) -> SlotSet {

@@ -65,6 +65,9 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     }
     let choice = Choice::new(&deployment, args);
     let is_cluster = deployment.kind == Kind::Cluster;
+    let is_of_one_shard = args.only_node || deployment.kind == Kind::Sentinel;
+    let had_checkpoint =
+        (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
     let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
     let (mut patience, mut attempts, watch) = (Patience::new(args.access.wait), 0, Stopwatch::start());
     let (created_unix_ms, saved) = loop {
@@ -102,7 +105,7 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         files: listed,
     };
     let may_lack_checkpoint = !manifest.one_moment || !manifest.slots().contains(Slot::of(CHECKPOINT_KEY));
-    if may_lack_checkpoint && has_checkpoint(&mut saver.deployment) == Some(true) {
+    if had_checkpoint || may_lack_checkpoint && has_checkpoint(&mut saver.deployment) == Some(true) {
         manifest.files.iter_mut().for_each(|file| file.during_restore = true);
     }
     saver.directory.commit(&manifest, files)?;
