@@ -26,7 +26,7 @@ const AWAIT_LINKS_MS: i64 = 500;
 pub enum HandoverProgress {
     /// No replica has reached the offset yet, or a link is still missing.
     Waiting,
-    /// A replica is taking over. This ends after twice `cluster-manual-failover-timeout` at the latest.
+    /// A replica is taking over. This ends after five seconds at the latest.
     Running,
     /// This node has no slots, and imports none.
     Done,
@@ -100,8 +100,7 @@ impl Machine {
         let is_reachable = |idx: NodeIdx| idx == self.me || self.answered_links(idx).next().is_some();
         let voters = self.nodes.iter().filter(|(idx, node)| node.is_voter() && is_reachable(*idx)).count();
         if self.handover.departure == Departure::Accepted {
-            let is_running = (self.failover_replica().is_some_and(is_reachable) || self.can_outbid_replica())
-                && voters >= self.quorum();
+            let is_running = self.failover_replica().is_some_and(is_reachable) && voters >= self.quorum();
             return if is_running { HandoverProgress::Running } else { HandoverProgress::Impossible };
         }
         let is_healthy =

@@ -146,19 +146,15 @@ impl Machine {
         self.manual = ManualFailover::default();
     }
 
-    /// Whether the replica of this paused master may have won, and a re-election would make that void. A master that has lost
+    /// Whether a manual failover has timed out, and this master uses the rest of the pause for its re-election. One that has lost
     /// data must not outbid the replica that has it.
-    pub(super) fn can_outbid_replica(&self) -> bool {
-        self.manual.writes_paused()
+    pub(super) fn is_outbidding_replica(&self, cx: &Cx<'_>) -> bool {
+        let is_due = |ends_ms| (1..self.config.manual_failover_timeout_ms).contains(&(cx.now_ms - ends_ms));
+        self.manual.ends_ms.is_some_and(is_due)
+            && self.manual.writes_paused
             && !self.manual.is_rescue
             && self.has_voted_for_successor()
             && self.can_outbid_winner()
-    }
-
-    /// Whether a manual failover has timed out, and this master uses the rest of the pause for its re-election.
-    pub(super) fn is_outbidding_replica(&self, cx: &Cx<'_>) -> bool {
-        let is_due = |ends_ms| (1..self.config.manual_failover_timeout_ms).contains(&(cx.now_ms - ends_ms));
-        self.manual.ends_ms.is_some_and(is_due) && self.can_outbid_replica()
     }
 
     pub(super) fn expire_manual_failover(&mut self, cx: &mut Cx<'_>) {

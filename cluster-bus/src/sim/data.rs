@@ -108,6 +108,8 @@ impl Server {
         self.lineage.settle();
         self.promoted_at = self.offset();
         (self.replaced_ms, self.served_ms) = (self.last_linked_ms(), None);
+        self.provenance =
+            self.replaced_ms.map_or(self.provenance, |until_ms| Provenance::Replica { until_ms });
         (self.follows, self.link, self.master_lost_data) = (None, MasterLink::Never, false);
     }
 

@@ -133,6 +133,9 @@ impl Replication {
             (target.source, target.served_ms) =
                 (last.source.clone().filter(|_| may_lack_data && settings.cluster_enabled), last.served_ms);
             target.promoted_at = last.promoted_at;
+            // A winner that has crashed before it served stays electable, in case its old master was re-elected.
+            let has_only_won = last.source.is_some() && last.served_ms.is_none() && !may_lack_data;
+            target.linked_ms = has_only_won.then(clock::stable_wall_ms);
             if let Some(id) = &target.source {
                 log::warning(&format!(
                     "This master has lost data shortly after it replaced {id}, so it waits for that node. To serve without \
@@ -330,7 +333,7 @@ impl Replication {
         let (may_lack_data, mut target) = (self.may_lack_data(), self.target.lock());
         let has_lease = self.data.holds.is_deferred(HoldOwner::Lease);
         if self.data.history.is_shared() && has_lease {
-            target.served_ms = Some(clock::stable_wall_ms());
+            (target.served_ms, target.linked_ms) = (Some(clock::stable_wall_ms()), None);
         }
         if !may_lack_data && clock::steady_ms() >= target.predecessor_until_ms {
             (target.source, target.promoted_at) = (None, 0);

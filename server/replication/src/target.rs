@@ -51,7 +51,7 @@ pub(crate) struct Target {
     /// When this node last served as a master, and when it last heard from an earlier one, by [`clock::stable_wall_ms`].
     /// `None` after a sync.
     pub served_ms: Option<i64>,
-    linked_ms: Option<i64>,
+    pub linked_ms: Option<i64>,
     /// The files have been kept for the sync that is to come.
     pub has_kept_files: bool,
     /// The master has got another address since the link was made.
@@ -189,10 +189,7 @@ impl Replication {
         if !self.is_replica() || is_successor && has_history {
             target.source = is_successor.then(|| master.name());
         }
-        if self.ever_synced.load(Ordering::Relaxed) && self.is_replica() {
-            let silent_ms = clock::steady_ms() - self.master_io_ms.load(Ordering::Relaxed);
-            target.linked_ms = Some(clock::stable_wall_ms() - silent_ms);
-        }
+        target.linked_ms = self.last_linked_ms().or(target.linked_ms);
         if !self.is_replica() && self.data.log.end() > 0 {
             log::notice(
                 "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be able \
@@ -215,6 +212,13 @@ impl Replication {
         self.close_link(proof, &target);
         // The replicas of this node stay connected, because a partial resync may keep the history. A full
         // resync disconnects them.
+    }
+
+    /// Returns when this replica last heard from its master, if it has been in sync with it.
+    fn last_linked_ms(&self) -> Option<i64> {
+        let silent_ms = clock::steady_ms() - self.master_io_ms.load(Ordering::Relaxed);
+        (self.ever_synced.load(Ordering::Relaxed) && self.is_replica())
+            .then(|| clock::stable_wall_ms() - silent_ms)
     }
 
     /// Takes the address of `master` if it is the current master. Returns whether it is.
@@ -251,7 +255,8 @@ impl Replication {
         }
         self.count_failover();
         target.replace(None);
-        (target.linked_ms, target.promoted_at) = (None, self.data.log.end());
+        // If the old master is re-elected before this node serves, this node must still be able to replace it later.
+        (target.linked_ms, target.promoted_at) = (self.last_linked_ms(), self.data.log.end());
         let settings = self.data.settings();
         if settings.cluster_enabled && !self.is_link_up() {
             let down_ms = self.link_down_since_ms.load(Ordering::Relaxed);

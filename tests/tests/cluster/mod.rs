@@ -4,6 +4,7 @@ mod commands;
 mod full_cache;
 mod leases;
 mod links;
+mod lost_winner;
 mod migration;
 mod queues;
 mod restarts;

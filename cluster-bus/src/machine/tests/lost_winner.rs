@@ -100,9 +100,28 @@ fn a_restarted_master_outbids_the_winner_only_if_it_has_its_data() {
         cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(facts)));
         cluster.tick(40);
         assert_eq!(cluster.machines[MASTER].writes_until_ms() > cluster.now_ms, owner == MASTER);
+        cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(ReplicationFacts::default())));
         cluster.tick(130);
         cluster.filter = None;
         cluster.tick(150);
         assert!(cluster.heals_with_owner(owner), "{may_lack_data}");
+    }
+}
+
+#[test]
+fn a_master_that_shuts_down_outbids_the_winner_only_after_a_restart() {
+    for (restarts, owner) in [(false, WINNER), (true, MASTER)] {
+        let mut cluster = after_election(&[], &[]);
+        cluster.machines[MASTER].set_leaving(true);
+        cluster.tick(TIMEOUT_TICKS + 4);
+        if restarts {
+            let conf =
+                NodesConf::parse(cluster.machines[MASTER].nodes_conf_text().as_bytes(), false).unwrap();
+            cluster.remove(MASTER, |link| Event::LinkDown { link });
+            cluster.absent.clear();
+            cluster.call(MASTER, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+            cluster.tick(30);
+        }
+        assert!(cluster.heals_with_owner(owner), "{restarts}");
     }
 }
