@@ -222,6 +222,29 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
     assert_output(restore(&without_index, &target, "--dry-run"), 0, "Nothing is deleted");
     run_all(&target, &[CREATE]);
     assert_output(restore(&without_index, &target, ""), 1, "and indexes them");
+
+    run_all(&target, &["FT.DROPINDEX notes"]);
+    assert_output(restore(&without_index, &target, ""), 0, "Restored 500 keys");
+    assert_output(restore(&with_index, &target, "--replace --slots 0-200"), 1, "and indexes them");
+}
+
+#[test]
+fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    run_all(&server, &["HSET a n 1", "FT.CREATE items SCHEMA n TAG"]);
+    let lasting = save(&server, &folder, "lasting");
+    run_all(&server, &["FT.DROPINDEX items", "FT.CREATE items TEMPORARY 100000 SCHEMA n TAG"]);
+    let temporary = save(&server, &folder, "temporary");
+    assert_output(restore(&lasting, &server, "--merge --dry-run"), 0, "'items' is TEMPORARY");
+    assert_output(restore(&lasting, &server, "--replace"), 0, "is complete");
+    // A temporary index would take the key along.
+    run_all(&server, &["FT.DROPINDEX items"]);
+    assert_eq!(server.ask_line("DBSIZE"), "1");
+
+    assert_output(restore(&temporary, &server, "--merge"), 0, "Leaves out the TEMPORARY index 'items'");
+    assert!(server.call(&["FT._LIST"]).items().is_empty());
+    assert_output(restore(&temporary, &server, "--replace"), 0, "is complete");
+    assert_eq!(found(&server, "items"), "1");
 }
 
 #[test]

@@ -18,6 +18,10 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.flag("DIGEST") {
         return Ok(cx.server.searches.answer_about_catalog(args, &mut cx.reply)?);
     }
+    if args.flag("CATALOG") {
+        cx.reply.bulk(&set.catalog.encode());
+        return Ok(());
+    }
     if cx.server.cluster.is_none() {
         return Err(ReplyError::CLUSTER_DISABLED);
     }

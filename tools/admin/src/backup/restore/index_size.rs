@@ -1,18 +1,23 @@
 //! Estimates the memory of search indexes, by building them for the first documents in the files.
 
-use super::Job;
+use super::changes::Changes;
+use super::target::Target;
+use super::{Job, Mode};
+use crate::approval::Keys;
 use crate::backup::records::{Key, ReadError, SlotSet};
 use crate::error::Error;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use persistence::rdb::Body;
-use protocol::SLOT_COUNT;
+use protocol::{SLOT_COUNT, Slot};
 use search::{Definition, Document, Index, KeyType, Source};
 use std::sync::Arc;
 
 /// The memory of the samples of all indexes.
 const SAMPLES_BYTES_MAX: usize = 64 << 20;
+/// For an index without documents in the files.
+const USUAL_DOCUMENT_BYTES: u64 = 500;
 
 pub struct IndexSize {
     definition: Arc<Definition>,
@@ -21,29 +26,78 @@ pub struct IndexSize {
     growth: Vec<(u64, u64)>,
     /// The bytes of all documents in each slot.
     slots: Vec<u64>,
+    /// The number of the files' documents in each slot.
+    counts: Vec<u64>,
 }
 
 impl IndexSize {
-    pub fn measure(job: &Job, definitions: &[Definition]) -> Result<Vec<IndexSize>, Error> {
-        let mut sizes: Vec<IndexSize> = definitions.iter().cloned().map(IndexSize::new).collect();
+    pub fn measure(target: &mut Target, job: &Job, changes: &Changes) -> Result<Vec<IndexSize>, Error> {
+        let mut sizes: Vec<IndexSize> =
+            changes.indexes.resulting.iter().cloned().map(IndexSize::new).collect();
         if let Some(bytes_max) = SAMPLES_BYTES_MAX.checked_div(sizes.len()) {
             job.for_each_key(|key| sizes.iter_mut().try_for_each(|size| size.add(&key, bytes_max)))?;
         }
+        for size in &mut sizes {
+            if changes.indexes.is_new(size.definition.name()) && job.may_keep_documents(target) {
+                size.add_kept(target, job, changes)?;
+            }
+        }
         Ok(sizes)
+    }
+
+    /// Adds the documents that stay in the target, as if each had the mean size of those in the files.
+    fn add_kept(&mut self, target: &mut Target, job: &Job, changes: &Changes) -> Result<(), Error> {
+        let mean = self
+            .slots
+            .iter()
+            .sum::<u64>()
+            .checked_div(self.counts.iter().sum())
+            .unwrap_or(USUAL_DOCUMENT_BYTES);
+        let deleted = if job.mode == Mode::Replace { job.scope.slots.clone() } else { SlotSet::default() };
+        let present = target.retry(|target| {
+            let mut present = vec![0_u64; SLOT_COUNT];
+            for master in &mut target.masters {
+                let keys = Keys {
+                    db: Some(0),
+                    slots: master.slots.without(&deleted).iter().collect(),
+                    pattern: None,
+                };
+                master.call_for_keys(&keys, &[b"TYPE"], |_, key, reply| {
+                    let is_document = self.definition.covers(key) && reply.text() == self.value_type().name();
+                    present[Slot::of(key).index()] += u64::from(is_document);
+                })?;
+            }
+            Ok(present)
+        })?;
+        for slot in Slot::all() {
+            let overwritten = changes.census.of([slot.get()].into_iter()).keys.min(self.counts[slot.index()]);
+            self.slots[slot.index()] += mean * present[slot.index()].saturating_sub(overwritten);
+        }
+        Ok(())
+    }
+
+    fn value_type(&self) -> Type {
+        if self.definition.key_type() == KeyType::Hash { Type::Hash } else { Type::Json }
     }
 
     fn new(definition: Definition) -> IndexSize {
         let definition = Arc::new(definition);
         let sample = Index::new(definition.clone(), 0);
-        IndexSize { definition, sample, growth: vec![(0, 0)], slots: vec![0; SLOT_COUNT] }
+        IndexSize {
+            definition,
+            sample,
+            growth: vec![(0, 0)],
+            slots: vec![0; SLOT_COUNT],
+            counts: vec![0; SLOT_COUNT],
+        }
     }
 
     fn add(&mut self, Key { db, slot, raw }: &Key<'_>, bytes_max: usize) -> Result<(), ReadError> {
-        let of = if self.definition.key_type() == KeyType::Hash { Type::Hash } else { Type::Json };
-        if *db != 0 || !self.definition.covers(&raw.key) || raw.form.value_type() != Some(of) {
+        if *db != 0 || !self.definition.covers(&raw.key) || raw.form.value_type() != Some(self.value_type()) {
             return Ok(());
         }
         self.slots[slot.index()] += raw.bytes;
+        self.counts[slot.index()] += 1;
         let (sampled, memory) = self.growth[self.growth.len() - 1];
         let has_room =
             memory as usize + self.sample.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;
@@ -61,13 +115,16 @@ impl IndexSize {
     }
 
     /// Returns the memory of the index on a master with these slots. Beyond the sample, the index grows as in the
-    /// sample's second half, because the first documents bring most of the words.
+    /// sample's second half, because the first documents bring most of the words. Without a sample, it counts as large as its documents.
     pub fn bytes(&self, slots: &SlotSet) -> u64 {
         let documents: u64 = slots.iter().map(|slot| self.slots[usize::from(slot)]).sum();
         if let Some((_, memory)) = self.growth.iter().find(|(sampled, _)| *sampled >= documents) {
             return *memory;
         }
         let last = self.growth.len() - 1;
+        if last == 0 {
+            return documents;
+        }
         let ((half, half_memory), (sampled, memory)) = (self.growth[last / 2], self.growth[last]);
         let rate = memory.saturating_sub(half_memory) as f64 / (sampled - half).max(1) as f64;
         memory.saturating_add(((documents - sampled) as f64 * rate) as u64)

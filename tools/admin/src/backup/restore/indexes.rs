@@ -22,6 +22,8 @@ pub struct Indexes {
     pub forbid_flush: bool,
     /// The target has search, and gets the definitions of the files.
     are_restored: bool,
+    /// The saved indexes that it does not get.
+    left_out: BTreeSet<Vec<u8>>,
     notes: Vec<String>,
     losses: Vec<Loss>,
 }
@@ -32,7 +34,7 @@ impl Indexes {
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
         let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
         let mut is_listed = true;
-        let names = match call(target, &[b"FT._LIST"])? {
+        let names: Vec<Vec<u8>> = match call(target, &[b"FT._LIST"])? {
             Ok(names) => names.items().iter().filter_map(Value::bytes).map(Vec::from).collect(),
             Err(error) if is_forbidden(&error) => {
                 is_listed = false;
@@ -54,14 +56,23 @@ impl Indexes {
                 .notes
                 .push("Keeps any index that the files lack, because the user may not run FT._LIST.".into());
         }
-        let mut missing: BTreeMap<&[u8], Option<Definition>> = wanted
-            .map(|(name, record)| (name, Definition::parse(&with_words(&[name], &record.words)).ok()))
-            .collect();
+        let mut missing: BTreeMap<&[u8], Option<Definition>> =
+            wanted.map(|(name, _)| (name, definition_in(saved, name))).collect();
+        // FT.INFO does not show TEMPORARY.
+        let reply = if is_balas && !names.is_empty() {
+            call(target, &[b"FT._SHARD", b"CATALOG"])?.ok()
+        } else {
+            None
+        };
+        let catalog = reply.and_then(|reply| Catalog::decode(reply.bytes()?)).unwrap_or_default();
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
+            let idle_max_ms = definition_in(&catalog, name).and_then(|own| own.idle_max_ms);
             let is_equal = match (missing.get(name), &info) {
-                (Some(Some(saved)), Some(info)) if is_balas => Some(index_info::describes(info, saved)),
+                (Some(Some(saved)), Some(info)) if is_balas => {
+                    Some(index_info::describes(info, saved) && saved.idle_max_ms == idle_max_ms)
+                }
                 _ => None,
             };
             if let Some(effect) = Indexes::effect_on(name, is_equal, drops_others, job) {
@@ -77,10 +88,27 @@ impl Indexes {
                         printable(name)
                     )
                 }));
+                indexes.notes.extend(idle_max_ms.map(|_| {
+                    format!(
+                        "The target's index '{}' is TEMPORARY, and can delete restored keys.",
+                        printable(name)
+                    )
+                }));
             }
             indexes.present.insert(name.to_vec(), outline);
         }
-        indexes.resulting.extend(missing.into_values().flatten());
+        let keeps_documents = job.may_keep_documents(target);
+        for new in missing.into_values().flatten() {
+            if keeps_documents && new.idle_max_ms.is_some() {
+                let name = printable(new.name());
+                indexes
+                    .notes
+                    .push(format!("Leaves out the TEMPORARY index '{name}', which could delete other keys."));
+                indexes.left_out.insert(new.name().to_vec());
+            } else {
+                indexes.resulting.push(new);
+            }
+        }
         if job.mode == Mode::Replace && job.has_all_documents() {
             indexes.losses.extend(replaced_aliases(target, job)?);
         }
@@ -98,6 +126,10 @@ impl Indexes {
             Mode::Replace if drops_others => Some(Effect::Delete),
             _ => None,
         }
+    }
+
+    pub fn is_new(&self, name: &[u8]) -> bool {
+        !self.present.contains_key(name)
     }
 
     pub fn lost(&self) -> impl Iterator<Item = Data> {
@@ -140,9 +172,10 @@ impl Indexes {
             [(Kind::Index, "search index", "FT.CREATE"), (Kind::Alias, "alias", alias)]
         {
             // A kept index is missing if its master has restarted meanwhile.
-            for (name, record) in saved.iter(kind) {
+            for (name, record) in saved.iter(kind).filter(|(name, _)| !self.left_out.contains(*name)) {
                 if let Err(refusal) = call(target, &with_words(&[command.as_bytes(), name], &record.words))?
                     && !kept.contains(name)
+                    && (kind == Kind::Index || resolve(target, name)?.as_ref() != record.words.first())
                 {
                     print_line!("{}", not_created(what, name, &refusal));
                 }
@@ -176,8 +209,9 @@ impl Indexes {
     /// Fails if a target with search lacks a saved index, or has kept another one that it should have replaced.
     pub fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
         let replaces = job.mode == Mode::Replace && job.has_all_documents();
-        for (name, record) in job.contents.indexes.iter(Kind::Index).filter(|_| self.are_restored) {
-            let saved = Definition::parse(&with_words(&[name], &record.words)).ok();
+        let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);
+        for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {
+            let saved = definition_in(&job.contents.indexes, name);
             let saved = saved.filter(|_| replaces && target.masters[0].recipient == Recipient::Balas);
             let is_there = match call(target, &[b"FT.INFO", name])? {
                 Ok(info) => saved.is_none_or(|saved| index_info::describes(&info, &saved)),
@@ -226,6 +260,10 @@ fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> 
 fn resolve(target: &mut Target, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     let info = call(target, &[b"FT.INFO", name])?.ok();
     Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
+}
+
+fn definition_in(catalog: &Catalog, name: &[u8]) -> Option<Definition> {
+    Definition::parse(&with_words(&[name], &catalog.get(Kind::Index, name)?.words)).ok()
 }
 
 fn is_forbidden(error: &Error) -> bool {

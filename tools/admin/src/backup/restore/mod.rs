@@ -102,6 +102,11 @@ impl Job {
         self.scope.pattern.is_none() && self.scope.with_doubtful().is_all() && self.scope.has_db(0)
     }
 
+    /// Whether a new index can cover keys that are not from the files.
+    fn may_keep_documents(&self, target: &Target) -> bool {
+        target.keys_in(Some(0)) > 0 && !(self.mode == Mode::Replace && self.has_all_documents())
+    }
+
     /// Reads the keys that are restored.
     fn for_each_key(&self, mut visit: impl FnMut(Key<'_>) -> Result<(), ReadError>) -> Result<(), Error> {
         for (number, file) in self.archive.files.iter().enumerate() {
