@@ -55,18 +55,18 @@ impl Machine {
                 || self.nodes.iter().any(|(_, node)| node.is_voter() && node.in_sync.overdue_epoch > epoch)
         };
         let is_for_sets = self.in_sync.as_master.is_some() || self.needs_backing_as_voter();
-        (is_for_sets && self.all_know_reelection() || self.is_back_with_data(cx))
+        (is_for_sets && self.all_know_reelection() || self.lacks_only_a_lease(cx))
             && !self.is_in_doubt()
             && is_opposed()
             && !self.has_successor(self.me, epoch)
             && self.has_voters_for_sets()
     }
 
-    /// Whether this asynchronous master has all data of its shard, and has got no lease or misses a replica since its start.
-    fn is_back_with_data(&self, cx: &Cx<'_>) -> bool {
+    /// Whether this asynchronous master has all data of its shard, and would accept writes if it had a lease.
+    fn lacks_only_a_lease(&self, cx: &Cx<'_>) -> bool {
         // A predecessor that has not stepped down may have been re-elected, and still has its lease.
         let may_have_more = |node: &Node| node.is_master() || node.repl_offset > self.replication.repl_offset;
-        (self.writes_until_ms <= cx.steady_ms || self.shard_peers().any(|node| !node.seen_alive))
+        self.writes_until_ms <= cx.steady_ms
             && !self.state.is_restarted_master
             && !self.state.has_lacked_data
             && !self.shard_peers().any(may_have_more)
@@ -76,14 +76,15 @@ impl Machine {
     /// Whether this master is asynchronous and stays, and a winner that the voters have not heard of cannot have accepted a
     /// write.
     pub(crate) fn can_outbid_winner(&self) -> bool {
-        let uses_leases = |(idx, node): (NodeIdx, &Node)| {
-            let matters = node.is_voter() || node.master == Some(self.me) && node.seen_alive;
-            idx == self.me || !matters || node.lease.grants_leases
-        };
+        let grants_leases =
+            |(idx, node): (NodeIdx, &Node)| idx == self.me || !node.is_voter() || node.lease.grants_leases;
+        // A stock winner needs no lease, and one of release 0.1.0 could not be elected again.
+        let can_step_down = |node: &Node| node.in_sync.knows_reelection || !node.seen_alive;
         !self.is_synchronous()
             && !self.handover.is_leaving()
             && self.needs_lease()
-            && self.nodes.iter().all(uses_leases)
+            && self.nodes.iter().all(grants_leases)
+            && self.shard_peers().all(can_step_down)
             && (!self.has_synchronous_shard() || self.all_know_reelection())
     }
 

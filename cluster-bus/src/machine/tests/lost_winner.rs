@@ -41,7 +41,7 @@ impl Cluster {
 
 #[test]
 fn the_master_keeps_its_slots_once_it_has_resumed_writes() {
-    for old in [&[][..], &[1], &[1, 2, WINNER]] {
+    for old in [&[][..], &[1], &[1, 2]] {
         let mut cluster = after_election(&[], old);
         cluster.tick(TIMEOUT_TICKS + 4);
         assert!(cluster.master_has_resumed(), "{old:?}");
@@ -109,19 +109,11 @@ fn a_restarted_master_outbids_the_winner_only_if_it_has_its_data() {
 }
 
 #[test]
-fn a_master_that_shuts_down_outbids_the_winner_only_after_a_restart() {
-    for (restarts, owner) in [(false, WINNER), (true, MASTER)] {
-        let mut cluster = after_election(&[], &[]);
-        cluster.machines[MASTER].set_leaving(true);
+fn a_winner_stays_if_its_master_shuts_down_or_it_could_not_be_elected_again() {
+    for (is_leaving, old) in [(true, &[][..]), (false, &[WINNER])] {
+        let mut cluster = after_election(&[], old);
+        cluster.machines[MASTER].set_leaving(is_leaving);
         cluster.tick(TIMEOUT_TICKS + 4);
-        if restarts {
-            let conf =
-                NodesConf::parse(cluster.machines[MASTER].nodes_conf_text().as_bytes(), false).unwrap();
-            cluster.remove(MASTER, |link| Event::LinkDown { link });
-            cluster.absent.clear();
-            cluster.call(MASTER, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
-            cluster.tick(30);
-        }
-        assert!(cluster.heals_with_owner(owner), "{restarts}");
+        assert!(cluster.heals_with_owner(WINNER), "{is_leaving}");
     }
 }
