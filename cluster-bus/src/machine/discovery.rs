@@ -111,7 +111,14 @@ impl Machine {
         let address = (ip, bus_port);
         let is_reached = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
         let is_there = |(idx, node): (NodeIdx, &Node)| {
-            idx != self.me && (node.address.ip, node.address.bus_port) == address && is_reached(idx)
+            // At the other node, a probe would displace a link that is being opened.
+            let is_connecting = node
+                .link
+                .and_then(|link| self.links.get(link))
+                .is_some_and(|link| cx.now_ms - link.created_ms < MISSING_AFTER_MS);
+            idx != self.me
+                && (node.address.ip, node.address.bus_port) == address
+                && (is_reached(idx) || is_connecting)
         };
         let settles_it = |probe: &Probe| match probe.answered_by {
             Some(id) => self.nodes.find(&id).is_some_and(is_reached),

@@ -36,8 +36,9 @@ impl Machine {
         let Some(sender) = sender else { return };
         self.copy_no_failover(sender, header);
         if !link.is_incoming() && self.nodes[sender].is_voter() && self.answered_link_to(sender).is_none() {
-            // This link is new, so a vote request has not reached the voter.
+            // This link is new, so a request has not reached the voter.
             self.retry_election(cx);
+            self.repeat_rescue(cx, sender);
         }
         self.learn_about_link(cx, link, header);
         if kind != Heartbeat::Pong && !self.nodes[sender].in_handshake() {

@@ -126,6 +126,15 @@ impl Machine {
         self.send_mf_start(cx, master);
     }
 
+    /// Asks a master that has lost data again. The first request can have gone to its earlier process.
+    pub(super) fn repeat_rescue(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
+        let is_unanswered =
+            self.manual.is_active() && !self.manual.can_start && self.manual.master_offset.is_none();
+        if is_unanswered && self.replication.master_lost_data && self.me().master == Some(master) {
+            self.send_mf_start(cx, master);
+        }
+    }
+
     /// Whether a manual failover is in progress, as master or as replica.
     pub fn is_in_manual_failover(&self) -> bool {
         self.manual.is_active()
