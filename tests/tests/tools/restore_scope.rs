@@ -226,6 +226,9 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
     run_all(&target, &["FT.DROPINDEX notes"]);
     assert_output(restore(&without_index, &target, ""), 0, "Restored 500 keys");
     assert_output(restore(&with_index, &target, "--replace --slots 0-200"), 1, "and indexes them");
+    run_all(&source, &["SET a no-document"]);
+    let with_string = save(&source, &folder, "string");
+    assert_output(restore(&with_string, &target, "--merge --slots 15495"), 1, "and indexes them");
 }
 
 #[test]
@@ -245,6 +248,11 @@ fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
     assert!(server.call(&["FT._LIST"]).items().is_empty());
     assert_output(restore(&temporary, &server, "--replace"), 0, "is complete");
     assert_eq!(found(&server, "items"), "1");
+
+    run_all(&server, &["ACL SETUSER default -ft._shard"]);
+    assert_output(restore(&lasting, &server, "--replace"), 0, "is complete");
+    run_all(&server, &["FT.DROPINDEX items"]);
+    assert_eq!(server.ask_line("DBSIZE"), "1");
 }
 
 #[test]

@@ -18,8 +18,8 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.flag("DIGEST") {
         return Ok(cx.server.searches.answer_about_catalog(args, &mut cx.reply)?);
     }
-    if args.flag("CATALOG") {
-        cx.reply.bulk(&set.catalog.encode());
+    if args.flag("TEMPORARY") {
+        cx.reply.integer(set.get(args.bytes()?).and_then(|index| index.definition.idle_max_ms).unwrap_or(0));
         return Ok(());
     }
     if cx.server.cluster.is_none() {

@@ -82,7 +82,10 @@ pub fn ask_for_keys(
         }
         Ok::<(), Error>(())
     };
-    job.for_each_key(|key| {
+    job.for_each_saved_key(|key, is_restored| {
+        if !is_restored {
+            return Ok(());
+        }
         if batch.is_due(key.db) {
             ask(std::mem::take(&mut batch), &mut keys)?;
         }

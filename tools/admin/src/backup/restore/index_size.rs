@@ -1,8 +1,8 @@
 //! Estimates the memory of search indexes, by building them for the first documents in the files.
 
-use super::changes::Changes;
+use super::indexes::Indexes;
 use super::target::Target;
-use super::{Job, Mode};
+use super::{Job, Mode, compare};
 use crate::approval::Keys;
 use crate::backup::records::{Key, ReadError, SlotSet};
 use crate::error::Error;
@@ -26,52 +26,58 @@ pub struct IndexSize {
     growth: Vec<(u64, u64)>,
     /// The bytes of all documents in each slot.
     slots: Vec<u64>,
-    /// The number of the files' documents in each slot.
-    counts: Vec<u64>,
 }
 
 impl IndexSize {
-    pub fn measure(target: &mut Target, job: &Job, changes: &Changes) -> Result<Vec<IndexSize>, Error> {
-        let mut sizes: Vec<IndexSize> =
-            changes.indexes.resulting.iter().cloned().map(IndexSize::new).collect();
-        if let Some(bytes_max) = SAMPLES_BYTES_MAX.checked_div(sizes.len()) {
-            job.for_each_key(|key| sizes.iter_mut().try_for_each(|size| size.add(&key, bytes_max)))?;
-        }
-        for size in &mut sizes {
-            if changes.indexes.is_new(size.definition.name()) && job.may_keep_documents(target) {
-                size.add_kept(target, job, changes)?;
-            }
+    pub fn measure(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Vec<IndexSize>, Error> {
+        let mut sizes: Vec<IndexSize> = indexes.resulting.iter().cloned().map(IndexSize::new).collect();
+        let Some(bytes_max) = SAMPLES_BYTES_MAX.checked_div(sizes.len()) else { return Ok(sizes) };
+        let keeps_documents = job.may_keep_documents(target);
+        let gets_kept = |size: &IndexSize| keeps_documents && indexes.is_new(size.definition.name());
+        job.for_each_saved_key(|key, is_restored| {
+            let mut sampling = sizes.iter_mut().filter(|size| is_restored || gets_kept(size));
+            sampling.try_for_each(|size| size.add(&key, is_restored, bytes_max))
+        })?;
+        let mut new: Vec<&mut IndexSize> = sizes.iter_mut().filter(|size| gets_kept(size)).collect();
+        if !new.is_empty() {
+            IndexSize::add_kept(&mut new, target, job)?;
         }
         Ok(sizes)
     }
 
-    /// Adds the documents that stay in the target, as if each had the mean size of those in the files.
-    fn add_kept(&mut self, target: &mut Target, job: &Job, changes: &Changes) -> Result<(), Error> {
-        let mean = self
-            .slots
-            .iter()
-            .sum::<u64>()
-            .checked_div(self.counts.iter().sum())
-            .unwrap_or(USUAL_DOCUMENT_BYTES);
+    /// Adds the documents that stay in the target, as if each had the mean size of those in the sample.
+    fn add_kept(sizes: &mut [&mut IndexSize], target: &mut Target, job: &Job) -> Result<(), Error> {
+        let count = |counts: &mut [Vec<i64>], db: u64, key: &[u8], type_name: &str, change: i64| {
+            for (size, slots) in sizes.iter().zip(counts) {
+                if db == 0 && type_name == size.value_type().name() && size.definition.covers(key) {
+                    slots[Slot::of(key).index()] += change;
+                }
+            }
+        };
         let deleted = if job.mode == Mode::Replace { job.scope.slots.clone() } else { SlotSet::default() };
-        let present = target.retry(|target| {
-            let mut present = vec![0_u64; SLOT_COUNT];
+        let mut counts = target.retry(|target| {
+            let mut counts = vec![vec![0; SLOT_COUNT]; sizes.len()];
             for master in &mut target.masters {
                 let keys = Keys {
                     db: Some(0),
                     slots: master.slots.without(&deleted).iter().collect(),
                     pattern: None,
                 };
-                master.call_for_keys(&keys, &[b"TYPE"], |_, key, reply| {
-                    let is_document = self.definition.covers(key) && reply.text() == self.value_type().name();
-                    present[Slot::of(key).index()] += u64::from(is_document);
+                master.call_for_keys(&keys, &[b"TYPE"], |db, key, reply| {
+                    count(&mut counts, db, key, &reply.text(), 1)
                 })?;
             }
-            Ok(present)
+            Ok(counts)
         })?;
-        for slot in Slot::all() {
-            let overwritten = changes.census.of([slot.get()].into_iter()).keys.min(self.counts[slot.index()]);
-            self.slots[slot.index()] += mean * present[slot.index()].saturating_sub(overwritten);
+        if job.mode != Mode::Replace {
+            compare::ask_for_keys(target, job, "planning", &[b"TYPE"], |key, reply| {
+                count(&mut counts, key.db, &key.name, &reply.text(), -1);
+            })?;
+        }
+        for (size, counts) in sizes.iter_mut().zip(counts) {
+            let sampled = size.growth.len() - 1;
+            let mean = size.growth[sampled].0.checked_div(sampled as u64).unwrap_or(USUAL_DOCUMENT_BYTES);
+            size.slots.iter_mut().zip(counts).for_each(|(bytes, count)| *bytes += mean * count.max(0) as u64);
         }
         Ok(())
     }
@@ -83,21 +89,19 @@ impl IndexSize {
     fn new(definition: Definition) -> IndexSize {
         let definition = Arc::new(definition);
         let sample = Index::new(definition.clone(), 0);
-        IndexSize {
-            definition,
-            sample,
-            growth: vec![(0, 0)],
-            slots: vec![0; SLOT_COUNT],
-            counts: vec![0; SLOT_COUNT],
-        }
+        IndexSize { definition, sample, growth: vec![(0, 0)], slots: vec![0; SLOT_COUNT] }
     }
 
-    fn add(&mut self, Key { db, slot, raw }: &Key<'_>, bytes_max: usize) -> Result<(), ReadError> {
+    fn add(
+        &mut self,
+        Key { db, slot, raw }: &Key<'_>,
+        is_restored: bool,
+        bytes_max: usize,
+    ) -> Result<(), ReadError> {
         if *db != 0 || !self.definition.covers(&raw.key) || raw.form.value_type() != Some(self.value_type()) {
             return Ok(());
         }
-        self.slots[slot.index()] += raw.bytes;
-        self.counts[slot.index()] += 1;
+        self.slots[slot.index()] += if is_restored { raw.bytes } else { 0 };
         let (sampled, memory) = self.growth[self.growth.len() - 1];
         let has_room =
             memory as usize + self.sample.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;

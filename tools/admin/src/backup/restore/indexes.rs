@@ -34,7 +34,7 @@ impl Indexes {
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
         let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
         let mut is_listed = true;
-        let names: Vec<Vec<u8>> = match call(target, &[b"FT._LIST"])? {
+        let names = match call(target, &[b"FT._LIST"])? {
             Ok(names) => names.items().iter().filter_map(Value::bytes).map(Vec::from).collect(),
             Err(error) if is_forbidden(&error) => {
                 is_listed = false;
@@ -58,20 +58,25 @@ impl Indexes {
         }
         let mut missing: BTreeMap<&[u8], Option<Definition>> =
             wanted.map(|(name, _)| (name, definition_in(saved, name))).collect();
-        // FT.INFO does not show TEMPORARY.
-        let reply = if is_balas && !names.is_empty() {
-            call(target, &[b"FT._SHARD", b"CATALOG"])?.ok()
-        } else {
-            None
-        };
-        let catalog = reply.and_then(|reply| Catalog::decode(reply.bytes()?)).unwrap_or_default();
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
-            let idle_max_ms = definition_in(&catalog, name).and_then(|own| own.idle_max_ms);
+            // FT.INFO does not show this option. Where the target does not tell it, only `--replace` assumes a difference.
+            let idle_max_ms =
+                match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
+                    Some(Ok(reply)) => reply.integer(),
+                    // Release 0.1.0 has no such indexes.
+                    Some(Err(error)) if !is_forbidden(&error) => Some(0),
+                    _ => None,
+                };
+            let has_same_idle_time = |saved: &Definition| {
+                idle_max_ms.map_or(job.mode != Mode::Replace || !job.has_all_documents(), |ms| {
+                    ms == saved.idle_max_ms.unwrap_or(0)
+                })
+            };
             let is_equal = match (missing.get(name), &info) {
                 (Some(Some(saved)), Some(info)) if is_balas => {
-                    Some(index_info::describes(info, saved) && saved.idle_max_ms == idle_max_ms)
+                    Some(index_info::describes(info, saved) && has_same_idle_time(saved))
                 }
                 _ => None,
             };
@@ -88,7 +93,7 @@ impl Indexes {
                         printable(name)
                     )
                 }));
-                indexes.notes.extend(idle_max_ms.map(|_| {
+                indexes.notes.extend((idle_max_ms > Some(0) && job.scope.has_db(0)).then(|| {
                     format!(
                         "The target's index '{}' is TEMPORARY, and can delete restored keys.",
                         printable(name)

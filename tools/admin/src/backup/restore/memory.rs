@@ -28,7 +28,7 @@ pub fn check(
     changes: &Changes,
     earlier: &[Limit],
 ) -> Result<Vec<Headroom>, Error> {
-    let indexes = IndexSize::measure(target, job, changes)?;
+    let indexes = IndexSize::measure(target, job, &changes.indexes)?;
     let has_checkpoint = Checkpoint::read(target)?.is_some();
     let mut headrooms = Vec::new();
     for master in &mut target.masters {

@@ -107,11 +107,17 @@ impl Job {
         target.keys_in(Some(0)) > 0 && !(self.mode == Mode::Replace && self.has_all_documents())
     }
 
-    /// Reads the keys that are restored.
-    fn for_each_key(&self, mut visit: impl FnMut(Key<'_>) -> Result<(), ReadError>) -> Result<(), Error> {
+    /// Reads the keys of the files. `visit` also learns whether each one is restored.
+    fn for_each_saved_key(
+        &self,
+        mut visit: impl FnMut(Key<'_>, bool) -> Result<(), ReadError>,
+    ) -> Result<(), Error> {
         for (number, file) in self.archive.files.iter().enumerate() {
             file.read(&mut file.whole(), |record| match record {
-                Record::Key(key) if self.contents.has(number, &key, &self.selection) => visit(key),
+                Record::Key(key) => {
+                    let is_restored = self.contents.has(number, &key, &self.selection);
+                    visit(key, is_restored)
+                }
                 _ => Ok(()),
             })?;
         }
