@@ -100,7 +100,7 @@ fn seeds_that_have_failed_before() {
     for seed in [8, 9, 23, 63, 92, 239] {
         all(run_many(seed..seed + 1, |seed| Plan::moving(seed, true)));
     }
-    for seed in [10006, 10548, 10590] {
+    for seed in [10006, 10590, 10709] {
         all(run_many(seed..seed + 1, Plan::everyday));
     }
     for seed in [148, 211] {

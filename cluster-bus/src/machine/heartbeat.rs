@@ -204,6 +204,16 @@ impl Machine {
         }
     }
 
+    /// The vote request of a replaced master can arrive before the heartbeat that shows it as a replica.
+    pub(super) fn process_role_of_candidate(&mut self, sender: NodeIdx, header: &Header<'_>) {
+        let node = &self.nodes[sender];
+        let is_successor = |master: &Node| master.shard == node.shard && master.is_voter();
+        let master = header.master.and_then(|id| self.nodes.find(&id));
+        if node.is_master() && !node.is_voter() && master.is_some_and(|idx| is_successor(&self.nodes[idx])) {
+            self.set_node_as_replica(sender, master);
+        }
+    }
+
     fn process_role(&mut self, sender: NodeIdx, header: &Header<'_>) {
         let Some(master) = header.master else { return self.set_node_as_master(sender) };
         let master = self.nodes.find(&master);

@@ -269,7 +269,8 @@ impl Machine {
         self.watch_replication_link(cx, &facts);
         // The wait of a master after its start counts from here, also if it is a replica until much later.
         self.todo.update_state |= self.replication.is_starting && !facts.is_starting;
-        self.state.has_lacked_data |= facts.may_lack_data && !facts.is_starting;
+        self.state.has_lacked_data |=
+            self.state.is_restarted_master && facts.may_lack_data && !facts.is_starting;
         let before = std::mem::replace(&mut self.replication, facts);
         if self.manual.writes_paused() {
             // The caller may have read the facts before the last write.

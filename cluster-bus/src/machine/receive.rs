@@ -62,6 +62,7 @@ impl Machine {
             }
             Body::AuthRequest => {
                 if let Some(sender) = sender {
+                    self.process_role_of_candidate(sender, header);
                     self.yield_to_candidate(cx, sender);
                     self.vote_if_allowed(cx, sender, header, frame);
                 }

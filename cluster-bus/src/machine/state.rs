@@ -18,7 +18,7 @@ pub(super) struct ClusterState {
     ready_ms: Option<i64>,
     /// This node was a master with slots in nodes.conf, and has not served since.
     pub is_restarted_master: bool,
-    /// This process has started as a master that may lack data. Its later writes do not change that.
+    /// This process has restarted as a master that may lack data. Its later writes do not change that.
     pub has_lacked_data: bool,
     /// This process has got its epoch for a new cluster; see [`ClusterState::found_cluster`].
     is_founder: bool,

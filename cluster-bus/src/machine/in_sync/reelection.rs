@@ -18,6 +18,12 @@ use crate::machine::send::Audience;
 use crate::machine::vote::MEMBER_VOTE_MS;
 use crate::machine::{Cx, Machine};
 
+/// A stock winner needs no lease, and one of release 0.1.0 could not be elected again. Both the master and the voters check
+/// this, because a node that has restarted cannot tell.
+fn can_step_down(winner: &Node) -> bool {
+    winner.in_sync.knows_reelection || !winner.seen_alive
+}
+
 impl Machine {
     /// Returns the newest pledge against a master, if its candidate should have won by now.
     pub(crate) fn overdue_pledge(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<Pledge> {
@@ -26,7 +32,7 @@ impl Machine {
         let candidate = &self.nodes[self.nodes.find(&pledge.candidate)?];
         let is_overdue = candidate.in_sync.pledged_ms.is_none_or(|ms| cx.steady_ms - ms >= MEMBER_VOTE_MS);
         let is_in_office = node.is_master() && !self.has_successor(master, node.config_epoch);
-        (is_overdue && is_in_office).then_some(*pledge)
+        (is_overdue && is_in_office && can_step_down(candidate)).then_some(*pledge)
     }
 
     /// Whether this master has voted for one of its replicas, which has not withdrawn.
@@ -78,8 +84,6 @@ impl Machine {
     pub(crate) fn can_outbid_winner(&self) -> bool {
         let grants_leases =
             |(idx, node): (NodeIdx, &Node)| idx == self.me || !node.is_voter() || node.lease.grants_leases;
-        // A stock winner needs no lease, and one of release 0.1.0 could not be elected again.
-        let can_step_down = |node: &Node| node.in_sync.knows_reelection || !node.seen_alive;
         !self.is_synchronous()
             && !self.handover.is_leaving()
             && self.needs_lease()

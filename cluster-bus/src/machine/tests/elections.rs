@@ -348,3 +348,21 @@ fn a_new_master_completes_an_import_that_the_source_has_ended() {
     let successor = cluster.machines[3].my_id();
     assert!(cluster.machines[1..].iter().all(|m| m.routing().owner(slot).unwrap().id == successor));
 }
+
+#[test]
+fn a_rescue_request_to_the_earlier_process_of_the_master_is_repeated() {
+    let mut cluster = with_replica();
+    cluster.deaf = Some(0);
+    let facts = ReplicationFacts {
+        master_lost_data: true,
+        provenance: Provenance::Copy,
+        ..ReplicationFacts::default()
+    };
+    cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.tick(1);
+    assert!(cluster.machines[3].is_in_manual_failover());
+    cluster.remove(0, |link| Event::LinkDown { link });
+    (cluster.deaf, cluster.absent) = (None, Vec::new());
+    cluster.tick(2);
+    assert!(cluster.machines[0].is_in_manual_failover());
+}

@@ -86,11 +86,16 @@ fn a_master_without_enough_votes_resumes_after_a_second_timeout() {
 
 #[test]
 fn a_restarted_master_outbids_the_winner_only_if_it_has_its_data() {
-    for (may_lack_data, owner) in [(false, MASTER), (true, WINNER)] {
+    for (may_lack_data, is_old, owner) in
+        [(false, false, MASTER), (true, false, WINNER), (false, true, WINNER)]
+    {
         let mut cluster = elections::with_replica();
         let conf = NodesConf::parse(cluster.machines[MASTER].nodes_conf_text().as_bytes(), false).unwrap();
         cluster.machines.iter_mut().for_each(|m| m.config.node_timeout_ms = 15_000);
-        cluster.filter = Some(Box::new(|from, _, message| from != WINNER || message.header.master.is_some()));
+        cluster.filter = Some(Box::new(move |from, _, message| {
+            message.header.balas.as_mut().unwrap().knows_reelection = !is_old || from != WINNER;
+            from != WINNER || message.header.master.is_some()
+        }));
         cluster.crash_master(|link| Event::LinkClosed { link });
         cluster.tick(5);
         assert!(cluster.machines[WINNER].is_master());
@@ -104,7 +109,7 @@ fn a_restarted_master_outbids_the_winner_only_if_it_has_its_data() {
         cluster.tick(130);
         cluster.filter = None;
         cluster.tick(150);
-        assert!(cluster.heals_with_owner(owner), "{may_lack_data}");
+        assert!(cluster.heals_with_owner(owner), "{may_lack_data} {is_old}");
     }
 }
 
