@@ -232,6 +232,31 @@ fn the_indexes_of_the_files_and_of_the_target_need_room() {
 }
 
 #[test]
+fn the_index_of_each_master_is_estimated_from_its_own_documents() {
+    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    for (server, tag, field) in [(first, "{b}", "attachment"), (second, "{a}", "t")] {
+        let mut client = server.client();
+        for note in 0..500 {
+            let words: Vec<String> = (0..200).map(|word| format!("w{note}x{word}")).collect();
+            client.call(&["HSET", &format!("{tag}{note}"), field, &words.join(" ")]);
+        }
+    }
+    let backup = save(first, &folder, "b");
+    for server in [first, second] {
+        run_all(server, &["FLUSHALL SYNC"]);
+        server.ok(&[
+            "CONFIG",
+            "SET",
+            "maxmemory",
+            &(server.info_number("used_memory") + 2_000_000).to_string(),
+        ]);
+    }
+    run_all(first, &["FT.CREATE notes SCHEMA t TEXT"]);
+    assert_output(restore(&backup, first, ""), 1, &format!("{} needs about", second.address()));
+}
+
+#[test]
 fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
     let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
     run_all(&server, &["HSET a n 1", "FT.CREATE items SCHEMA n TAG"]);

@@ -1,127 +1,150 @@
-//! Estimates the memory of search indexes, by building them for the first documents in the files.
+//! Estimates the memory of search indexes, by building them for the first documents that each master gets.
 
 use super::indexes::Indexes;
 use super::target::Target;
 use super::{Job, Mode, compare};
 use crate::approval::Keys;
-use crate::backup::records::{Key, ReadError, SlotSet};
+use crate::backup::records::{ReadError, SlotSet};
 use crate::error::Error;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use persistence::rdb::Body;
-use protocol::{SLOT_COUNT, Slot};
+use persistence::rdb::{Body, RawKey};
+use protocol::Slot;
 use search::{Definition, Document, Index, KeyType, Source};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The memory of the samples of all indexes.
+/// The memory of all samples.
 const SAMPLES_BYTES_MAX: usize = 64 << 20;
 /// For an index without documents in the files.
 const USUAL_DOCUMENT_BYTES: u64 = 500;
 
-pub struct IndexSize {
-    definition: Arc<Definition>,
-    sample: Index,
-    /// How the sample has grown: the bytes of its documents so far, and its memory. It begins at zero.
-    growth: Vec<(u64, u64)>,
-    /// The bytes of all documents in each slot.
-    slots: Vec<u64>,
+/// The first slot of a master, by which it is also found after a failover.
+type Shard = u16;
+
+/// Returns the memory that the indexes take on each master.
+pub fn measure(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<BTreeMap<Shard, u64>, Error> {
+    let definitions: Vec<Arc<Definition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
+    if definitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let firsts: Vec<_> = target.masters.iter().map(|master| master.slots.iter().next()).collect();
+    let shards: Vec<Shard> = Slot::all()
+        .map(|slot| target.owner_of(slot).ok().and_then(|at| firsts[at]).unwrap_or(slot.get()))
+        .collect();
+    // A new index also gets the documents that stay in the target. All saved ones stand in for these.
+    let new =
+        definitions.iter().filter(|index| job.may_keep_documents(target) && indexes.is_new(index.name()));
+    let mut of_kept: Vec<Sample> = new.map(Sample::new).collect();
+    let mut of_restored = BTreeMap::new();
+    let bytes_max = SAMPLES_BYTES_MAX / (definitions.len() * firsts.len() + of_kept.len());
+    job.for_each_saved_key(|key, is_restored| {
+        let type_name = key.raw.form.value_type().map_or("", |of| of.name());
+        let has_key = |index: &Definition| is_document(index, key.db, &key.raw.key, type_name);
+        for (number, index) in
+            definitions.iter().enumerate().filter(|(_, index)| is_restored && has_key(index))
+        {
+            let sample =
+                of_restored.entry((shards[key.slot.index()], number)).or_insert_with(|| Sample::new(index));
+            sample.add(&key.raw, bytes_max)?;
+        }
+        of_kept
+            .iter_mut()
+            .filter(|sample| has_key(&sample.definition))
+            .try_for_each(|sample| sample.add(&key.raw, bytes_max))
+    })?;
+    let mut sizes = BTreeMap::new();
+    for ((shard, _), sample) in of_restored {
+        *sizes.entry(shard).or_default() += sample.memory_for(sample.bytes);
+    }
+    for ((shard, number), count) in count_kept(target, job, &of_kept, &shards)? {
+        let sample = &of_kept[number];
+        let mean = sample.bytes.checked_div(sample.count).unwrap_or(USUAL_DOCUMENT_BYTES);
+        *sizes.entry(shard).or_default() += sample.memory_for(mean * count.max(0) as u64);
+    }
+    Ok(sizes)
 }
 
-impl IndexSize {
-    pub fn measure(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Vec<IndexSize>, Error> {
-        let mut sizes: Vec<IndexSize> = indexes.resulting.iter().cloned().map(IndexSize::new).collect();
-        let Some(bytes_max) = SAMPLES_BYTES_MAX.checked_div(sizes.len()) else { return Ok(sizes) };
-        let keeps_documents = job.may_keep_documents(target);
-        let gets_kept = |size: &IndexSize| keeps_documents && indexes.is_new(size.definition.name());
-        job.for_each_saved_key(|key, is_restored| {
-            let mut sampling = sizes.iter_mut().filter(|size| is_restored || gets_kept(size));
-            sampling.try_for_each(|size| size.add(&key, is_restored, bytes_max))
-        })?;
-        let mut new: Vec<&mut IndexSize> = sizes.iter_mut().filter(|size| gets_kept(size)).collect();
-        if !new.is_empty() {
-            IndexSize::add_kept(&mut new, target, job)?;
-        }
-        Ok(sizes)
-    }
+fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool {
+    let of = if index.key_type() == KeyType::Hash { Type::Hash } else { Type::Json };
+    db == 0 && type_name == of.name() && index.covers(key)
+}
 
-    /// Adds the documents that stay in the target, as if each had the mean size of those in the sample.
-    fn add_kept(sizes: &mut [&mut IndexSize], target: &mut Target, job: &Job) -> Result<(), Error> {
-        let count = |counts: &mut [Vec<i64>], db: u64, key: &[u8], type_name: &str, change: i64| {
-            for (size, slots) in sizes.iter().zip(counts) {
-                if db == 0 && type_name == size.value_type().name() && size.definition.covers(key) {
-                    slots[Slot::of(key).index()] += change;
-                }
-            }
-        };
-        let deleted = if job.mode == Mode::Replace { job.scope.slots.clone() } else { SlotSet::default() };
-        let mut counts = target.retry(|target| {
-            let mut counts = vec![vec![0; SLOT_COUNT]; sizes.len()];
-            for master in &mut target.masters {
-                let keys = Keys {
-                    db: Some(0),
-                    slots: master.slots.without(&deleted).iter().collect(),
-                    pattern: None,
-                };
-                master.call_for_keys(&keys, &[b"TYPE"], |db, key, reply| {
-                    count(&mut counts, db, key, &reply.text(), 1)
-                })?;
-            }
-            Ok(counts)
-        })?;
-        if job.mode != Mode::Replace {
-            compare::ask_for_keys(target, job, "planning", &[b"TYPE"], |key, reply| {
-                count(&mut counts, key.db, &key.name, &reply.text(), -1);
+/// Counts the documents that stay in the target, by shard and number of the sample. `shards` has the shard of each slot.
+fn count_kept(
+    target: &mut Target,
+    job: &Job,
+    samples: &[Sample],
+    shards: &[Shard],
+) -> Result<BTreeMap<(Shard, usize), i64>, Error> {
+    if samples.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let count = |counts: &mut BTreeMap<_, i64>, db: u64, key: &[u8], type_name: &str, change: i64| {
+        for number in
+            (0..samples.len()).filter(|&at| is_document(&samples[at].definition, db, key, type_name))
+        {
+            *counts.entry((shards[Slot::of(key).index()], number)).or_default() += change;
+        }
+    };
+    let deleted = if job.mode == Mode::Replace { job.scope.slots.clone() } else { SlotSet::default() };
+    let mut counts = target.retry(|target| {
+        let mut counts = BTreeMap::new();
+        for master in &mut target.masters {
+            let keys =
+                Keys { db: Some(0), slots: master.slots.without(&deleted).iter().collect(), pattern: None };
+            master.call_for_keys(&keys, &[b"TYPE"], |db, key, reply| {
+                count(&mut counts, db, key, &reply.text(), 1)
             })?;
         }
-        for (size, counts) in sizes.iter_mut().zip(counts) {
-            let sampled = size.growth.len() - 1;
-            let mean = size.growth[sampled].0.checked_div(sampled as u64).unwrap_or(USUAL_DOCUMENT_BYTES);
-            size.slots.iter_mut().zip(counts).for_each(|(bytes, count)| *bytes += mean * count.max(0) as u64);
-        }
-        Ok(())
+        Ok(counts)
+    })?;
+    if job.mode != Mode::Replace {
+        compare::ask_for_keys(target, job, "planning", &[b"TYPE"], |key, reply| {
+            count(&mut counts, key.db, &key.name, &reply.text(), -1);
+        })?;
+    }
+    Ok(counts)
+}
+
+struct Sample {
+    definition: Arc<Definition>,
+    index: Index,
+    /// How the index has grown: the bytes of its documents so far, and its memory. It begins at zero.
+    growth: Vec<(u64, u64)>,
+    /// The number and the bytes of all documents, including those for which it had no room.
+    count: u64,
+    bytes: u64,
+}
+
+impl Sample {
+    fn new(definition: &Arc<Definition>) -> Sample {
+        let index = Index::new(definition.clone(), 0);
+        Sample { definition: definition.clone(), index, growth: vec![(0, 0)], count: 0, bytes: 0 }
     }
 
-    fn value_type(&self) -> Type {
-        if self.definition.key_type() == KeyType::Hash { Type::Hash } else { Type::Json }
-    }
-
-    fn new(definition: Definition) -> IndexSize {
-        let definition = Arc::new(definition);
-        let sample = Index::new(definition.clone(), 0);
-        IndexSize { definition, sample, growth: vec![(0, 0)], slots: vec![0; SLOT_COUNT] }
-    }
-
-    fn add(
-        &mut self,
-        Key { db, slot, raw }: &Key<'_>,
-        is_restored: bool,
-        bytes_max: usize,
-    ) -> Result<(), ReadError> {
-        if *db != 0 || !self.definition.covers(&raw.key) || raw.form.value_type() != Some(self.value_type()) {
-            return Ok(());
-        }
-        self.slots[slot.index()] += if is_restored { raw.bytes } else { 0 };
+    fn add(&mut self, raw: &RawKey<'_>, bytes_max: usize) -> Result<(), ReadError> {
+        (self.count, self.bytes) = (self.count + 1, self.bytes + raw.bytes);
         let (sampled, memory) = self.growth[self.growth.len() - 1];
         let has_room =
-            memory as usize + self.sample.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;
+            memory as usize + self.index.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;
         let (Body::Small(value), true) = (raw.body, has_room) else { return Ok(()) };
         let Some(entry) = raw.form.entry(&raw.key, value, &raw.supplement)? else { return Ok(()) };
         let mut put =
-            |source: Source<'_>| self.sample.put(&raw.key, Document::extract(&self.definition, source));
+            |source: Source<'_>| self.index.put(&raw.key, Document::extract(&self.definition, source));
         if let Some(hash) = entry.collection::<HashValue>() {
             put(Source::Hash { hash: &hash, now_ms: 0 });
         } else if let Some(json) = entry.collection::<JsonValue>() {
             put(Source::Json(json.root()));
         }
-        self.growth.push((sampled + raw.bytes, self.sample.memory_bytes() as u64));
+        self.growth.push((sampled + raw.bytes, self.index.memory_bytes() as u64));
         Ok(())
     }
 
-    /// Returns the memory of the index on a master with these slots. Beyond the sample, the index grows as in the
-    /// sample's second half, because the first documents bring most of the words. Without a sample, it counts as large as its documents.
-    pub fn bytes(&self, slots: &SlotSet) -> u64 {
-        let documents: u64 = slots.iter().map(|slot| self.slots[usize::from(slot)]).sum();
+    /// Returns the memory of the index for so many bytes of documents. Beyond the sample, it grows as in the sample's second
+    /// half, because the first documents bring most of the words. Without a sample, it counts as large as its documents.
+    fn memory_for(&self, documents: u64) -> u64 {
         if let Some((_, memory)) = self.growth.iter().find(|(sampled, _)| *sampled >= documents) {
             return *memory;
         }

@@ -93,12 +93,15 @@ impl Indexes {
                         printable(name)
                     )
                 }));
-                indexes.notes.extend((idle_max_ms > Some(0) && job.scope.has_db(0)).then(|| {
-                    format!(
-                        "The target's index '{}' is TEMPORARY, and can delete restored keys.",
-                        printable(name)
-                    )
-                }));
+                indexes.notes.extend((is_balas && idle_max_ms != Some(0) && job.scope.has_db(0)).then(
+                    || {
+                        let verb = if idle_max_ms.is_some() { "is" } else { "may be" };
+                        format!(
+                            "The target's index '{}' {verb} TEMPORARY, and can delete restored keys.",
+                            printable(name)
+                        )
+                    },
+                ));
             }
             indexes.present.insert(name.to_vec(), outline);
         }

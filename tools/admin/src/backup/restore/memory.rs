@@ -3,7 +3,7 @@
 use super::changes::Changes;
 use super::checkpoint::Checkpoint;
 use super::headroom::{Headroom, Limit};
-use super::index_size::IndexSize;
+use super::index_size;
 use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::SlotUse;
@@ -28,7 +28,7 @@ pub fn check(
     changes: &Changes,
     earlier: &[Limit],
 ) -> Result<Vec<Headroom>, Error> {
-    let indexes = IndexSize::measure(target, job, &changes.indexes)?;
+    let indexes = index_size::measure(target, job, &changes.indexes)?;
     let has_checkpoint = Checkpoint::read(target)?.is_some();
     let mut headrooms = Vec::new();
     for master in &mut target.masters {
@@ -43,7 +43,7 @@ pub fn check(
         let slots = master.slots.iter().map(|slot| &job.contents.slots[usize::from(slot)]);
         let added = slots
             .map(|slot| needed_bytes(slot, master, is_rounded))
-            .chain(indexes.iter().map(|index| allocated(index.bytes(&master.slots))))
+            .chain(master.slots.iter().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
             .fold(0, u64::saturating_add);
         let used = used_bytes(&master.info);
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
