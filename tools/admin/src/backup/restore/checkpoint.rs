@@ -38,7 +38,7 @@ impl Checkpoint {
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    /// Returns false if the master of the key is full, and runs no script. That must not stop the restore of other shards.
+    /// Returns false if the master of the key is full and refuses scripts. That must not stop the restore of other shards.
     pub fn write(&mut self, target: &mut Target) -> Result<bool, Error> {
         self.unix_ms = target.now_ms();
         self.write_with(|command| call(target, command))
@@ -58,7 +58,7 @@ impl Checkpoint {
         }
     }
 
-    /// Puts back that of an `other` restore, which is still unfinished. It must begin anew, because its keys may have changed.
+    /// Deletes the key, or puts back the checkpoint of an `other` restore without its progress: its keys may have changed.
     pub fn remove(target: &mut Target, other: Option<Checkpoint>) -> Result<(), Error> {
         let Some(other) = other else { return call(target, &[b"DEL", CHECKPOINT_KEY]).map(drop) };
         print_error!(

@@ -22,7 +22,7 @@ pub struct Indexes {
     pub forbid_flush: bool,
     /// The target has search, and gets the definitions of the files.
     are_restored: bool,
-    /// The saved indexes that it does not get.
+    /// The saved TEMPORARY indexes that are not created.
     left_out: BTreeSet<Vec<u8>>,
     notes: Vec<String>,
     losses: Vec<Loss>,
@@ -61,7 +61,7 @@ impl Indexes {
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
-            // FT.INFO does not show this option. Where the target does not tell it, only `--replace` assumes a difference.
+            // FT.INFO does not show TEMPORARY. Where the target does not tell it, only `--replace` assumes a difference.
             let idle_max_ms =
                 match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
                     Some(Ok(reply)) => reply.integer(),

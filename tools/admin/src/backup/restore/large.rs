@@ -36,7 +36,7 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
         if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part, counted_at_ms)? {
             (type_name, elements) = (of.name(), elements + len);
         }
-        // After an interruption, the next run leaves the key out if it has expired by then.
+        // A partial key must expire too, because a later run skips expired keys.
         if let Some(at_ms) = raw.expire_at_ms {
             write_command(
                 &mut commands,
