@@ -4,8 +4,8 @@ use crate::for_clients::ForClients;
 use crate::id::{Address, Epoch, NodeId};
 use crate::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
-use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 pub(crate) const NO_OWNER: u16 = u16::MAX;
 
@@ -29,15 +29,15 @@ pub struct RouteNode {
 #[derive(Clone, PartialEq, Eq)]
 pub struct RoutingTable {
     /// The index of each slot's owner in `nodes`, or `NO_OWNER`.
-    pub(crate) owners: Box<[u16; SLOT_COUNT]>,
+    pub(crate) owners: Arc<[u16; SLOT_COUNT]>,
     /// All nodes, except those in the handshake.
     pub nodes: Vec<RouteNode>,
     /// The index of this node.
     pub me: u16,
-    /// The slots that this node is migrating, with the index of the target.
-    pub migrating: BTreeMap<Slot, u16>,
-    /// The slots that this node is importing, with the index of the source.
-    pub importing: BTreeMap<Slot, u16>,
+    /// The slots that this node is migrating, in ascending order, with the index of the target.
+    pub migrating: Vec<(Slot, u16)>,
+    /// The slots that this node is importing, in ascending order, with the index of the source.
+    pub importing: Vec<(Slot, u16)>,
     /// The slots of atomic migrations that this shard does not own. Clients must not see their keys.
     pub hidden: SlotSet,
     /// The slots that this master is handing over. Commands for them wait.
@@ -93,6 +93,16 @@ impl RoutingTable {
         owner != NO_OWNER && (owner == self.me || Some(owner) == self.myself().master)
     }
 
+    /// Returns the slots that were in this node's shard `before`, and belong to another one now.
+    pub fn left_my_shard(&self, before: &RoutingTable) -> Vec<Slot> {
+        let shard = |table: &RoutingTable| (table.me, table.myself().master);
+        if shard(self) == shard(before) && self.owners == before.owners {
+            return Vec::new();
+        }
+        let is_elsewhere = |slot| !self.is_in_my_shard(slot) && self.owner_index(slot).is_some();
+        Slot::all().filter(|&slot| before.is_in_my_shard(slot) && is_elsewhere(slot)).collect()
+    }
+
     /// Returns whether this node is migrating, importing and handing over no slot.
     #[inline]
     pub fn is_settled(&self) -> bool {
@@ -101,16 +111,21 @@ impl RoutingTable {
 
     /// Returns whether this node is migrating or importing the slot, so that some of its keys may be on another node.
     pub fn is_moving(&self, slot: Slot) -> bool {
-        self.migrating.contains_key(&slot) || self.importing.contains_key(&slot)
+        self.migrating_to(slot).is_some() || self.importing_from(slot).is_some()
     }
 
     /// Returns the node to which a slot is being migrated. Clients are redirected to it for missing keys (ASK).
     pub fn migrating_to(&self, slot: Slot) -> Option<&RouteNode> {
-        self.migrating.get(&slot).map(|index| self.node(*index))
+        self.other_side(&self.migrating, slot)
     }
 
     pub fn importing_from(&self, slot: Slot) -> Option<&RouteNode> {
-        self.importing.get(&slot).map(|index| self.node(*index))
+        self.other_side(&self.importing, slot)
+    }
+
+    fn other_side(&self, open: &[(Slot, u16)], slot: Slot) -> Option<&RouteNode> {
+        let at = open.binary_search_by_key(&slot, |entry| entry.0).ok()?;
+        Some(self.node(open[at].1))
     }
 }
 

@@ -1,17 +1,17 @@
 //! The owners of the slots, and the slots that are being migrated.
 
 use super::node::NodeIdx;
+use crate::routing::NO_OWNER;
 use crate::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The value for a slot without an owner.
-const NO_OWNER: u16 = u16::MAX;
+use std::sync::Arc;
 
 /// The slots as this node knows them. [`Machine`](super::Machine) also updates `Node::slots`, which contains the same
 /// owners.
 pub(crate) struct SlotTable {
-    owners: Box<[u16; SLOT_COUNT]>,
+    /// Routing tables share it, until an owner changes.
+    owners: Arc<[u16; SLOT_COUNT]>,
     /// The number of slots that have an owner.
     assigned: usize,
     pub migrating: BTreeMap<Slot, NodeIdx>,
@@ -38,7 +38,7 @@ pub(crate) struct Imported {
 impl Default for SlotTable {
     fn default() -> SlotTable {
         SlotTable {
-            owners: Box::new([NO_OWNER; SLOT_COUNT]),
+            owners: Arc::new([NO_OWNER; SLOT_COUNT]),
             assigned: 0,
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
@@ -57,10 +57,15 @@ impl SlotTable {
         }
     }
 
+    /// Returns the [`NodeIdx`] of each slot's owner as a number, or `NO_OWNER`.
+    pub fn owners(&self) -> &Arc<[u16; SLOT_COUNT]> {
+        &self.owners
+    }
+
     pub fn set_owner(&mut self, slot: Slot, owner: Option<NodeIdx>) {
         self.assigned =
             self.assigned + usize::from(owner.is_some()) - usize::from(self.owner(slot).is_some());
-        self.owners[slot.index()] = owner.map_or(NO_OWNER, |idx| idx.0);
+        Arc::make_mut(&mut self.owners)[slot.index()] = owner.map_or(NO_OWNER, |idx| idx.0);
     }
 
     /// Whether the slot has no owner, or its owner no longer claims it.

@@ -9,9 +9,10 @@ use crate::id::{Address, Epoch, NodeId, ShardId};
 use crate::nodes_conf::LineFor;
 use crate::routing::{NO_OWNER, RouteNode, RoutingTable};
 use crate::wire::{Direction, MessageType};
-use protocol::{SLOT_COUNT, Slot};
+use protocol::Slot;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// A node, as commands show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -286,18 +287,21 @@ impl Machine {
                 failed: node.is_failed(),
             }
         });
-        let mut owners = Box::new([NO_OWNER; SLOT_COUNT]);
+        let mut owners = self.slots.owners().clone();
         for (idx, node) in self.nodes.iter() {
-            let Some(at) = position.get(&idx) else { continue };
-            for range in node.slots.ranges() {
-                owners[usize::from(*range.start())..=usize::from(*range.end())].fill(*at);
+            let at = position.get(&idx).copied().unwrap_or(NO_OWNER);
+            if at != idx.0 {
+                for range in node.slots.ranges() {
+                    Arc::make_mut(&mut owners)[usize::from(*range.start())..=usize::from(*range.end())]
+                        .fill(at);
+                }
             }
         }
         let moves = |direction| {
             let open = self.shown_open_slots(direction).into_iter();
             open.filter_map(|(slot, idx)| Some((slot, *position.get(&idx)?))).collect()
         };
-        let (migrating, importing): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        let (migrating, importing): (Vec<_>, Vec<_>) =
             (moves(Direction::Migrating), moves(Direction::Importing));
         let (held, stranded) = (self.held_slots(false), self.held_slots(true));
         RoutingTable {

@@ -7,6 +7,7 @@ use protocol::Slot;
 use replication::Master;
 use session::{ExclusiveAccess, HoldOwner, Mail, PauseScope};
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use store::encode_syncslots;
 use threads::ExclusiveProof;
 
@@ -36,6 +37,8 @@ impl Apply {
 pub(crate) struct Decisions {
     queue: Mutex<VecDeque<Apply>>,
     arrived: Condvar,
+    /// A command is about to call [`settle`].
+    will_be_settled: AtomicBool,
 }
 
 impl Decisions {
@@ -45,7 +48,9 @@ impl Decisions {
         let is_routing = |decision: &Apply| matches!(decision, Apply::Action(Action::RoutingChanged));
         if !(is_routing(&decision) && queue.back().is_some_and(is_routing)) {
             queue.push_back(decision);
-            self.arrived.notify_one();
+            if !self.will_be_settled.load(Relaxed) {
+                self.arrived.notify_one();
+            }
         }
     }
 
@@ -95,12 +100,20 @@ pub fn run(cluster: &Cluster) {
     }
 }
 
+/// Lets the `cluster` thread sleep, which would stop all clients only to find the decisions applied.
+///
+/// Requires: the caller has exclusive access, and calls [`settle`] before it gives that up.
+pub fn promise_to_settle(cluster: &Cluster) {
+    cluster.decisions.will_be_settled.store(true, Relaxed);
+}
+
 /// Applies all decisions, for a command that runs with exclusive access.
 ///
 /// In a transaction or script (`in_transaction`), earlier writes are not in the log yet. So the offset of a
 /// pause and the deletion of slots are left to the `cluster` thread.
 pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transaction: bool) {
     cluster.finish_saves();
+    cluster.decisions.will_be_settled.store(false, Relaxed);
     let mut deferred = Vec::new();
     while let Some(decision) = cluster.decisions.take_if(|_| true) {
         let is_deferred =
@@ -137,11 +150,9 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
                 routing.is_in_my_shard(slot) && owner(&before) == owner(&routing)
             });
             redirect_blocked(cluster, exclusive);
-            let has_left = |&slot: &Slot| {
-                before.is_in_my_shard(slot) && !routing.is_in_my_shard(slot) && routing.owner(slot).is_some()
-            };
-            if cluster.data.is_replica() && Slot::all().any(|slot| has_left(&slot)) {
-                cluster.decisions.add(Apply::TellLeaving(Slot::all().filter(has_left).collect()));
+            let left = if cluster.data.is_replica() { routing.left_my_shard(&before) } else { Vec::new() };
+            if !left.is_empty() {
+                cluster.decisions.add(Apply::TellLeaving(left));
             }
         }
         Action::ReplicateFrom { node, ip, port, is_successor } => {

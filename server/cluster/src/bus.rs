@@ -165,7 +165,7 @@ impl<'s> Bus<'s> {
                 Some(stream) = accepted.recv() => self.accept(stream),
                 _ = tokio::time::sleep(POLL), if wants_polling => {}
             }
-            wants_polling = self.cluster.view(|machine| machine.wants_polling());
+            wants_polling = self.cluster.decide_polling();
             if wants_polling {
                 self.cluster.event(Event::Replication(self.cluster.facts()));
             }

@@ -27,7 +27,7 @@ mod saves;
 mod secure;
 mod socket;
 
-pub use apply::{run as run_applier, settle};
+pub use apply::{promise_to_settle, run as run_applier, settle};
 pub use bus::{bind as bind_bus, run as run_bus};
 pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
 pub use endpoint::{client_kind, endpoint, redirect_target};

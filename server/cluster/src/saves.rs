@@ -38,6 +38,8 @@ pub(crate) struct Saves {
     unsaved_since: Option<u64>,
     /// The changes of in-sync sets that are in the file.
     pub set_changes: u64,
+    /// The bus thread wakes up by itself within a few milliseconds.
+    is_bus_polling: bool,
 }
 
 impl Saves {
@@ -70,6 +72,10 @@ fn bytes_of(action: &Action) -> usize {
 }
 
 impl Core {
+    fn is_save_awaited(&self) -> bool {
+        self.saves.is_awaited() || self.machine.set_changes() > self.saves.set_changes
+    }
+
     pub(crate) fn draft(&mut self) -> Draft {
         self.saves.drafted += 1;
         self.saves.is_behind = false;
@@ -131,8 +137,14 @@ impl Cluster {
 
     /// Whether an action or an in-sync set waits for the next save.
     pub(crate) fn is_save_awaited(&self) -> bool {
-        let core = self.core.lock();
-        core.saves.is_awaited() || core.machine.set_changes() > core.saves.set_changes
+        self.core.lock().is_save_awaited()
+    }
+
+    /// Tells the bus thread whether to poll the state machine until it asks again.
+    pub(crate) fn decide_polling(&self) -> bool {
+        let mut core = self.core.lock();
+        core.saves.is_bus_polling = core.machine.wants_polling();
+        core.saves.is_bus_polling
     }
 
     /// Carries out the actions that wait for a save.
@@ -151,8 +163,11 @@ impl Cluster {
         if fsync && !self.is_synchronous() {
             return self.save_locked(core);
         }
-        core.saves.is_behind = true;
-        self.carry_out(core, Action::SaveConfig { fsync }, &mut None);
+        // Otherwise, each command of a pipeline of CLUSTER SETSLOT would wake the bus thread.
+        let is_known = std::mem::replace(&mut core.saves.is_behind, true) && core.saves.is_bus_polling;
+        if !is_known || core.is_save_awaited() {
+            self.carry_out(core, Action::SaveConfig { fsync }, &mut None);
+        }
     }
 
     pub(crate) fn hold(&self, core: &mut Core, action: Action) {

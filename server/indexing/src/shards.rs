@@ -49,20 +49,20 @@ impl Searches {
         let scope = Scope {
             slots: slots.unwrap_or(&before.slots),
             excluded,
-            migrating: routing.migrating.keys().copied().collect(),
+            migrating: routing.migrating.iter().map(|&(slot, _)| slot).collect(),
             counted: Default::default(),
         };
         let part = Q::answer(self, query, Some(&scope), Access::Background)?;
         let after = self.claim()?;
         let may_have_lost_keys = !Arc::ptr_eq(&before, &after)
             && (before.slots.iter().any(|slot| !after.slots.contains(slot))
-                || after.routing.migrating.keys().any(|&slot| !scope.migrating.contains(slot)));
+                || after.routing.migrating.iter().any(|&(slot, _)| !scope.migrating.contains(slot)));
         if slots.is_none() && may_have_lost_keys {
             return Err(SearchError::Unsettled);
         }
         // A slot stays MIGRATING after its target has taken it. The target then answers for it as its owner.
-        let migrating = routing.migrating.iter().filter(|&(&slot, _)| before.slots.contains(slot));
-        let migrating = migrating.map(|(&slot, &target)| (routing.node(target).id, slot)).collect();
+        let migrating = routing.migrating.iter().filter(|&&(slot, _)| before.slots.contains(slot));
+        let migrating = migrating.map(|&(slot, target)| (routing.node(target).id, slot)).collect();
         Ok(Answer { part, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
     }
 

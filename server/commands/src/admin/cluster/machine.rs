@@ -39,6 +39,9 @@ pub(super) fn step<R>(
     cluster: &Cluster,
     f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R,
 ) -> R {
+    if cx.exclusive.is_some() {
+        cluster::promise_to_settle(cluster);
+    }
     let result = cluster.change_for(cx.session, f);
     apply_decisions(cx, cluster);
     result
