@@ -7,7 +7,8 @@ use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server, free_ports};
 use balas_tests::wait::{SOON, wait_until};
 use serde_json::{Value, json};
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 
 const SYNC: &str = "replication-mode sync";
 
@@ -19,10 +20,14 @@ impl Tools {
         Tools(TempFolder::new())
     }
 
-    fn run(&self, line: &str) -> (Option<i32>, String) {
+    fn command(&self, line: &str) -> Command {
         let mut command = Command::new(Kind::Balas.program());
         command.args(line.split(' ')).current_dir(&self.0).env_remove("REDISCLI_AUTH");
-        text(command.output().expect("balas runs"))
+        command
+    }
+
+    fn run(&self, line: &str) -> (Option<i32>, String) {
+        text(self.command(line).output().expect("balas runs"))
     }
 
     /// Repeats a command until it has this exit code, and its output contains `expected`. Returns the output.
@@ -145,6 +150,26 @@ fn add_shard_with(directives: [&str; 2]) {
     let removal = tools.run(&format!("cluster remove-node {replica} --dry-run"));
     assert_output(removal.clone(), 0, &format!("{master} then has no replica"));
     assert_output(removal, 0, &format!("{master} then refuses writes"));
+}
+
+#[test]
+fn a_new_master_gets_its_replica_although_another_shard_lacks_one_for_a_moment() {
+    let (tools, directives) = (Tools::new(), [SYNC, "min-sync-replicas 1"]);
+    let (mut cluster, new) = (Cluster::of_six(&directives), Cluster::start(&[Kind::Balas; 2], &directives));
+    let [seed, master, replica] = [&cluster.nodes[0], &new.nodes[0], &new.nodes[1]].map(Server::address);
+    tools.wait_for(&format!("cluster check {seed}"), 0, "healthy");
+    assert_output(tools.run(&format!("cluster add-node {master} {seed}")), 0, "a master with 0 slots");
+    cluster.nodes[3].kill();
+    let add = format!("cluster add-node {replica} {seed}");
+    tools.wait_for(&format!("{add} --replica-of {master} --dry-run"), 0, "still has too few replicas");
+
+    let mut tool = tools.command(&format!("{add} --replica")).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(tool.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let has_waited = lines.any(|line| line.contains(&format!("{master} needs the replica")));
+    cluster.nodes[3].restart();
+    let rest: String = lines.collect();
+    assert_output((tool.wait().unwrap().code(), rest), 0, "Done with 4096 slots");
+    assert!(has_waited);
 }
 
 #[test]

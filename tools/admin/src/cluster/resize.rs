@@ -31,8 +31,12 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     changer.wait_at_most(steady::PATIENCE_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
     finish_meeting(changer, &args.node)?;
     if args.replica {
-        // After the timeout, that master counts as lost.
-        changer.wait(steady::missing_empty_master).or_else(|_| interrupt.check())?;
+        changer.wait(steady::obstacle)?;
+        let id = creator::connect(&args.node, &changer.cluster.auth)?.node.id;
+        // After the timeout, the missing node counts as lost.
+        changer
+            .wait_at_most(steady::PATIENCE_MS, |cluster| doubt_about_master(cluster, &id))
+            .or_else(|_| interrupt.check())?;
     }
     changer.prepare()?;
     let member = creator::connect(&args.node, &changer.cluster.auth)?;
@@ -69,6 +73,11 @@ fn add_replica(
 ) -> Result<(), Error> {
     let Node { id, address, .. } = changer.cluster.node(master).clone();
     changer.plan.steps.push(format!("Make {} a replica of {address}.", args.node));
+    let new = changer.cluster.node(joining.member).id.clone();
+    for other in masters_in_need(&mut changer.cluster, &new).into_iter().filter(|&other| other != master) {
+        let other = &changer.cluster.node(other).address;
+        changer.plan.steps.push(format!("Warning: {other} still has too few replicas to accept writes."));
+    }
     if !joining.is_new && changer.cluster.node(joining.member).master.as_ref() != Some(&id) {
         changer.plan.losses.extend(losses::of_dataset(&mut changer.cluster, joining.member)?);
     }
@@ -164,7 +173,7 @@ fn add_master(changer: &mut Changer<'_>, args: &AddNode, joining: &Joining) -> R
 
 /// Returns the master of the new node, if it becomes a replica.
 fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Result<Option<usize>, Error> {
-    let in_need = master_in_need(&mut changer.cluster, &new.node.id);
+    let in_need = masters_in_need(&mut changer.cluster, &new.node.id).first().copied();
     let cluster = &changer.cluster;
     let master = match &args.replica_of {
         Some(name) => cluster.successor(&changer.require(name)?.id),
@@ -181,13 +190,29 @@ fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Res
     master.map(Some).ok_or_else(|| Error::refused(&args.node, "has no master to replicate"))
 }
 
-/// Returns a master that refuses writes until it gets another replica, if possible one with slots.
-fn master_in_need(cluster: &mut Cluster, except: &str) -> Option<usize> {
+/// Returns the masters that refuse writes until they get another replica, first those with slots.
+fn masters_in_need(cluster: &mut Cluster, except: &str) -> Vec<usize> {
     let mut masters = cluster.masters();
+    masters.retain(|&master| cluster.node(master).id != except && cluster.members[master].lacks_replicas());
     masters.sort_by_key(|&master| cluster.node(master).slots.is_empty());
     masters
-        .into_iter()
-        .find(|&master| cluster.node(master).id != except && cluster.members[master].lacks_replicas())
+}
+
+/// Says why the node `new` would become the replica of another master if a missing node returned.
+fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
+    let is_empty_master = |node: &Node| node.is_master() && node.slots.is_empty();
+    let doubt = match masters_in_need(cluster, new)[..] {
+        [] if cluster.members[0].needed_replicas() > 0 => {
+            let absent = cluster.absent.iter().find(|absent| is_empty_master(&absent.node))?;
+            format!("{}, and it may need the replica", absent.error)
+        }
+        [first, .., last] if !is_empty_master(cluster.node(first)) && is_empty_master(cluster.node(last)) => {
+            let (first, last) = (&cluster.node(first).address, &cluster.node(last).address);
+            format!("{last} needs the replica, but so does {first}, unless a node returns to it")
+        }
+        _ => return None,
+    };
+    Some(format!("{doubt}. With --replica-of, you choose at once"))
 }
 
 /// The step that makes a node a member, unless it is one.

@@ -72,15 +72,6 @@ pub fn missing_master(cluster: &mut Cluster) -> Option<String> {
     Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
 }
 
-/// Describes an absent master that may be waiting for a replica before it gets slots, unless another one needs it.
-pub fn missing_empty_master(cluster: &mut Cluster) -> Option<String> {
-    let absent =
-        cluster.absent.iter().find(|absent| absent.node.is_master() && absent.node.slots.is_empty())?;
-    let members = &mut cluster.members;
-    let may_wait = members[0].needed_replicas() > 0 && !members.iter_mut().any(Member::lacks_replicas);
-    may_wait.then(|| format!("{}, and it may need the replica", absent.error))
-}
-
 /// Describes a missing master, or a replica of one, that is loading, is busy, or does not accept the login.
 pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
