@@ -62,6 +62,7 @@ def arguments() -> argparse.Namespace:
     add("--verbose", action="store_true", help="print each scenario with all its figures")
     add = parser.add_argument_group("clusters and Sentinel groups under faults").add_argument
     add("--faults", action="store_true", help="compare these with Valkey, instead of one server under pressure")
+    add("--restarts", action="store_true", help="with --faults: draw only stops and starts of a whole deployment")
     add("--sync", action="store_true", help="check `replication-mode sync`, beside `async` and Valkey with WAIT")
     add("--migrate", action="store_true", help="check atomic slot migration, among Balas and Valkey nodes")
     add("--life", action="store_true", help="check the operations of the manual, on clusters with any features")
@@ -77,6 +78,8 @@ def arguments() -> argparse.Namespace:
         parser.error("--migrate takes none of --sync, --only, --mix-with and --peer")
     if options.life and (options.sync or options.migrate or options.only or options.peer):
         parser.error("--life takes none of --sync, --migrate, --only and --peer")
+    if options.restarts and (not options.faults or options.sync or options.migrate or options.life):
+        parser.error("--restarts needs --faults, and takes none of --sync, --migrate and --life")
     options.faults |= options.sync or options.migrate or options.life
     of_faults = [options.jobs is not None, options.only, options.mix_with, options.logs, options.requirements]
     if any(of_faults) and not options.faults:

@@ -148,6 +148,14 @@ def check(stage: Stage) -> dict[Shard, str]:
     return masters
 
 
+def check_known_replicas(stage: Stage, master: str) -> None:
+    """Raises `ServerFailure` unless each Sentinel knows each replica."""
+    for sentinel in stage.deployment.sentinels:
+        known = ask(sentinel, "SENTINEL", "REPLICAS", MASTER_NAME)
+        for host in stage.deployment.servers:
+            require(host == master or f"{address_of(host)}:{SERVER_PORT}" in known, f"{sentinel} does not know {host}")
+
+
 def know_removed(stage: Stage) -> int:
     """Returns how many Sentinels know the one that was removed."""
     if not stage.removed_sentinel:

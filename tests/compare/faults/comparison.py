@@ -7,8 +7,10 @@ from pathlib import Path
 
 from comparison import Difference, NoReference
 from faults import trial
-from faults.measures import Measure, measures
+from faults.full_restart import FullRestart
+from faults.measures import CRASHES, Measure, measures
 from faults.outcome import Outcome
+from faults.restart_measures import restart_measures
 from faults.sandbox import NoStart, Order, Sandboxes
 
 
@@ -17,6 +19,9 @@ class Comparison:
     ours: Order
     theirs: Order
     is_quick: bool
+    # The other release of a mixed deployment on all hosts, if its own faults are allowed.
+    release: Order | None = None
+    release_rounds: list[Outcome] = field(default_factory=list)
     # The outcomes of both sides, for each round.
     rounds: list[tuple[Outcome, Outcome]] = field(default_factory=list)
     logs: dict[Path, str] = field(default_factory=dict)
@@ -27,18 +32,37 @@ class Comparison:
             with ThreadPoolExecutor() as pool:
                 ours, theirs = pool.map(sandboxes.run, [partial(trial.run, side) for side in (self.ours, self.theirs)])
             for side, result in [("ours", ours), ("stock", theirs)]:
-                self.logs |= {Path(f"{side}-{number}", name): text for name, text in result.logs.items()}
+                self._add_logs(f"{side}-{number}", result)
             if isinstance(theirs, NoStart):
                 raise NoReference(f"{self.theirs.program.name}: {theirs.reason}")
             if isinstance(ours, NoStart):
                 return [Difference("no start", ours.reason)]
             self.rounds.append((ours, theirs))
+            if self.release and any(map(self._is_finding, self.measures())):
+                alone = sandboxes.run(partial(trial.run, self.release))
+                self._add_logs(f"release-{number}", alone)
+                if isinstance(alone, Outcome):
+                    self.release_rounds.append(alone)
             if not any(map(self._is_finding, self.measures())):
                 break
         return [Difference(row.name, self.figures(row)) for row in self.measures() if self._is_finding(row)]
 
     def measures(self) -> list[Measure]:
-        return [measure for measure in measures(self.ours.schedule) if measure.is_quick or not self.is_quick]
+        schedule = self.ours.schedule
+        if restart := FullRestart.of(schedule):
+            rows = restart_measures(schedule.deployment, restart, self.ours.program.is_balas)
+        else:
+            rows = measures(schedule)
+        return [row for row in rows if row.is_quick or not self.is_quick]
+
+    def allowed(self) -> list[Difference]:
+        """Returns the differences that are no findings, each with its reason."""
+        differences = []
+        for row in self.measures():
+            reasons = [self._allowance(row, ours) for ours, _ in self.rounds if self._is_worse(row, ours)]
+            if reasons and all(reasons):
+                differences.append(Difference(row.name, self.figures(row), reasons[0]))
+        return differences
 
     def unconfirmed(self) -> list[Measure]:
         """Returns the measures that are worse in some rounds than in any of stock. A race can cause that."""
@@ -54,12 +78,22 @@ class Comparison:
         justified = f", which justifies {bounds}" if measure.justified else ""
         return f"{side(self.ours, ours)}; {side(self.theirs, theirs)}{justified}"
 
+    def _add_logs(self, folder: str, result: Outcome | NoStart) -> None:
+        self.logs |= {Path(folder, name): text for name, text in result.logs.items()}
+
+    def _is_worse(self, measure: Measure, ours: Outcome) -> bool:
+        """Compares a round with the worst one of stock, because chance decides much in a failover."""
+        return all(measure.is_worse(measure.of(ours), measure.bound(ours, theirs)) for _, theirs in self.rounds)
+
+    def _allowance(self, measure: Measure, ours: Outcome) -> str | None:
+        if any(self._is_worse(measure, alone) for alone in self.release_rounds):
+            return "as with the other release alone"
+        if measure is not CRASHES and any(alone.disorder for alone in self.release_rounds):
+            return "the other release alone does not recover"
+        return measure.allowance(ours) if measure.allowance else None
+
     def _worse_rounds(self, measure: Measure) -> list[bool]:
-        """Compares each round with the worst one of stock, because chance decides much in a failover."""
-        return [
-            all(measure.is_worse(measure.of(ours), measure.bound(ours, theirs)) for _, theirs in self.rounds)
-            for ours, _ in self.rounds
-        ]
+        return [self._is_worse(measure, ours) and not self._allowance(measure, ours) for ours, _ in self.rounds]
 
     def _is_finding(self, measure: Measure) -> bool:
         return (all if measure.needs_each_round else any)(self._worse_rounds(measure))

@@ -76,6 +76,8 @@ class Deployment:
     disk_bytes: int = 8 << 20
     # Whether each host of the first shard has a publisher and a subscriber.
     has_audience: bool = False
+    # Whether each start of a Sentinel has its first file, and so a new ID.
+    resets_sentinel_config: bool = False
 
     @property
     def shards(self) -> list[Shard]:
@@ -90,6 +92,11 @@ class Deployment:
     @property
     def servers(self) -> list[str]:
         return [host for shard in self.shards for host in shard.hosts]
+
+    @property
+    def masters(self) -> list[str]:
+        """The masters at the beginning."""
+        return [shard.hosts[0] for shard in self.shards]
 
     @property
     def sentinels(self) -> list[str]:
@@ -132,7 +139,8 @@ class Deployment:
             self.persistence.value[-1],
             *self.directives,
             *([f"min-sync-replicas {self.min_sync_replicas}"] if self.min_sync_replicas else []),
-            *(["each start has the first configuration"] if self.resets_config else []),
+            *(["servers start with their first configuration"] if self.resets_config else []),
+            *(["Sentinels start with their first configuration"] if self.resets_sentinel_config else []),
             *(["subscribers"] if self.has_audience else []),
             *([f"a proxy {self.proxy.value}"] if self.proxy else []),
             *([f"{mixed_program} on {' '.join(self.mixed_hosts)}"] if self.mixed_hosts else []),

@@ -12,6 +12,7 @@ from pathlib import Path
 from faults.network import run
 
 HANG_MS = 2**32 - 1
+DATA_FILES = ("*.rdb", "appendonlydir")
 
 
 def build_library() -> bytes:

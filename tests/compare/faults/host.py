@@ -31,13 +31,14 @@ class Host:
         self.is_gone = False
         self._process: Process | None = None
 
-    def start(self) -> None:
+    def start(self, *options: str) -> None:
         is_sentinel = self.name in SENTINELS
         config = self.disk.directory / "server.conf"
-        if not config.exists() or (self._deployment.resets_config and not is_sentinel):
+        resets_config = self._deployment.resets_sentinel_config if is_sentinel else self._deployment.resets_config
+        if resets_config or not config.exists():
             self.disk.write(config, "\n".join([*self._deployment.config(self.name), ""]))
         role = ["--sentinel"] if is_sentinel else []
-        command = ["env", *self.disk.environment, str(self._program), str(config), *role]
+        command = ["env", *self.disk.environment, str(self._program), str(config), *role, *options]
         self._process = Process(command, self.disk.directory, self.log, network=self.name)
         self._journal.note(f"{self.name} starts")
 

@@ -26,6 +26,8 @@ class Measure:
     is_quick: bool = True
     # Whether chance decides so much that each round must show it. Otherwise, one is enough.
     needs_each_round: bool = False
+    # The reason why a worse figure in this outcome is no finding, if there is one.
+    allowance: Callable[[Outcome], str | None] | None = None
 
     def bound(self, ours: Outcome, theirs: Outcome) -> float:
         return self.justified(ours, theirs) if self.justified else self.of(theirs)
@@ -39,10 +41,10 @@ def _total(figure: Callable[[ShardOutcome], float]) -> Callable[[Outcome], float
 
 
 _lost_old_keys = _total(ShardOutcome.lost_old_keys)
-_lost_writes = _total(lambda shard: len(shard.lost_writes()))
+lost_writes = _total(lambda shard: len(shard.lost_writes()))
 
 
-def _if_comparable(bound: Callable[[Outcome, Outcome], float]) -> Callable[[Outcome, Outcome], float]:
+def if_comparable(bound: Callable[[Outcome, Outcome], float]) -> Callable[[Outcome, Outcome], float]:
     """The data of stock says nothing if it has not recovered, or if only one side had a master for FLUSHALL."""
 
     def flushes(outcome: Outcome) -> list[tuple[bool, bool]]:
@@ -60,7 +62,7 @@ def _justified_loss(ours: Outcome, theirs: Outcome) -> float:
         for name, shard in ours.shards.items()
         if shard.lost_writes()
     )
-    return _lost_writes(theirs) + more_seconds / INTERVAL_SECONDS
+    return lost_writes(theirs) + more_seconds / INTERVAL_SECONDS
 
 
 def _time_without_writes(name: str, shards: list[str]) -> Measure:
@@ -71,27 +73,38 @@ def _time_without_writes(name: str, shards: list[str]) -> Measure:
         """To refuse a write is no worse than to acknowledge and lose it."""
         if theirs.disorder:
             return float("inf")
-        return of(theirs) + max(0, _lost_writes(theirs) - _lost_writes(ours)) * INTERVAL_SECONDS
+        return of(theirs) + max(0, lost_writes(theirs) - lost_writes(ours)) * INTERVAL_SECONDS
 
     return Measure(name, "s", of, ratio=1.3, margin=2, justified=justified, is_quick=False, needs_each_round=True)
+
+
+_stock_loss = if_comparable(lambda _, theirs: lost_writes(theirs))
+
+CRASHES = Measure("crashes", "", lambda outcome: outcome.crashes)
+DIFFERING_REPLICAS = Measure("replicas that differ", "", _total(ShardOutcome.differing_replicas))
+NO_RECOVERY = Measure("no recovery", "", lambda outcome: outcome.disorder is not None, needs_each_round=True)
+TWO_MASTERS = Measure("two masters", "s", _total(ShardOutcome.seconds_with_two_masters), ratio=1.5, margin=0.2)
+LOST_OLD_KEYS = Measure(
+    "old keys lost", "", _lost_old_keys, justified=if_comparable(lambda _, theirs: _lost_old_keys(theirs))
+)
+DISCARDED_WRITES = Measure(
+    "writes discarded", "", _total(lambda shard: len(shard.discarded_writes())), 1.5, 10, _stock_loss
+)
 
 
 def measures(schedule: Schedule) -> list[Measure]:
     shards = schedule.deployment.shards
     involved = [shard.name for shard in schedule.disturbed_shards]
     others = [shard.name for shard in shards if shard.name not in involved]
-    stock_loss = _if_comparable(lambda _, theirs: _lost_writes(theirs))
     return [
-        Measure("crashes", "", lambda outcome: outcome.crashes),
-        Measure("replicas that differ", "", _total(ShardOutcome.differing_replicas)),
-        Measure("no recovery", "", lambda outcome: outcome.disorder is not None, needs_each_round=True),
-        Measure("two masters", "s", _total(ShardOutcome.seconds_with_two_masters), ratio=1.5, margin=0.2),
-        Measure(
-            "old keys lost", "", _lost_old_keys, justified=_if_comparable(lambda _, theirs: _lost_old_keys(theirs))
-        ),
+        CRASHES,
+        DIFFERING_REPLICAS,
+        NO_RECOVERY,
+        TWO_MASTERS,
+        LOST_OLD_KEYS,
         Measure("flushed keys are back", "", _total(ShardOutcome.returned_keys)),
-        Measure("writes discarded", "", _total(lambda shard: len(shard.discarded_writes())), 1.5, 10, stock_loss),
-        Measure("writes lost", "", _lost_writes, 1.5, 20, _if_comparable(_justified_loss)),
+        DISCARDED_WRITES,
+        Measure("writes lost", "", lost_writes, 1.5, 20, if_comparable(_justified_loss)),
         Measure("messages repeated", "", lambda outcome: outcome.repeated_messages),
         Measure("messages missed", "", lambda outcome: outcome.missed_messages, 1.5, 20),
         Measure("removed Sentinels are back", "", lambda outcome: outcome.returned_sentinels),

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from faults.administration import OLD_KEYS
 from faults.history import Operation
+from faults.restart_record import RestartRecord
 from faults.stage import Flushed
 from faults.writer import Write
 
@@ -29,13 +30,13 @@ class ShardOutcome:
     # See `Membership.total_losses`.
     total_losses: list[float]
 
-    def gaps(self) -> list[float]:
-        """Returns the times between acknowledgments, from the beginning of the schedule."""
-        moments = [0, *(write.acknowledged for write in self.writes if write.acknowledged > 0), self.end]
+    def gaps(self, since: float = 0) -> list[float]:
+        """Returns the times between acknowledgments, by default from the beginning of the schedule."""
+        moments = [since, *(write.acknowledged for write in self.writes if write.acknowledged > since), self.end]
         return [later - earlier for earlier, later in itertools.pairwise(moments)]
 
-    def seconds_without_writes(self) -> float:
-        return sum(max(0, gap - GAP_SECONDS) for gap in self.gaps())
+    def seconds_without_writes(self, since: float = 0) -> float:
+        return sum(max(0, gap - GAP_SECONDS) for gap in self.gaps(since))
 
     def seconds_with_two_masters(self) -> float:
         periods = [period for host in self.data_losses for period in self._periods_as_master(host)]
@@ -63,7 +64,7 @@ class ShardOutcome:
         if not (self.data and self.flushed):
             return 0
         hosts = list(self.data_losses) if self.flushed.has_reached_all_replicas else [self.flushed.host]
-        return self.data[0][0] if any(self._keeps(host, self.flushed.moment) for host in hosts) else 0
+        return self.data[0][0] if any(self.keeps(host, self.flushed.moment) for host in hosts) else 0
 
     def lost_writes(self) -> list[Write]:
         if not self.data or (self.may_have_flushed and not self.flushed):
@@ -74,9 +75,9 @@ class ShardOutcome:
 
     def discarded_writes(self) -> list[Write]:
         """Returns the lost writes that no fault has taken from the host that acknowledged them."""
-        return [write for write in self.lost_writes() if self._keeps(write.host, write.sent)]
+        return [write for write in self.lost_writes() if self.keeps(write.host, write.sent)]
 
-    def _keeps(self, host: str, since: float) -> bool:
+    def keeps(self, host: str, since: float) -> bool:
         return all(loss < since for loss in self.data_losses[host])
 
 
@@ -92,3 +93,6 @@ class Outcome:
     missed_messages: int
     # How many Sentinels know one that they were told to forget.
     returned_sentinels: int
+    # These two are empty without a full restart.
+    restart: RestartRecord
+    undone_changes: list[Write]

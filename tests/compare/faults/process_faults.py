@@ -9,6 +9,7 @@ from random import Random
 
 from faults.client import Client, ask
 from faults.deployment import MASTER_NAME, SENTINELS, Deployment
+from faults.disk import DATA_FILES
 from faults.schedule import Fault
 from faults.stage import Flushed, Stage
 from faults.writer import INTERVAL_SECONDS, REPLY_SECONDS
@@ -63,7 +64,7 @@ class Restart(Fault):
                 stage.network.unplug(self.host)
             if self.returns is not Return.WITH_FILES:
                 host.note_data_loss()
-                host.disk.delete(*(["*.rdb", "appendonlydir"] if self.returns is Return.WITHOUT_DATA else ["*"]))
+                host.disk.delete(*(DATA_FILES if self.returns is Return.WITHOUT_DATA else ["*"]))
                 host.has_lost_directory |= self.returns is Return.WITHOUT_FILES
             if self.returns is Return.NEVER:
                 host.is_gone = True

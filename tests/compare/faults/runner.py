@@ -13,14 +13,18 @@ from pathlib import Path
 from typing import TypeVar
 
 from comparison import Difference, NoReference, Results
-from faults import catalog
+from faults import catalog, restart_catalog
 from faults.comparison import Comparison
 from faults.disk import build_library
+from faults.full_restart import FullRestart
 from faults.sandbox import Order, Result, Sandboxes
 from faults.schedule import Schedule
 from harness.process import ToolFailure
 
 Item = TypeVar("Item")
+
+# Without `--restarts`, the multiples of this number draw a full restart.
+SEEDS_PER_RESTART = 5
 
 
 @dataclass(frozen=True)
@@ -38,13 +42,18 @@ def _jobs(options: argparse.Namespace, seeds: Iterator[int]) -> Iterator[Job]:
     def job(title: str, repeat: list[str], schedule: Schedule) -> Job:
         ours = Order(schedule, options.ours, options.mixed or stock, library)
         theirs = Order(schedule, stock, stock, library)
-        return Job(title, repeat, Comparison(ours, theirs, options.quick), time.monotonic())
+        has_release = FullRestart.of(schedule) and schedule.deployment.mixed_hosts
+        release = Order(schedule, options.mixed, options.mixed, library) if has_release else None
+        repeat = ["--restarts", *repeat] if options.restarts else repeat
+        return Job(title, repeat, Comparison(ours, theirs, options.quick, release), time.monotonic())
 
     if options.quick:
-        yield from (job(f"quick {number}", ["--quick"], fixed) for number, fixed in enumerate(catalog.QUICK, 1))
+        schedules = restart_catalog.QUICK if options.restarts else catalog.QUICK + restart_catalog.QUICK
+        yield from (job(f"quick {number}", ["--quick"], fixed) for number, fixed in enumerate(schedules, 1))
         return
     for seed in seeds:
-        schedule = catalog.draw(seed, is_always_mixed=options.mixed is not None)
+        draw = restart_catalog.draw if options.restarts or seed % SEEDS_PER_RESTART == 0 else catalog.draw
+        schedule = draw(seed, options.mixed is not None)
         if options.only in (None, "cluster" if schedule.deployment.is_cluster else "sentinel"):
             yield job(f"seed {seed}", ["--seed", str(seed)], schedule)
 
@@ -76,6 +85,7 @@ def _report(job: Job, findings: list[Difference], options: argparse.Namespace) -
         programs += ["--peer", options.peer] if options.peer else []
         lines.append(f"logs: {keep_logs(job.title, comparison.logs, options.logs)}")
         lines.append(f"repeat: {shlex.join(['tests/compare/run', '--faults', *job.repeat, *programs])}")
+    lines += [f"allowed ({row.allowance}): {row.measure}: {row.figures}" for row in comparison.allowed()]
     head = f"{job.title}, {time.monotonic() - job.start:.0f} s: {'WORSE' if findings else 'ok'}"
     print("\n    ".join([head, *lines]), flush=True)
 

@@ -24,6 +24,10 @@ class Fault(ABC):
     @abstractmethod
     def __str__(self) -> str: ...
 
+    def prepare(self, stage: Stage) -> None:
+        """Runs before the first fault, while the clients write."""
+        return
+
     @abstractmethod
     def perform(self, stage: Stage) -> None:
         """Causes the fault, waits, and repairs it. Each fault has a thread of its own."""

@@ -10,6 +10,7 @@ from faults.journal import Journal
 from faults.membership import Membership
 from faults.network import Network
 from faults.proxy import Proxy
+from faults.restart_record import RestartRecord
 from faults.writer import Writer
 
 
@@ -38,6 +39,7 @@ class Stage:
     flushed: Flushed | None = None
     audience: Audience = field(default_factory=Audience)
     removed_sentinel: str | None = None
+    restart: RestartRecord = field(default_factory=RestartRecord)
 
     def present(self, hosts: list[str] | tuple[str, ...]) -> list[str]:
         """Returns those of the hosts that are not gone for good."""

@@ -9,8 +9,10 @@ from pathlib import Path
 
 from faults import administration
 from faults.administration import POLL_SECONDS
+from faults.changing_writer import ChangingWriter
 from faults.deployment import Replication, Shard
 from faults.disk import Disk
+from faults.full_restart import FullRestart
 from faults.history import History, Operation
 from faults.host import Host
 from faults.journal import Journal
@@ -22,7 +24,7 @@ from faults.registers import RegisterClients
 from faults.sandbox import NoStart, Order
 from faults.schedule import Fault
 from faults.stage import Stage
-from faults.writer import Writer
+from faults.writer import Write, Writer
 from harness.waiting import ServerFailure, require, wait_until_passes
 
 # Before the first fault, so that all hosts know the state of the others.
@@ -59,9 +61,10 @@ def build_stage(order: Order) -> Stage:
     if deployment.proxy:
         network.deliver_to_router(hosts)
         proxy = Proxy(deployment.proxy, deployment.hosts)
-    writers = [
-        Writer(host, shard, deployment.replication, journal) for shard in deployment.shards for host in shard.hosts
-    ]
+    writers: list[Writer] = []
+    for shard in deployment.shards:
+        kind = ChangingWriter if FullRestart.of(order.schedule) and shard == deployment.shards[0] else Writer
+        writers += [kind(host, shard, deployment.replication, journal) for host in shard.hosts]
     return Stage(deployment, journal, network, proxy, hosts, writers)
 
 
@@ -112,6 +115,8 @@ def _stays_in_order(stage: Stage) -> dict[Shard, str]:
     if stage.deployment.is_cluster and any(host.has_lost_directory for host in stage.hosts.values()):
         administration.add_new_nodes(stage)
     masters, begin = administration.check(stage), stage.journal.now()
+    if stage.restart.started:
+        administration.check_known_replicas(stage, masters[stage.deployment.shards[0]])
     offsets = {shard: administration.offset_of(master) for shard, master in masters.items()}
     time.sleep(STABLE_SECONDS)
     require(administration.check(stage) == masters, "the masters change")
@@ -146,10 +151,11 @@ def logs_of(stage: Stage) -> dict[str, str]:
 
 def _settle(stage: Stage) -> Outcome:
     data: dict[Shard, list[tuple[int, list[str]]]] = {}
+    undone: list[Write] = []
     disorder, end = None, 0.0
 
     def finish() -> None:
-        nonlocal data, end
+        nonlocal data, undone, end
         for writer in stage.writers:
             writer.may_write.set()
         masters = _stays_in_order(stage)
@@ -157,6 +163,8 @@ def _settle(stage: Stage) -> Outcome:
             writer.may_write.clear()
         end = stage.journal.now()
         time.sleep(POLL_SECONDS)
+        changing = [writer for writer in stage.writers if isinstance(writer, ChangingWriter)]
+        undone = [change for writer in changing for change in writer.undone_changes(masters[writer.shard])]
         data = {shard: _final_data(stage, shard, master) for shard, master in masters.items()}
 
     if stage.deployment.replication is Replication.SYNC:
@@ -181,7 +189,8 @@ def _settle(stage: Stage) -> Outcome:
     logs = logs_of(stage)
     crashes = sum(host.crashes for host in stage.hosts.values()) + sum("panicked at" in log for log in logs.values())
     messages = stage.audience.repeated(), stage.audience.missed()
-    return Outcome(shards, disorder, crashes, logs, *messages, 0 if disorder else administration.know_removed(stage))
+    returned_sentinels = 0 if disorder else administration.know_removed(stage)
+    return Outcome(shards, disorder, crashes, logs, *messages, returned_sentinels, stage.restart, undone)
 
 
 def run(order: Order) -> Outcome | NoStart:
@@ -198,6 +207,11 @@ def run(order: Order) -> Outcome | NoStart:
         in_thread(partial(stage.audience.subscribe, name))
     for shard in order.schedule.disturbed_shards if order.records_history else []:
         _record_history(stage, shard)
+    try:
+        for _, fault in order.schedule.faults:
+            fault.prepare(stage)
+    except (OSError, ServerFailure) as failure:
+        return NoStart(str(failure), logs_of(stage))
     for thread in [in_thread(partial(_perform, stage, *timed)) for timed in order.schedule.faults]:
         thread.join()
     return _settle(stage)

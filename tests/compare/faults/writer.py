@@ -69,6 +69,10 @@ class Writer:
             return
         self.writes.append(Write(self.host, number, sent, self._journal.now()))
         self._enter("acknowledges writes")
+        self._after_write(client, self.writes[-1])
+
+    def _after_write(self, client: Client, write: Write) -> None:
+        """Lets a subclass send further commands."""
 
     def _enter(self, state: str) -> None:
         if state != self._state:
