@@ -355,7 +355,7 @@ impl Machine {
 
     fn take_new_identity(&mut self, cx: &mut Cx<'_>) {
         self.current_epoch = Epoch(0);
-        self.last_vote_epoch = Epoch(0);
+        self.obligations = Default::default();
         notice(cx, "configEpoch set to 0 via CLUSTER RESET HARD".to_owned());
         let (id, shard) = (NodeId::random(cx.rng), ShardId::random(cx.rng));
         self.nodes.rename(self.me, id);

@@ -12,6 +12,7 @@
 //! If the cause disappears, the candidate gives up, and tells the voters.
 
 use super::node::{Node, NodeIdx};
+use super::reelection::Reelection;
 use super::send::Audience;
 use super::{Cx, Machine, MasterLink, Provenance, notice};
 use crate::flags::NodeFlags;
@@ -21,7 +22,7 @@ use crate::wire::Header;
 /// In this time, the replicas of a master exchange their offsets.
 pub(super) const EXCHANGE_DELAY_MS: i64 = 200;
 /// The delay after the end of the master's process. A master that is back by then stays the master, and so do those of
-/// a cluster that is stopped as a whole.
+/// a cluster that is killed as a whole.
 const RESTART_DELAY_MS: i64 = 300;
 /// The delay for each replica of the same master that has more data.
 const RANK_DELAY_MS: i64 = 1000;
@@ -52,7 +53,7 @@ pub(super) enum Cause {
     /// This replica is a [member](super::in_sync), and its master sends no beats.
     Silent,
     /// This node is a master, and voters have pledged themselves to a candidate that has disappeared.
-    Opposed,
+    Opposed(Reelection),
     Manual,
 }
 
@@ -60,21 +61,33 @@ pub(super) enum Cause {
 #[derive(Default)]
 pub(crate) struct Election {
     /// `None` if there is no election.
-    pub(super) cause: Option<Cause>,
+    cause: Option<Cause>,
     /// When it starts or started.
     starts_ms: i64,
     /// The part of the delay that is due to other replicas of the same master.
     turn_ms: i64,
     /// It has waited for the election of another replica of the same master.
     has_yielded: bool,
-    /// The epochs in which votes were requested. Late votes count in each of them.
-    attempts: Vec<Attempt>,
-    /// When to request votes again.
-    retry_ms: Option<i64>,
-    /// When a member does so without a reason. The late votes of slow disks still count then.
-    repeat_ms: Option<i64>,
+    phase: Phase,
+    /// What the log has said last, and when.
     obstacle: Option<Obstacle>,
     logged_ms: i64,
+}
+
+/// The states in the diagram of this module.
+#[derive(Default)]
+enum Phase {
+    #[default]
+    Scheduled,
+    Asking {
+        /// The epochs in which votes were requested. Late votes count in each of them.
+        attempts: Vec<Attempt>,
+        /// When to request votes again, because the voters may have refused.
+        retry_ms: Option<i64>,
+        /// When a member or a master does so without such a sign. The late votes of slow disks still count then.
+        repeat_ms: Option<i64>,
+    },
+    Expired,
 }
 
 struct Attempt {
@@ -88,18 +101,58 @@ impl Election {
         *self = Election::default();
     }
 
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.cause
+    }
+
+    fn attempts(&self) -> &[Attempt] {
+        if let Phase::Asking { attempts, .. } = &self.phase { attempts } else { &[] }
+    }
+
+    fn attempts_mut(&mut self) -> &mut [Attempt] {
+        if let Phase::Asking { attempts, .. } = &mut self.phase { attempts } else { &mut [] }
+    }
+
+    /// Whether votes must be requested, for the first time or again. Requires: the election has started.
+    fn is_request_due(&self, now_ms: i64) -> bool {
+        match self.phase {
+            Phase::Scheduled => true,
+            Phase::Asking { retry_ms, repeat_ms, .. } => {
+                retry_ms.into_iter().chain(repeat_ms).any(|at_ms| at_ms <= now_ms)
+            }
+            Phase::Expired => false,
+        }
+    }
+
+    /// Notes a request for votes in a new epoch.
+    fn ask(&mut self, epoch: Epoch, repeat_ms: Option<i64>) {
+        let mut attempts = match std::mem::take(&mut self.phase) {
+            Phase::Asking { attempts, .. } => attempts,
+            Phase::Scheduled | Phase::Expired => Vec::new(),
+        };
+        attempts.push(Attempt { epoch, voters: Vec::new() });
+        self.phase = Phase::Asking { attempts, retry_ms: None, repeat_ms };
+    }
+
+    /// Gives up the votes, and starts at this time at the earliest.
+    fn postpone(&mut self, until_ms: i64) {
+        (self.phase, self.starts_ms) = (Phase::Scheduled, self.starts_ms.max(until_ms));
+    }
+
     pub fn forget_node(&mut self, idx: NodeIdx) {
-        self.attempts.iter_mut().for_each(|attempt| attempt.voters.retain(|voter| *voter != idx));
+        self.attempts_mut().iter_mut().for_each(|attempt| attempt.voters.retain(|voter| *voter != idx));
     }
 
     /// Lets a member ask again at this time. Voters that know no sets vote only when its master has the FAIL flag.
     pub fn repeat_at(&mut self, at_ms: i64) {
-        self.repeat_ms = self.repeat_ms.map(|_| at_ms);
+        if let Phase::Asking { repeat_ms: Some(repeat_ms), .. } = &mut self.phase {
+            *repeat_ms = at_ms;
+        }
     }
 
     /// Whether this replica has requested votes, and can still win with them.
     pub fn is_candidate(&self) -> bool {
-        !self.attempts.is_empty()
+        matches!(self.phase, Phase::Asking { .. })
     }
 }
 
@@ -136,7 +189,7 @@ impl Machine {
         }
         let timeout_ms = self.config.auth_timeout_ms();
         let pause_ms =
-            if matches!(cause, Cause::Silent | Cause::Opposed) { MEMBER_PAUSE_MS } else { timeout_ms };
+            if matches!(cause, Cause::Silent | Cause::Opposed(_)) { MEMBER_PAUSE_MS } else { timeout_ms };
         if self.election.cause != Some(cause) || cx.now_ms - self.election.starts_ms > timeout_ms + pause_ms {
             self.schedule_election(cx, master, cause);
         }
@@ -145,15 +198,13 @@ impl Machine {
         let quorum = self.votes_needed();
         let is_won =
             |attempt: &&Attempt| self.count_backed(&attempt.voters, |peer| &peer.vote_backing) >= quorum;
-        let won = self.election.attempts.iter().rfind(is_won).map(|attempt| attempt.epoch);
+        let won = self.election.attempts().iter().rfind(is_won).map(|attempt| attempt.epoch);
         if won.is_none()
-            && self.election.attempts.last().is_some_and(|attempt| attempt.voters.len() >= quorum)
+            && self.election.attempts().last().is_some_and(|attempt| attempt.voters.len() >= quorum)
         {
             // The voters disagree about each other, because another election is under way.
             if self.yields_to_other_shard() {
-                let starts_ms = cx.now_ms + MEMBER_PAUSE_MS;
-                self.election =
-                    Election { starts_ms, attempts: Vec::new(), ..std::mem::take(&mut self.election) };
+                self.election.postpone(cx.now_ms + MEMBER_PAUSE_MS);
                 return self.announce_withdrawal(cx);
             }
             self.retry_election(cx);
@@ -162,17 +213,14 @@ impl Machine {
             self.log_obstacle(cx, master, Obstacle::WaitingDelay);
         } else if age_ms > timeout_ms {
             self.log_obstacle(cx, master, Obstacle::Expired);
-            if !std::mem::take(&mut self.election.attempts).is_empty() && self.is_synchronous() {
+            let was_candidate = self.election.is_candidate();
+            self.election.phase = Phase::Expired;
+            if was_candidate && self.is_synchronous() {
                 self.announce_withdrawal(cx);
             }
         } else if let Some(epoch) = won {
             self.win_election(cx, epoch);
-        } else if !self.election.is_candidate()
-            || [self.election.retry_ms, self.election.repeat_ms]
-                .into_iter()
-                .flatten()
-                .any(|at_ms| at_ms <= cx.now_ms)
-        {
+        } else if self.election.is_request_due(cx.now_ms) {
             self.request_votes(cx, master);
         } else {
             self.log_obstacle(cx, master, Obstacle::WaitingVotes);
@@ -187,7 +235,7 @@ impl Machine {
     /// Returns the master of this node's shard if there is a cause for an election.
     fn master_to_replace(&self, cx: &Cx<'_>) -> Option<(NodeIdx, Cause)> {
         if self.me().is_master() {
-            return self.needs_reelection(cx).then_some((self.me, Cause::Opposed));
+            return self.needs_reelection(cx).map(|reason| (self.me, Cause::Opposed(reason)));
         }
         let idx = self.me().master.filter(|_| self.me().is_replica())?;
         if self.manual.can_start() {
@@ -206,7 +254,7 @@ impl Machine {
         if self.nodes[idx].is_failed() && is_member != Some(false) {
             return Some((idx, Cause::Failed));
         }
-        if is_member.is_some() {
+        if is_member.is_some() || self.replication.awaits_restart {
             return None;
         }
         // The writes that this node would accept alone are lost if it fails, too. With `appendfsync always`, that is worse
@@ -233,7 +281,8 @@ impl Machine {
 
     /// Whether enough masters understand a request before the node timeout.
     fn can_be_elected_early(&self, master: NodeIdx) -> bool {
-        let understands = |node: &Node| node.is_voter() && node.is_balas && node.lease.grants_leases;
+        let understands =
+            |node: &Node| node.is_voter() && node.abilities.is_balas && node.abilities.grants_leases;
         let voters = self.nodes.iter().filter(|(idx, node)| *idx != master && understands(node)).count();
         understands(&self.nodes[master]) && voters >= self.quorum()
     }
@@ -293,7 +342,7 @@ impl Machine {
                 && node.shard == successor.shard
                 && times.is_some_and(|(from_ms, to_ms)| (0..self.config.node_timeout_ms).contains(&(to_ms - from_ms)))
                 // After a restart, Redis reports the same time for all nodes that it misses.
-                && self.nodes.iter().all(|(idx, other)| idx == master || !other.is_voter() || other.is_balas)
+                && self.nodes.iter().all(|(idx, other)| idx == master || !other.is_voter() || other.abilities.is_balas)
         };
         self.nodes
             .iter()
@@ -334,7 +383,7 @@ impl Machine {
         let shards_ms = self.nodes.iter().filter(goes_first).count() as i64 * SHARD_DELAY_MS;
         let turn_ms = self.turn_ms(master);
         let delay_ms = match cause {
-            Cause::Manual | Cause::Opposed => 0,
+            Cause::Manual | Cause::Opposed(_) => 0,
             Cause::Silent => self.member_turn_ms(master),
             Cause::Failed => exchange_ms + shards_ms + turn_ms,
             Cause::Ended { at_ms } => {
@@ -355,8 +404,9 @@ impl Machine {
     /// Delays the election if more replicas go first than was known before.
     fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: Cause) {
         let added_ms = self.turn_ms(master) - self.election.turn_ms;
-        let has_started = self.election.is_candidate() || self.election.obstacle == Some(Obstacle::Expired);
-        if has_started || matches!(cause, Cause::Manual | Cause::Silent | Cause::Opposed) || added_ms <= 0 {
+        let has_started = !matches!(self.election.phase, Phase::Scheduled);
+        if has_started || matches!(cause, Cause::Manual | Cause::Silent | Cause::Opposed(_)) || added_ms <= 0
+        {
             return;
         }
         self.election.starts_ms += added_ms;
@@ -371,11 +421,9 @@ impl Machine {
             self.current_epoch = self.current_epoch.next();
         }
         self.current_epoch = self.current_epoch.next();
-        self.election.attempts.push(Attempt { epoch: self.current_epoch, voters: Vec::new() });
-        self.election.retry_ms = None;
         let opposed_ms = (master == self.me).then(|| MEMBER_PAUSE_MS + cx.now_ms - self.election.starts_ms);
-        self.election.repeat_ms =
-            opposed_ms.or(self.master_silent_ms()).map(|waited_ms| cx.now_ms + 2 * waited_ms);
+        let repeat_ms = opposed_ms.or(self.master_silent_ms()).map(|waited_ms| cx.now_ms + 2 * waited_ms);
+        self.election.ask(self.current_epoch, repeat_ms);
         notice(cx, format!("Starting a failover election for epoch {}.", self.current_epoch));
         // On the same links, this arrives before the request.
         if self.nodes[master].is_failed() && cx.now_ms - self.nodes[master].fail_ms < FAIL_SPREADS_MS {
@@ -390,7 +438,7 @@ impl Machine {
     /// Plans another attempt if a message shows that the voters may have refused the latest one: another node has asked
     /// for votes in its epoch or has won it, or there is a greater epoch.
     pub(super) fn watch_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, is_vote_request: bool) {
-        let Some(epoch) = self.election.attempts.last().map(|attempt| attempt.epoch) else { return };
+        let Some(epoch) = self.election.attempts().last().map(|attempt| attempt.epoch) else { return };
         let is_taken = header.config_epoch == epoch || (is_vote_request && header.current_epoch == epoch);
         if is_taken || header.current_epoch > epoch {
             self.retry_election(cx);
@@ -399,9 +447,9 @@ impl Machine {
 
     /// Plans another attempt after a random delay, which grows, so that competing candidates soon miss each other.
     pub(super) fn retry_election(&mut self, cx: &mut Cx<'_>) {
-        if self.election.is_candidate() && self.election.retry_ms.is_none() {
-            let delay_ms = RETRY_DELAY_MS << ((self.election.attempts.len() - 1) / 2).min(6);
-            self.election.retry_ms = Some(cx.now_ms + cx.rng.i64(delay_ms..delay_ms * 3));
+        if let Phase::Asking { attempts, retry_ms: retry_ms @ None, .. } = &mut self.election.phase {
+            let delay_ms = RETRY_DELAY_MS << ((attempts.len() - 1) / 2).min(6);
+            *retry_ms = Some(cx.now_ms + cx.rng.i64(delay_ms..delay_ms * 3));
         }
     }
 
@@ -414,13 +462,13 @@ impl Machine {
         if is_waiting && node.master == self.me().master && node.repl_offset >= self.replication.repl_offset {
             self.election.has_yielded = true;
             let wait_ms = if self.is_synchronous() { MEMBER_PAUSE_MS } else { self.config.promise_ms() };
-            self.election.starts_ms = self.election.starts_ms.max(cx.now_ms + wait_ms);
+            self.election.postpone(cx.now_ms + wait_ms);
         }
     }
 
     /// Counts the vote of a master. Ignores a second vote of the same master, and votes for other epochs.
     pub(super) fn count_vote(&mut self, sender: NodeIdx, epoch: Epoch) {
-        let attempt = self.election.attempts.iter_mut().find(|attempt| attempt.epoch == epoch);
+        let attempt = self.election.attempts_mut().iter_mut().find(|attempt| attempt.epoch == epoch);
         if let Some(attempt) = attempt
             && self.nodes[sender].is_voter()
             && !attempt.voters.contains(&sender)
@@ -430,21 +478,24 @@ impl Machine {
         }
     }
 
-    /// A voter of release 0.1.0 votes for no master. Its grant of a lease shows as well that it has not heard of a winner.
-    pub(super) fn count_grant_as_vote(&mut self, cx: &Cx<'_>, voter: NodeIdx, requested_ms: i64) {
-        if let Some(attempt) = self.election.attempts.last()
-            && !self.nodes[voter].in_sync.knows_reelection
-            && cx.steady_ms - requested_ms <= cx.now_ms - self.election.starts_ms
-            && self.is_outbidding_replica(cx)
-        {
-            self.count_vote(voter, attempt.epoch);
-        }
+    pub(super) fn assert_election(&self) {
+        let (election, attempts) = (&self.election, self.election.attempts());
+        debug_assert!(election.cause.is_some() || !election.is_candidate(), "a candidate has no cause");
+        debug_assert_eq!(election.is_candidate(), !attempts.is_empty(), "a candidate has asked in no epoch");
+        debug_assert!(
+            attempts.iter().map(|attempt| attempt.epoch).chain([self.current_epoch]).is_sorted(),
+            "an epoch has gone back during an election"
+        );
+        debug_assert!(
+            election.cause.is_none_or(|cause| matches!(cause, Cause::Opposed(_)) == self.me().is_master()),
+            "an election has outlasted the role of its candidate"
+        );
     }
 
     fn win_election(&mut self, cx: &mut Cx<'_>, epoch: Epoch) {
         notice(cx, "Failover election won: I'm the new master.".to_owned());
         // The old master may have voted in these epochs, and its shard has one vote.
-        self.last_vote_epoch = self.last_vote_epoch.max(self.current_epoch);
+        self.obligations.abstain_until(self.current_epoch);
         if self.me().config_epoch < epoch {
             self.me_mut().config_epoch = epoch;
             notice(cx, format!("configEpoch set to {epoch} after successful failover"));
@@ -503,7 +554,7 @@ impl Machine {
         self.election.logged_ms = cx.now_ms;
         notice(cx, format!("Currently unable to failover: {}", obstacle.text()));
         if matches!(obstacle, Obstacle::Expired | Obstacle::WaitingVotes) {
-            let votes = self.election.attempts.last().map_or(0, |attempt| attempt.voters.len());
+            let votes = self.election.attempts().last().map_or(0, |attempt| attempt.voters.len());
             notice(
                 cx,
                 format!("Needed quorum: {}. Number of votes received so far: {votes}", self.votes_needed()),

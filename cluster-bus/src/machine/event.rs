@@ -100,11 +100,15 @@ pub struct ReplicationFacts {
     pub may_lack_data: bool,
     /// On such a master: the node that it had replaced early, less than a node timeout before, and at which offset.
     pub predecessor: Option<(NodeId, u64)>,
+    /// On a master: it was stopped in order, and no node of its shard persists data.
+    pub is_stopped_cache: bool,
     /// `appendfsync always`.
     pub syncs_each_write: bool,
     pub provenance: Provenance,
     /// On a replica: when its link broke, writes had arrived that it has not applied.
     pub has_unapplied_writes: bool,
+    /// On a replica: its master was stopped in order a moment ago, and may be back soon.
+    pub awaits_restart: bool,
     /// On a replica: it is receiving or running a write of its master.
     pub is_applying: bool,
     /// On a replica: it keeps its data, because it is newer than that of its master.

@@ -87,7 +87,7 @@ impl Machine {
         let node = &mut self.nodes[idx];
         node.flags.remove(NodeFlags::PFAIL);
         node.flags.insert(NodeFlags::FAIL);
-        node.fail_ms = cx.now_ms;
+        (node.fail_ms, node.has_failed_unseen) = (cx.now_ms, !node.seen_alive);
         self.todo.save_and_update();
         self.todo.failover = true;
     }
@@ -107,7 +107,8 @@ impl Machine {
         let label = self.label(idx);
         let node = &self.nodes[idx];
         let slotless = node.is_replica() || node.slots.is_empty();
-        let old_enough = cx.now_ms - node.fail_ms > self.config.node_timeout_ms * FAIL_UNDO;
+        let old_enough =
+            node.has_failed_unseen || cx.now_ms - node.fail_ms > self.config.node_timeout_ms * FAIL_UNDO;
         let text = if slotless {
             let what = if node.is_replica() { "replica" } else { "master without slots" };
             format!("Clear FAIL state for node {label}:{what} is reachable again.")
@@ -127,7 +128,8 @@ impl Machine {
     /// Sets the PFAIL flag of a node that does not reply. For a master with replicas, this waits until the promise to it
     /// has ended: with the FAIL flag, all shards stop until the election is over.
     pub(super) fn mark_pfail(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
-        let delays_election = !self.nodes[idx].replicas.is_empty() && self.is_bound_by_promise(cx, idx);
+        let delays_election =
+            !self.nodes[idx].replicas.is_empty() && self.obligations.has_promised(cx.steady_ms, idx);
         if self.nodes[idx].has(NodeFlags::FAILING) || delays_election {
             return;
         }

@@ -135,7 +135,7 @@ impl Machine {
             node.fail_ms = cx.now_ms;
         }
         // It may never tell its release. Until it does, it takes part in no election of this node.
-        node.in_sync.knows_reelection = flags.any(NodeFlags::FAILING);
+        node.abilities.knows_reelection = flags.any(NodeFlags::FAILING);
         log(cx, LogLevel::Debug, format!("Learned of node {} at {}", entry.node, address.ip));
         self.nodes.add(node);
         self.todo.save();

@@ -8,7 +8,7 @@
 //! ```
 
 use super::election::EXCHANGE_DELAY_MS;
-use super::node::NodeIdx;
+use super::node::{Node, NodeIdx};
 use super::send::Audience;
 use super::{Cx, LinkId, Machine, MasterLink, notice};
 use crate::flags::NodeFlags;
@@ -132,7 +132,7 @@ impl Machine {
             let node = &self.nodes[*idx];
             let is_running =
                 self.replication.connected_replicas > 0 || self.answered_links(*idx).next().is_some();
-            is_running && (node.is_balas || !node.seen_alive) && !node.has(NodeFlags::NOFAILOVER)
+            is_running && (node.abilities.is_balas || !node.seen_alive) && !node.has(NodeFlags::NOFAILOVER)
         })
     }
 
@@ -166,7 +166,10 @@ impl Machine {
 
     /// Whether it is this replica's turn to replace a master that has lost data. The replica with the most goes first.
     fn is_rescue_due(&mut self, cx: &mut Cx<'_>, master: NodeIdx) -> bool {
-        if !self.replication.master_lost_data || self.manual.is_active() {
+        // A replica that has kept running has at least as much as one that has restarted.
+        let awaits_rival =
+            self.replication.master_link == MasterLink::Never && self.rivals(master).any(Node::is_loading);
+        if !self.replication.master_lost_data || self.manual.is_active() || awaits_rival {
             self.handover.loss_noticed_ms = None;
             return false;
         }

@@ -45,13 +45,9 @@ const STAGGER_MS: i64 = 100;
 /// large process would leave unread data on both, and the kernel would reset both.
 const BOTH_LINKS_AFTER: i64 = 4;
 
-/// The leases between this node and one other node. Times are from the steady clock; `None` means never.
+/// The lease that this node has from one other node. Times are from the steady clock; `None` means never.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lease {
-    /// The other node supports lease messages.
-    pub grants_leases: bool,
-    /// Until when this node must not vote for a replica of the other node.
-    pub promised_until_ms: Option<i64>,
     /// Until when the other node supports this one.
     supported_until_ms: Option<i64>,
     /// When the newest request that it has granted was sent.
@@ -89,8 +85,9 @@ impl Machine {
     /// Whether the leases of this master show that no replica has replaced it. The support of a Redis master shows
     /// nothing.
     pub(super) fn is_confirmed_by_leases(&self, cx: &Cx<'_>) -> bool {
-        let grants =
-            |(idx, node): (NodeIdx, &Node)| idx == self.me || !node.is_voter() || node.lease.grants_leases;
+        let grants = |(idx, node): (NodeIdx, &Node)| {
+            idx == self.me || !node.is_voter() || node.abilities.grants_leases
+        };
         self.needs_lease() && cx.steady_ms < self.writes_until_ms && self.nodes.iter().all(grants)
     }
 
@@ -98,7 +95,9 @@ impl Machine {
     pub(super) fn is_supported_after(&self, since_ms: i64) -> bool {
         let supports = |(idx, node): &(NodeIdx, &Node)| {
             node.is_voter()
-                && (*idx == self.me || !node.lease.grants_leases || node.lease.granted_ms > Some(since_ms))
+                && (*idx == self.me
+                    || !node.abilities.grants_leases
+                    || node.lease.granted_ms > Some(since_ms))
         };
         !self.needs_lease() || self.nodes.iter().filter(supports).count() > self.count_masters().0 / 2
     }
@@ -112,14 +111,13 @@ impl Machine {
 
     /// Whether this node and another one grant each other leases.
     pub(super) fn exchanges_leases_with(&self, node: &Node) -> bool {
-        self.config.grants_leases() && self.me().is_voter() && node.is_voter() && node.lease.grants_leases
+        self.config.grants_leases() && self.me().is_voter() && node.is_voter() && node.abilities.grants_leases
     }
 
-    /// Whether this node has promised not to vote for a replica of `master` at this time.
-    pub(super) fn is_bound_by_promise(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
+    /// Whether a master of Redis or Valkey has only just failed, and may not have noticed that.
+    pub(super) fn is_stock_master_stopping(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
         let node = &self.nodes[master];
-        node.lease.promised_until_ms.is_some_and(|until_ms| cx.steady_ms < until_ms)
-            || !node.is_balas && node.is_failed() && cx.now_ms - node.fail_ms < STOCK_STOPS_MS
+        !node.abilities.is_balas && node.is_failed() && cx.now_ms - node.fail_ms < STOCK_STOPS_MS
     }
 
     /// Computes until when this master has the support of a majority, and so may accept writes.
@@ -133,7 +131,7 @@ impl Machine {
         let support = |(idx, node): (NodeIdx, &Node)| match () {
             () if idx == self.me => i64::MAX,
             () if fears_early_election && node.in_doubt_since_ms.is_some() => i64::MIN,
-            () if node.lease.grants_leases => node.lease.supported_until_ms.unwrap_or(i64::MIN),
+            () if node.abilities.grants_leases => node.lease.supported_until_ms.unwrap_or(i64::MIN),
             () if node.seen_alive && !node.has(NodeFlags::FAILING) => i64::MAX,
             () => i64::MIN,
         };
@@ -178,7 +176,7 @@ impl Machine {
             let is_voter = idx != self.me && self.exchanges_leases_with(node);
             let is_due = asks_all || node.lease.request_due_ms.is_none_or(|due_ms| due_ms <= cx.steady_ms);
             let clears_doubt = (is_voter || node.master == Some(self.me))
-                && node.lease.grants_leases
+                && node.abilities.grants_leases
                 && self.can_clear_doubt_after_ms(idx).is_some();
             if clears_doubt || (is_voter && is_due) {
                 self.request_lease(cx, idx, has_ended || clears_doubt);
@@ -228,15 +226,13 @@ impl Machine {
         let node = &self.nodes[master];
         let most_ms = match () {
             () if node.is_failed() => PROMISE_TO_FAILED_MS,
-            () if node.is_balas => i64::from(u32::MAX),
+            () if node.abilities.is_balas => i64::from(u32::MAX),
             () => i64::from(u16::MAX),
         };
         let limit_ms = i64::from(if limit_ms == 0 { u32::MAX } else { limit_ms });
         let usual_ms = self.config.promise_ms() - self.config.lease_interval_ms() + self.lease_interval_ms();
         let promise_ms = usual_ms.min(most_ms).min(limit_ms);
-        let lease = &mut self.nodes[master].lease;
-        lease.promised_until_ms =
-            lease.promised_until_ms.clamp(Some(cx.steady_ms + promise_ms), Some(cx.steady_ms + limit_ms));
+        self.obligations.promise(master, cx.steady_ms + promise_ms, cx.steady_ms + limit_ms);
         self.send_grant(cx, link, sent_ms, promise_ms as u32);
     }
 
@@ -255,7 +251,6 @@ impl Machine {
         }
         let promise_ms = promise_ms.min(self.config.promise_ms());
         self.clear_doubt(voter, sent_ms);
-        self.count_grant_as_vote(cx, voter, sent_ms);
         let lease = &mut self.nodes[voter].lease;
         lease.unanswered_ms.take_if(|unanswered_ms| *unanswered_ms <= sent_ms);
         lease.granted_ms = lease.granted_ms.max(Some(sent_ms));

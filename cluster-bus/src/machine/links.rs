@@ -165,7 +165,8 @@ impl Machine {
 
     /// Returns those replicas of this node that understand all short messages.
     pub(super) fn balas_replicas(&self) -> impl Iterator<Item = NodeIdx> {
-        let understands = |idx: &NodeIdx| self.nodes[*idx].is_balas && !self.config.speaks_like_redis;
+        let understands =
+            |idx: &NodeIdx| self.nodes[*idx].abilities.is_balas && !self.config.speaks_like_redis;
         self.me().replicas.iter().copied().filter(understands)
     }
 

@@ -12,9 +12,6 @@
 //!
 //! Redis pauses writes and reads the offset in one thread. Here, writes run on other threads, so the offset is sent
 //! only after the server has answered that all writes have ended.
-//!
-//! A replica that falls silent after its vote request may have won, and would take the slots when it returns. So after the
-//! timeout, the master is re-elected in a greater epoch before it resumes writes.
 
 use super::node::NodeIdx;
 use super::send::Audience;
@@ -75,6 +72,19 @@ impl ManualFailover {
 
     pub fn writes_paused(&self) -> bool {
         self.is_active() && self.writes_paused
+    }
+
+    pub fn assert_invariants(&self) {
+        let is_candidate = self.can_start || self.master_offset.is_some();
+        debug_assert!(
+            !is_candidate || self.replica.is_none(),
+            "a node is on both sides of a manual failover"
+        );
+        debug_assert!(
+            self.is_active() || !is_candidate && self.replica.is_none(),
+            "a manual failover has no timeout"
+        );
+        debug_assert!(!self.writes_paused || self.replica.is_some(), "writes are paused for no replica");
     }
 }
 
@@ -155,19 +165,8 @@ impl Machine {
         self.manual = ManualFailover::default();
     }
 
-    /// Whether a manual failover has timed out, and this master uses the rest of the pause for its re-election. One that has lost
-    /// data must not outbid the replica that has it.
-    pub(super) fn is_outbidding_replica(&self, cx: &Cx<'_>) -> bool {
-        let is_due = |ends_ms| (1..self.config.manual_failover_timeout_ms).contains(&(cx.now_ms - ends_ms));
-        self.manual.ends_ms.is_some_and(is_due)
-            && self.manual.writes_paused
-            && !self.manual.is_rescue
-            && self.has_voted_for_successor()
-            && self.can_outbid_winner()
-    }
-
     pub(super) fn expire_manual_failover(&mut self, cx: &mut Cx<'_>) {
-        if self.manual.ends_ms.is_some_and(|ends_ms| ends_ms < cx.now_ms) && !self.is_outbidding_replica(cx) {
+        if self.manual.ends_ms.is_some_and(|ends_ms| ends_ms < cx.now_ms) {
             log(cx, LogLevel::Warning, "Manual failover timed out.".to_owned());
             self.reset_manual_failover(cx);
         } else if self.manual.has_caught_up()

@@ -22,7 +22,7 @@ impl Machine {
     /// Returns the replicas of a master. Among synchronous shards, only those count that can be members.
     fn useful_replicas(&self, master: NodeIdx) -> impl Iterator<Item = NodeIdx> {
         let can_join =
-            |node: &Node| !node.has(NodeFlags::NOFAILOVER) && node.in_sync.knows_sets != Some(false);
+            |node: &Node| !node.has(NodeFlags::NOFAILOVER) && node.abilities.knows_sets != Some(false);
         let replicas = self.nodes[master].replicas.iter().copied();
         replicas.filter(move |idx| !self.is_synchronous() || can_join(&self.nodes[*idx]))
     }

@@ -43,9 +43,11 @@ mod links;
 mod manual;
 mod migration;
 mod node;
+mod obligations;
 mod open_slots;
 mod process_end;
 mod receive;
+mod reelection;
 mod restore;
 mod role;
 mod send;
@@ -79,6 +81,7 @@ use in_sync::InSync;
 use links::Links;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
+use obligations::Obligations;
 use open_slots::Announcements;
 use open_slots::MasterOpenSlots;
 use process_end::SyncEvidence;
@@ -86,7 +89,6 @@ use slot_table::SlotTable;
 use state::ClusterState;
 use std::collections::BTreeMap;
 use transfers::Transfers;
-use vote::Votes;
 
 /// The state machine of one node on the cluster bus.
 pub struct Machine {
@@ -100,10 +102,9 @@ pub struct Machine {
     slots: SlotTable,
     links: Links,
     current_epoch: Epoch,
-    last_vote_epoch: Epoch,
     state: ClusterState,
     election: Election,
-    votes: Votes,
+    obligations: Obligations,
     manual: ManualFailover,
     handover: Handover,
     discovery: Discovery,
@@ -260,12 +261,15 @@ impl Machine {
             cx.out[start..].sort_by_key(Action::phase);
         }
         if cfg!(debug_assertions) {
+            self.obligations.assert_invariants();
+            self.assert_election();
+            self.manual.assert_invariants();
             self.assert_in_sync();
             self.assert_transfers();
         }
     }
 
-    fn set_replication(&mut self, cx: &Cx<'_>, facts: ReplicationFacts) {
+    fn set_replication(&mut self, cx: &mut Cx<'_>, facts: ReplicationFacts) {
         self.watch_replication_link(cx, &facts);
         // The wait of a master after its start counts from here, also if it is a replica until much later.
         self.todo.update_state |= self.replication.is_starting && !facts.is_starting;
@@ -280,6 +284,10 @@ impl Machine {
             self.replication.repl_offset = 0;
         }
         self.note_dataset();
+        if before.is_starting && !facts.is_starting {
+            // The other nodes of the shard may be waiting for this offset.
+            self.broadcast_pong(cx, send::Audience::MyShard);
+        }
         if self.wants_offsets() {
             self.todo.manual = true;
         }
@@ -321,7 +329,7 @@ impl Machine {
             }
         }
         self.election.forget_node(idx);
-        self.votes.forget_node(idx);
+        self.obligations.forget_node(idx);
         if self.manual.replica == Some(idx) {
             self.reset_manual_failover(cx);
         }

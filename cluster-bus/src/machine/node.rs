@@ -28,6 +28,36 @@ pub(crate) enum SupportedExtensions {
     All,
 }
 
+/// The parts of the protocol that a node has, according to its last message.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Abilities {
+    /// Its messages have [`BalasFields`](crate::wire::BalasFields).
+    pub is_balas: bool,
+    /// It is Valkey 8 or later.
+    pub is_valkey: bool,
+    pub grants_leases: bool,
+    pub knows_idle_links: bool,
+    /// It takes part in synchronous shards. `None` before its first message.
+    pub knows_sets: Option<bool>,
+    pub knows_reelection: bool,
+    /// It takes part in atomic slot migrations as Balas does.
+    pub knows_transfers: bool,
+}
+
+impl Abilities {
+    fn of(header: &Header<'_>) -> Abilities {
+        Abilities {
+            is_balas: header.balas.is_some(),
+            is_valkey: header.flags.any(NodeFlags::VALKEY),
+            grants_leases: header.grants_leases,
+            knows_idle_links: header.balas.is_some_and(|fields| fields.knows_idle_links),
+            knows_sets: Some(header.balas.is_some_and(|fields| fields.knows_sets)),
+            knows_reelection: header.balas.is_some_and(|fields| fields.knows_reelection),
+            knows_transfers: header.balas.is_some_and(|fields| fields.knows_transfers),
+        }
+    }
+}
+
 /// A node of the cluster. Times are Unix milliseconds; 0 means never.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -67,14 +97,11 @@ pub(crate) struct Node {
     /// The masters that reported this node as failing, and when each did so last.
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
-    /// Its messages have [`BalasFields`](crate::wire::BalasFields).
-    pub is_balas: bool,
-    /// It takes part in atomic slot migrations as Balas does.
-    pub knows_transfers: bool,
+    pub abilities: Abilities,
+    /// It is loading the files that it has started with.
+    is_starting: bool,
     /// The `currentEpoch` in its last message.
     pub heard_epoch: Epoch,
-    /// It is Valkey 8 or later.
-    pub is_valkey: bool,
     pub process: MasterProcess,
     pub lease: Lease,
     pub in_sync: PeerState,
@@ -83,9 +110,10 @@ pub(crate) struct Node {
     /// The [idle link](super::idle_links) is a cause of that doubt.
     pub has_closed_idle_link: bool,
     pub idle_link: Option<LinkId>,
-    pub knows_idle_links: bool,
     /// A message from this node has arrived since this process started.
     pub seen_alive: bool,
+    /// It has got the FAIL flag before that, so it is only late for the start of the cluster.
+    pub has_failed_unseen: bool,
     /// When the last MEET was sent to it, if it has not connected to this node yet.
     pub unanswered_meet_ms: Option<i64>,
     /// The number of the last heartbeat with an entry about it, see `Machine::heartbeats_sent`.
@@ -127,18 +155,17 @@ impl Node {
             inbound: None,
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
-            is_balas: false,
-            knows_transfers: false,
+            abilities: Abilities::default(),
+            is_starting: false,
             heard_epoch: Epoch(0),
-            is_valkey: false,
             process: MasterProcess::default(),
             lease: Lease::default(),
             in_sync: PeerState::default(),
             in_doubt_since_ms: None,
             has_closed_idle_link: false,
             idle_link: None,
-            knows_idle_links: false,
             seen_alive: false,
+            has_failed_unseen: false,
             unanswered_meet_ms: None,
             gossiped_in: 0,
         }
@@ -147,23 +174,19 @@ impl Node {
     /// Notes that a message from this node has arrived, and what it supports.
     pub fn note_sender(&mut self, header: &Header<'_>) {
         self.seen_alive = true;
-        self.lease.grants_leases = header.grants_leases;
-        if !header.grants_leases {
-            // It uses none either.
-            self.lease.promised_until_ms = None;
-        }
-        self.is_balas = header.balas.is_some();
-        self.knows_idle_links = header.balas.is_some_and(|fields| fields.knows_idle_links);
-        self.in_sync.knows_sets = Some(header.balas.is_some_and(|fields| fields.knows_sets));
-        self.in_sync.knows_reelection = header.balas.is_some_and(|fields| fields.knows_reelection);
-        self.knows_transfers = header.balas.is_some_and(|fields| fields.knows_transfers);
+        self.abilities = Abilities::of(header);
+        self.is_starting = header.balas.is_some_and(|fields| fields.is_starting);
         self.heard_epoch = header.current_epoch;
-        self.is_valkey = header.flags.any(NodeFlags::VALKEY);
     }
 
     /// Whether it takes part in atomic migrations, or has sent nothing since this process started.
     pub fn may_know_transfers(&self) -> bool {
-        self.knows_transfers || !self.seen_alive
+        self.abilities.knows_transfers || !self.seen_alive
+    }
+
+    /// Whether it answers, and is loading the files that it has started with.
+    pub fn is_loading(&self) -> bool {
+        self.is_starting && !self.has(NodeFlags::FAILING)
     }
 
     pub fn has(&self, flags: NodeFlags) -> bool {

@@ -72,9 +72,9 @@ impl Machine {
     /// Returns the kinds of this node's replicas, and their number.
     pub fn replica_kinds(&self) -> (ReplicaKinds, usize) {
         let replicas = self.me().replicas.iter().map(|idx| &self.nodes[*idx]);
-        let kinds = if replicas.clone().all(|node| node.is_balas) {
+        let kinds = if replicas.clone().all(|node| node.abilities.is_balas) {
             ReplicaKinds::OnlyBalas
-        } else if replicas.clone().all(|node| node.is_balas || node.is_valkey) {
+        } else if replicas.clone().all(|node| node.abilities.is_balas || node.abilities.is_valkey) {
             ReplicaKinds::WithValkey
         } else {
             ReplicaKinds::WithOthers
@@ -92,7 +92,7 @@ impl Machine {
     /// they arrive in order. A replica that has sent nothing yet gets them too, because a Balas one would forget them otherwise.
     pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
-        if !self.leads_to_follower(link, peer) || node.seen_alive && !node.is_balas {
+        if !self.leads_to_follower(link, peer) || node.seen_alive && !node.abilities.is_balas {
             return Vec::new();
         }
         let mut groups: BTreeMap<(Direction, NodeId), Vec<Slot>> = BTreeMap::new();
@@ -119,7 +119,7 @@ impl Machine {
 
     /// Stores the open slots in a heartbeat, if it is from this replica's master.
     pub(super) fn process_open_slots(&mut self, link: LinkId, sender: NodeIdx, extensions: &[Extension<'_>]) {
-        if !link.is_incoming() || self.me().master != Some(sender) || !self.nodes[sender].is_balas {
+        if !link.is_incoming() || self.me().master != Some(sender) || !self.nodes[sender].abilities.is_balas {
             return;
         }
         let before = std::mem::take(&mut self.master_open_slots);

@@ -149,9 +149,12 @@ impl Machine {
     fn process_header(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let node = &mut self.nodes[sender];
         node.data_received_ms = cx.now_ms;
-        let knew_reelection = node.in_sync.knows_reelection;
+        let knew_reelection = node.abilities.knows_reelection;
         node.note_sender(header);
-        self.todo.save |= node.in_sync.knows_reelection != knew_reelection && !self.in_sync.sets.is_empty();
+        if !header.grants_leases {
+            self.obligations.end_promise(sender);
+        }
+        self.todo.save |= node.abilities.knows_reelection != knew_reelection && !self.in_sync.sets.is_empty();
         if node.in_handshake() {
             return;
         }

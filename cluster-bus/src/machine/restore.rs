@@ -5,9 +5,9 @@ use super::in_sync::SILENCE_MS;
 use super::links::Links;
 use super::manual::ManualFailover;
 use super::node::{Node, NodeIdx, NodeTable};
+use super::obligations::{Obligations, OpenVote};
 use super::slot_table::SlotTable;
 use super::state::ClusterState;
-use super::vote::OpenVote;
 use super::{Action, Config, Cx, Machine, ReplicationFacts, Stats, Todo, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, ShardId};
@@ -51,10 +51,9 @@ impl Machine {
         });
         let mut machine = Machine::assemble(cx, nodes, me, config);
         machine.current_epoch = conf.current_epoch;
-        machine.last_vote_epoch = conf.last_vote_epoch;
         conf.nodes.iter().for_each(|record| machine.restore_relations(cx, record));
         machine.current_epoch = machine.max_epoch();
-        machine.restore_promises(cx, &conf.open_votes);
+        machine.restore_obligations(cx, conf);
         machine.restore_sets(cx, conf);
         machine.transfers.discarded.clone_from(&conf.discarded_slots);
         machine.restore_transfers(cx, &conf.transfers);
@@ -77,10 +76,9 @@ impl Machine {
             slots: SlotTable::default(),
             links: Links::default(),
             current_epoch: Epoch(0),
-            last_vote_epoch: Epoch(0),
             state: ClusterState::default(),
             election: Election::default(),
-            votes: Default::default(),
+            obligations: Obligations::default(),
             manual: ManualFailover::default(),
             handover: Default::default(),
             discovery: Default::default(),
@@ -130,28 +128,27 @@ impl Machine {
     }
 
     /// Assumes that this node made promises just before the restart, and that it has just given its open votes.
-    fn restore_promises(&mut self, cx: &Cx<'_>, candidates: &[NodeId]) {
-        if !self.me().is_voter() {
-            return;
-        }
-        for idx in self.nodes.indices() {
-            self.nodes[idx].lease.promised_until_ms = Some(cx.steady_ms + self.config.promise_ms());
-        }
-        let (epoch, until_ms) = (self.last_vote_epoch, cx.steady_ms + self.config.auth_timeout_ms());
-        for candidate in candidates.iter().filter_map(|id| self.nodes.find(id)) {
-            let master = self.nodes[candidate].master;
-            self.votes.open.extend(master.map(|master| OpenVote { candidate, master, epoch, until_ms }));
+    fn restore_obligations(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
+        let (epoch, until_ms) = (conf.last_vote_epoch, cx.steady_ms + self.config.auth_timeout_ms());
+        let open_vote = |id| {
+            let candidate = self.nodes.find(id).filter(|_| self.me().is_voter())?;
+            Some(OpenVote { candidate, master: self.nodes[candidate].master?, epoch, until_ms })
+        };
+        let open = conf.open_votes.iter().filter_map(open_vote).collect();
+        self.obligations = Obligations::restore(epoch, open, conf.pledges.clone());
+        if self.me().is_voter() {
+            let until_ms = cx.steady_ms + self.config.promise_ms();
+            self.nodes.iter().for_each(|(idx, _)| self.obligations.promise(idx, until_ms, until_ms));
         }
     }
 
     /// Restores the in-sync sets, and assumes that this node has just given its master a lease.
     fn restore_sets(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         self.in_sync.sets = conf.in_sync_sets.iter().map(|set| (set.shard, set.clone())).collect();
-        self.in_sync.pledges.clone_from(&conf.pledges);
         self.in_sync.were_leaving.clone_from(&conf.leaving_members);
         for idx in self.nodes.indices() {
             self.nodes[idx].in_sync.promised_until_ms = Some(cx.steady_ms + SILENCE_MS);
-            self.nodes[idx].in_sync.knows_reelection = conf.all_know_reelection;
+            self.nodes[idx].abilities.knows_reelection = conf.all_know_reelection;
         }
     }
 
@@ -193,10 +190,21 @@ impl Machine {
         NodesConf {
             nodes: settled.map(|(idx, _)| self.record(idx)).collect(),
             current_epoch: self.current_epoch,
-            last_vote_epoch: self.last_vote_epoch,
-            open_votes: self.votes.open.iter().map(|vote| self.nodes[vote.candidate].id).collect(),
+            last_vote_epoch: self.obligations.last_vote_epoch(),
+            open_votes: self
+                .obligations
+                .open_votes()
+                .iter()
+                .map(|vote| self.nodes[vote.candidate].id)
+                .collect(),
             in_sync_sets: self.in_sync.sets.values().cloned().collect(),
-            pledges: self.in_sync.pledges.iter().copied().filter(|_| !self.in_sync.sets.is_empty()).collect(),
+            pledges: self
+                .obligations
+                .pledges()
+                .iter()
+                .copied()
+                .filter(|_| !self.in_sync.sets.is_empty())
+                .collect(),
             leaving_members: self.leaving_members(),
             all_know_reelection: !self.in_sync.sets.is_empty() && self.all_know_reelection(),
             transfers: self.transfers().cloned().collect(),
@@ -257,6 +265,6 @@ fn node_from_record(cx: &mut Cx<'_>, record: &NodeRecord) -> Node {
     if record.pong_received_ms != 0 {
         node.pong_received_ms = cx.now_ms;
     }
-    // `fail_ms` stays 0, so the FAIL flag is removed as soon as the node replies.
+    node.has_failed_unseen = true;
     node
 }

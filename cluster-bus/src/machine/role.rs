@@ -124,7 +124,8 @@ impl Machine {
         let is_successor = node.is_master()
             && node.shard == master.shard
             && node.config_epoch > master.config_epoch
-            && (node.slots.is_empty() || node.knows_transfers && (old == self.me || master.knows_transfers));
+            && (node.slots.is_empty()
+                || node.abilities.knows_transfers && (old == self.me || master.abilities.knows_transfers));
         if is_successor && master.slots.iter().all(|slot| self.transfers.may_have_taken(slot)) {
             self.move_slots(old, sender);
             self.become_replica_of_new_owner(cx, sender);

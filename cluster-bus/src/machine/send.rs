@@ -44,12 +44,13 @@ impl Machine {
                 priority: self.config.replica_priority,
                 endpoints,
                 is_candidate: self.election.is_candidate(),
-                is_early: matches!(self.election.cause, Some(Cause::Ended { .. })),
+                is_early: matches!(self.election.cause(), Some(Cause::Ended { .. })),
                 is_on_idle_link: false,
                 knows_idle_links: true,
                 knows_sets: true,
                 knows_reelection: true,
                 knows_transfers: true,
+                is_starting: self.replication.is_starting,
                 is_rescuer: self.replication.master_lost_data
                     && self.replication.provenance != Provenance::Restored,
             }),
@@ -103,7 +104,7 @@ impl Machine {
         extensions.extend(peer.into_iter().flat_map(|peer| self.open_slots_for(link, peer)));
         extensions.extend(peer.into_iter().flat_map(|peer| self.transfers_for(link, peer)));
         extensions.extend(self.extensions_for_clients(link));
-        let reelectable = peer.filter(|peer| self.nodes[*peer].in_sync.knows_reelection);
+        let reelectable = peer.filter(|peer| self.nodes[*peer].abilities.knows_reelection);
         extensions.extend(reelectable.and_then(|peer| self.overdue_pledge(cx, peer)).map(Extension::Overdue));
         extensions.extend(more);
         let body = Body::Heartbeat { kind, gossip, extensions };

@@ -26,6 +26,8 @@ pub(super) struct ClusterState {
     in_minority_ms: Option<i64>,
     /// Since when this master has not had the lease that it needs, by the steady clock.
     without_lease_since_ms: Option<i64>,
+    /// The masters that the log has named as missing.
+    logged_missing: Vec<String>,
 }
 
 impl ClusterState {
@@ -39,7 +41,8 @@ impl ClusterState {
 impl Machine {
     pub(super) fn update_state(&mut self, cx: &mut Cx<'_>) {
         self.todo.update_state = false;
-        if self.awaits_predecessor() {
+        self.log_missing_masters(cx);
+        if self.awaits_predecessor() || self.awaits_loading_copy() {
             // The wait for the other nodes begins afterwards.
             self.state.ready_ms = None;
         } else if !self.replication.is_starting {
@@ -89,6 +92,10 @@ impl Machine {
             () if awaits_replicas && self.replication.may_lack_data => {
                 self.config.node_timeout_ms.max(WRITABLE_DELAY_MS)
             }
+            // A running replica of a cache needs a moment to show itself.
+            () if self.replication.is_stopped_cache && self.shard_peers().any(|node| !node.seen_alive) => {
+                WRITABLE_DELAY_MS
+            }
             () if !awaits_replicas && self.is_confirmed_by_leases(cx) => 0,
             () => WRITABLE_DELAY_MS,
         };
@@ -104,9 +111,35 @@ impl Machine {
         self.nodes.iter().filter(is_peer).map(|(_, node)| node)
     }
 
+    /// Whether a node of this shard that may have data has not accepted that of this master.
     fn awaits_replicas(&self) -> bool {
-        self.replication.connected_replicas
-            < self.shard_peers().filter(|node| !node.has(NodeFlags::FAILING)).count()
+        let may_have_data = |node: &&Node| {
+            !node.has(NodeFlags::FAILING) && (node.seen_alive || !self.replication.is_stopped_cache)
+        };
+        self.replication.connected_replicas < self.shard_peers().filter(may_have_data).count()
+    }
+
+    /// Whether this master may have lost data that another node of its shard is loading.
+    fn awaits_loading_copy(&self) -> bool {
+        self.state.is_restarted_master
+            && self.replication.may_lack_data
+            && !self.replication.is_stopped_cache
+            && self.shard_peers().any(Node::is_loading)
+    }
+
+    /// Names the masters that have failed without having answered since the start of this node.
+    fn log_missing_masters(&mut self, cx: &mut Cx<'_>) {
+        let is_missing = |node: &&Node| node.is_voter() && node.has(NodeFlags::FAILING) && !node.seen_alive;
+        let address = |node: &Node| format!("{}:{}", node.address.ip, self.client_port(&node.address));
+        let missing = Vec::from_iter(self.nodes.iter().map(|(_, node)| node).filter(is_missing).map(address));
+        if missing.iter().any(|address| !self.state.logged_missing.contains(address)) {
+            let text = format!(
+                "Start these masters, which have the newest data of their slots: {}",
+                missing.join(", ")
+            );
+            log(cx, LogLevel::Warning, text);
+        }
+        self.state.logged_missing = missing;
     }
 
     /// Whether this master has lost data that its predecessor may have, and that one can still come and compare.

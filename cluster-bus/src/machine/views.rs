@@ -104,7 +104,7 @@ impl Machine {
     }
 
     pub fn last_vote_epoch(&self) -> Epoch {
-        self.last_vote_epoch
+        self.obligations.last_vote_epoch()
     }
 
     /// Returns the configuration epoch of this node, or of its master if it is a replica.

@@ -1,58 +1,15 @@
-//! The voter's side of elections.
-//!
-//! **Invariant:** a master votes once per epoch, and the vote is on disk before it is sent.
-//!
-//! **Invariant:** except in a manual failover, it supports one node of a shard at a time: the master, by a
-//! [lease](super::lease), or one candidate. A request that would break this waits. The master of a
-//! [synchronous shard](super::in_sync) acknowledges nothing without the candidate, so its lease delays no vote.
+//! The voter's side of elections: it checks a request against the roles and the slots, lets its
+//! [obligations](super::obligations) decide, and answers.
 
 use super::node::NodeIdx;
+use super::obligations::{Decision, Denial, OldWriter, OpenVote, Request};
 use super::{Cx, LogLevel, Machine, log, notice};
-use crate::id::Epoch;
+use crate::in_sync::Pledge;
 use crate::slot_set::bitmap_slots;
 use crate::wire::{Header, Heartbeat, Message};
 
 /// A vote for a member of a synchronous shard keeps its rivals waiting for this time.
 pub(super) const MEMBER_VOTE_MS: i64 = 500;
-
-/// A vote with which a candidate can still win.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct OpenVote {
-    pub candidate: NodeIdx,
-    /// The master that the candidate would replace.
-    pub master: NodeIdx,
-    pub epoch: Epoch,
-    /// When its election is over at the latest, by the steady clock.
-    pub until_ms: i64,
-}
-
-/// The votes and requests of the elections that are under way.
-#[derive(Default)]
-pub(crate) struct Votes {
-    pub open: Vec<OpenVote>,
-    /// Requests that wait, as complete messages.
-    postponed: Vec<(NodeIdx, Box<[u8]>)>,
-}
-
-impl Votes {
-    pub fn forget_node(&mut self, idx: NodeIdx) {
-        self.open.retain(|vote| vote.candidate != idx && vote.master != idx);
-        self.postponed.retain(|(candidate, _)| *candidate != idx);
-    }
-}
-
-/// Why a candidate gets no vote.
-struct Denial {
-    reason: String,
-    /// The owner of a slot whose epoch is greater than the candidate knows.
-    newer_owner: Option<NodeIdx>,
-}
-
-impl Denial {
-    fn new(reason: impl Into<String>) -> Denial {
-        Denial { reason: reason.into(), newer_owner: None }
-    }
-}
 
 impl Machine {
     /// Processes a vote request. `request` is the complete message.
@@ -66,45 +23,52 @@ impl Machine {
         if !self.me().is_voter() {
             return;
         }
-        self.votes.postponed.retain(|(other, _)| *other != candidate);
-        let master = match self.check_vote(candidate, header) {
-            Ok(master) => master,
-            Err(denial) => return self.deny_vote(cx, candidate, header, denial),
+        let epoch = self.current_epoch;
+        let decision = if header.current_epoch < epoch {
+            self.obligations.drop_request(candidate);
+            Decision::Deny(Denial::new(format!("reqEpoch ({}) < curEpoch({epoch})", header.current_epoch)))
+        } else {
+            let checked =
+                self.check_vote(candidate, header).map(|master| self.request(cx, candidate, master, header));
+            self.obligations.decide(cx.steady_ms, epoch, candidate, checked, request)
         };
-        if !header.message_flags.force_ack && master != candidate {
-            let has_rival =
-                self.votes.open.iter().any(|vote| vote.master == master && vote.candidate != candidate);
-            let is_member = self.membership(master, candidate) == Some(true);
-            let is_released =
-                is_member || (self.is_early_request(master, header) && self.has_surely_stopped(cx, master));
-            if has_rival || (self.is_bound_by_promise(cx, master) && !is_released) {
-                return self.votes.postponed.push((candidate, request.into()));
+        match decision {
+            Decision::Grant(Request { master, .. }) => {
+                self.todo.save_and_sync();
+                self.hand_down_sets(cx, candidate, master);
+                self.send_auth_ack(cx, candidate);
+                notice(cx, format!("Failover auth granted to {} for epoch {epoch}", self.label(candidate)));
             }
-            let until_ms =
-                cx.steady_ms + if is_member { MEMBER_VOTE_MS } else { self.config.auth_timeout_ms() };
-            self.votes.open.retain(|vote| vote.candidate != candidate);
-            self.votes.open.push(OpenVote { candidate, master, epoch: self.current_epoch, until_ms });
+            Decision::Postpone => {}
+            Decision::Deny(denial) => self.deny_vote(cx, candidate, header, denial),
         }
-        self.last_vote_epoch = self.current_epoch;
-        self.todo.save_and_sync();
-        self.pledge_vote(cx, candidate, master);
-        self.send_auth_ack(cx, candidate);
-        let label = self.label(candidate);
-        notice(cx, format!("Failover auth granted to {label} for epoch {}", self.current_epoch));
+    }
+
+    fn request(&self, cx: &Cx<'_>, candidate: NodeIdx, master: NodeIdx, header: &Header<'_>) -> Request {
+        let is_member = self.membership(master, candidate) == Some(true);
+        let writer = if header.message_flags.force_ack || master == candidate {
+            OldWriter::Irrelevant
+        } else if is_member || self.is_early_request(master, header) && self.has_surely_stopped(cx, master) {
+            OldWriter::Stopped
+        } else if self.is_stock_master_stopping(cx, master) {
+            OldWriter::Stopping
+        } else {
+            OldWriter::Leased
+        };
+        let pledge = Pledge {
+            shard: self.nodes[master].shard,
+            candidate: self.nodes[candidate].id,
+            epoch: self.current_epoch,
+        };
+        let lasts_ms = if is_member { MEMBER_VOTE_MS } else { self.config.auth_timeout_ms() };
+        Request { master, pledge, writer, lasts_ms }
     }
 
     /// Returns the master that the candidate may replace. In a re-election, that is the candidate.
     fn check_vote(&self, candidate: NodeIdx, header: &Header<'_>) -> Result<NodeIdx, Denial> {
-        let current = self.current_epoch;
-        if header.current_epoch < current {
-            return Err(Denial::new(format!("reqEpoch ({}) < curEpoch({current})", header.current_epoch)));
-        }
-        if self.last_vote_epoch >= current {
-            return Err(Denial::new(format!("already voted for epoch {current}")));
-        }
         let node = &self.nodes[candidate];
         let master = match node.is_master() {
-            true if header.master.is_none() && node.in_sync.knows_reelection => candidate,
+            true if header.master.is_none() && node.abilities.knows_reelection => candidate,
             true => return Err(Denial::new("it is a master node")),
             false => node.master.ok_or_else(|| Denial::new("I don't know its master"))?,
         };
@@ -131,7 +95,7 @@ impl Machine {
     fn is_early_request(&self, master: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[master];
         // Without leases, the next process of the master would not wait for the result of this election.
-        let has_leases = node.lease.grants_leases && self.config.grants_leases();
+        let has_leases = node.abilities.grants_leases && self.config.grants_leases();
         has_leases && node.process.ended_ms.is_some() && header.balas.is_some_and(|fields| fields.is_early)
     }
 
@@ -151,11 +115,14 @@ impl Machine {
 
     /// Whether this node has voted for a replica of `master` that may still win, or will vote for one.
     pub(super) fn votes_against(&self, master: NodeIdx) -> bool {
-        self.votes
-            .open
+        self.obligations
+            .open_votes()
             .iter()
             .any(|vote| vote.master == master && vote.epoch >= self.nodes[master].config_epoch)
-            || self.votes.postponed.iter().any(|(candidate, _)| self.nodes[*candidate].master == Some(master))
+            || self
+                .obligations
+                .waiting_candidates()
+                .any(|candidate| self.nodes[candidate].master == Some(master))
     }
 
     /// Takes back the vote for a candidate that says that it has given up. Older messages have a smaller epoch.
@@ -164,39 +131,29 @@ impl Machine {
             return;
         }
         if header.master.is_none() {
-            return self.settle_pledge(header);
+            return self.obligations.settle_pledge(header.sender, header.current_epoch, header.config_epoch);
         }
         if header.balas.is_none() {
             // A stock candidate does not say when it gives up.
-            let is_over = self.nodes[sender]
-                .in_sync
-                .pledged_ms
-                .is_none_or(|ms| cx.steady_ms - ms > self.config.auth_timeout_ms());
-            if is_over {
+            if !self.obligations.has_voted_after(sender, cx.steady_ms - self.config.auth_timeout_ms() - 1) {
                 self.end_pledge(sender, header);
             }
             return;
         }
         self.end_pledge(sender, header);
-        self.close_votes(|vote| vote.candidate == sender && vote.epoch <= header.current_epoch);
-        self.votes.postponed.retain(|(candidate, request)| {
-            let is_newer = |request: Message<'_>| request.header.current_epoch > header.current_epoch;
-            *candidate != sender || Message::decode(request).is_ok_and(is_newer)
-        });
+        self.todo.save |= self.obligations.note_withdrawal(sender, header.current_epoch);
     }
 
     /// Forgets the votes that `is_over` selects.
     pub(super) fn close_votes(&mut self, is_over: impl Fn(&OpenVote) -> bool) {
-        let before = self.votes.open.len();
-        self.votes.open.retain(|vote| !is_over(vote));
-        self.todo.save |= self.votes.open.len() < before;
+        self.todo.save |= self.obligations.close_votes(is_over);
     }
 
     /// Forgets the votes of elections that have timed out, and answers the requests that need not wait any more.
     pub(super) fn advance_votes(&mut self, cx: &mut Cx<'_>) {
         let steady_ms = cx.steady_ms;
         self.close_votes(|vote| vote.until_ms < steady_ms);
-        for (candidate, request) in std::mem::take(&mut self.votes.postponed) {
+        for (candidate, request) in self.obligations.take_requests() {
             if let Ok(message) = Message::decode(&request) {
                 self.vote_if_allowed(cx, candidate, &message.header, &request);
             }

@@ -33,6 +33,7 @@ const BALAS: usize = 2230;
 const RUN_ID: usize = 2232;
 // Offset 2240 must stay 0: older releases take a link for direct if they find its source port there.
 const ELECTION: usize = 2242;
+const STARTING: usize = 2243;
 const LEASES: usize = 2244;
 const SECOND_PORT: usize = 2246;
 const BUS_PORT: usize = 2248;
@@ -95,6 +96,8 @@ pub struct BalasFields {
     pub knows_transfers: bool,
     /// It refuses its master, which has lost writes in a restart.
     pub is_rescuer: bool,
+    /// It is loading the files that it has started with.
+    pub is_starting: bool,
 }
 
 impl BalasFields {
@@ -121,6 +124,7 @@ impl BalasFields {
             knows_reelection: election & Self::KNOWS_REELECTION != 0,
             knows_transfers: election & Self::KNOWS_TRANSFERS != 0,
             is_rescuer: election & Self::RESCUER != 0,
+            is_starting: field::<1>(frame, STARTING)?[0] & 1 != 0,
         };
         Ok((u16_at(frame, BALAS)? == HAS_BALAS_FIELDS).then_some(fields))
     }
@@ -273,6 +277,7 @@ impl<'a> Header<'a> {
             put(RUN_ID, &fields.run_id.to_be_bytes());
             put(ENDPOINTS, &fields.endpoints.map_or(0, Endpoints::bits).to_be_bytes());
             put(ELECTION, &[fields.election_byte()]);
+            put(STARTING, &[u8::from(fields.is_starting)]);
         }
         put(SECOND_PORT, &self.second_port.to_be_bytes());
         put(BUS_PORT, &self.bus_port.to_be_bytes());

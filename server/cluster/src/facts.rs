@@ -28,6 +28,8 @@ impl Cluster {
             syncs_each_write: self.data.settings().syncs_each_write(),
             provenance: standing.provenance,
             has_unapplied_writes: !standing.was_in_sync,
+            awaits_restart: false,
+            is_stopped_cache: false,
             is_applying: replication.is_applying(),
             master_lost_data: standing.master_lost_data,
             has_skipped_writes: standing.has_failed,

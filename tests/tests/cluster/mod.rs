@@ -4,7 +4,6 @@ mod commands;
 mod full_cache;
 mod leases;
 mod links;
-mod lost_winner;
 mod migration;
 mod queues;
 mod restarts;

@@ -8,10 +8,6 @@ impl Machine {
     pub(crate) fn assert_in_sync(&self) {
         let state = &self.in_sync;
         debug_assert!(state.saved_changes <= state.changes, "a set is saved before it is known");
-        for (at, pledge) in state.pledges.iter().enumerate() {
-            let is_only = state.pledges[..at].iter().all(|other| other.candidate != pledge.candidate);
-            debug_assert!(is_only, "the candidate of {pledge} has two pledges");
-        }
         match &state.as_master {
             Some(master) => self.assert_as_master(master),
             None => {

@@ -125,7 +125,7 @@ impl Machine {
             acked_offset,
             has_answered,
             is_applying: echo.is_some_and(|echo| echo.is_applying),
-            is_eligible: state.knows_sets != Some(false)
+            is_eligible: node.abilities.knows_sets != Some(false)
                 && !node.has(NodeFlags::NOFAILOVER)
                 && !echo.is_some_and(|echo| echo.is_leaving),
             is_ready: echo.is_some_and(|echo| echo.is_intact) && state.lease_until_ms > Some(cx.steady_ms),
@@ -252,7 +252,7 @@ impl Machine {
         }
         let node = &self.nodes[replica];
         if let Some(master) =
-            self.in_sync.as_master.as_mut().filter(|_| node.in_sync.knows_sets == Some(true))
+            self.in_sync.as_master.as_mut().filter(|_| node.abilities.knows_sets == Some(true))
         {
             master.roster.admit(node.id);
         }
@@ -438,7 +438,7 @@ impl Machine {
             let peer = &node.in_sync;
             // While the quorum is missing, answers are wanted again for whom they back.
             (open_since_ms.is_some() || peer.stored != Some(stamp))
-                && peer.knows_sets == Some(true)
+                && node.abilities.knows_sets == Some(true)
                 && (node.is_voter() || node.master == Some(self.me))
                 && peer
                     .proposed
@@ -457,11 +457,11 @@ impl Machine {
 
     /// Whether there are other voters, and they can store sets. A master without slots always asks
     /// them: it may have been replaced by one that has given the slots away.
-    pub(super) fn has_voters_for_sets(&self) -> bool {
+    pub(crate) fn has_voters_for_sets(&self) -> bool {
         let voters = || self.nodes.iter().map(|(_, node)| node).filter(|node| node.is_voter());
         let count = voters().count();
         (count >= 2 || !self.me().is_voter())
-            && voters().filter(|node| node.in_sync.knows_sets != Some(false)).count() > count / 2
+            && voters().filter(|node| node.abilities.knows_sets != Some(false)).count() > count / 2
     }
 
     fn count_answers(&mut self, cx: &mut Cx<'_>) {

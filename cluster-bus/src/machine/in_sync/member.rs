@@ -113,7 +113,7 @@ impl Machine {
 
     /// Uses both links, because published messages can delay either.
     fn send_echo(&self, cx: &mut Cx<'_>, master: NodeIdx) {
-        if self.nodes[master].in_sync.knows_sets != Some(true) || !self.in_sync.has_started {
+        if self.nodes[master].abilities.knows_sets != Some(true) || !self.in_sync.has_started {
             return;
         }
         let (is_intact, is_leaving) = (self.is_intact_replica(), self.handover.is_leaving());
@@ -151,7 +151,7 @@ impl Machine {
         }
         watch.catches_up_at = watch.catches_up_at.or(log_end);
         self.check_caught_up();
-        self.todo.failover |= self.election.cause.is_some();
+        self.todo.failover |= self.election.cause().is_some();
         if last_ms.is_none() {
             self.send_echo(cx, sender);
         }

@@ -11,7 +11,6 @@
 mod invariants;
 mod master;
 mod member;
-mod reelection;
 mod sets;
 mod view;
 
@@ -22,7 +21,7 @@ pub use view::{InSyncStatus, InSyncView};
 use super::send::Audience;
 use super::{Cx, LinkId, Machine};
 use crate::id::{Epoch, NodeId, ShardId};
-use crate::in_sync::{InSyncSet, Pledge, Stamp};
+use crate::in_sync::{InSyncSet, Stamp};
 use master::MasterState;
 use member::Watch;
 use sets::Backing;
@@ -35,7 +34,6 @@ const LATE_MS: i64 = 200;
 #[derive(Default)]
 pub(crate) struct InSync {
     pub sets: BTreeMap<ShardId, InSyncSet>,
-    pub pledges: Vec<Pledge>,
     /// The number of changes of `sets`, and how many of them are in nodes.conf.
     changes: u64,
     saved_changes: u64,
@@ -59,22 +57,17 @@ pub(crate) struct InSync {
 /// What a node knows about the part of another one. Times are from the steady clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerState {
-    /// It takes part. `None` before its first message.
-    pub knows_sets: Option<bool>,
-    pub knows_reelection: bool,
     /// The newest set of this master that it has saved.
     pub stored: Option<Stamp>,
     /// What came with its last confirmation, and with its last vote.
     store_backing: Option<Backing>,
     pub vote_backing: Option<Backing>,
     /// The epoch of the overdue pledge against this master in its last heartbeat. 0 for none.
-    overdue_epoch: Epoch,
+    pub overdue_epoch: Epoch,
     /// The last proposal to it, and when it was sent.
     proposed: Option<(Stamp, i64)>,
     /// Its proposal, which is answered on the link when so many changes are saved.
     unanswered: Option<(Stamp, LinkId, u64)>,
-    /// When this node has last voted for it.
-    pub pledged_ms: Option<i64>,
     /// Its last echo to this master.
     echo: Option<master::Echo>,
     /// Until when it lets this master serve.
@@ -102,6 +95,17 @@ impl Machine {
     /// Whether the shard of this node is synchronous.
     pub fn is_synchronous(&self) -> bool {
         self.in_sync.as_master.is_some() || self.my_set().is_some()
+    }
+
+    pub(crate) fn is_synchronous_master(&self) -> bool {
+        self.in_sync.as_master.is_some()
+    }
+
+    /// Lets a master that has a new epoch have its set stored again.
+    pub(crate) fn propose_set_again(&mut self) {
+        if let Some(master) = &mut self.in_sync.as_master {
+            (master.has_changed, master.stored) = (true, None);
+        }
     }
 
     /// Whether the dataset has all writes that this node has acknowledged in its synchronous shard.
@@ -157,5 +161,6 @@ impl Machine {
     pub(crate) fn reset_in_sync(&mut self) {
         let InSync { changes, saved_changes, has_started, .. } = self.in_sync;
         self.in_sync = InSync { changes, saved_changes, has_started, ..InSync::default() };
+        self.obligations.end_pledges(|_| true);
     }
 }

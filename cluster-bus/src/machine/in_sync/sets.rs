@@ -31,7 +31,7 @@ impl Machine {
         extensions: &[Extension<'_>],
     ) {
         let node = &self.nodes[sender];
-        if node.in_sync.knows_sets == Some(false)
+        if node.abilities.knows_sets == Some(false)
             && node.is_voter()
             && self.in_sync.sets.contains_key(&node.shard)
             && !self.is_superseded(sender, node.config_epoch, None)
@@ -45,7 +45,7 @@ impl Machine {
             match extension {
                 Extension::Proposal(set) => self.process_proposal(cx, link, sender, set),
                 Extension::KnownSet(set) => self.adopt_set(set),
-                Extension::Pledge(pledge) => self.add_pledge(*pledge),
+                Extension::Pledge(pledge) => self.todo.save |= self.obligations.add_pledge(*pledge),
                 Extension::Overdue(pledge) => {
                     self.nodes[sender].in_sync.overdue_epoch = pledge.epoch;
                     self.todo.failover = true;
@@ -112,7 +112,7 @@ impl Machine {
     }
 
     /// Whether the shard of a master with this epoch has a later master, or a set of one.
-    pub(super) fn has_successor(&self, master: NodeIdx, epoch: Epoch) -> bool {
+    pub(crate) fn has_successor(&self, master: NodeIdx, epoch: Epoch) -> bool {
         let is_replaced = self.nodes.iter().any(|(idx, node)| {
             idx != master
                 && node.config_epoch > epoch
@@ -123,12 +123,12 @@ impl Machine {
         is_replaced || set.is_some_and(|set| set.stamp.epoch > epoch)
     }
 
-    pub(super) fn pledges_against(&self, master: NodeIdx, epoch: Epoch) -> impl Iterator<Item = &Pledge> {
+    pub(crate) fn pledges_against(&self, master: NodeIdx, epoch: Epoch) -> impl Iterator<Item = &Pledge> {
         let node = &self.nodes[master];
         let forbids = move |pledge: &&Pledge| {
             pledge.shard == node.shard && pledge.epoch > epoch && pledge.candidate != node.id
         };
-        self.in_sync.pledges.iter().filter(forbids)
+        self.obligations.pledges().iter().filter(forbids)
     }
 
     /// Whether this node takes another one for a voter that nobody replaces, except for `candidate`.
@@ -136,7 +136,7 @@ impl Machine {
         self.nodes[idx].is_voter() && !self.is_superseded(idx, self.nodes[idx].config_epoch, candidate)
     }
 
-    pub(super) fn has_synchronous_shard(&self) -> bool {
+    pub(crate) fn has_synchronous_shard(&self) -> bool {
         self.in_sync.sets.values().any(|set| !set.members.is_empty())
     }
 
@@ -166,7 +166,7 @@ impl Machine {
     /// Whether a shard with a smaller ID has a candidate, too. If most shards have one, no quorum of voters is backed until
     /// some of them withdraw.
     pub(crate) fn yields_to_other_shard(&self) -> bool {
-        self.in_sync.pledges.iter().any(|pledge| pledge.shard < self.me().shard)
+        self.obligations.pledges().iter().any(|pledge| pledge.shard < self.me().shard)
     }
 
     /// Returns whether a replica is a member, or `None` if the shard of `master` is asynchronous.
@@ -175,57 +175,29 @@ impl Machine {
         (!set.members.is_empty()).then(|| set.members.contains(&self.nodes[replica].id))
     }
 
-    /// Records a vote, and sends the candidate what it must know as a voter. Requires: the vote follows.
-    pub(crate) fn pledge_vote(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, master: NodeIdx) {
-        self.nodes[candidate].in_sync.pledged_ms = Some(cx.steady_ms);
+    /// Sends a candidate what it must know as a voter. Requires: the vote for it follows.
+    pub(crate) fn hand_down_sets(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, master: NodeIdx) {
         let id = self.nodes[candidate].id;
-        self.add_pledge(Pledge { shard: self.nodes[master].shard, candidate: id, epoch: self.current_epoch });
         if !self.in_sync.sets.is_empty() {
             let sets = self.in_sync.sets.values().cloned().map(Extension::KnownSet);
             // The pledges against a master are void if it is re-elected, and would only hinder it otherwise.
             let own_shard = (candidate == master).then_some(self.nodes[master].shard);
             let is_needed = |pledge: &&Pledge| pledge.candidate != id && Some(pledge.shard) != own_shard;
-            let pledges = self.in_sync.pledges.iter().filter(is_needed);
+            let pledges = self.obligations.pledges().iter().filter(is_needed);
             let all =
                 sets.chain(pledges.copied().map(Extension::Pledge)).chain([self.answer(None, Some(id))]);
             self.send_about_sets(cx, candidate, all.collect());
         }
     }
 
-    fn add_pledge(&mut self, pledge: Pledge) {
-        let pledges = &mut self.in_sync.pledges;
-        pledges.retain(|old| old.candidate != pledge.candidate || old.epoch >= pledge.epoch);
-        if pledges.iter().all(|old| old.candidate != pledge.candidate) {
-            pledges.push(pledge);
-            self.todo.save();
-        }
-    }
-
     /// Ends the pledge to a replica that is no candidate, unless it may have won and been replaced. Older messages have a
     /// smaller epoch.
     pub(crate) fn end_pledge(&mut self, sender: NodeIdx, header: &Header<'_>) {
-        self.remove_pledges(|machine, pledge| {
-            let has_lost = header.config_epoch < pledge.epoch || machine.nodes[sender].shard != pledge.shard;
+        let has_ended = self.obligations.end_pledges(|pledge| {
+            let has_lost = header.config_epoch < pledge.epoch || self.nodes[sender].shard != pledge.shard;
             pledge.candidate == header.sender && pledge.epoch <= header.current_epoch && has_lost
         });
-    }
-
-    /// Gives the pledge to a master the epoch in which it has won, which can be that of an earlier request. No set would ever
-    /// show the epoch of the last one.
-    pub(crate) fn settle_pledge(&mut self, header: &Header<'_>) {
-        for pledge in &mut self.in_sync.pledges {
-            if pledge.candidate == header.sender && pledge.epoch <= header.current_epoch {
-                pledge.epoch = pledge.epoch.min(header.config_epoch);
-            }
-        }
-    }
-
-    fn remove_pledges(&mut self, is_over: impl Fn(&Machine, &Pledge) -> bool) {
-        if self.in_sync.pledges.iter().any(|pledge| is_over(self, pledge)) {
-            self.in_sync.pledges =
-                self.in_sync.pledges.iter().copied().filter(|pledge| !is_over(self, pledge)).collect();
-            self.todo.save |= !self.in_sync.sets.is_empty();
-        }
+        self.todo.save |= has_ended && !self.in_sync.sets.is_empty();
     }
 
     /// Forgets the sets of shards without nodes, and pledges that say nothing more. That of a winner stays until a set shows
@@ -233,11 +205,12 @@ impl Machine {
     pub(super) fn prune_sets(&mut self) {
         let nodes = &self.nodes;
         self.in_sync.sets.retain(|shard, _| nodes.iter().any(|(_, node)| node.shard == *shard));
-        self.remove_pledges(|machine, pledge| {
-            let set = machine.in_sync.sets.get(&pledge.shard);
-            machine.nodes.find(&pledge.candidate).is_none()
+        let has_ended = self.obligations.end_pledges(|pledge| {
+            let set = self.in_sync.sets.get(&pledge.shard);
+            self.nodes.find(&pledge.candidate).is_none()
                 || set.is_some_and(|set| set.stamp.epoch >= pledge.epoch)
         });
+        self.todo.save |= has_ended && !self.in_sync.sets.is_empty();
     }
 
     /// Sends a node the set of the shard of `master`, if there is one.
@@ -253,7 +226,7 @@ impl Machine {
     /// node timeout.
     pub(crate) fn election_link(&self, idx: NodeIdx) -> Option<LinkId> {
         let node = &self.nodes[idx];
-        if self.in_sync.sets.is_empty() || node.in_sync.knows_sets != Some(true) {
+        if self.in_sync.sets.is_empty() || node.abilities.knows_sets != Some(true) {
             return self.any_link(idx);
         }
         let heard_ms = |link: &LinkId| self.links.get(*link).map(|link| link.received_ms);
@@ -262,7 +235,8 @@ impl Machine {
 
     /// Sends a node a PONG with these extensions.
     fn send_about_sets(&mut self, cx: &mut Cx<'_>, to: NodeIdx, extensions: Vec<Extension<'static>>) {
-        if let Some(link) = self.election_link(to).filter(|_| self.nodes[to].in_sync.knows_sets == Some(true))
+        if let Some(link) =
+            self.election_link(to).filter(|_| self.nodes[to].abilities.knows_sets == Some(true))
         {
             self.send_heartbeat_with(cx, link, Heartbeat::Pong, extensions);
         }

@@ -247,7 +247,7 @@ fn a_restarted_voter_keeps_its_promises_and_its_open_votes() {
     assert!(again.votes_against(master));
     for (passed_ms, is_bound) in [(promise_ms - 1, true), (1, false)] {
         cx.steady_ms += passed_ms;
-        assert_eq!(again.is_bound_by_promise(&cx, master), is_bound);
+        assert_eq!(again.obligations.has_promised(cx.steady_ms, master), is_bound);
     }
 }
 

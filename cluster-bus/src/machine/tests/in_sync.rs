@@ -93,12 +93,16 @@ fn a_pledge_ends_if_its_candidate_has_won_in_an_earlier_epoch() {
     let winner = &cluster.machines[0];
     let pledge =
         Pledge { shard: winner.me().shard, candidate: winner.my_id(), epoch: winner.current_epoch.next() };
-    cluster.machines[1].in_sync.pledges.push(pledge);
+    cluster.machines[1].obligations.add_pledge(pledge);
     cluster.serve(10);
-    assert_eq!(cluster.machines[1].in_sync.pledges, [pledge], "its messages are from before the request");
+    assert_eq!(
+        cluster.machines[1].obligations.pledges(),
+        [pledge],
+        "its messages are from before the request"
+    );
     cluster.machines[0].current_epoch = pledge.epoch;
     cluster.serve(10);
-    assert_eq!(cluster.machines[1].in_sync.pledges, []);
+    assert_eq!(cluster.machines[1].obligations.pledges(), []);
 }
 
 #[test]
@@ -142,10 +146,10 @@ fn a_proposal_is_repeated_soon() {
     let master = &cluster.machines[0];
     let (shard, epoch) = (master.me().shard, master.current_epoch.next());
     let pledge = Pledge { shard, candidate: cluster.machines[3].my_id(), epoch };
-    cluster.machines[1].in_sync.pledges.push(pledge);
+    cluster.machines[1].obligations.add_pledge(pledge);
     cluster.drop_member();
     assert_eq!(cluster.machines[0].commit_rule().unwrap().awaited, [pledge.candidate]);
-    cluster.machines[1].in_sync.pledges.clear();
+    cluster.machines[1].obligations.end_pledges(|_| true);
     (0..2).for_each(|_| cluster.serve_once(false));
     assert_eq!(cluster.machines[0].commit_rule().unwrap().awaited, []);
 }
@@ -191,7 +195,9 @@ fn the_candidates_of_all_shards_win_one_after_the_other() {
     let pledge_to =
         |m: &Machine| Pledge { shard: m.me().shard, candidate: m.my_id(), epoch: m.current_epoch.next() };
     let pledges: Vec<Pledge> = cluster.machines[3..].iter().map(pledge_to).collect();
-    cluster.machines[..3].iter_mut().for_each(|voter| voter.in_sync.pledges.clone_from(&pledges));
+    cluster.machines[..3]
+        .iter_mut()
+        .for_each(|voter| pledges.iter().for_each(|pledge| _ = voter.obligations.add_pledge(*pledge)));
     for at in 3..6 {
         cluster.call(at, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
     }
@@ -206,7 +212,7 @@ fn lose_candidate(mut cluster: Cluster, voters: &[usize]) -> Cluster {
     let pledge = Pledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
     for &voter in voters {
         cluster.machines[voter].current_epoch = pledge.epoch;
-        cluster.machines[voter].in_sync.pledges.push(pledge);
+        cluster.machines[voter].obligations.add_pledge(pledge);
     }
     cluster
 }
@@ -218,7 +224,10 @@ fn a_master_is_reelected_until_no_voter_has_a_pledge_to_its_lost_candidate() {
         (0..10).for_each(|_| cluster.serve_once(false));
         let rule = cluster.machines[0].commit_rule();
         assert_eq!(rule, Some(&CommitRule { awaited: Vec::new(), is_stored: true }), "{voters:?}");
-        assert!(cluster.machines[..3].iter().all(|voter| voter.in_sync.pledges.is_empty()), "{voters:?}");
+        assert!(
+            cluster.machines[..3].iter().all(|voter| voter.obligations.pledges().is_empty()),
+            "{voters:?}"
+        );
     }
 }
 
@@ -254,7 +263,7 @@ fn the_lost_candidate_of_an_asynchronous_shard_does_not_block_later_elections() 
     let pledge = Pledge { shard: lost.me().shard, candidate: lost.my_id(), epoch: lost.current_epoch.next() };
     for voter in &mut cluster.machines[..3] {
         voter.current_epoch = pledge.epoch;
-        voter.in_sync.pledges.push(pledge);
+        voter.obligations.add_pledge(pledge);
     }
     cluster.serve(60);
     cluster.stop(0);
@@ -279,7 +288,7 @@ fn no_master_is_reelected_beside_a_node_of_an_older_release() {
     let is_saved = |m: &Machine| m.nodes_conf_text().contains("allKnowReelection");
     assert!(is_saved(&cluster.machines[0]));
     let idx = cluster.machines[0].nodes.find(&cluster.machines[3].my_id()).unwrap();
-    cluster.machines[0].nodes[idx].in_sync.knows_reelection = false;
+    cluster.machines[0].nodes[idx].abilities.knows_reelection = false;
     (0..10).for_each(|_| cluster.serve_once(false));
     assert!(!cluster.logged(0, "Starting a failover election") && !is_saved(&cluster.machines[0]));
 }

@@ -179,7 +179,7 @@ impl Machine {
     fn notice_stock_successor(&mut self, cx: &Cx<'_>, at: usize, sender: NodeIdx) {
         let entry = &self.transfers.entries[at];
         let stage = entry.transfer.stage;
-        if self.nodes[sender].knows_transfers
+        if self.nodes[sender].abilities.knows_transfers
             || entry.transfer.has_stock_peer
             || !(matches!(stage, Stage::Released | Stage::Prepared) || self.awaits_source(entry))
             || self.peer_of(&entry.transfer) != Some(sender)

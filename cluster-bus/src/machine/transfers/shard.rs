@@ -51,7 +51,7 @@ impl Machine {
 
     /// Replaces the migrations of this replica by those of its master, and confirms them.
     fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<Transfer>) {
-        if !self.nodes[master].is_balas {
+        if !self.nodes[master].abilities.is_balas {
             // It does not tell which slots it imports key by key.
             self.transfers.discarded = Default::default();
         }

@@ -1,4 +1,4 @@
-//! A master whose candidate has disappeared stands for election itself. Its new epoch makes the pledges to that one void.
+//! A master whose candidate has disappeared stands for election itself. Its new epoch voids the votes for the candidate.
 //!
 //! ```text
 //!  master                                   voters
@@ -12,16 +12,27 @@
 //! no full sync, and makes no node intact. So a re-elected master can go on with the acknowledgements that it has. In an
 //! asynchronous shard, a winner accepts no write without a lease, for which it needs one of these voters.
 
+use super::node::{Node, NodeIdx};
+use super::send::Audience;
+use super::vote::MEMBER_VOTE_MS;
+use super::{Cx, Machine};
 use crate::in_sync::Pledge;
-use crate::machine::node::{Node, NodeIdx};
-use crate::machine::send::Audience;
-use crate::machine::vote::MEMBER_VOTE_MS;
-use crate::machine::{Cx, Machine};
 
-/// A stock winner needs no lease, and one of release 0.1.0 could not be elected again. Both the master and the voters check
-/// this, because a node that has restarted cannot tell.
+/// What the votes for a lost candidate keep its master from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reelection {
+    /// The voters store no in-sync set of this master.
+    ToStoreSet,
+    /// The votes of this master do not count in the elections of synchronous shards.
+    ToVote,
+    /// The voters grant this master no lease for two node timeouts. Redis would have held no election so early.
+    ToGetLease,
+}
+
+/// Whether a node that has won unnoticed can be made a replica without loss. A stock node cannot, because it accepts writes
+/// without a lease. The voters check this too, because a master that has restarted has not heard from the node.
 fn can_step_down(winner: &Node) -> bool {
-    winner.in_sync.knows_reelection || !winner.seen_alive
+    winner.abilities.knows_reelection || !winner.seen_alive
 }
 
 impl Machine {
@@ -29,43 +40,42 @@ impl Machine {
     pub(crate) fn overdue_pledge(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<Pledge> {
         let node = &self.nodes[master];
         let pledge = self.pledges_against(master, node.config_epoch).max_by_key(|pledge| pledge.epoch)?;
-        let candidate = &self.nodes[self.nodes.find(&pledge.candidate)?];
-        let is_overdue = candidate.in_sync.pledged_ms.is_none_or(|ms| cx.steady_ms - ms >= MEMBER_VOTE_MS);
+        let candidate = self.nodes.find(&pledge.candidate)?;
+        let is_overdue = !self.obligations.has_voted_after(candidate, cx.steady_ms - MEMBER_VOTE_MS);
         let is_in_office = node.is_master() && !self.has_successor(master, node.config_epoch);
-        (is_overdue && is_in_office && can_step_down(candidate)).then_some(*pledge)
-    }
-
-    /// Whether this master has voted for one of its replicas, which has not withdrawn.
-    pub(crate) fn has_voted_for_successor(&self) -> bool {
-        self.pledges_against(self.me, self.me().config_epoch).next().is_some()
+        (is_overdue && is_in_office && can_step_down(&self.nodes[candidate])).then_some(*pledge)
     }
 
     /// Whether this node has voted to re-elect the predecessor of `master`, which can still win with that vote.
     pub(crate) fn votes_for_predecessor(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
-        let is_recent = |pledged_ms| cx.steady_ms - pledged_ms < self.config.manual_failover_timeout_ms;
+        let since_ms = cx.steady_ms - self.config.manual_failover_timeout_ms;
         self.pledges_against(master, self.nodes[master].config_epoch)
             .filter_map(|pledge| self.nodes.find(&pledge.candidate))
-            .any(|idx| {
-                self.nodes[idx].is_master() && self.nodes[idx].in_sync.pledged_ms.is_some_and(is_recent)
-            })
+            .any(|idx| self.nodes[idx].is_master() && self.obligations.has_voted_after(idx, since_ms))
     }
 
-    /// Whether this master must be re-elected, and may win.
-    pub(crate) fn needs_reelection(&self, cx: &Cx<'_>) -> bool {
-        if self.is_in_manual_failover() {
-            return self.is_outbidding_replica(cx);
-        }
-        let epoch = self.me().config_epoch;
-        let is_opposed = || {
-            self.overdue_pledge(cx, self.me).is_some()
-                || self.nodes.iter().any(|(_, node)| node.is_voter() && node.in_sync.overdue_epoch > epoch)
+    /// Returns why this master must be re-elected, if it may win.
+    pub(super) fn needs_reelection(&self, cx: &Cx<'_>) -> Option<Reelection> {
+        let reason = if self.is_synchronous_master() {
+            Reelection::ToStoreSet
+        } else if self.needs_backing_as_voter() {
+            Reelection::ToVote
+        } else if self.lacks_only_a_lease(cx) {
+            Reelection::ToGetLease
+        } else {
+            return None;
         };
-        let is_for_sets = self.in_sync.as_master.is_some() || self.needs_backing_as_voter();
-        (is_for_sets && self.all_know_reelection() || self.lacks_only_a_lease(cx))
+        let epoch = self.me().config_epoch;
+        let is_opposed = self.overdue_pledge(cx, self.me).is_some()
+            || self.nodes.iter().any(|(_, node)| node.is_voter() && node.in_sync.overdue_epoch > epoch);
+        let concerns_sets = reason == Reelection::ToStoreSet || self.has_synchronous_shard();
+        let may_win = is_opposed
+            && !self.is_in_manual_failover()
             && !self.is_in_doubt()
-            && is_opposed()
             && !self.has_successor(self.me, epoch)
             && self.has_voters_for_sets()
+            && (!concerns_sets || self.all_know_reelection());
+        may_win.then_some(reason)
     }
 
     /// Whether this asynchronous master has all data of its shard, and would accept writes if it had a lease.
@@ -79,17 +89,16 @@ impl Machine {
             && self.can_outbid_winner()
     }
 
-    /// Whether this master is asynchronous and stays, and a winner that the voters have not heard of cannot have accepted a
-    /// write.
-    pub(crate) fn can_outbid_winner(&self) -> bool {
-        let grants_leases =
-            |(idx, node): (NodeIdx, &Node)| idx == self.me || !node.is_voter() || node.lease.grants_leases;
+    /// Whether a winner that the voters have not heard of cannot have accepted a write, and this master is not shutting down.
+    fn can_outbid_winner(&self) -> bool {
+        let grants_leases = |(idx, node): (NodeIdx, &Node)| {
+            idx == self.me || !node.is_voter() || node.abilities.grants_leases
+        };
         !self.is_synchronous()
             && !self.handover.is_leaving()
             && self.needs_lease()
             && self.nodes.iter().all(grants_leases)
             && self.shard_peers().all(can_step_down)
-            && (!self.has_synchronous_shard() || self.all_know_reelection())
     }
 
     /// Whether this asynchronous master needs backing, for the elections of other shards. A winner in its shard serves at once, so
@@ -100,20 +109,17 @@ impl Machine {
             && self.me().replicas.iter().any(|&idx| self.nodes[idx].is_failed())
     }
 
-    /// An older node would not keep the invariant as a winner, nor the pledge to a master as a voter.
+    /// Whether no node is stock or too old for re-elections. As a winner, such a node would break the invariant.
     pub(crate) fn all_know_reelection(&self) -> bool {
         self.nodes
             .iter()
-            .all(|(idx, node)| idx == self.me || node.in_handshake() || node.in_sync.knows_reelection)
+            .all(|(idx, node)| idx == self.me || node.in_handshake() || node.abilities.knows_reelection)
     }
 
     /// Requires: this master has its new epoch.
     pub(crate) fn continue_as_master(&mut self, cx: &mut Cx<'_>) {
         self.election.forget();
-        self.in_sync
-            .as_master
-            .iter_mut()
-            .for_each(|master| (master.has_changed, master.stored) = (true, None));
+        self.propose_set_again();
         self.todo.save_and_update();
         self.todo.save_and_sync();
         self.broadcast_pong(cx, Audience::Everybody);

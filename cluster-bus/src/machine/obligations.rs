@@ -1,0 +1,244 @@
+//! What a voter has committed itself to, and whether that lets it vote.
+//!
+//! | obligation | made by | forbids | ends |
+//! |---|---|---|---|
+//! | promise | granting a [lease](super::lease) | a vote for a replica of that master | with time |
+//! | open vote | a vote | a lease for that master, and a vote for a rival | with the election |
+//! | pledge | a vote | storing an [in-sync set](super::in_sync) of that master | when the result is known |
+//!
+//! **Invariant:** a master votes once per epoch.
+//!
+//! **Invariant:** except in a manual failover, it supports one node of a shard at a time: the master or one candidate. A
+//! request that would break this waits.
+
+use super::node::NodeIdx;
+use crate::id::{Epoch, NodeId};
+use crate::in_sync::Pledge;
+use crate::wire::Message;
+use std::collections::BTreeMap;
+
+/// A vote with which a candidate can still win.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OpenVote {
+    pub candidate: NodeIdx,
+    /// The master that the candidate would replace.
+    pub master: NodeIdx,
+    pub epoch: Epoch,
+    /// When its election is over at the latest.
+    pub until_ms: i64,
+}
+
+/// A vote request that the roles and the slots allow.
+#[derive(Clone, Copy)]
+pub(crate) struct Request {
+    pub master: NodeIdx,
+    pub pledge: Pledge,
+    pub writer: OldWriter,
+    /// For how long the vote stays open.
+    pub lasts_ms: i64,
+}
+
+/// Whether the master can still accept writes that the candidate lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OldWriter {
+    /// That does not matter in a manual failover or a re-election. The vote waits for nothing, and does not stay open.
+    Irrelevant,
+    /// Its process has ended, or it acknowledges nothing without the candidate.
+    Stopped,
+    /// It stops before the promise to it ends.
+    Leased,
+    /// It uses no lease, and has not had the time to notice its failure.
+    Stopping,
+}
+
+/// Why a candidate gets no vote.
+pub(crate) struct Denial {
+    pub reason: String,
+    /// The owner of a slot whose epoch is greater than the candidate knows.
+    pub newer_owner: Option<NodeIdx>,
+}
+
+impl Denial {
+    pub fn new(reason: impl Into<String>) -> Denial {
+        Denial { reason: reason.into(), newer_owner: None }
+    }
+}
+
+pub(crate) enum Decision {
+    /// The vote is recorded, and must be on disk before it is sent.
+    Grant(Request),
+    Postpone,
+    Deny(Denial),
+}
+
+/// All times are from the steady clock.
+#[derive(Default)]
+pub(crate) struct Obligations {
+    last_vote_epoch: Epoch,
+    /// For each master, the end of the promise to it.
+    promises: BTreeMap<NodeIdx, i64>,
+    open: Vec<OpenVote>,
+    pledges: Vec<Pledge>,
+    /// For each candidate, when this process last voted for it.
+    voted_ms: BTreeMap<NodeIdx, i64>,
+    /// Requests that wait, as complete messages.
+    postponed: Vec<(NodeIdx, Box<[u8]>)>,
+}
+
+impl Obligations {
+    /// Continues with what nodes.conf has.
+    pub fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<Pledge>) -> Obligations {
+        Obligations { last_vote_epoch, open, pledges, ..Obligations::default() }
+    }
+
+    /// Answers the request of `candidate` for a vote in the current `epoch`. It replaces an earlier request that waits.
+    pub fn decide(
+        &mut self,
+        now_ms: i64,
+        epoch: Epoch,
+        candidate: NodeIdx,
+        request: Result<Request, Denial>,
+        message: &[u8],
+    ) -> Decision {
+        self.drop_request(candidate);
+        if self.last_vote_epoch >= epoch {
+            return Decision::Deny(Denial::new(format!("already voted for epoch {epoch}")));
+        }
+        let request = match request {
+            Ok(request) => request,
+            Err(denial) => return Decision::Deny(denial),
+        };
+        let master = request.master;
+        let has_rival = self.open.iter().any(|vote| vote.master == master && vote.candidate != candidate);
+        let must_wait = match request.writer {
+            OldWriter::Irrelevant => false,
+            OldWriter::Stopped => has_rival,
+            OldWriter::Leased => has_rival || self.has_promised(now_ms, master),
+            OldWriter::Stopping => true,
+        };
+        if must_wait {
+            self.postponed.push((candidate, message.into()));
+            return Decision::Postpone;
+        }
+        if request.writer != OldWriter::Irrelevant {
+            self.open.retain(|vote| vote.candidate != candidate);
+            self.open.push(OpenVote { candidate, master, epoch, until_ms: now_ms + request.lasts_ms });
+        }
+        self.last_vote_epoch = epoch;
+        self.voted_ms.insert(candidate, now_ms);
+        self.add_pledge(request.pledge);
+        Decision::Grant(request)
+    }
+
+    pub fn last_vote_epoch(&self) -> Epoch {
+        self.last_vote_epoch
+    }
+
+    /// Gives no vote up to this epoch.
+    pub fn abstain_until(&mut self, epoch: Epoch) {
+        self.last_vote_epoch = self.last_vote_epoch.max(epoch);
+    }
+
+    /// Whether this process has voted for `candidate` after this time.
+    pub fn has_voted_after(&self, candidate: NodeIdx, since_ms: i64) -> bool {
+        self.voted_ms.get(&candidate).is_some_and(|at_ms| *at_ms > since_ms)
+    }
+
+    /// Promises a master to vote for none of its replicas until `until_ms`. It relies on no earlier promise after `limit_ms`.
+    pub fn promise(&mut self, master: NodeIdx, until_ms: i64, limit_ms: i64) {
+        let end_ms = self.promises.entry(master).or_insert(until_ms);
+        *end_ms = (*end_ms).clamp(until_ms, limit_ms);
+    }
+
+    /// Ends the promise to a master that uses no leases.
+    pub fn end_promise(&mut self, master: NodeIdx) {
+        self.promises.remove(&master);
+    }
+
+    pub fn has_promised(&self, now_ms: i64, master: NodeIdx) -> bool {
+        self.promises.get(&master).is_some_and(|until_ms| now_ms < *until_ms)
+    }
+
+    pub fn open_votes(&self) -> &[OpenVote] {
+        &self.open
+    }
+
+    /// Forgets the votes that `is_over` selects, and returns whether there were any.
+    pub fn close_votes(&mut self, is_over: impl Fn(&OpenVote) -> bool) -> bool {
+        self.open.extract_if(.., |vote| is_over(vote)).count() > 0
+    }
+
+    pub fn waiting_candidates(&self) -> impl Iterator<Item = NodeIdx> {
+        self.postponed.iter().map(|(candidate, _)| *candidate)
+    }
+
+    /// Removes the requests that wait, so that they can be decided again.
+    pub fn take_requests(&mut self) -> Vec<(NodeIdx, Box<[u8]>)> {
+        std::mem::take(&mut self.postponed)
+    }
+
+    pub fn drop_request(&mut self, candidate: NodeIdx) {
+        self.postponed.retain(|(other, _)| *other != candidate);
+    }
+
+    /// Forgets the request and the vote of a candidate that has given up in this epoch. Returns whether a vote was open.
+    pub fn note_withdrawal(&mut self, candidate: NodeIdx, epoch: Epoch) -> bool {
+        let is_newer = |request: Message<'_>| request.header.current_epoch > epoch;
+        self.postponed
+            .retain(|(other, request)| *other != candidate || Message::decode(request).is_ok_and(is_newer));
+        self.close_votes(|vote| vote.candidate == candidate && vote.epoch <= epoch)
+    }
+
+    pub fn pledges(&self) -> &[Pledge] {
+        &self.pledges
+    }
+
+    /// Keeps a pledge if it is the newest one to its candidate, and returns whether it is.
+    pub fn add_pledge(&mut self, pledge: Pledge) -> bool {
+        self.pledges.retain(|old| old.candidate != pledge.candidate || old.epoch >= pledge.epoch);
+        let is_new = self.pledges.iter().all(|old| old.candidate != pledge.candidate);
+        self.pledges.extend(is_new.then_some(pledge));
+        is_new
+    }
+
+    /// Gives the pledge to a master the epoch in which it has won, which can be that of an earlier request. No set would ever
+    /// show the epoch of the last one.
+    pub fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
+        for pledge in &mut self.pledges {
+            if pledge.candidate == winner && pledge.epoch <= current_epoch {
+                pledge.epoch = pledge.epoch.min(won_in);
+            }
+        }
+    }
+
+    /// Forgets the pledges that `is_over` selects, and returns whether there were any.
+    pub fn end_pledges(&mut self, is_over: impl Fn(&Pledge) -> bool) -> bool {
+        self.pledges.extract_if(.., |pledge| is_over(pledge)).count() > 0
+    }
+
+    pub fn forget_node(&mut self, idx: NodeIdx) {
+        self.open.retain(|vote| vote.candidate != idx && vote.master != idx);
+        self.drop_request(idx);
+        self.promises.remove(&idx);
+        self.voted_ms.remove(&idx);
+    }
+
+    pub fn assert_invariants(&self) {
+        for (at, vote) in self.open.iter().enumerate() {
+            debug_assert!(
+                vote.epoch <= self.last_vote_epoch,
+                "the epoch of an open vote can get another vote"
+            );
+            let is_only = self.open[..at].iter().all(|other| other.candidate != vote.candidate);
+            debug_assert!(is_only, "a candidate has two open votes");
+        }
+        for (at, pledge) in self.pledges.iter().enumerate() {
+            let is_only = self.pledges[..at].iter().all(|other| other.candidate != pledge.candidate);
+            debug_assert!(is_only, "the candidate of {pledge} has two pledges");
+        }
+        for (at, candidate) in self.waiting_candidates().enumerate() {
+            let is_only = self.waiting_candidates().take(at).all(|other| other != candidate);
+            debug_assert!(is_only, "two requests of one candidate wait");
+        }
+    }
+}
