@@ -84,12 +84,15 @@ impl Term {
     }
 }
 
+/// Whether one of these terms counts.
+fn counts(terms: &[Term]) -> bool {
+    terms.iter().any(|term| !term.is_provisional)
+}
+
 impl Lineage {
     /// Returns how this dataset relates to `other`.
     pub fn compare(&self, other: &Lineage) -> Relation {
-        let counts = |terms: &[Term]| terms.iter().any(|term| !term.is_provisional);
-        let mut newest_first = self.terms.iter().enumerate().rev();
-        let fork = newest_first.find_map(|(own, term)| Some((own, other.find(&term.replid)?)));
+        let fork = self.fork(other);
         let (has_more, has_less) = match fork {
             None => (counts(&self.terms), counts(&other.terms)),
             Some((own, others)) => {
@@ -124,6 +127,21 @@ impl Lineage {
             (Relation::Unrelated, _) => !master.has_keys,
             (Relation::Equal | Relation::Behind | Relation::Diverged, _) => false,
         }
+    }
+
+    /// Whether this dataset is that of a later master than the restarted `master`. That one may still have writes which it
+    /// had not sent before it was replaced.
+    pub fn succeeds(&self, master: &Lineage) -> bool {
+        master.is_provisional()
+            && master.start == Start::Own
+            && self
+                .fork(master)
+                .is_some_and(|(own, its)| counts(&self.terms[own + 1..]) && !counts(&master.terms[its + 1..]))
+    }
+
+    /// Returns the indexes of the newest common term, in this lineage and in the other.
+    fn fork(&self, other: &Lineage) -> Option<(usize, usize)> {
+        self.terms.iter().enumerate().rev().find_map(|(own, term)| Some((own, other.find(&term.replid)?)))
     }
 
     /// Whether the newest term is provisional.
@@ -246,6 +264,19 @@ mod tests {
             let found =
                 [true, false].map(|was_linked| lineage(replica).outranks(&lineage(master), was_linked));
             assert_eq!(found, [if_linked, if_restarted], "{replica} and {master}");
+        }
+    }
+
+    #[test]
+    fn a_successor_is_recognized_although_its_predecessor_has_further_writes() {
+        for (master, expected) in
+            [("a:6,c:6?", true), ("a:6,c:7", false), ("a:6,c:7,d:7?", false), ("x:6,c:6?", false)]
+        {
+            assert_eq!(
+                lineage("own 1 a:5,b:9").succeeds(&lineage(&format!("own 1 {master}"))),
+                expected,
+                "{master}"
+            );
         }
     }
 

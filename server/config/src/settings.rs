@@ -83,6 +83,11 @@ impl Settings {
         self.maxclients + added.min(ADMINISTRATORS_MAX)
     }
 
+    /// Whether there are save points or an AOF.
+    pub fn persists(&self) -> bool {
+        self.appendonly || !self.save.is_empty()
+    }
+
     pub fn syncs_each_write(&self) -> bool {
         self.appendonly && self.appendfsync == AppendFsync::Always
     }

@@ -46,7 +46,12 @@ impl<'p> Peer<'p> {
         if settings.masterauth.is_empty() {
             return Ok(None);
         }
-        let (user, password) = (bytes_of(&settings.masteruser), bytes_of(&settings.masterauth));
+        self.log_in_as(&settings.masteruser, &settings.masterauth)
+    }
+
+    /// Logs in, as the default user if `user` is empty. Returns the reply if the peer refuses that.
+    pub fn log_in_as(&mut self, user: &str, password: &str) -> io::Result<Option<String>> {
+        let (user, password) = (bytes_of(user), bytes_of(password));
         let words = [&b"AUTH"[..], &user, &password].into_iter().filter(|word| !word.is_empty());
         let reply = self.ask(&Vec::from_iter(words))?;
         // A server that does not know AUTH repeats its arguments.

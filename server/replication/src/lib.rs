@@ -28,6 +28,7 @@ mod pings;
 mod record;
 mod record_file;
 mod recorder;
+mod roll_call;
 mod stream;
 mod target;
 mod transfer;
@@ -39,7 +40,7 @@ pub use failover::FailoverPlan;
 pub use in_sync::CommitRule;
 pub use log_entries::{EntryKind, LogEntry, all_entries};
 pub use master::{Replica, replica_label};
-pub use master_check::{CAPABILITY, CAPABLE_REPLY, READS_RDB_17};
+pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
 pub use target::Master;
 pub use watched::Watched;
 
@@ -92,6 +93,10 @@ pub struct Replication {
     /// The time from which `repl-backlog-ttl` counts, by [`clock::steady_ms`].
     backlog_used_ms: AtomicI64,
     watched: Option<Mutex<sentinel::Watch>>,
+    /// The `roll-call` thread is running.
+    is_in_roll_call: AtomicBool,
+    /// See [`Watched::note_login`].
+    shares_password: AtomicBool,
     recorder: recorder::Recorder,
     pub in_sync: in_sync::InSync,
     dialects: dialects::ReplicaDialects,
@@ -126,6 +131,8 @@ pub enum LinkState {
 impl Replication {
     pub fn new(disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
         let recorder = recorder::Recorder::open(&disk.data.config);
+        let configured =
+            disk.data.settings().replicaof.as_ref().map(|(host, port)| sentinel::Address::new(host, *port));
         Replication {
             watched: watched::new_watch(&disk.data.config, recorder.saved_rules()).map(Mutex::new),
             data: disk.data.clone(),
@@ -137,7 +144,7 @@ impl Replication {
             feeds: ArcSwap::default(),
             has_replicas: AtomicBool::new(false),
             sent_offset: AtomicU64::new(0),
-            target: PartMutex::default(),
+            target: PartMutex::new(Target::after(&recorder.last, configured)),
             target_changed: Condvar::new(),
             link: AtomicU64::new(0),
             master_io_ms: AtomicI64::new(0),
@@ -146,6 +153,8 @@ impl Replication {
             ever_synced: AtomicBool::new(false),
             catches_up_at: AtomicU64::new(0),
             backlog_used_ms: AtomicI64::new(clock::steady_ms()),
+            shares_password: AtomicBool::new(recorder.last.shares_password),
+            is_in_roll_call: AtomicBool::new(false),
             recorder,
             in_sync: Default::default(),
             dialects: Default::default(),

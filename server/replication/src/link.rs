@@ -1,10 +1,12 @@
 //! The replica's side of replication: the thread that connects to the master.
 
-use crate::master_check::{CAPABILITY, CAPABLE_REPLY, READS_RDB_17, Verdict};
+use crate::master_check::{
+    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17, Verdict,
+};
 use crate::target::{Consent, Master, Target};
 use crate::transfer::{FileFault, FullSync};
 use crate::{LinkState, Replication};
-use config::strerror;
+use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
 use protocol::lineage::Lineage;
@@ -100,6 +102,24 @@ enum Psync {
 
 pub(crate) fn fault(text: impl Into<String>) -> io::Error {
     io::Error::other(text.into())
+}
+
+/// Tells a master the address at which this node can be reached.
+pub(crate) fn announce_address(wire: &mut Peer<'_>, settings: &Settings) -> io::Result<()> {
+    let port = match settings.replica_announce_port {
+        0 if settings.tls.replication && settings.tls.port != 0 => settings.tls.port,
+        0 => settings.port,
+        port => port,
+    };
+    let port = port.to_string();
+    let answer = wire.ask(&[b"REPLCONF", b"listening-port", port.as_bytes()])?;
+    if answer.starts_with('-') {
+        log::notice(&format!("(Non critical) Master does not understand REPLCONF listening-port: {answer}"));
+    }
+    if !settings.replica_announce_ip.is_empty() {
+        wire.ask(&[b"REPLCONF", b"ip-address", settings.replica_announce_ip.as_bytes()])?;
+    }
+    Ok(())
 }
 
 impl LinkAttempt<'_> {
@@ -206,26 +226,19 @@ impl LinkAttempt<'_> {
             return Err(fault(format!("Error reply to PING from master: '{pong}'")));
         }
         self.log_step("Master replied to PING, replication can continue...");
-        if let Some(refusal) = wire.log_in(&settings)? {
+        let refusal = if pong.starts_with("-NOAUTH") && self.replication.logs_in_with_own_password(&settings)
+        {
+            wire.log_in_as("", &settings.requirepass)?
+        } else {
+            wire.log_in(&settings)?
+        };
+        if let Some(refusal) = refusal {
             return Err(fault(format!("Unable to AUTH to MASTER: {refusal}")));
         }
-        let port = match settings.replica_announce_port {
-            0 if settings.tls.replication && settings.tls.port != 0 => settings.tls.port,
-            0 => settings.port,
-            port => port,
-        };
-        let port = port.to_string();
-        let answer = wire.ask(&[b"REPLCONF", b"listening-port", port.as_bytes()])?;
-        if answer.starts_with('-') {
-            log::notice(&format!(
-                "(Non critical) Master does not understand REPLCONF listening-port: {answer}"
-            ));
-        }
-        if !settings.replica_announce_ip.is_empty() {
-            wire.ask(&[b"REPLCONF", b"ip-address", settings.replica_announce_ip.as_bytes()])?;
-        }
-        let capabilities = ["eof", "psync2", CAPABILITY, READS_RDB_17]
+        announce_address(wire, &settings)?;
+        let capabilities = ["eof", "psync2", CAPABILITY, READS_RDB_17, KNOWS_STOP_MARK]
             .into_iter()
+            .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
             .chain(protocol::Module::ALL.map(protocol::Module::name));
         let words = std::iter::once("REPLCONF").chain(capabilities.flat_map(|name| ["capa", name]));
         let answer = wire.ask(&words.map(str::as_bytes).collect::<Vec<_>>())?;

@@ -8,7 +8,11 @@ use persistence::Dialect;
 use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, Request, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use threads::ExclusiveProof;
 use write_log::{Backlog, Cursor, WriteLog};
+
+/// The last bytes from a master that is stopped in order. They begin a command that never ends, so they have no offset.
+pub(crate) const STOP_MARK: &[u8] = b"*0";
 
 /// The progress of a replica's full sync. After a partial resync, it is online immediately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
@@ -45,6 +49,7 @@ pub struct Replica {
     pub snapshot_only: bool,
     /// The dialect whose commands it has. `None` if it is not a stock server.
     pub(crate) dialect: Option<Dialect>,
+    knows_stop_mark: bool,
 }
 
 impl Replica {
@@ -137,6 +142,7 @@ impl Replication {
             acknowledges,
             snapshot_only: handshake.snapshot_only,
             dialect: self.dialects.of_stream(&handshake, &address),
+            knows_stop_mark: handshake.knows_stop_mark,
         };
         let (feed, dialect) = (Arc::new(Feed::new(conn.session.id, socket, cursor)), replica.dialect);
         let mut replicas = self.replicas.lock();
@@ -150,10 +156,20 @@ impl Replication {
             self.data.offer_history();
         } else {
             self.data.share_history();
+            self.recorder.note_replica(&address, !handshake.persists_nothing);
         }
         self.recorder.ring();
         conn.session.flags.insert(SessionFlags::REPLICA);
         conn.feed = Some(feed);
+    }
+
+    /// Tells the replicas that have the whole log that this process ends in order.
+    pub(crate) fn announce_stop(&self, _: ExclusiveProof<'_>) {
+        for feed in self.feeds.load().iter() {
+            if self.replicas.lock().get(&feed.client).is_some_and(|replica| replica.knows_stop_mark) {
+                feed.end_with(&self.data.log, STOP_MARK);
+            }
+        }
     }
 
     /// Frees the backlog of a master that has had no replica for `repl-backlog-ttl`. Writes still get offsets, so the

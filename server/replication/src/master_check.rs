@@ -25,6 +25,10 @@ use std::sync::atomic::Ordering;
 pub const CAPABILITY: &str = "balas";
 /// Follows [`CAPABILITY`] if the replica reads the dialect of Redis 8.12.
 pub const READS_RDB_17: &str = "balas-rdb-17";
+/// The capability of a replica that tells an orderly stop of its master from a crash.
+pub const KNOWS_STOP_MARK: &str = "balas-stop";
+/// A replica without save points and without an AOF sends this as a capability.
+pub const PERSISTS_NOTHING: &str = "balas-no-files";
 /// The reply of a master that knows [`CAPABILITY`].
 pub const CAPABLE_REPLY: &str = "OK balas";
 /// The maximum length of a reply to a question about the master.
@@ -200,7 +204,11 @@ impl LinkAttempt<'_> {
         let (has_history, is_restored) = (target.has_history(), own.start == Start::Restored);
         if target.consent != Consent::Given {
             let may_refuse = is_restored || has_history && can_take_over;
-            if may_refuse && own.outranks(master, replication.ever_synced.load(Ordering::Relaxed)) {
+            // Outside a cluster, a configuration file can make a master the replica of its predecessor.
+            let is_successor = target.was_master && self.master.node_id.is_none() && own.succeeds(master);
+            if may_refuse
+                && (is_successor || own.outranks(master, replication.ever_synced.load(Ordering::Relaxed)))
+            {
                 let refused = Consent::Refused { replid: replid.to_owned() };
                 if std::mem::replace(&mut target.consent, refused) == Consent::Unasked {
                     self.log_refusal(is_restored, master);
@@ -209,13 +217,14 @@ impl LinkAttempt<'_> {
             }
             target.consent = Consent::Unasked;
         }
+        target.was_master = false;
         let is_backup = matches!(own.start, Start::Replaced | Start::Restored);
         let gives_up_writes =
             has_history && !matches!(own.compare(master), Relation::Equal | Relation::Behind);
         let is_due = own.has_keys && (is_backup || gives_up_writes) && !target.has_kept_files;
         target.has_kept_files |= is_due;
         drop(target);
-        if is_due && replication.keeps_record() {
+        if is_due && (replication.keeps_record() || replication.recorder.last.rules.is_some()) {
             self.keep_files(is_backup);
         }
         Ok(())

@@ -2,12 +2,14 @@
 //! Only nodes of a cluster and servers that Sentinels watch keep one. `docs/internals/formats.md` describes its lines.
 
 use protocol::lineage::{Lineage, Start, Term};
-use sentinel::RestartRules;
+use sentinel::{Address, RestartRules};
 use std::fmt;
 use store::Files;
 
 const FIRST_LINE: &str = "balas-record 1";
 const LAST_LINE: &str = "end";
+/// The length of each list of addresses.
+pub(crate) const ADDRESSES_MAX: usize = 6;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Record {
@@ -29,6 +31,22 @@ pub(crate) struct Record {
     pub empty_at: Option<Term>,
     /// The Unix time at which this node last served as a master, if it has not copied another one since.
     pub served_ms: Option<i64>,
+    /// This node is a master, or was one and has accepted no other since.
+    pub was_master: bool,
+    /// No replica was connected when this master was stopped, so none can have replaced it early.
+    pub was_alone: bool,
+    /// Neither this master nor one of its replicas persists its data.
+    pub is_cache: bool,
+    /// The size and the time of the RDB file that a full sync has left on a node without persistence.
+    pub sync_file: Option<String>,
+    /// This node has no persistence, and its dataset has not changed since the RDB file was saved.
+    pub is_unchanged: bool,
+    /// The masters that this server has followed under Sentinel, the earliest first.
+    pub masters: Vec<Address>,
+    /// The last replicas of a server under Sentinel, which the log names if it waits for them.
+    pub replicas: Vec<Address>,
+    /// See [`Watched::note_login`](super::Watched::note_login).
+    pub shares_password: bool,
 }
 
 /// How a process has ended.
@@ -95,6 +113,12 @@ impl Record {
         Restart { lineage, is_provisional, is_complete: is_complete && !self.may_lack_data }
     }
 
+    /// Whether an RDB file has the last dataset of a node without persistence, because SAVE or BGSAVE has just written it.
+    pub(crate) fn is_last_dataset(&self, files: &Files) -> bool {
+        let is_newer_than_record = self.end == End::Open && self.point_of(files) != self.files_at;
+        self.end == End::Saved || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
+    }
+
     /// Whether the AOF of a process that has crashed was cut or edited since. Other files show that by their point.
     pub(crate) fn was_aof_changed(&self, files: &Files) -> bool {
         self.end == End::Open && matches!(files, Files::Aof { is_damaged: true, .. })
@@ -138,6 +162,8 @@ impl Record {
     pub(crate) fn parse(text: &str) -> Option<Record> {
         let body = text.strip_prefix(FIRST_LINE)?.trim_end().strip_suffix(LAST_LINE)?;
         let field = |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let addresses =
+            |name| field(name).unwrap_or_default().split(',').filter_map(Address::parse).collect();
         Some(Record {
             lineage: Lineage::parse(field("lineage")?)?,
             source: field("source").map(str::to_owned),
@@ -153,6 +179,14 @@ impl Record {
             rules: field("sentinels").and_then(RestartRules::parse),
             empty_at: field("empty-at").and_then(Term::parse),
             served_ms: field("served").and_then(|ms| ms.parse::<u64>().ok()?.try_into().ok()),
+            was_master: field("was-master").is_some(),
+            was_alone: field("alone").is_some(),
+            is_cache: field("cache").is_some(),
+            is_unchanged: field("unchanged").is_some(),
+            sync_file: field("sync-file").map(str::to_owned),
+            masters: addresses("masters"),
+            replicas: addresses("replicas"),
+            shares_password: field("shared-password").is_some(),
         })
     }
 
@@ -180,15 +214,24 @@ impl fmt::Display for Record {
             End::Saved => Some("saved".to_owned()),
             End::Unsaved => Some("unsaved".to_owned()),
         };
+        let flag = |is_set: bool| is_set.then(|| "1".to_owned());
         let fields = [
             ("lineage", Some(self.lineage.to_string())),
             ("source", self.source.as_ref().map(|name| name.escape_debug().to_string())),
             ("promoted-at", (self.promoted_at > 0).then(|| self.promoted_at.to_string())),
-            ("may-lack-data", self.may_lack_data.then(|| "1".to_owned())),
-            ("intact", self.is_intact.then(|| "1".to_owned())),
+            ("may-lack-data", flag(self.may_lack_data)),
+            ("intact", flag(self.is_intact)),
             ("files-at", self.files_at.as_ref().map(Term::to_string)),
             ("stopped", stopped),
             ("sentinels", self.rules.map(|rules| rules.to_string().trim_end().to_owned())),
+            ("was-master", flag(self.was_master)),
+            ("alone", flag(self.was_alone)),
+            ("cache", flag(self.is_cache)),
+            ("sync-file", self.sync_file.clone()),
+            ("unchanged", flag(self.is_unchanged)),
+            ("masters", Address::list(&self.masters)),
+            ("replicas", Address::list(&self.replicas)),
+            ("shared-password", flag(self.shares_password)),
             ("empty-at", self.empty_at.as_ref().map(Term::to_string)),
             ("served", self.served_ms.map(|ms| ms.to_string())),
         ];
@@ -270,6 +313,20 @@ mod tests {
         let is_complete = |lines| record(lines).restart(&dump("a:3"), true).is_complete;
         assert!(is_complete("lineage own 1 a:0; files-at a:3; stopped saved"));
         assert!(!is_complete("lineage own 1 a:3,b:0?; may-lack-data 1; files-at a:3; stopped saved"));
+    }
+
+    #[test]
+    fn an_old_backup_of_a_cache_is_not_its_last_dataset() {
+        for (lines, point, expected) in [
+            ("", "a:3", false),
+            ("; stopped unsaved", "a:3", false),
+            ("; stopped unsaved; unchanged 1", "a:3", true),
+            ("; stopped saved", "a:3", true),
+            ("", "a:9", true),
+        ] {
+            let record = record(&format!("lineage own 1 a:0; source m; files-at a:3{lines}"));
+            assert_eq!(record.is_last_dataset(&dump(point)), expected, "{lines} at {point}");
+        }
     }
 
     #[test]

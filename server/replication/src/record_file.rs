@@ -8,7 +8,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-const MAX_BYTES: u64 = 4096;
+const MAX_BYTES: u64 = 8192;
 /// The pause after a save that has failed.
 const SAVE_AGAIN_MS: i64 = 10_000;
 

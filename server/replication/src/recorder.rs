@@ -1,15 +1,16 @@
 //! Applies the [record](super::record) of the last process at the start, and keeps that of this one up to date.
 
 use crate::Replication;
-use crate::record::{End, Record};
+use crate::record::{ADDRESSES_MAX, End, Record};
 use crate::record_file::RecordFile;
-use config::{Config, strerror};
+use config::{Config, Settings, strerror};
 use os::{clock, log, random};
 use parking_lot::Mutex;
 use protocol::lineage::{Lineage, Start, Term};
-use sentinel::RestartRules;
+use sentinel::{Address, PLANNED_START_MS, RestartRules};
 use session::HoldOwner;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,7 +27,7 @@ const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
 pub(crate) struct Recorder {
     /// The record of the last process.
-    last: Record,
+    pub(crate) last: Record,
     /// Locked while the file is changed. `None` when the process is ending.
     file: Mutex<Option<RecordFile>>,
     notes: Mutex<Notes>,
@@ -53,6 +54,14 @@ struct Notes {
     empty: Option<(Term, u64)>,
     /// The restart rules of the Sentinels that are in the file.
     saved_rules: Option<RestartRules>,
+    /// When the files were loaded, by [`clock::steady_ms`].
+    loaded_ms: Option<i64>,
+    /// Whether a replica of this process may persist its data. `None` before the first one.
+    has_persistent_replica: Option<bool>,
+    /// [`Record::replicas`].
+    replicas: Vec<Address>,
+    /// [`Record::sync_file`].
+    sync_file: Option<String>,
 }
 
 impl Recorder {
@@ -61,7 +70,11 @@ impl Recorder {
             Some(_) => Default::default(),
             None => RecordFile::open(&config.settings_shared()),
         };
-        let notes = Mutex::new(Notes { saved_rules: last.rules, ..Notes::default() });
+        let notes = Mutex::new(Notes {
+            saved_rules: last.rules,
+            sync_file: last.sync_file.clone(),
+            ..Notes::default()
+        });
         let (says_intact, has_intact_files) = (AtomicBool::new(last.is_intact), AtomicBool::new(false));
         let file = Mutex::new(Some(file));
         Recorder { last, file, notes, says_intact, has_intact_files, bell: Bell::default() }
@@ -81,6 +94,36 @@ impl Recorder {
         self.notes.lock().objected_ms = Some(clock::steady_ms());
     }
 
+    pub(crate) fn note_replica(&self, address: &str, may_persist: bool) {
+        let Notes { has_persistent_replica, replicas, .. } = &mut *self.notes.lock();
+        *has_persistent_replica.get_or_insert(false) |= may_persist;
+        replicas.extend(Address::parse(address).filter(|address| !replicas.contains(address)));
+        replicas.drain(..replicas.len().saturating_sub(ADDRESSES_MAX));
+    }
+
+    /// A full sync has replaced the RDB file.
+    pub(crate) fn note_sync_file(&self, settings: &Settings) {
+        self.notes.lock().sync_file = stamp_of_dump(settings).filter(|_| !settings.persists());
+    }
+
+    fn has_sync_file(&self, settings: &Settings) -> bool {
+        self.last.sync_file.is_some() && self.last.sync_file == stamp_of_dump(settings)
+    }
+
+    /// Whether the files that this process has loaded had all writes of the last one.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.notes.lock().is_complete
+    }
+
+    /// Whether this node was stopped in order with its data saved, and has just started. The others may follow soon.
+    pub(crate) fn is_planned_start(&self) -> bool {
+        self.last.end == End::Saved && self.has_just_started()
+    }
+
+    pub(crate) fn has_just_started(&self) -> bool {
+        self.notes.lock().loaded_ms.is_none_or(|at_ms| clock::steady_ms() - at_ms < PLANNED_START_MS)
+    }
+
     pub(crate) fn quiet(&self) -> Range<u64> {
         self.notes.lock().quiet.clone().unwrap_or_default()
     }
@@ -97,6 +140,20 @@ impl Recorder {
 }
 
 impl Replication {
+    /// Whether the RDB file is one that a full sync has left, and would become the data of the shard. It can be months old.
+    pub fn has_leftover_dump(&self) -> bool {
+        let (last, settings) = (&self.recorder.last, self.data.settings());
+        (!self.is_replica() || last.was_master)
+            && !settings.persists()
+            && self.recorder.has_sync_file(&settings)
+            && !settings.dir.join(BACKUP_MARK).exists()
+    }
+
+    /// Whether this master was stopped in order, and no node of its shard persists data. An absent one then has none.
+    pub fn is_stopped_cache(&self) -> bool {
+        self.recorder.last.is_cache && self.recorder.last.end != End::Open
+    }
+
     /// Gives the dataset its lineage.
     ///
     /// Requires: the dataset is loaded, and no command has used it.
@@ -142,7 +199,9 @@ impl Replication {
                      its data, run: CLUSTER FORGET {id}"
                 ));
             }
-        } else if is_known {
+        } else if is_known
+            && (settings.persists() || last.is_last_dataset(files) && !self.recorder.has_sync_file(&settings))
+        {
             // The Sentinels may have named another master, and a script has put it into the configuration.
             let named = target.master.as_ref().filter(|_| last.rules.is_some()).map(|master| master.name());
             (target.source, target.served_ms) = (named.or(last.source.clone()), last.served_ms);
@@ -151,6 +210,7 @@ impl Replication {
         let changes = self.data.changes();
         let mut notes = self.recorder.notes.lock();
         (notes.changes, notes.is_complete) = (changes, restart.is_complete);
+        notes.loaded_ms = Some(clock::steady_ms());
         notes.empty = empty_at.map(|point| (point, changes));
         if let Files::Aof { quiet, .. } = files {
             notes.quiet.clone_from(quiet);
@@ -159,7 +219,7 @@ impl Replication {
 
     /// Whether this master has restarted from files that may be older than its last writes, and has none of its own yet.
     pub fn may_lack_data(&self) -> bool {
-        !self.is_replica() && self.data.history.is_provisional() && !self.recorder.notes.lock().is_complete
+        !self.is_replica() && self.data.history.is_provisional() && !self.recorder.is_complete()
     }
 
     /// Whether the files of the start had all that the last process has acknowledged in a synchronous shard.
@@ -248,8 +308,10 @@ impl Replication {
             }
             return;
         }
-        // A master in a cluster has waited for its replicas before its first write.
-        let objection_ms = if self.data.settings().cluster_enabled { 0 } else { OBJECTION_MS };
+        // Such a master has waited for its replicas, or for its Sentinels, before its first write.
+        let has_waited = self.data.settings().cluster_enabled
+            || self.recorder.last.rules.is_some() && self.recorder.is_complete();
+        let objection_ms = if has_waited { 0 } else { OBJECTION_MS };
         let mut notes = self.recorder.notes.lock();
         // While writes are held, the role of this master is still open.
         if has_written
@@ -353,25 +415,43 @@ impl Replication {
         lineage.has_keys |= !lineage.is_provisional();
         let target = self.target.lock();
         let (source, promoted_at, served_ms) = (target.source.clone(), target.promoted_at, target.served_ms);
+        let (was_master, masters) = (target.was_master || !self.is_replica(), target.former_masters.clone());
         drop(target);
+        let notes = self.recorder.notes.lock();
+        let (empty_at, sync_file) =
+            (notes.empty.as_ref().map(|(point, _)| point.clone()), notes.sync_file.clone());
+        let has_persistent_replica = notes.has_persistent_replica.unwrap_or(!self.recorder.last.is_cache);
+        let replicas = if self.watched.is_some() { notes.replicas.clone() } else { Vec::new() };
+        drop(notes);
         Record {
             lineage,
             source,
             promoted_at,
-            may_lack_data: self.may_lack_data(),
+            may_lack_data: self.may_lack_data()
+                || self.is_replica() && was_master && !self.recorder.is_complete(),
             is_intact: self.in_sync.is_intact.load(Ordering::Relaxed)
                 && self.syncs_without_exception()
                 && self.disk.aof.durable_offset().is_some(),
             files_at: self.disk.saves.dump_point().filter(|_| !self.data.settings().appendonly),
             end: End::Open,
             rules: self.restart_rules(),
-            empty_at: self.recorder.notes.lock().empty.as_ref().map(|(point, _)| point.clone()),
+            empty_at,
+            was_master,
+            was_alone: false,
+            is_cache: !has_persistent_replica && !self.data.settings().persists(),
+            sync_file,
+            is_unchanged: !self.data.settings().persists()
+                && self.data.changes() == self.disk.saves.changes_at_save.load(Ordering::Relaxed),
+            masters,
+            replicas,
+            shares_password: self.shares_password.load(Ordering::Relaxed),
             served_ms,
         }
     }
 
-    /// Records an orderly shutdown. `is_saved`: the data files have all writes.
+    /// Records an orderly shutdown, and tells the replicas of it. `is_saved`: the data files have all writes.
     pub fn note_shutdown(&self, proof: ExclusiveProof<'_>, is_saved: bool) {
+        self.announce_stop(proof);
         let Some(mut file) = self.recorder.file.lock().take().filter(|_| self.keeps_record()) else { return };
         if self.data.is_incomplete() {
             return;
@@ -386,12 +466,19 @@ impl Replication {
             // The AOF may be incomplete, so the next start treats this shutdown as a crash.
             (false, true) => End::Open,
         };
+        record.was_alone = !self.is_replica() && !self.has_replicas() && !self.is_unconfirmed();
         record.is_intact |= is_saved && self.in_sync.is_intact.load(Ordering::Relaxed);
         if is_saved && settings.appendonly {
             record.files_at = self.data.position(proof).map(|position| position.point());
         }
         file.store(&settings, Some(record));
     }
+}
+
+/// Returns a text that changes whenever the RDB file is saved or replaced.
+fn stamp_of_dump(settings: &Settings) -> Option<String> {
+    let file = std::fs::metadata(&settings.dbfilename).ok()?;
+    Some(format!("{}:{}.{}", file.len(), file.mtime(), file.mtime_nsec()))
 }
 
 /// Removes [`BACKUP_MARK`], and returns whether it was there. A mark that stays does not count, because it would undo the

@@ -1,8 +1,11 @@
 //! The master that this node follows, the changes of its role, and what its dataset is worth in an election.
 
+use crate::master::STOP_MARK;
+use crate::record::{ADDRESSES_MAX, Record};
 use crate::{LinkState, Replication};
 use cluster_bus::{Failover, Failovers, Provenance};
 use os::{clock, log};
+use sentinel::{Address, PLANNED_STOP_MS};
 use session::{Conn, ExclusiveAccess};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -58,6 +61,12 @@ pub(crate) struct Target {
     pub has_moved: bool,
     /// When the link broke, everything that had arrived was applied.
     pub was_in_sync: bool,
+    /// When the master has ended in order, by [`clock::steady_ms`].
+    master_stopped_ms: Option<i64>,
+    /// This node was a master, and has accepted no other since.
+    pub was_master: bool,
+    /// [`Record::masters`].
+    pub former_masters: Vec<Address>,
     pub consent: Consent,
     /// Why this node could not apply its master's data. A full sync ends this state.
     pub failure: Option<String>,
@@ -81,6 +90,23 @@ pub(crate) enum Consent {
 }
 
 impl Target {
+    /// Continues the record of the last process. A server that its configuration takes out of its group forgets the group.
+    pub(crate) fn after(last: &Record, configured: Option<Address>) -> Target {
+        let stays = configured.map_or(last.was_master, |master| last.masters.contains(&master));
+        let former_masters = if stays { last.masters.clone() } else { Vec::new() };
+        Target { was_master: last.was_master, former_masters, ..Target::default() }
+    }
+
+    /// Adds the present master to the former ones. The first one stays, because original files name it.
+    fn remember_master(&mut self) {
+        let master = self.master.as_ref().filter(|master| master.node_id.is_none());
+        let address = master.and_then(|master| Address::parse(&master.name()));
+        self.former_masters.extend(address.filter(|address| !self.former_masters.contains(address)));
+        if self.former_masters.len() > ADDRESSES_MAX {
+            self.former_masters.remove(1);
+        }
+    }
+
     /// Whether the dataset is a copy of that of the current master.
     pub(crate) fn has_history(&self) -> bool {
         self.master.as_ref().is_some_and(|master| Some(master.name()) == self.source)
@@ -98,6 +124,7 @@ impl Target {
     /// Records that a full sync or a partial resync with `master` has succeeded.
     pub(crate) fn synced(&mut self, master: &Master) {
         self.source = self.master.is_some().then(|| master.name());
+        self.was_master = false;
         (self.served_ms, self.linked_ms, self.has_kept_files, self.failure) = (None, None, false, None);
     }
 
@@ -119,8 +146,18 @@ impl Target {
         let generation = self.generation + 1;
         let (source, served_ms, linked_ms) = (self.source.take(), self.served_ms, self.linked_ms);
         let has_kept_files = self.has_kept_files && master.is_some();
-        let kept = Target { source, served_ms, linked_ms, has_kept_files, ..Target::default() };
+        let (was_master, former_masters) = (self.was_master, std::mem::take(&mut self.former_masters));
+        let kept = Target {
+            was_master,
+            former_masters,
+            source,
+            served_ms,
+            linked_ms,
+            has_kept_files,
+            ..Target::default()
+        };
         *self = Target { generation, master, failure, failures, ..kept };
+        self.remember_master();
     }
 }
 
@@ -130,6 +167,8 @@ pub struct Standing {
     pub provenance: Provenance,
     /// The link is up, or everything that had arrived was applied when it broke.
     pub was_in_sync: bool,
+    /// The master was stopped in order a moment ago, so it is not replaced early yet.
+    pub awaits_restart: bool,
     /// This node could not apply a write or a snapshot of its master, so it must not be elected.
     pub has_failed: bool,
     /// See [`Replication::master_lost_data`].
@@ -143,26 +182,34 @@ impl Replication {
     }
 
     pub fn standing(&self) -> Standing {
+        // Until the end of a planned start, a successor may come back with the writes that it has accepted.
+        let before_stop_ms = self.recorder.last.served_ms.filter(|_| self.recorder.is_planned_start());
         let target = self.target.lock();
         Standing {
             provenance: match (target.linked_ms, target.served_ms) {
                 _ if target.master.is_some() && self.data.history.is_restored() => Provenance::Restored,
                 _ if !target.has_history() => Provenance::Foreign,
                 (Some(until_ms), _) => Provenance::Replica { until_ms },
-                (None, Some(until_ms)) => Provenance::Master { until_ms },
-                (None, None) => Provenance::Copy,
+                (None, Some(until_ms)) if before_stop_ms != Some(until_ms) => Provenance::Master { until_ms },
+                (None, _) => Provenance::Copy,
             },
             was_in_sync: self.is_link_up() || target.was_in_sync,
+            awaits_restart: target
+                .master_stopped_ms
+                .is_some_and(|at_ms| clock::steady_ms() - at_ms < PLANNED_STOP_MS),
             has_failed: target.failure.is_some(),
             master_lost_data: matches!(target.consent, Consent::Refused { .. }),
         }
     }
 
     /// Returns the master that this one has replaced less than a node timeout before it lost its data, and at which offset.
-    /// With Redis, that would still be the master, so this node waits for it.
+    /// With Redis, that would still be the master, so this node waits until it has compared their data.
     pub fn predecessor(&self) -> Option<(String, u64)> {
         let (may_lack_data, target) = (self.may_lack_data(), self.target.lock());
-        Some((target.source.clone().filter(|_| may_lack_data)?, target.promoted_at))
+        let (id, offset) = (target.source.clone().filter(|_| may_lack_data)?, target.promoted_at);
+        drop(target);
+        let has_accepted = self.replicas.lock().values().any(|replica| replica.name == id);
+        (!has_accepted).then_some((id, offset))
     }
 
     /// Returns why this node could not apply its master's data, until a full sync has succeeded.
@@ -189,6 +236,7 @@ impl Replication {
         if !self.is_replica() || is_successor && has_history {
             target.source = is_successor.then(|| master.name());
         }
+        target.was_master |= is_successor && !self.is_replica();
         target.linked_ms = self.last_linked_ms().or(target.linked_ms);
         if !self.is_replica() && self.data.log.end() > 0 {
             log::notice(
@@ -212,6 +260,13 @@ impl Replication {
         self.close_link(proof, &target);
         // The replicas of this node stay connected, because a partial resync may keep the history. A full
         // resync disconnects them.
+    }
+
+    /// An operator has set the role, so this server reports to none of its former masters.
+    pub fn forget_former_masters(&self) {
+        let mut target = self.target.lock();
+        (target.former_masters, target.was_master) = (Vec::new(), false);
+        target.remember_master();
     }
 
     /// Returns when this replica last heard from its master, if it has been in sync with it.
@@ -315,7 +370,9 @@ impl Replication {
         if !self.is_link(conn.session.id) {
             return;
         }
-        let is_all_applied = conn.unread_bytes() == 0 && conn.session.multi.is_none();
+        let is_stopped = conn.unread_bytes() == STOP_MARK.len() && conn.input == STOP_MARK;
+        target.master_stopped_ms = is_stopped.then(clock::steady_ms);
+        let is_all_applied = (is_stopped || conn.unread_bytes() == 0) && conn.session.multi.is_none();
         target.was_in_sync = is_all_applied && target.failure.is_none();
         self.link.store(0, Ordering::Relaxed);
         self.unapplied_bytes.store(0, Ordering::Relaxed);

@@ -68,13 +68,14 @@ impl Replication {
         let replaced = File::open(&settings.dbfilename).ok();
         let _claim = self.disk.snapshots.claim_files()?;
         file.rename(Path::new(&settings.dbfilename))?;
-        if settings.rdb_del_sync_files && settings.save.is_empty() && !settings.appendonly {
+        if settings.rdb_del_sync_files && !settings.persists() {
             log::notice(
                 "Removing the RDB file obtained from the master. This replica has persistence disabled",
             );
             std::fs::remove_file(&settings.dbfilename)?;
         }
         self.disk.saves.note_own_dump(&self.data);
+        self.recorder.note_sync_file(&settings);
         Ok(replaced)
     }
 }

@@ -3,11 +3,11 @@
 
 use crate::{LinkState, Replication};
 use acl::Acl;
-use config::Config;
+use config::{Config, Settings};
 use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::LinkEnd;
-use sentinel::{Hello, Notice, RestartRules, Watch, WatchState};
+use sentinel::{Address, Hello, Notice, RestartRules, StartRole, Watch, WatchState};
 use session::{Conn, HoldOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -41,12 +41,40 @@ impl Replication {
     pub(crate) fn restart_rules(&self) -> Option<RestartRules> {
         self.watched.as_ref()?.lock().restart_rules()
     }
+
+    /// Whether this server is a master whose role no Sentinels have confirmed.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.watched.as_ref().is_some_and(|watch| watch.lock().is_unconfirmed())
+    }
+
+    /// Whether `requirepass` stands in for a missing `masterauth`.
+    pub(crate) fn logs_in_with_own_password(&self, settings: &Settings) -> bool {
+        self.shares_password.load(Relaxed)
+            && settings.masterauth.is_empty()
+            && !settings.requirepass.is_empty()
+    }
 }
 
 impl Watched<'_> {
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
-        self.change(|watch| watch.loaded(clock::steady_ms(), !self.replication.is_replica()));
+        let recorder = &self.replication.recorder;
+        let has_newest_files = recorder.last.is_cache
+            || recorder.last.was_alone && recorder.is_complete()
+            || self.replication.data.history.is_restored();
+        let role = if self.replication.is_replica() {
+            StartRole::Replica
+        } else {
+            StartRole::Master { may_have_successor: !has_newest_files }
+        };
+        self.change(|watch| watch.loaded(clock::steady_ms(), role));
+    }
+
+    /// Notes who has chosen the next master of this server, or would choose it. A Sentinel has one password for all servers.
+    /// So if it is logged in as the default user, `requirepass` is valid for that master, and is no secret to the Sentinel.
+    pub fn note_login(&self, session: &Session) {
+        let is_shared = session.is(SessionFlags::SENTINEL) && session.user_name() == b"default";
+        self.replication.shares_password.store(is_shared, Relaxed);
     }
 
     /// REPLICAOF NO ONE: this server is a master, whatever Sentinels say.
@@ -89,10 +117,13 @@ impl Watched<'_> {
     }
 
     fn set_leaving(&self, is_leaving: bool) {
-        let state = self.change(|watch| {
-            watch.set_leaving(is_leaving);
-            watch.state(clock::steady_ms(), None)
-        });
+        self.change(|watch| watch.set_leaving(is_leaving));
+        self.ask_for_info();
+    }
+
+    /// Makes the Balas Sentinels ask for INFO at once.
+    pub(crate) fn ask_for_info(&self) {
+        let state = self.watch.lock().state(clock::steady_ms(), None);
         self.replication.data.publish(false, Hello::CHANNEL.as_bytes(), state.to_string().as_bytes());
     }
 
@@ -113,14 +144,34 @@ impl Watched<'_> {
     }
 
     /// Processes the notice of a Sentinel, and returns the reply.
-    pub fn notice(&self, notice: Notice, acl: &Acl) -> WatchState {
+    pub fn notice(&self, notice: Notice, session: &Session, acl: &Acl) -> WatchState {
+        if !self.replication.is_replica() && !self.replication.failover.is_under_way() {
+            self.note_login(session);
+        }
         let link = self.change(|watch| watch.notice(clock::steady_ms(), notice));
         self.state(acl).for_sentinel(link)
     }
 
     /// The replica with this [address](super::label) asks for a full sync.
     pub fn replica_asks(&self, address: String) {
-        self.change(|watch| watch.replica_follows(clock::steady_ms(), address));
+        self.change(|watch| watch.replica_follows(clock::steady_ms(), address.clone()));
+        self.server_waits(&address);
+    }
+
+    /// The server with this address belongs to the group, but does not replicate this one yet. Returns whether that is new.
+    pub fn server_waits(&self, address: &str) -> bool {
+        Address::parse(address)
+            .is_some_and(|address| self.watch.lock().server_waits(clock::steady_ms(), address))
+    }
+
+    /// Returns the addresses of the servers that wait, with commas between them. `None` if there are none.
+    pub fn waiting_replicas(&self) -> Option<String> {
+        let connected = Vec::from_iter(
+            self.replication.replicas().into_iter().map(|replica| Address::new(replica.ip, replica.port)),
+        );
+        let watch = self.watch.lock();
+        let waiting = watch.waiting(clock::steady_ms()).filter(|address| !connected.contains(address));
+        Address::list(waiting)
     }
 
     /// Whether writes wait for the Sentinels.
@@ -142,12 +193,17 @@ impl Watched<'_> {
         watch_state.allows_early_failover &=
             self.can_become_replica(acl) && !(settings.syncs_each_write() && would_be_alone);
         let is_loading = replication.data.is_incomplete();
-        watch_state.may_lack_data =
-            replication.may_lack_data() || is_loading && !replication.is_replica() && !settings.appendonly;
+        watch_state.was_master = replication.is_replica() && replication.target.lock().was_master;
+        watch_state.is_stopped_cache = replication.is_stopped_cache();
+        watch_state.is_planned_start = replication.recorder.is_planned_start();
+        watch_state.may_lack_data = replication.may_lack_data()
+            || watch_state.was_master && !replication.recorder.is_complete()
+            || is_loading && !replication.is_replica() && !settings.appendonly;
         watch_state.started_empty =
             watch_state.may_lack_data && !is_loading && !replication.lineage().has_keys;
         watch_state.offset = self.replication.data.log.end();
-        if self.replication.is_link_down() && self.replication.standing().was_in_sync {
+        let standing = replication.standing();
+        if replication.is_link_down() && standing.was_in_sync && !standing.awaits_restart {
             watch_state.stream_ended_ms =
                 Some(clock::steady_ms() - self.replication.link_down_since_ms.load(Relaxed));
         }
@@ -157,7 +213,9 @@ impl Watched<'_> {
     /// Whether this server could connect to another one with the same settings. If not, each failover costs a replica.
     fn can_become_replica(&self, acl: &Acl) -> bool {
         let settings = self.replication.data.settings();
-        let can_log_in = !settings.masterauth.is_empty() || acl.default.rules().needs_no_login();
+        let can_log_in = !settings.masterauth.is_empty()
+            || self.replication.logs_in_with_own_password(&settings)
+            || acl.default.rules().needs_no_login();
         can_log_in && (settings.port != 0 || settings.tls.replication)
     }
 
@@ -174,9 +232,13 @@ impl Watched<'_> {
             if is_replica {
                 watch.role_was_set();
             }
+            if self.replication.is_link_down() {
+                watch.note_link_down(now_ms);
+            }
             watch.tick(now_ms, master_lost_data);
             watch.must_accept_master(now_ms)
         });
+        self.replication.start_roll_call();
         if must_accept {
             log::warning("The Sentinels have not replaced the master that has lost its data");
             self.replication.accept_master();
@@ -194,10 +256,19 @@ impl Watched<'_> {
         let (now_ms, until_ms) = (clock::steady_ms(), watch.holds_until_ms());
         let is_holding = now_ms < until_ms;
         let was_holding = self.is_holding();
+        let awaited = watch.awaited_replicas(now_ms);
         self.replication.data.holds.set_writes_held(HoldOwner::Sentinels, is_holding);
         match (was_holding, is_holding) {
             (false, true) => {
-                log::notice("Writes wait until the Sentinels have confirmed that this server is the master")
+                log::notice("Writes wait until the Sentinels have confirmed that this server is the master");
+                if awaited > 0 {
+                    let names =
+                        Address::list(&self.replication.recorder.last.replicas).unwrap_or("all".to_owned());
+                    log::notice(&format!(
+                        "Another server may have replaced this one. If the wait lasts, start its replicas ({names}), or give \
+                         up their data with REPLICAOF NO ONE"
+                    ));
+                }
             }
             (true, false) if until_ms == 0 => {
                 log::notice("The role of this server is settled. Writes do not wait any more")

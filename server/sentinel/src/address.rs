@@ -15,6 +15,18 @@ impl Address {
         Address { host: host.into(), port }
     }
 
+    /// Reads a well-formed `host:port`. The brackets around an IPv6 address are optional.
+    pub fn parse(text: &str) -> Option<Address> {
+        let (host, port) = text.rsplit_once(':')?;
+        let address = Address::new(host.trim_matches(['[', ']']), port.parse().ok()?);
+        (address.port != 0 && address.is_well_formed()).then_some(address)
+    }
+
+    /// Returns the addresses with commas between them, or `None` if there are none.
+    pub fn list<'a>(addresses: impl IntoIterator<Item = &'a Address>) -> Option<String> {
+        addresses.into_iter().map(Address::to_string).reduce(|list, address| list + "," + &address)
+    }
+
     /// Returns whether the host is anything but an IP address.
     pub fn has_name(&self) -> bool {
         self.host.parse::<IpAddr>().is_err()

@@ -36,6 +36,8 @@ pub struct Info {
     pub previous_offset: u64,
     /// A master's replicas.
     pub replicas: Vec<Address>,
+    /// The servers that have reported to a Balas server, and do not replicate it.
+    pub waiting_replicas: Vec<Address>,
     /// The master of a replica.
     pub master: Option<Address>,
     /// `master_link_status:up`.
@@ -80,6 +82,9 @@ impl Info {
                 }
                 "master_lost_data" => info.master_lost_data = value == "1",
                 WatchState::FIELD => info.watch_state = WatchState::parse(value),
+                "waiting_replicas" => {
+                    info.waiting_replicas = value.split(',').filter_map(Address::parse).collect()
+                }
                 "master_host" => host = Some(value),
                 "master_port" => port = value.parse().ok(),
                 "master_link_status" => info.master_link_up = value == "up",

@@ -38,11 +38,11 @@ pub struct Notice {
     pub wants_hold: bool,
     /// A replica can be promoted, so replicas must keep their data if the master loses its own.
     pub wants_data_kept: bool,
-    /// The number of replicas that are not down, or 0 if none can be promoted.
+    /// The most replicas that the Sentinel has seen at one time, or 0 if none can be promoted.
     pub replicas: usize,
     pub down_after_ms: i64,
-    /// The master must hold writes beyond the usual limit, because a former master may have data that it has lost.
-    pub awaits_predecessor: bool,
+    /// A server that may have the newest data is loading it, so the time limits of the others begin anew.
+    pub awaits_loading: bool,
     /// The Sentinel's subscription on the master, as the Sentinel sees it.
     pub link: Option<Endpoints>,
 }
@@ -62,7 +62,7 @@ impl Notice {
             wants_data_kept: fields.flag("guard"),
             replicas: fields.number("replicas").unwrap_or_default(),
             down_after_ms: fields.duration_ms("down_after_ms"),
-            awaits_predecessor: fields.flag("predecessor"),
+            awaits_loading: fields.flag("predecessor"),
             link: fields.link(),
         })
     }
@@ -75,7 +75,7 @@ impl fmt::Display for Notice {
         let (hold, keep) = (u8::from(self.wants_hold), u8::from(self.wants_data_kept));
         write!(f, ",sentinels={sentinels},votes={votes_needed},hold={hold},guard={keep}")?;
         write!(f, ",replicas={},down_after_ms={}", self.replicas, self.down_after_ms)?;
-        if self.awaits_predecessor {
+        if self.awaits_loading {
             write!(f, ",predecessor=1")?;
         }
         write_link(f, self.link)
@@ -106,10 +106,18 @@ pub struct WatchState {
     pub role: RoleState,
     /// The server has held all writes since its start.
     pub is_holding: bool,
-    /// The files of this master may be older than its last writes.
+    /// The files of this master, or former master, may be older than its last writes.
     pub may_lack_data: bool,
     /// They had no keys, too.
     pub started_empty: bool,
+    /// The server was stopped in order, and neither it nor its replicas persist their data.
+    pub is_stopped_cache: bool,
+    /// The server was stopped in order with all its data saved, and has just started.
+    pub is_planned_start: bool,
+    /// This replica was a master, and has accepted no other since.
+    pub was_master: bool,
+    /// A Sentinel that knows fewer replicas must not confirm this master, because one of the others may have replaced it.
+    pub awaited_replicas: usize,
     /// After a restart, the server will hold writes, and it can become a replica. A Sentinel is told so only together
     /// with `link`, because those that send none take refused connections for a crash.
     pub allows_early_failover: bool,
@@ -135,6 +143,10 @@ impl WatchState {
             is_holding: fields.flag("holding"),
             may_lack_data: fields.flag("may_lack_data"),
             started_empty: fields.flag("started_empty"),
+            is_stopped_cache: fields.flag("stopped_cache"),
+            is_planned_start: fields.flag("planned_start"),
+            was_master: fields.flag("was_master"),
+            awaited_replicas: fields.number("awaited").unwrap_or_default(),
             allows_early_failover: fields.flag("early_failover"),
             is_leaving: fields.flag("leaving"),
             offset: fields.number("offset")?,
@@ -156,8 +168,15 @@ impl fmt::Display for WatchState {
             [self.is_holding, self.started_empty, self.allows_early_failover, self.is_leaving].map(u8::from);
         write!(f, "role={},holding={holding},started_empty={empty}", name_of(self.role, &ROLE_STATES))?;
         write!(f, ",early_failover={early},leaving={leaving},offset={}", self.offset)?;
-        if self.may_lack_data {
-            write!(f, ",may_lack_data=1")?;
+        let optional = [
+            ("may_lack_data", usize::from(self.may_lack_data)),
+            ("stopped_cache", usize::from(self.is_stopped_cache)),
+            ("planned_start", usize::from(self.is_planned_start)),
+            ("was_master", usize::from(self.was_master)),
+            ("awaited", self.awaited_replicas),
+        ];
+        for (name, value) in optional.into_iter().filter(|(_, value)| *value > 0) {
+            write!(f, ",{name}={value}")?;
         }
         self.stream_ended_ms.map_or(Ok(()), |ms| write!(f, ",stream_ended_ms={ms}"))?;
         write_link(f, self.link)

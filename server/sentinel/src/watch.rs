@@ -13,12 +13,18 @@
 //!
 //! Every wait has a time limit, so a server whose Sentinels are gone works like one that never had any.
 
+use crate::address::Address;
 use crate::notice::{Fields, Notice, RoleState, Verdict, WatchState};
 use crate::settings::SentinelId;
 use protocol::link::{Endpoints, LinkEnd, is_evidence};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+/// A master that was stopped in order is not replaced early for this time, in a cluster too. So a restart, and the stop of
+/// a whole deployment, change no role, and a failover still takes less than five seconds.
+pub const PLANNED_STOP_MS: i64 = 3500;
+/// A node that has started waits this long for an absent node that may have replaced it, in a cluster too.
+pub const PLANNED_START_MS: i64 = 60_000;
 /// How long writes are held at first, and after each notice that does not confirm the role. Sentinels connect once a second.
 pub(crate) const HOLD_MS: i64 = 3000;
 /// This long after the hold has begun, the role is settled, unless a replica or a former master is missing.
@@ -36,8 +42,8 @@ const NOTICE_MS: i64 = 10_000;
 /// After this time without notices of enough Sentinels, the server is not watched.
 const FORGET_MS: i64 = 60_000;
 /// A replica waits this long for the replacement of a master that has lost its data. Then it follows this master.
-const KEEP_DATA_MS: i64 = 60_000;
-/// The number of Sentinels whose notices are kept.
+const KEEP_DATA_MS: i64 = PLANNED_START_MS + UNCONFIRMED_MS;
+/// The number of Sentinels whose notices are kept, and of servers that are listed as waiting.
 const NOTICES_MAX: usize = 128;
 
 /// What a watched server does after a restart, its own or that of its master. It keeps the rules in its record.
@@ -72,6 +78,16 @@ impl fmt::Display for RestartRules {
     }
 }
 
+/// The role with which a server starts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StartRole {
+    /// `may_have_successor`: the files of a replica may have writes that those of this server lack.
+    Master {
+        may_have_successor: bool,
+    },
+    Replica,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Phase {
     Loading,
@@ -88,7 +104,9 @@ struct Hold {
     /// The end of the wait for replicas, because a missing one may be the new master. Then, the Sentinels of Redis
     /// would have replaced this server, too.
     replicas_until_ms: i64,
-    /// When a Sentinel last waited for a former master, or when the hold began.
+    /// The end of the wait for a replica that may have replaced this server before its start.
+    start_until_ms: i64,
+    /// When a Sentinel last waited for a loading server, or when the hold began.
     renewed_ms: i64,
     /// Notices that arrive earlier may have waited in the socket.
     hears_from_ms: i64,
@@ -108,6 +126,7 @@ impl Hold {
             since_ms: now_ms,
             sentinels_until_ms: rules.map_or(0, |_| now_ms + HOLD_MS),
             replicas_until_ms: with_replicas.map_or(0, |rules| now_ms + rules.down_after_ms + FAILOVER_MS),
+            start_until_ms: 0,
             renewed_ms: now_ms,
             hears_from_ms: now_ms,
             expected_replicas: rules.map_or(0, |rules| rules.replicas),
@@ -117,12 +136,19 @@ impl Hold {
     }
 
     fn until_ms(&self) -> i64 {
-        self.sentinels_until_ms.max(self.replicas_until_ms)
+        let start_ms = if self.followers.len() < self.expected_replicas { self.start_until_ms } else { 0 };
+        self.sentinels_until_ms.max(self.replicas_until_ms).max(start_ms)
     }
 
     /// Returns the time at which the role is settled, whatever Sentinels say.
     fn limit_ms(&self) -> i64 {
-        (self.renewed_ms + UNCONFIRMED_MS).max(self.replicas_until_ms + HOLD_MS)
+        (self.renewed_ms + UNCONFIRMED_MS).max(self.replicas_until_ms.max(self.start_until_ms) + HOLD_MS)
+    }
+
+    /// Returns how many replicas the last process had, until all follow this one or the wait for their start is over.
+    fn awaited_replicas(&self, now_ms: i64) -> usize {
+        let is_over = now_ms >= self.start_until_ms || self.followers.len() >= self.expected_replicas;
+        if is_over { 0 } else { self.expected_replicas }
     }
 
     fn has_held_all(&self, now_ms: i64) -> bool {
@@ -149,6 +175,8 @@ pub struct Watch {
     named_by: BTreeSet<SentinelId>,
     /// The open connections of Sentinels, as [`Endpoints::bits`].
     links: BTreeSet<u64>,
+    /// The servers that have reported to this one without replicating it, and when they did so last.
+    waiting: BTreeMap<Address, i64>,
     /// A Sentinel has got evidence since the last hold began.
     has_new_evidence: bool,
     rules: Option<RestartRules>,
@@ -171,6 +199,7 @@ impl Watch {
             notices: BTreeMap::new(),
             named_by: BTreeSet::new(),
             links: BTreeSet::new(),
+            waiting: BTreeMap::new(),
             has_new_evidence: false,
             rules,
             rules_ms: 0,
@@ -181,11 +210,19 @@ impl Watch {
     }
 
     /// The server has loaded its data, and is about to accept commands.
-    pub fn loaded(&mut self, now_ms: i64, is_master: bool) {
+    pub fn loaded(&mut self, now_ms: i64, role: StartRole) {
+        debug_assert_eq!(self.phase, Phase::Loading);
         self.rules_ms = now_ms;
-        self.phase = match is_master {
-            true => Phase::Unconfirmed(Hold::new(now_ms, self.rules, true)),
-            false => Phase::Settled,
+        self.phase = match role {
+            StartRole::Master { may_have_successor } => Phase::Unconfirmed(Hold {
+                start_until_ms: if may_have_successor && self.rules.is_some() {
+                    now_ms + PLANNED_START_MS
+                } else {
+                    0
+                },
+                ..Hold::new(now_ms, self.rules, true)
+            }),
+            StartRole::Replica => Phase::Settled,
         };
     }
 
@@ -210,6 +247,29 @@ impl Watch {
     /// A Sentinel has connected. `link` is how this server sees the connection.
     pub fn link_opened(&mut self, link: Endpoints) {
         self.links.insert(link.bits());
+    }
+
+    /// A server of this group is running, but does not replicate this one. Sentinels learn of it from [`Watch::waiting`].
+    /// Returns whether it is new there.
+    pub fn server_waits(&mut self, now_ms: i64, address: Address) -> bool {
+        self.waiting.retain(|_, at_ms| now_ms - *at_ms < HOLD_MS);
+        self.waiting.len() < NOTICES_MAX && self.waiting.insert(address, now_ms).is_none()
+    }
+
+    pub fn waiting(&self, now_ms: i64) -> impl Iterator<Item = &Address> {
+        self.waiting.iter().filter(move |(_, at_ms)| now_ms - **at_ms < HOLD_MS).map(|(address, _)| address)
+    }
+
+    /// Returns whether this server is a master whose role is not confirmed.
+    pub fn is_unconfirmed(&self) -> bool {
+        matches!(self.phase, Phase::Unconfirmed(_))
+    }
+
+    /// Returns whether this server is watched, but too few Sentinels for an election are in touch with it.
+    pub fn has_lost_sentinels(&self, now_ms: i64) -> bool {
+        let recent = self.notices.values().filter(|heard| now_ms - heard.at_ms <= 2 * NOTICE_PERIOD_MS);
+        let needed = self.notices().map(|notice| notice.votes_needed).max().unwrap_or(1);
+        self.rules.is_some() && recent.count() < needed
     }
 
     /// Returns whether a Sentinel is connected.
@@ -276,12 +336,13 @@ impl Watch {
         if self.phase == Phase::Loading || is_full || is_outdated || is_stale {
             return None;
         }
-        let (verdict, link, awaits_predecessor) = (notice.verdict, notice.link, notice.awaits_predecessor);
+        let (verdict, link, awaits_loading) = (notice.verdict, notice.link, notice.awaits_loading);
         if verdict != Verdict::Replica && self.named_by.len() < NOTICES_MAX {
             self.named_by.insert(notice.sentinel.clone());
         }
         self.notices.insert(notice.sentinel.clone(), Heard { notice, at_ms: now_ms, has_evidence: false });
         self.derive_rules(now_ms);
+        self.lost_data_since_ms.take_if(|_| awaits_loading);
         // A Sentinel that has lost its sentinel.conf does not know of the others yet.
         let is_confirmed = self.supporters(now_ms) >= self.confirmations().max(self.inherited_confirmations);
         if is_confirmed {
@@ -289,10 +350,10 @@ impl Watch {
         } else if let Phase::Unconfirmed(hold) = &mut self.phase
             && verdict != Verdict::Master
         {
-            hold.is_unbroken = hold.has_held_all(now_ms);
-            if awaits_predecessor {
+            if awaits_loading {
                 hold.renewed_ms = now_ms;
             }
+            hold.is_unbroken = hold.has_held_all(now_ms);
             hold.sentinels_until_ms = (now_ms + HOLD_MS).min(hold.limit_ms());
         }
         link.filter(|link| self.links.contains(&link.bits()))
@@ -310,9 +371,25 @@ impl Watch {
         self.rules = Some(RestartRules {
             confirmations: if holds { self.confirmations() } else { 0 },
             keeps_data,
-            replicas: self.notices().map(|notice| notice.replicas).max().unwrap_or_default(),
+            replicas: self
+                .notices()
+                .map(|notice| notice.replicas)
+                .fold(self.awaited_replicas(now_ms), usize::max),
             down_after_ms: self.notices().map(|notice| notice.down_after_ms).max().unwrap_or_default(),
         });
+        self.rules_ms = now_ms;
+    }
+
+    /// Returns [`WatchState::awaited_replicas`].
+    pub fn awaited_replicas(&self, now_ms: i64) -> usize {
+        match &self.phase {
+            Phase::Unconfirmed(hold) => hold.awaited_replicas(now_ms),
+            Phase::Loading | Phase::Settled => 0,
+        }
+    }
+
+    /// This replica has no link to its master. Sentinels may not know of it then, so it keeps its restart rules.
+    pub fn note_link_down(&mut self, now_ms: i64) {
         self.rules_ms = now_ms;
     }
 
@@ -341,7 +418,7 @@ impl Watch {
             _ => {}
         }
         self.hold_if_suspected(now_ms);
-        if now_ms - self.rules_ms > FORGET_MS {
+        if self.phase == Phase::Settled && now_ms - self.rules_ms > FORGET_MS {
             self.rules = None;
         }
     }
@@ -388,6 +465,10 @@ impl Watch {
             is_holding,
             started_empty: false,
             may_lack_data: false,
+            is_stopped_cache: false,
+            is_planned_start: false,
+            was_master: false,
+            awaited_replicas: self.awaited_replicas(now_ms),
             allows_early_failover: saved.is_some_and(|rules| rules.confirmations > 0),
             is_leaving: self.is_leaving,
             offset: 0,
@@ -402,154 +483,4 @@ impl Watch {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const RULES: RestartRules =
-        RestartRules { confirmations: 2, keeps_data: true, replicas: 0, down_after_ms: 30_000 };
-
-    fn notice(sentinel: &str, verdict: Verdict) -> Notice {
-        let text =
-            format!("balas-notice sentinel={sentinel},verdict=wait,sentinels=3,votes=2,hold=1,guard=1");
-        Notice { verdict, down_after_ms: 30_000, ..Notice::parse(&text).expect("a notice") }
-    }
-
-    fn link(bits: u64) -> Endpoints {
-        Endpoints::from_bits(bits).expect("not 0")
-    }
-
-    /// A Sentinel that knows one replica confirms the master. Returns the link in the reply.
-    fn confirm(watch: &mut Watch, now_ms: i64, sentinel: &str, bits: u64) -> Option<Endpoints> {
-        watch.notice(
-            now_ms,
-            Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, Verdict::Master) },
-        )
-    }
-
-    /// Returns a master with the direct links 1, 2 and 3 to the Sentinels `a`, `b` and `c`.
-    fn confirmed_master() -> Watch {
-        let mut watch = restarted_master();
-        for (sentinel, bits) in [("a", 1), ("b", 2), ("c", 3)] {
-            watch.link_opened(link(bits));
-            assert_eq!(confirm(&mut watch, 1000, sentinel, bits), Some(link(bits)));
-        }
-        watch
-    }
-
-    fn restarted_master() -> Watch {
-        let mut watch = Watch::new(RestartRules::parse(&RULES.to_string()));
-        watch.loaded(1000, true);
-        watch
-    }
-
-    #[test]
-    fn orders_need_enough_sentinels_and_expire() {
-        let mut watch = Watch::new(None);
-        watch.loaded(1000, true);
-        watch.notice(1000, notice("a", Verdict::Master));
-        assert_eq!((watch.restart_rules(), watch.holds_until_ms()), (None, 0));
-        watch.notice(1000, notice("b", Verdict::Master));
-        assert_eq!(watch.restart_rules(), Some(RULES));
-        watch.tick(1001 + FORGET_MS, false);
-        assert_eq!(watch.restart_rules(), None);
-    }
-
-    #[test]
-    fn one_sentinel_that_knows_no_others_does_not_confirm_a_master() {
-        let mut watch = restarted_master();
-        watch.notice(1100, Notice { sentinels: 1, votes_needed: 1, ..notice("a", Verdict::Master) });
-        assert_eq!(watch.holds_until_ms(), 1000 + HOLD_MS);
-        watch.notice(1100, notice("b", Verdict::Master));
-        assert_eq!(watch.holds_until_ms(), 0);
-    }
-
-    #[test]
-    fn sentinels_extend_the_hold_up_to_a_limit() {
-        let mut watch = restarted_master();
-        for now_ms in (1000..1000 + UNCONFIRMED_MS).step_by(500) {
-            watch.notice(now_ms, notice("a", Verdict::Replica));
-            watch.notice(now_ms, notice("b", Verdict::Replica));
-            let watch_state = watch.state(now_ms, None);
-            assert_eq!((watch_state.role, watch_state.is_holding), (RoleState::Replaced, true));
-        }
-        let limit_ms = 1000 + UNCONFIRMED_MS;
-        assert_eq!(watch.holds_until_ms(), limit_ms);
-        watch.notice(limit_ms - 1, Notice { awaits_predecessor: true, ..notice("a", Verdict::Wait) });
-        assert_eq!(watch.holds_until_ms(), limit_ms - 1 + HOLD_MS);
-    }
-
-    #[test]
-    fn a_master_that_was_cut_off_is_replaced_unless_it_has_been_promoted_since() {
-        let mut watch = confirmed_master();
-        for (sentinel, role) in [("a", RoleState::Settled), ("b", RoleState::Replaced)] {
-            watch.notice(30_000, notice(sentinel, Verdict::Replica));
-            assert_eq!(watch.state(30_000, None).role, role);
-        }
-        watch.role_was_set();
-        watch.notice(30_000, notice("c", Verdict::Replica));
-        assert_eq!(watch.state(30_000, None).role, RoleState::Settled);
-    }
-
-    #[test]
-    fn a_master_that_was_silent_for_the_timeout_needs_new_confirmations() {
-        let mut watch = confirmed_master();
-        for (now_ms, is_serving) in [(1000, true), (20_000, false), (30_000, false)] {
-            watch.note_service(now_ms, is_serving);
-            assert_eq!(watch.holds_until_ms(), 0);
-        }
-        watch.note_service(31_000, true);
-        for (now_ms, is_held) in [(31_000, true), (31_000 + STALE_NOTICES_MS, false)] {
-            confirm(&mut watch, now_ms, "a", 1);
-            confirm(&mut watch, now_ms, "b", 2);
-            assert_eq!(watch.holds_until_ms() > now_ms, is_held);
-        }
-    }
-
-    #[test]
-    fn a_master_holds_writes_while_enough_sentinels_may_have_evidence() {
-        let mut watch = confirmed_master();
-        watch.link_ended(2000, link(1), LinkEnd::Closed);
-        watch.link_ended(2000, link(3), LinkEnd::Broken);
-        assert_eq!(watch.holds_until_ms(), 0);
-        watch.link_ended(2000, link(2), LinkEnd::Closed);
-        assert_eq!(watch.holds_until_ms(), 2000 + 30_000 + FAILOVER_MS);
-        assert_eq!(confirm(&mut watch, 2001, "a", 1), None);
-        assert!(watch.holds_until_ms() > 0, "the notice was under way");
-        assert_eq!(confirm(&mut watch, 2100, "a", 4), None, "the link is not direct");
-        assert_eq!(watch.holds_until_ms(), 0);
-    }
-
-    #[test]
-    fn a_silent_sentinel_does_not_outweigh_one_with_evidence() {
-        let mut watch = confirmed_master();
-        confirm(&mut watch, 9000, "a", 1);
-        confirm(&mut watch, 9000, "b", 2);
-        watch.link_ended(9000, link(1), LinkEnd::Closed);
-        assert_eq!(watch.holds_until_ms(), 0);
-        watch.tick(1001 + NOTICE_MS, false);
-        assert!(watch.holds_until_ms() > 1001 + NOTICE_MS);
-    }
-
-    #[test]
-    fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
-        let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
-        watch.loaded(1000, true);
-        watch.replica_follows(1100, "a".to_owned());
-        (0..2).for_each(|_| watch.replica_follows(1000 + FOLLOWS_MS, "b".to_owned()));
-        watch.tick(1000 + UNCONFIRMED_MS, false);
-        assert_eq!(watch.holds_until_ms(), 1000 + 30_000 + FAILOVER_MS);
-        watch.replica_follows(20_000, "a".to_owned());
-        assert_eq!(watch.holds_until_ms(), 1000 + HOLD_MS);
-    }
-
-    #[test]
-    fn a_replica_does_not_wait_for_ever() {
-        let mut watch = Watch::new(Some(RULES));
-        watch.loaded(1000, false);
-        assert!(watch.restart_rules() == Some(RULES) && watch.holds_until_ms() == 0);
-        watch.tick(2000, true);
-        assert!(
-            !watch.must_accept_master(2000 + KEEP_DATA_MS) && watch.must_accept_master(2001 + KEEP_DATA_MS)
-        );
-    }
-}
+mod tests;

@@ -1,6 +1,6 @@
 //! Simulated Sentinels. A failed test prints the seed, and the command that repeats the run.
 
-use balas_sentinel::sim::{Outcome, Plan, run, run_many};
+use balas_sentinel::sim::{Outcome, Plan, restart_whole_group, run, run_many};
 
 fn all(outcomes: Result<Vec<Outcome>, String>) -> Vec<Outcome> {
     outcomes.unwrap_or_else(|failure| panic!("{failure}"))
@@ -23,6 +23,17 @@ fn other_numbers_of_servers_and_sentinels() {
     all(run_many(0..30, &Plan { quorum: 1, ..Plan::default() }));
     all(run_many(0..20, &Plan { servers: 4, sentinels: 5, quorum: 3, faults: 15, ..Plan::default() }));
     all(run_many(0..20, &Plan { servers: 2, sentinels: 4, quorum: 4, ..Plan::default() }));
+}
+
+#[test]
+fn a_whole_group_is_stopped_and_started_without_loss() {
+    let has_failed_over = |&seed: &u64| {
+        restart_whole_group(seed, false)
+            .or_else(|_| restart_whole_group(seed, true))
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+    };
+    let failovers = (0..200).chain([901]).filter(has_failed_over).count();
+    assert!(failovers >= 15, "{failovers} masters were replaced during the stop");
 }
 
 #[test]

@@ -107,6 +107,19 @@ impl Feed {
         self.stream.lock().close();
     }
 
+    /// Sends `mark` as the last bytes, if the socket accepts the whole log before it.
+    pub fn end_with(&self, write_log: &WriteLog, mark: &[u8]) {
+        let mut stream = self.stream.lock();
+        if stream.state == FeedState::Online
+            && stream.send(write_log, write_log.end()).is_ok()
+            && !stream.is_full
+        {
+            // A replica that misses the mark takes the end for a crash.
+            let _ = write_some(&mut stream.socket, mark);
+            stream.state = FeedState::Closed;
+        }
+    }
+
     /// Closes the stream if it has a position in the log. Returns whether it had one.
     pub fn close_if_begun(&self) -> bool {
         let mut stream = self.stream.lock();

@@ -181,6 +181,10 @@ pub struct ReplicaHandshake {
     /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,
+    /// It understands the mark with which a master announces its orderly stop.
+    pub knows_stop_mark: bool,
+    /// It has neither save points nor an AOF.
+    pub persists_nothing: bool,
     /// The modules that it has named. Only Balas does so.
     pub modules: protocol::Modules,
     /// Its ID in a cluster.

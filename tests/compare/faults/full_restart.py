@@ -27,6 +27,7 @@ ALONE_SECONDS = 6
 ANSWER_SECONDS = 10
 # A replica can be promoted just before it exits, so only its log is sure to tell.
 PROMOTION_LINES = ("Failover election won", "MASTER MODE enabled", "PRIMARY MODE enabled")
+ADVICE_LINES = ("Start these masters", "start its replicas")
 
 
 @dataclass(frozen=True)
@@ -134,6 +135,8 @@ class FullRestart(Fault):
             _perform_steps(stage, pool, self.starts)
             if self.late_starts:
                 record.masters_stayed_down = not _masters_serve(stage)
+                logs = (host.log.read_text(errors="replace") for host in stage.hosts.values())
+                record.names_missing_nodes = any(line in log for log in logs for line in ADVICE_LINES)
                 _perform_steps(stage, pool, self.late_starts)
         record.end = stage.journal.now()
 

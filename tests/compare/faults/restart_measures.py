@@ -88,13 +88,17 @@ def _time_without_writes(timeout_seconds: int) -> Measure:
     return Measure(name, "s", of, 1.3, 3, if_comparable(justified), is_quick=False, needs_each_round=True)
 
 
-_MASTERS_STAY_DOWN = Measure(
-    "the former masters stay down",
-    "",
-    lambda outcome: outcome.restart.masters_stayed_down,
-    needs_each_round=True,
-    allowance=lambda outcome: "a replica was promoted" if outcome.restart.promoted else None,
-)
+def _masters_stay_down(deployment: Deployment) -> Measure:
+    def allowance(outcome: Outcome) -> str | None:
+        """Says why it would not be safe for them to serve."""
+        if not outcome.restart.names_missing_nodes:
+            return None
+        if outcome.restart.promoted:
+            return "a replica was promoted"
+        return "a promotion may be forgotten" if deployment.resets_sentinel_config else None
+
+    name = "the former masters stay down"
+    return Measure(name, "", lambda ours: ours.restart.masters_stayed_down, needs_each_round=True, allowance=allowance)
 
 
 def restart_measures(deployment: Deployment, restart: FullRestart, is_balas: bool) -> list[Measure]:
@@ -107,6 +111,6 @@ def restart_measures(deployment: Deployment, restart: FullRestart, is_balas: boo
         NO_RECOVERY,
         *(replace(measure, needs_each_round=depends_on_chance) for measure in of_data),
         *([_emptied_master_wins(restart.host)] if restart.empties_master and is_balas else []),
-        *([_MASTERS_STAY_DOWN] if restart.late_starts else []),
+        *([_masters_stay_down(deployment)] if restart.late_starts else []),
         _time_without_writes(deployment.timeout_seconds),
     ]

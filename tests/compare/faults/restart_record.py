@@ -15,3 +15,5 @@ class RestartRecord:
     promoted: list[str] = field(default_factory=list)
     # Whether the former masters were started alone, and did not all acknowledge writes.
     masters_stayed_down: bool = False
+    # Whether a log has then told the operator which nodes to start.
+    names_missing_nodes: bool = False

@@ -6,6 +6,7 @@ use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
+use std::time::Duration;
 
 const SAVES: &str = "save 3600 1";
 /// No test waits for so long.
@@ -125,7 +126,12 @@ fn a_master_takes_its_role_back_after_all_nodes_were_stopped_one_by_one() {
     });
     shard.others.iter_mut().for_each(Server::restart);
     shard.first.restart();
-    wait_until_writable(&shard.first, "{b}new");
+    let advice = format!("newest data of their slots: {}", shard.second.address());
+    wait_until("the log names the successor", SOON, || shard.first.log().contains(&advice));
+    wait_until("it gives the successor up", SOON + Duration::from_secs(60), || {
+        shard.first.ask_line("SET {b}new 1") == "OK"
+    });
+    assert!(shard.first.info_number("uptime_in_seconds") >= 59, "the successor had a minute to start");
 }
 
 #[test]
@@ -301,4 +307,77 @@ fn with_appendfsync_always_a_single_replica_waits_for_its_master() {
     assert!(!shard.second.is_master());
     shard.first.restart_with(&["cluster-config-file other.conf"]);
     wait_until("it takes over, because another node has the address", SOON, || shard.second.is_master());
+}
+
+#[test]
+fn a_master_that_is_stopped_in_order_is_replaced_later_than_one_that_crashes() {
+    in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
+        let began = shard.second.info_number("uptime_in_seconds");
+        shard.first.terminate();
+        wait_until("the replica takes over", SOON, || shard.second.is_master());
+        assert!(shard.second.info_number("uptime_in_seconds") >= began + 3);
+    });
+}
+
+#[test]
+fn the_file_of_a_full_sync_brings_no_keys_back_into_a_cache() {
+    takes_long();
+    for has_taken_over in [false, true] {
+        in_both(NO_TIMEOUT_MS, "enable-debug-command yes", |mut shard| {
+            shard.second.ok(&["CONFIG", "REWRITE"]);
+            shard.second.terminate();
+            shard.first.ok(&["DEBUG", "CHANGE-REPL-ID"]);
+            shard.second.restart();
+            shard.assert_keys(&["{b}old"]);
+            shard.first.call(&["RENAME", "{b}old", "{b}new"]);
+            shard.assert_keys(&["{b}new"]);
+            if has_taken_over {
+                let command = if shard.first.folder.join("nodes.conf").exists() {
+                    (&shard.second, "CLUSTER FAILOVER")
+                } else {
+                    (&shard.others[0], "SENTINEL FAILOVER m")
+                };
+                wait_until("the failover begins", SOON, || command.0.ask_line(command.1) == "OK");
+                wait_until("the roles have changed", SOON, || shard.first.is_linked());
+            }
+            shard.second.terminate();
+            shard.first.restart();
+            shard.second.restart();
+            shard.assert_keys(&[]);
+        });
+    }
+}
+
+#[test]
+fn a_stopped_cache_does_not_wait_for_its_replica() {
+    in_both(NO_TIMEOUT_MS, "", |mut shard| {
+        shard.second.terminate();
+        shard.first.restart();
+        wait_until_writable(&shard.first, "{b}new");
+    });
+}
+
+#[test]
+fn an_emptied_master_waits_for_a_replica_that_loads_for_longer_than_the_timeout() {
+    takes_long();
+    in_both(3000, SAVES, |mut shard| {
+        for number in 0..100 {
+            let value: String = std::iter::repeat_with(fastrand::alphanumeric).take(1024).collect();
+            shard.first.ok(&["SET", &format!("{{b}}{number}"), &value]);
+        }
+        shard.second.wait_until_in_sync(&shard.first);
+        shard.second.ok(&["CONFIG", "REWRITE"]);
+        shard.second.terminate();
+        shard.first.terminate();
+        fs::remove_file(shard.first.folder.join("dump.rdb")).expect("its dump");
+        shard.second.launch_with(&["key-load-delay 120000", "loading-process-events-interval-bytes 1024"]);
+        wait_until("the replica loads", SOON, || shard.second.try_call(&["PING"]).is_ok());
+        shard.first.restart();
+        wait_until("the replica takes over", SOON, || {
+            let reply = shard.first.try_call(&["SET", "{b}new", "1"]);
+            assert!(!reply.is_ok_and(|reply| !reply.is_error()), "the empty master has accepted a write");
+            shard.first.is_linked()
+        });
+        assert_eq!(shard.second.ask_line("DBSIZE"), "101");
+    });
 }

@@ -2,4 +2,5 @@
 
 mod evidence;
 mod restarts;
+mod whole_group;
 mod with_stock;

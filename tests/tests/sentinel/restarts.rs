@@ -138,10 +138,10 @@ fn a_replica_that_cannot_be_promoted_follows_the_empty_master() {
 }
 
 #[test]
-fn a_master_without_masterauth_is_not_replaced_early() {
-    let server = Server::start(Kind::Balas, &["requirepass secret"]);
+fn a_master_that_could_not_log_in_at_its_successor_is_not_replaced_early() {
+    let server = Server::start(Kind::Balas, &["requirepass secret", "user watcher on >other ~* &* +@all"]);
     let (mut sentinel, mut operator) = (server.client(), server.client());
-    sentinel.ok(&["AUTH", "secret"]);
+    sentinel.ok(&["AUTH", "watcher", "other"]);
     operator.ok(&["AUTH", "secret"]);
     sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
     let notice = "balas-notice sentinel=5e1f,verdict=master,sentinels=1,votes=1,hold=1,guard=1";
@@ -156,6 +156,31 @@ fn a_master_without_masterauth_is_not_replaced_early() {
     };
     wait_until("the restart rules are saved", SOON, || allows("secret"));
     assert!(!allows(""));
+}
+
+#[test]
+fn requirepass_stands_in_for_masterauth_only_if_the_sentinel_knows_it() {
+    let directives =
+        ["requirepass secret", "user watcher on >other ~* &* +@all", "repl-diskless-sync-delay 0"];
+    for (login, is_linked) in [(["AUTH", "default", "secret"], true), (["AUTH", "watcher", "other"], false)] {
+        let [mut old, new] = [(); 2].map(|()| Server::start(Kind::Balas, &directives));
+        let mut sentinel = old.client();
+        sentinel.ok(&login);
+        sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
+        let notice = "balas-notice sentinel=5e1f,verdict=replica,sentinels=1,votes=1,hold=1,guard=1";
+        sentinel.call(&["PUBLISH", "__sentinel__:hello", notice]);
+        sentinel.ok(&["REPLICAOF", "127.0.0.1", &new.port.to_string()]);
+        sentinel.ok(&["CONFIG", "REWRITE"]);
+        let outcome = if is_linked { "Trying a partial resynchronization" } else { "-NOAUTH" };
+        wait_until("it has tried to connect", SOON, || old.log().contains(outcome));
+        old.restart();
+        let mut operator = old.client();
+        operator.ok(&login);
+        let refusals = old.log().matches("-NOAUTH").count();
+        let mut is_up = || operator.ask(&["INFO", "replication"]).contains("master_link_status:up");
+        wait_until("it has tried again", SOON, || is_up() || old.log().matches("-NOAUTH").count() > refusals);
+        assert_eq!(is_up(), is_linked);
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if server.replication.failover.is_under_way() {
         return Err(ReplyError::fixed("ERR REPLICAOF not allowed while failing over."));
     }
+    server.replication.watched().inspect(|watched| watched.note_login(cx.session));
     if host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
         if server.data.is_replica() {
             server.replication.promote(cx.proof());
@@ -27,6 +28,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if cx.session.is(SessionFlags::SENTINEL) {
             // The Sentinels have elected a server that is a master already.
             server.data.history.settle();
+        } else {
+            server.replication.forget_former_masters();
         }
         server.replication.watched().inspect(|watched| watched.role_was_set());
         cx.keys.effects.logged = server.data.log.is_active();
@@ -38,7 +41,12 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let host = String::from_utf8_lossy(host).into_owned();
     // A Sentinel names the successor of a master. An operator wants the dataset of that server, whatever it is.
     let is_sentinel = cx.session.is(SessionFlags::SENTINEL);
-    let accept = || (!is_sentinel).then(|| server.replication.accept_master());
+    let accept = || {
+        if !is_sentinel {
+            server.replication.accept_master();
+            server.replication.forget_former_masters();
+        }
+    };
     if cx.server.replication.master().is_some_and(|(h, p)| h == host && p == port) {
         accept();
         cx.reply.simple("OK Already connected to specified master");
@@ -196,6 +204,7 @@ fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let plan = failover_plan(args, cx.now_ms)?;
     check_failover(&server.replication, &plan)?;
     server.replication.begin_failover(plan);
+    server.replication.watched().inspect(|watched| watched.note_login(cx.session));
     cx.reply.ok();
     Ok(())
 }
@@ -292,6 +301,11 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if is("history") {
             return report_history(cx, value);
         }
+        if is("present") {
+            let address = replication::replica_label(cx.session.replica.as_deref(), &cx.session.peer);
+            cx.server.replication.note_present(&address, &String::from_utf8_lossy(value));
+            continue;
+        }
         if is("backup-pause") {
             return backup_pause(cx, value);
         }
@@ -330,6 +344,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// REPLCONF HISTORY: tells a replica who this node is, and the lineage of its dataset.
 fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
+    let address = replication::replica_label(cx.session.replica.as_deref(), &cx.session.peer);
+    cx.server.replication.watched().inspect(|watched| _ = watched.server_waits(&address));
     if cx.batch.loading != Loading::No {
         return Err(ReplyError::LOADING);
     }
@@ -401,6 +417,8 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         b"psync2" => handshake.psync2 = true,
         // Redis has this since 8.0, and does not tell its version. The channel is only an offer.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),
+        _ if name == replication::KNOWS_STOP_MARK.as_bytes() => handshake.knows_stop_mark = true,
+        _ if name == replication::PERSISTS_NOTHING.as_bytes() => handshake.persists_nothing = true,
         _ if name == replication::READS_RDB_17.as_bytes() => handshake.dialect = Some(Dialect::Redis812),
         _ => protocol::Module::named(name).into_iter().for_each(|module| handshake.modules.insert(module)),
     }

@@ -94,7 +94,7 @@ fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     else {
         return publish_to(cx, args, false);
     };
-    cx.reply.text(&watched.notice(notice, &cx.server.acl).to_string());
+    cx.reply.text(&watched.notice(notice, cx.session, &cx.server.acl).to_string());
     Ok(())
 }
 

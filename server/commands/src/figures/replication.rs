@@ -52,6 +52,7 @@ figures! {
             => gauge("redis_repl_backlog_history_bytes");
         sentinel_watch: Option<String> = replication.watched().filter(is_shown).map(watch_state)
             => plain().named(::sentinel::WatchState::FIELD);
+        waiting_replicas: Option<String> = replication.watched().filter(is_shown).and_then(|watched| watched.waiting_replicas());
         may_lack_data: Option<bool> = (has_old_keys && !replication.has_written()).then_some(true);
         replication_mode: &'static str = if settings.replication_mode == ReplicationMode::Sync { "sync" } else { "async" };
         in_sync_status: &'static str = in_sync.status;

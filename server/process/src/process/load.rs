@@ -16,6 +16,13 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let files = if settings.appendonly {
         make_aof_folder(&settings)?;
         Loader::new(server, &sole).open_aof()?
+    } else if server.replication.has_leftover_dump() {
+        os::log::warning(&format!(
+            "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, run \
+             `touch {0}` before the start.",
+            settings.dbfilename
+        ));
+        store::Files::Missing
     } else {
         Loader::new(server, &sole).load_dump()?
     };

@@ -8,7 +8,7 @@ use super::event::{Cx, LogLevel};
 use super::failover::{Failover, FailoverKind, Stage};
 use super::instance::{Master, Replica, Vote, Watcher};
 use super::link::Expected;
-use super::profile::Subject;
+use super::profile::{Profile, Subject};
 use super::{Peer, Shared};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
@@ -169,7 +169,17 @@ impl Master {
 
     /// Starts a failover if the master is objectively down and the last attempt is long ago.
     pub(super) fn start_failover_if_needed(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) -> bool {
-        if !self.objectively_down.is_down || self.failover.is_some() {
+        let awaits_start =
+            self.objectively_down.is_down && self.is_overdue && self.awaits_start_of_master(cx);
+        if !std::mem::replace(&mut self.awaits_start, awaits_start) && awaits_start {
+            let Profile { name, address, .. } = &self.profile;
+            let text = format!(
+                "Start {address}, the master of {name}: it may have writes that no other server has. A replica replaces \
+                 it after a minute, or at once with SENTINEL FAILOVER {name}"
+            );
+            cx.out.push(super::Action::Log { level: LogLevel::Warning, text });
+        }
+        if !self.objectively_down.is_down || self.failover.is_some() || awaits_start {
             return false;
         }
         if self.next_election_ms.is_some_and(|at_ms| cx.steady_ms < at_ms) {
@@ -180,7 +190,7 @@ impl Master {
         if !self.is_overdue && comes_later && is_new {
             return false;
         }
-        if self.lacks_replica && self.may_repeat_failover(cx) {
+        if self.lacks_replica && (self.early_reason.is_some() || self.may_repeat_failover(cx)) {
             self.failover_started_ms = None;
         }
         let pause_ms = self.profile.options.failover_timeout_ms.saturating_mul(2);

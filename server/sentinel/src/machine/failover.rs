@@ -207,15 +207,21 @@ impl Master {
             }
             return;
         };
+        if address == self.profile.address {
+            self.restore_master(cx);
+            // Until the next INFO, the master still seems to have the wrong role.
+            self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
+            return self.abort_failover(cx, "-failover-abort-no-good-slave");
+        }
         self.profile.warn(cx, "+selected-slave", Subject::Replica(&address));
         self.profile.notice(cx, "+failover-state-send-slaveof-noone", Subject::Replica(&address));
         self.enter(cx, Stage::SendReplicaofNoOne(address));
     }
 
-    /// Returns the replica to promote.
+    /// Returns the server to promote. That is the master itself if it has the newest data, but the role of a replica.
     fn successor(&self, cx: &Cx<'_>, kind: FailoverKind) -> Option<&Address> {
         let early = || self.early_successor(cx).map(|(_, address)| address);
-        if kind == FailoverKind::Early {
+        if kind == FailoverKind::Early || kind == FailoverKind::Automatic && self.awaits_start_of_master(cx) {
             return early();
         }
         if kind == FailoverKind::Coordinated {
@@ -237,11 +243,8 @@ impl Master {
 
     /// Returns the replica that has taken the role in a handover whose leader has not announced it.
     fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
-        let followed =
-            self.server.info.master.as_ref().filter(|_| self.server.role == Some(Role::Replica))?;
-        let (address, replica) =
-            self.replicas.iter().find(|(address, _)| cx.hosts.are_same(address, followed))?;
-        (replica.server.role == Some(Role::Master) && !replica.server.down.is_down).then_some(address)
+        let (address, server) = self.followed_by(cx, &self.server)?;
+        (server.role == Some(Role::Master) && !server.down.is_down).then_some(address)
     }
 
     fn explain_lack_of_replica(&self, cx: &mut Cx<'_>) {
@@ -255,14 +258,14 @@ impl Master {
         }
     }
 
-    /// Makes the master a master again if it answers, but was restarted as a replica. This is the last resort if no replica
-    /// is suitable, because the replicas of such a master lose their link, and their data is too old after a while.
+    /// Makes the master a master again if it answers, but was restarted as a replica.
     fn restore_master(&mut self, cx: &mut Cx<'_>) {
         let link = &self.server.link;
         let answers =
             link.is_connected() && link.silence_ms(cx.steady_ms) <= self.profile.options.down_after_ms;
         if self.server.role == Some(Role::Replica) && answers {
-            let text = format!("No replica can replace {}, so it becomes a master again", self.profile.name);
+            let text =
+                format!("No replica has newer data than {}, so it becomes a master again", self.profile.name);
             cx.out.push(Action::Log { level: LogLevel::Warning, text });
             self.server.send_replicaof(cx, &self.profile, None);
             // Until its INFO shows the new role, it must not count as down, or another failover begins.

@@ -253,6 +253,10 @@ pub(super) struct Master {
     /// The master is down by the rules of Redis. Until then, only an early failover is allowed.
     pub is_overdue: bool,
     pub replicas: BTreeMap<Address, Replica>,
+    /// The most replicas that have answered at one time. Addresses that replicas had earlier do not count.
+    pub most_replicas: usize,
+    /// The log says that the failover waits for the start of the master.
+    pub awaits_start: bool,
     pub sentinels: BTreeMap<SentinelId, Watcher>,
     /// The log says that there are too many Sentinels.
     pub is_full: bool,

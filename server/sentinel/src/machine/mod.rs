@@ -20,6 +20,7 @@
 //!
 //! **Invariant:** the same events in the same order cause the same actions.
 
+mod copies;
 mod early;
 mod election;
 mod event;
@@ -27,6 +28,7 @@ mod failover;
 mod global;
 mod gossip;
 mod instance;
+mod invariants;
 mod link;
 mod monitor;
 mod names;
@@ -171,6 +173,8 @@ impl Machine {
             replicas: conf.replicas.into_iter().map(|address| (address, Replica::new(now_ms))).collect(),
             sentinels: conf.sentinels.into_keys().map(|id| (id, Watcher::new(now_ms))).collect(),
             is_full: false,
+            most_replicas: 0,
+            awaits_start: false,
             failover: None,
             failovers: Default::default(),
             failover_started_ms: None,
@@ -224,6 +228,9 @@ impl Machine {
         }
         if std::mem::take(&mut self.shared.save) {
             cx.out.insert(start, Action::SaveConfig);
+        }
+        if cfg!(debug_assertions) {
+            self.masters.values().for_each(Master::assert_invariants);
         }
     }
 

@@ -1,9 +1,10 @@
 //! The periodic work: connections, PING, INFO, hello messages, and whether instances are down.
 
+use super::copies::Awaited;
 use super::early::VOTE_BINDS_MS;
 use super::event::{Action, Cx, LinkId, LogLevel, Purpose};
 use super::failover::{Failover, Stage};
-use super::instance::{Master, Replica, Server};
+use super::instance::{Master, Server};
 use super::link::{Expected, Link};
 use super::profile::{Profile, Subject};
 use super::{Machine, Owner, Peer, Shared};
@@ -13,6 +14,7 @@ use crate::info::Role;
 use crate::notice::{Notice, Verdict};
 use crate::settings::{Epoch, GlobalOptions, MasterOptions};
 use protocol::link::Endpoints;
+use std::collections::BTreeSet;
 
 /// How often INFO is requested while the reply matters for a failover.
 const URGENT_INFO_MS: i64 = 1000;
@@ -154,9 +156,16 @@ impl Master {
         let owner = || Owner::Master(profile.name.clone());
         server.link.reconnect(cx, &profile.address, || links.open(owner()));
         let info_ms = cx.timing.info_ms;
-        server.send_periodic(cx, profile, &hello, info_ms);
+        let has_wrong_role = server.role == Some(Role::Replica);
+        let is_open = server.is_unconfirmed() || has_wrong_role;
+        server.send_periodic(
+            cx,
+            profile,
+            &hello,
+            if has_wrong_role { URGENT_INFO_MS.min(info_ms) } else { info_ms },
+        );
 
-        let urgent = server.down.is_down || failover.is_some();
+        let urgent = is_open || server.down.is_down || failover.is_some();
         for (address, replica) in replicas {
             let owner = || Owner::Replica(profile.name.clone(), address.clone());
             replica.server.link.reconnect(cx, address, || links.open(owner()));
@@ -185,7 +194,9 @@ impl Master {
             self.server.link.evidence_ms = None;
         }
         let can_promote = self.replicas.values().any(|replica| replica.priority != 0);
-        let is_counted = |replica: &&Replica| can_promote && !replica.server.down.is_down;
+        let answering = self.replicas.values().filter(|replica| replica.server.is_current());
+        let processes: BTreeSet<_> = answering.map(|replica| &replica.server.run_id).collect();
+        self.most_replicas = self.most_replicas.clamp(processes.len(), self.replicas.len());
         let notice = Notice {
             sentinel: shared.my_id.clone(),
             verdict: Verdict::Replica,
@@ -193,9 +204,9 @@ impl Master {
             votes_needed: self.votes_needed(),
             wants_hold: self.profile.options.crash_detection,
             wants_data_kept: can_promote,
-            replicas: self.replicas.values().filter(is_counted).count(),
+            replicas: if can_promote { self.most_replicas } else { 0 },
             down_after_ms: self.profile.options.down_after_ms,
-            awaits_predecessor: false,
+            awaits_loading: self.awaited_copy(cx) == Some(Awaited::Loading),
             link: None,
         };
         let (publish, timing) = (self.profile.options.command("PUBLISH"), cx.timing);
@@ -205,8 +216,7 @@ impl Master {
             // tells when the master has saved its restart rules.
             let is_saving = self.is_alert(cx.steady_ms) && !self.allows_early_failover;
             let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
-            let notice =
-                Notice { verdict, link, awaits_predecessor: self.awaits_predecessor(cx), ..notice.clone() };
+            let notice = Notice { verdict, link, ..notice.clone() };
             self.server.send_notice(cx, publish, &notice, period_ms);
         }
         let promoted = self.failover.as_ref().and_then(Failover::promoted);
@@ -217,33 +227,17 @@ impl Master {
         }
     }
 
-    /// Returns whether the master has restarted with its role from before the last failover, and need not wait for its
-    /// predecessor, which may have more data.
-    fn is_restarted_successor(&self, now_ms: i64) -> bool {
-        let is_known = |replica: &&Replica| {
-            replica.server.link.is_connected() && replica.server.is_current()
-                || !self.was_replaced_early(replica, now_ms)
-        };
-        self.server.new_run_ms == Some(self.server.role_since_ms)
-            && self.replicas.values().filter(is_known).any(|replica| replica.served_ms.is_some())
-    }
-
     /// Decides for each instance whether it is down.
     fn check_instances(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
         let now_ms = cx.steady_ms;
-        self.extend_wait_for_predecessor(cx);
         self.check_early_reason(cx, shared);
-        let is_restarted_successor = self.is_restarted_successor(now_ms);
+        let wrong_role_since_ms = self.wrong_role_since_ms();
         let Master { profile, server, replicas, sentinels, .. } = self;
         let down_after_ms = profile.options.down_after_ms;
 
         // A master that says that it is a replica is down if it does not change its mind.
-        let patience_ms = if is_restarted_successor {
-            cx.timing.ping_ms
-        } else {
-            down_after_ms.saturating_add(2 * cx.timing.info_ms)
-        };
-        let wrong_role = server.role == Some(Role::Replica) && now_ms - server.role_since_ms > patience_ms;
+        let patience_ms = down_after_ms.saturating_add(2 * cx.timing.info_ms);
+        let wrong_role = wrong_role_since_ms.is_some_and(|since_ms| now_ms - since_ms > patience_ms);
         let restart_failed = self.restarted_ms.is_some_and(|at_ms| {
             now_ms - at_ms > profile.options.reboot_down_after_ms && profile.options.reboot_down_after_ms > 0
         });

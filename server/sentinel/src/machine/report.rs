@@ -125,7 +125,8 @@ impl Master {
 
     /// Adds the replicas that the master has reported.
     pub(super) fn add_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
-        for address in &self.server.info.replicas {
+        let Info { replicas, waiting_replicas, .. } = &self.server.info;
+        for address in replicas.iter().chain(waiting_replicas) {
             let hosts = cx.hosts;
             let is_known = |known: &Address| hosts.are_same(known, address);
             if !self.replicas.keys().any(is_known) && shared.knows_host(cx, address) {
@@ -211,7 +212,11 @@ impl Master {
     fn correct_master(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
-        let wait_ms = self.profile.options.failover_timeout_ms;
+        let wait_ms = if self.has_started_with_old_master(cx, address) {
+            0
+        } else {
+            self.profile.options.failover_timeout_ms
+        };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let wrong = !replica.follows(cx, &self.profile.address);
         let long_enough = now_ms - replica.reported_master_since_ms > wait_ms;
@@ -221,6 +226,21 @@ impl Master {
                 self.profile.notice(cx, "+fix-slave-config", Subject::Replica(address));
             }
         }
+    }
+
+    /// Returns whether a replica gets the master's writes through a former master, as after a start with an old
+    /// configuration. It can then change to the master without a full sync.
+    fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
+        let Some(Replica { server, reported_master_since_ms, .. }) = self.replicas.get(address) else {
+            return false;
+        };
+        let follows_master = |(old, _): (&Address, _)| {
+            self.replicas[old].master_link_up && self.replicas[old].follows(cx, &self.profile.address)
+        };
+        self.failover.is_none()
+            && server.info.master_link_up
+            && Some(*reported_master_since_ms) <= server.new_run_ms
+            && self.followed_by(cx, server).is_some_and(follows_master)
     }
 
     /// Notes the progress of a replica that is being pointed to the new master.

@@ -60,29 +60,17 @@ impl Master {
         self.profile.options.down_after_ms.saturating_mul(10)
     }
 
-    /// Returns whether a replica is a former master that the Sentinels of Redis would not have replaced until `at_ms`.
-    pub(super) fn was_replaced_early(&self, replica: &Replica, at_ms: i64) -> bool {
+    /// Returns whether a replica is a former master that the Sentinels of Redis would not have replaced while the present one answered.
+    fn was_replaced_early(&self, replica: &Replica) -> bool {
         let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS);
-        replica.served_ms.is_some_and(|served_ms| at_ms - served_ms <= limit_ms)
+        replica.served_ms.is_some_and(|served_ms| self.server.link.available_ms - served_ms <= limit_ms)
     }
 
     /// Returns whether a replica has a copy of the master's data. Redis promotes any replica that answers, and then the
     /// others delete their data.
     pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
         let info = &replica.server.info;
-        // A successor that has restarted as a replica gets its role back, with the writes that it has accepted.
-        let answers =
-            self.server.link.is_connected() && self.server.is_current() && !self.server.info.is_loading;
-        if replica.served_ms.is_some()
-            && answers
-            && self.server.link.silence_ms(cx.steady_ms) < cx.timing.ping_ms
-            && self.server.info.offset >= info.offset
-        {
-            return false;
-        }
-        if self.histories.contains(info.replid.as_ref())
-            || self.was_replaced_early(replica, self.server.link.available_ms)
-        {
+        if self.histories.contains(info.replid.as_ref()) || self.was_replaced_early(replica) {
             return true;
         }
         // Not all servers keep the replication ID when they restart, and a new master has another one than its replicas.

@@ -82,9 +82,9 @@ impl Checker {
     }
 
     fn check_leader(&mut self, machine: &Machine) -> Result<(), (&'static str, String)> {
-        let Some((epoch, forced)) = machine.failover_epoch(MASTER_NAME) else {
-            return Err(("majority", "a leader without a failover".to_owned()));
-        };
+        // A failover that gives the master its role back ends in the step of its election.
+        let (epoch, forced) =
+            machine.failover_epoch(MASTER_NAME).unwrap_or_else(|| (machine.conf().current_epoch, false));
         let id = machine.my_id();
         let votes = self.votes.iter().filter(|((_, e), candidate)| *e == epoch && *candidate == id).count();
         if !forced && votes <= self.sentinels / 2 {

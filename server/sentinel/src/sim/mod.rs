@@ -19,7 +19,9 @@ mod replication;
 mod server;
 mod world;
 mod scenario;
+mod whole_restart;
 
 pub use check::{Checker, Violation};
 pub use scenario::{Outcome, Plan, run, run_many};
+pub use whole_restart::restart_whole_group;
 pub use world::{Host, World};

@@ -1,7 +1,7 @@
 //! What the simulated servers do without a Sentinel: they accept the writes of clients, and replicate them.
 
 use super::data::Data;
-use super::server::Link;
+use super::server::{Folder, Link};
 use super::world::{Host, HostState, MASTER_NAME, World};
 use crate::Address;
 
@@ -60,6 +60,9 @@ impl World {
         let (now_ms, server) = (self.now_ms, self.server_mut(host));
         server.data = data;
         server.settle_ms.get_or_insert(now_ms + OBJECTION_MS);
+        if server.folder == Folder::Intact {
+            server.lineage.settle();
+        }
         self.clients.accepted.push(data);
         // A master sends a write to its replicas before it replies.
         self.servers().for_each(|replica| self.receive(replica));
@@ -76,6 +79,9 @@ impl World {
         if server.master.is_some() {
             server.watch.role_was_set();
         }
+        if server.master.is_some() && !server.is_linked() {
+            server.watch.note_link_down(now_ms);
+        }
         server.watch.tick(now_ms, server.master_lost_data);
         server.saved = server.watch.restart_rules();
         if server.watch.must_accept_master(now_ms) {
@@ -84,7 +90,41 @@ impl World {
         if server.settle_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
             server.lineage.settle();
         }
-        if server.is_linked() { self.receive(host) } else { self.connect_to_master(host) }
+        if server.is_linked() {
+            self.receive(host)
+        } else {
+            self.connect_to_master(host)
+        }
+        self.report_to_masters(host);
+    }
+
+    /// A replica without a link reports to its master, and a server without Sentinels also to its former masters.
+    fn report_to_masters(&mut self, host: Host) {
+        let (now_ms, address, server) = (self.now_ms, self.address(host), self.server(host));
+        let has_lost_sentinels = server.watch.has_lost_sentinels(now_ms);
+        let former = server.old_masters.iter().flatten().filter(|_| has_lost_sentinels);
+        let masters = server.master.iter().filter(|_| !server.is_linked()).chain(former);
+        let is_reached = |&other: &Host| {
+            other != host
+                && server.can_log_in
+                && self.are_connected(host, other)
+                && !self.network.barriers.contains_key(&other)
+        };
+        for master in Vec::from_iter(masters.filter_map(|master| self.host_of(master)).filter(is_reached)) {
+            self.server_mut(master).watch.server_waits(now_ms, address.clone());
+        }
+    }
+
+    /// Ends a process in order.
+    pub(super) fn stop(&mut self, host: Host) {
+        let (now_ms, link) = (self.now_ms, Link::Up { host, started: self.started(host) });
+        for replica in Vec::from_iter(self.servers().filter(|&other| self.server(other).link == link)) {
+            self.server_mut(replica).master_stopped_ms = Some(now_ms);
+        }
+        self.crash(host);
+        if self.servers().contains(&host) {
+            self.server_mut(host).was_stopped = true;
+        }
     }
 
     /// Continues the link of a replica. While a host is stopped or cut off, the link stays up, and the replica lags.
@@ -135,6 +175,7 @@ impl World {
             let is_held = self.now_ms < master.watch.holds_until_ms();
             if refuses || is_held {
                 self.server_mut(host).master_lost_data = refuses;
+                self.server_mut(host).was_master &= refuses;
                 let until_ms = self.now_ms + OBJECTION_MS;
                 self.server_mut(source)
                     .settle_ms
@@ -153,6 +194,7 @@ impl World {
         let replica = self.server_mut(host);
         (replica.data, replica.replid, replica.previous) = (data, replid, None);
         (replica.lineage, replica.has_history, replica.master_lost_data) = (lineage, true, false);
+        (replica.was_master, replica.master_stopped_ms) = (false, None);
         replica.link = Link::Up { host: source, started };
     }
 

@@ -58,7 +58,7 @@ enum Repair {
 
 /// Runs a scenario.
 pub fn run(seed: u64, plan: &Plan) -> Result<Outcome, Violation> {
-    let mut world = World::new(seed, plan.servers, plan.sentinels, plan.quorum);
+    let mut world = World::new(seed, plan.servers, plan.sentinels, plan.quorum, DOWN_AFTER_MS);
     world.verbose = plan.verbose;
     // The Sentinels must know each other before a majority means anything.
     world.pass(15_000)?;

@@ -2,7 +2,7 @@
 
 use super::data::{Data, Writes};
 use super::world::Host;
-use crate::{Address, RestartRules, Watch, WatchState};
+use crate::{Address, PLANNED_START_MS, PLANNED_STOP_MS, RestartRules, StartRole, Watch, WatchState};
 use protocol::lineage::{Lineage, Term};
 
 /// The connection of a replica to its master.
@@ -49,17 +49,33 @@ pub(super) struct Server {
     pub watch: Watch,
     /// The restart rules in the folder.
     pub saved: Option<RestartRules>,
+    /// Its last process was a master, and it has accepted no other since.
+    pub was_master: bool,
+    /// What this process has found at its start.
+    pub folder: Folder,
+    /// The last process has ended in order.
+    pub was_stopped: bool,
+    /// When its master has ended in order.
+    pub master_stopped_ms: Option<i64>,
+}
+
+fn start_role(master: &Option<Address>) -> StartRole {
+    if master.is_some() { StartRole::Replica } else { StartRole::Master { may_have_successor: true } }
 }
 
 impl Server {
     pub fn new(run_id: String, master: Option<Address>, now_ms: i64) -> Server {
         let mut watch = Watch::new(None);
-        watch.loaded(now_ms, master.is_none());
+        watch.loaded(now_ms, start_role(&master));
         Server {
             lineage: Lineage { terms: vec![Term::new(&run_id, 0)], ..Lineage::default() },
             replid: run_id.clone(),
             run_id,
             started_ms: now_ms,
+            was_master: false,
+            folder: Folder::Intact,
+            was_stopped: false,
+            master_stopped_ms: None,
             master,
             old_masters: Vec::new(),
             link: Link::Down { since_ms: now_ms, was_in_sync: false },
@@ -93,8 +109,10 @@ impl Server {
         }
         (self.has_history, self.settle_ms) = (self.data != Data::EMPTY, None);
         self.saved = self.saved.filter(|_| folder != Folder::Lost);
+        self.was_master &= folder != Folder::Lost;
+        self.folder = folder;
         self.watch = Watch::new(self.saved);
-        self.watch.loaded(now_ms, self.master.is_none());
+        self.watch.loaded(now_ms, start_role(&self.master));
         self.link = Link::Down { since_ms: now_ms, was_in_sync: false };
         (self.run_id, self.started_ms, self.master_lost_data) = (run_id, now_ms, false);
     }
@@ -141,8 +159,13 @@ impl Server {
         watch_state.may_lack_data =
             self.master.is_none() && self.lineage.terms.iter().all(|term| term.is_provisional);
         watch_state.started_empty = watch_state.may_lack_data;
+        watch_state.was_master = self.was_master && self.master.is_some();
+        watch_state.may_lack_data |= watch_state.was_master && self.folder != Folder::Intact;
+        watch_state.is_planned_start = self.was_stopped && now_ms - self.started_ms < PLANNED_START_MS;
         watch_state.offset = writes.offset(self.data);
-        if let Link::Down { since_ms, was_in_sync: true } = self.link {
+        if let Link::Down { since_ms, was_in_sync: true } = self.link
+            && self.master_stopped_ms.is_none_or(|at_ms| now_ms - at_ms >= PLANNED_STOP_MS)
+        {
             watch_state.stream_ended_ms = Some(now_ms - since_ms);
         }
         watch_state
@@ -157,6 +180,7 @@ impl Server {
             format!("master_replid:{}\nmaster_repl_offset:{offset}", self.replid),
             format!("{}:{}", WatchState::FIELD, self.watch_state(now_ms, writes).for_sentinel(None)),
             format!("db0:keys={offset}"),
+            format!("waiting_replicas:{}", Address::list(self.watch.waiting(now_ms)).unwrap_or_default()),
         ];
         if let Some((replid, data)) = &self.previous {
             lines.push(format!("master_replid2:{replid}\nsecond_repl_offset:{}", writes.offset(*data) + 1));

@@ -129,12 +129,11 @@ pub struct World {
 
 impl World {
     /// Starts servers and Sentinels. The first server is the master.
-    pub fn new(seed: u64, servers: usize, sentinels: usize, quorum: usize) -> World {
+    pub fn new(seed: u64, servers: usize, sentinels: usize, quorum: usize, down_after_ms: i64) -> World {
         let port = |host| if host < servers { SERVER_PORT } else { SENTINEL_PORT };
         let address = |host: Host| Address::new(format!("10.0.0.{}", host + 1), port(host));
         let mut conf = MasterConf::new(MASTER_NAME, address(0), quorum);
-        conf.options =
-            MasterOptions { down_after_ms: DOWN_AFTER_MS, failover_timeout_ms: 10_000, ..conf.options };
+        conf.options = MasterOptions { down_after_ms, failover_timeout_ms: 10_000, ..conf.options };
         let conf = Conf { masters: vec![conf], ..Conf::default() };
         let mut world = World {
             now_ms: START_MS,
@@ -582,6 +581,9 @@ impl World {
         self.trace(host, "crashes");
         self.checker.ended(host);
         if self.servers().contains(&host) {
+            let server = self.server_mut(host);
+            server.was_master |= server.master.is_none();
+            server.was_stopped = false;
             self.last_sent[host] = self.server(host).data;
             self.servers().for_each(|replica| self.receive(replica));
         }

@@ -143,7 +143,7 @@ fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<P
             text += &format!(". No node serves {}{effect}", slots::named(&SlotRange::join(unserved)));
         }
         if lacks_majority && nodes().any(|node| !is_gone(node)) {
-            text += ". Too few masters are left to elect a replica. If the others cannot be started again, 'balas cluster \
+            text += ". Too few masters are left to elect a replica, so start these. If that is impossible, 'balas cluster \
                      recover' promotes their replicas (CLUSTER FAILOVER TAKEOVER)";
         } else if let Some(advice) =
             in_sync::no_successor(group[0].1, targets).filter(|_| kind == Kind::Cluster)

@@ -218,7 +218,8 @@ impl Findings {
     /// A master without `masterauth` works until a failover makes it a replica.
     fn check_password(&mut self, name: &str, address: &Address, answer: &Sample) {
         let has_password = answer.config.get("requirepass").is_some_and(|password| !password.is_empty());
-        if has_password && has_setting(answer, "masterauth", "") {
+        let uses_own_password = answer.info.text("sentinel_watch").contains("early_failover=1");
+        if has_password && has_setting(answer, "masterauth", "") && !uses_own_password {
             self.problem(format!(
                 "{name}: {address} has requirepass, but no masterauth, so it cannot become a replica of another master"
             ));

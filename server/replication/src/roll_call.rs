@@ -1,0 +1,91 @@
+//! A server that has lost its Sentinels reports to the masters that it has followed.
+//!
+//! A Sentinel whose file was written anew knows only the first master, and finds the other servers in its INFO. Without
+//! these reports, it would miss a server that is loading, that follows a later master, or that is a master itself.
+//!
+//! ```text
+//!  server                                  former master
+//!  REPLCONF listening-port PORT      ──▶
+//!  REPLCONF present REPLID,…         ──▶   lists the server as `waiting_replicas` in INFO
+//! ```
+//!
+//! The address of a former master can belong to another group by now, so the two must have a replication ID in common. To
+//! the master that it is to replicate, a server sends `*` instead.
+
+use crate::link::announce_address;
+use crate::{Replication, Watched};
+use peers::{Peer, Route};
+use sentinel::Address;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+const PERIOD: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(500);
+const OWN_MASTER: &str = "*";
+
+impl Replication {
+    /// Starts the `roll-call` thread if it is needed and does not run.
+    pub(crate) fn start_roll_call(self: &Arc<Self>) {
+        if !self.has_lost_sentinels() || self.is_in_roll_call.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let replication = self.clone();
+        let run = move || {
+            while replication.has_lost_sentinels() {
+                let masters = replication.target.lock().former_masters.clone();
+                // A master that is down, or does not know the command, is tried again in the next round.
+                masters.iter().for_each(|master| drop(replication.report_to(master)));
+                std::thread::sleep(PERIOD);
+            }
+            replication.is_in_roll_call.store(false, Ordering::Relaxed);
+        };
+        if std::thread::Builder::new().name("roll-call".into()).spawn(run).is_err() {
+            self.is_in_roll_call.store(false, Ordering::Relaxed);
+        }
+    }
+
+    fn has_lost_sentinels(&self) -> bool {
+        self.watched.as_ref().is_some_and(|watch| watch.lock().has_lost_sentinels(os::clock::steady_ms()))
+    }
+
+    fn report_to(&self, master: &Address) -> io::Result<()> {
+        let is_own = self.master().is_some_and(|(host, port)| Address::new(host, port) == *master);
+        // After loading, the handshake of the link reports this server.
+        if is_own && !self.data.is_incomplete() {
+            return Ok(());
+        }
+        let settings = self.data.settings();
+        let socket =
+            Route::to_node(&master.host, master.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
+        let mut wire = Peer::new(socket, &TIMEOUT);
+        if wire.log_in(&settings)?.is_none() {
+            announce_address(&mut wire, &settings)?;
+            let replids = if is_own { OWN_MASTER.to_owned() } else { self.known_replids().join(",") };
+            wire.ask(&[b"REPLCONF", b"present", replids.as_bytes()])?;
+        }
+        Ok(())
+    }
+
+    /// Returns the replication IDs of the dataset, and of the one that the last process had.
+    fn known_replids(&self) -> Vec<String> {
+        let terms = self
+            .data
+            .lineage(false)
+            .terms
+            .into_iter()
+            .chain(self.recorder.last.lineage.terms.iter().cloned());
+        terms.map(|term| term.replid).collect()
+    }
+
+    /// Handles REPLCONF PRESENT. A master that has run for long ignores former replicas, because its Sentinels know its
+    /// group, and the caller may be a copy of a server.
+    pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
+        let known = self.known_replids();
+        let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));
+        if replids == OWN_MASTER || is_related && (self.is_replica() || self.recorder.has_just_started()) {
+            self.watched().filter(|watched| watched.server_waits(address)).inspect(Watched::ask_for_info);
+        }
+    }
+}

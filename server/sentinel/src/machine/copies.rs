@@ -1,0 +1,211 @@
+//! Which server has the newest data after restarts, and which servers must be waited for to know that.
+//!
+//! Balas servers compare their lineages themselves, and a replica with newer data refuses its master. So a Sentinel
+//! neither confirms a restarted master nor chooses among the replicas until all have compared.
+
+use super::event::Cx;
+use super::instance::{Master, Replica, Server};
+use crate::address::Address;
+use crate::info::Role;
+use crate::notice::{RoleState, WatchState};
+
+/// A running replica connects to its master, and compares their data, within this time.
+const COMPARISON_MS: i64 = 1500;
+/// A running server answers the first INFO within this time.
+const FIRST_INFO_MS: i64 = 500;
+
+/// Why a server that may have newer data than the master is waited for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Awaited {
+    FirstInfo,
+    Comparing,
+    Absent,
+    /// This wait has no time limit.
+    Loading,
+}
+
+impl Server {
+    /// Returns whether the server answers, and has loaded its data.
+    fn is_ready(&self) -> bool {
+        self.is_current() && !self.info.is_loading
+    }
+
+    /// Returns whether the server has been a master, and has accepted no other one since.
+    fn was_master(&self) -> bool {
+        self.role == Some(Role::Master) || self.info.watch_state.is_some_and(|state| state.was_master)
+    }
+
+    /// Returns for how long both servers have been seen with their data loaded.
+    fn ready_with_ms(&self, other: &Server, now_ms: i64) -> i64 {
+        now_ms - self.new_run_ms.max(other.new_run_ms).unwrap_or(now_ms)
+    }
+}
+
+impl Master {
+    /// Returns the most lasting reason to wait for another server, while the role of the master is open.
+    pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<Awaited> {
+        let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
+        // A Sentinel whose file was written anew knows only the replicas that have come back.
+        let unknown = (self.replicas.len() < state.awaited_replicas).then_some(Awaited::Absent);
+        let is_linked =
+            |address| self.server.info.replicas.iter().any(|linked| cx.hosts.are_same(linked, address));
+        let others = self.replicas.iter().filter(|(address, replica)| {
+            !is_linked(address) && !replica.server.is_same_process(&self.server)
+        });
+        others.filter_map(|(_, replica)| self.awaited(cx, &state, replica)).chain(unknown).max()
+    }
+
+    fn awaited(&self, cx: &Cx<'_>, master: &WatchState, replica: &Replica) -> Option<Awaited> {
+        let (server, now_ms) = (&replica.server, cx.steady_ms);
+        let unchanged_ms =
+            server.ready_with_ms(&self.server, now_ms).min(now_ms - replica.reported_master_since_ms);
+        if server.link.commands.is_some()
+            && server.info_ms < self.server.new_run_ms
+            && unchanged_ms < FIRST_INFO_MS
+        {
+            return Some(Awaited::FirstInfo);
+        }
+        // Without a config epoch, this Sentinel may have forgotten the failover that has made the other one a master.
+        let may_be_successor = self.config_epoch == 0 && server.was_master();
+        if !server.is_current() {
+            // Each change of its role disconnects the Sentinels for a moment.
+            let has_shown_more = may_be_successor || server.info.master_lost_data;
+            let may_have_more = has_shown_more || master.may_lack_data && !master.is_stopped_cache;
+            return (may_have_more && !server.down.is_down).then_some(Awaited::Absent);
+        }
+        let may_be_newer = master.may_lack_data || may_be_successor;
+        if server.info.is_loading {
+            return may_be_newer.then_some(Awaited::Loading);
+        }
+        let will_compare = may_be_newer && server.was_master()
+            || master.is_holding && self.may_be_ahead(replica) && unchanged_ms < COMPARISON_MS;
+        (will_compare && server.info.watch_state.is_some() && !server.info.master_lost_data)
+            .then_some(Awaited::Comparing)
+    }
+
+    /// Returns whether a replica has data from a history of which the master's files do not have everything.
+    fn may_be_ahead(&self, replica: &Replica) -> bool {
+        let (master, info) = (&self.server.info, &replica.server.info);
+        let is_continued = info.replid == master.previous_replid && replica.offset <= master.previous_offset;
+        (info.has_keys || master.has_keys && replica.offset > 1)
+            && !info.master_link_up
+            && info.replid != master.replid
+            && !is_continued
+    }
+
+    /// Returns the suitable replica with the most data. The priority decides only between equal copies.
+    fn longest_copy(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
+        let longer = |address: &&Address| {
+            self.best_replica(cx, |replica| {
+                eligible(replica) && replica.offset > self.replicas[*address].offset
+            })
+        };
+        std::iter::successors(self.best_replica(cx, &eligible), longer).last()
+    }
+
+    /// Returns the replica that takes over, because it has newer data than the running master.
+    pub(super) fn newer_copy(&self, cx: &Cx<'_>) -> Option<&Address> {
+        if !self.server.is_ready() || self.server.role != Some(Role::Master) {
+            return None;
+        }
+        let address = self.longest_copy(cx, |replica| self.is_newer(cx, replica))?;
+        (self.has_kept_running(address) || self.awaited_copy(cx).is_none()).then_some(address)
+    }
+
+    /// Returns whether the present process of a replica has followed the master. No restarted server is waited for then.
+    fn has_kept_running(&self, address: &Address) -> bool {
+        let replica = &self.replicas[address];
+        self.histories.contains(replica.server.info.replid.as_ref())
+            && replica.synced_ms >= replica.server.new_run_ms
+    }
+
+    /// Returns whether the master is a Balas server that has been a replica since its start.
+    fn has_started_as_replica(&self) -> bool {
+        let server = &self.server;
+        server.role == Some(Role::Replica)
+            && Some(server.role_since_ms) <= server.new_run_ms
+            && server.info.watch_state.is_some()
+    }
+
+    /// Returns since when the master has had the role of a replica. The time in which the data is loaded does not count.
+    pub(super) fn wrong_role_since_ms(&self) -> Option<i64> {
+        let servers = self.replicas.values().map(|replica| &replica.server).chain([&self.server]);
+        let loaded = servers.filter_map(|server| server.new_run_ms).filter(|_| self.has_started_as_replica());
+        (self.server.role == Some(Role::Replica)).then(|| loaded.fold(self.server.role_since_ms, i64::max))
+    }
+
+    fn is_newer(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
+        let info = &replica.server.info;
+        if !replica.follows(cx, &self.profile.address) {
+            return false;
+        }
+        if info.master_lost_data || info.watch_state.is_some() {
+            return info.master_lost_data;
+        }
+        // Redis and Valkey do not compare, so only a master without any data is known to have less.
+        self.server.info.watch_state.is_some_and(|state| {
+            state.role != RoleState::Settled
+                && state.started_empty
+                && (state.is_holding || self.histories.contains(info.replid.as_ref()))
+        }) && self.may_be_ahead(replica)
+            && self.has_synchronized(cx, replica)
+    }
+
+    /// Returns the server with the newest data if the master has started as a replica, because its configuration or that
+    /// of this Sentinel is from before a failover. The result can be the master itself.
+    pub(super) fn newest_after_wrong_role(&self, cx: &Cx<'_>) -> Option<&Address> {
+        let (server, info) = (&self.server, &self.server.info);
+        let state = info.watch_state.filter(|_| self.has_started_as_replica() && server.is_ready())?;
+        let longer = self.longest_copy(cx, |replica| {
+            let has_claim = replica.server.info.master_lost_data
+                || replica.follows(cx, &self.profile.address) && self.has_synchronized(cx, replica);
+            has_claim && !replica.master_link_up && replica.offset > info.offset
+        });
+        let newest = longer.or(Some(&self.profile.address));
+        let was_elected = state.was_master && self.config_epoch > 0;
+        let is_awaited = |replica: &Replica| match replica.server.is_current() {
+            true => replica.server.info.is_loading || replica.server.info_ms < server.new_run_ms,
+            false => !replica.server.down.is_down,
+        };
+        if was_elected && !state.may_lack_data || longer.is_some_and(|address| self.has_kept_running(address))
+        {
+            return newest;
+        }
+        if self.replicas.values().any(is_awaited) {
+            return None;
+        }
+        let Some((address, followed)) = self.followed_by(cx, server).filter(|(_, other)| other.is_ready())
+        else {
+            return newest.filter(|_| was_elected);
+        };
+        if followed.role != Some(Role::Master) {
+            return newest.filter(|_| !followed.info.master_link_up);
+        }
+        let has_compared = server.ready_with_ms(followed, cx.steady_ms) >= COMPARISON_MS;
+        let has_accepted = !info.master_lost_data && !state.was_master;
+        if has_accepted { longer.or(Some(address)) } else { newest }.filter(|_| has_compared)
+    }
+
+    /// Returns the server that `server` replicates, if this Sentinel takes it for a replica.
+    pub(super) fn followed_by(&self, cx: &Cx<'_>, server: &Server) -> Option<(&Address, &Server)> {
+        let followed = server.info.master.as_ref().filter(|_| server.role == Some(Role::Replica))?;
+        let (address, replica) =
+            self.replicas.iter().find(|(address, _)| cx.hosts.are_same(address, followed))?;
+        Some((address, &replica.server))
+    }
+
+    /// Returns whether the group is being started after a planned stop, and the absent master may have been elected during
+    /// that stop. Its last writes are then in its files only.
+    pub(super) fn awaits_start_of_master(&self, cx: &Cx<'_>) -> bool {
+        let is_starting = |replica: &Replica| {
+            replica.server.info.watch_state.is_some_and(|state| state.is_planned_start)
+                && replica.synced_ms < replica.server.new_run_ms
+        };
+        let mut running = self.replicas.values().filter(|replica| replica.server.is_current());
+        self.config_epoch > 0
+            && !self.server.is_current()
+            && self.replicas.values().any(|replica| !replica.follows(cx, &self.profile.address))
+            && running.clone().any(is_starting)
+            && running.all(|replica| replica.synced_ms < replica.server.new_run_ms)
+    }
+}

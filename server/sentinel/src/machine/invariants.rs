@@ -1,0 +1,31 @@
+//! What holds for each master after each call. Only debug builds check it.
+
+use super::failover::Stage;
+use super::instance::Master;
+
+impl Master {
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(
+            self.early_reason.is_none() || self.server.down.is_down,
+            "a master that must be replaced early counts as up"
+        );
+        debug_assert!(!self.is_overdue || self.server.down.is_down, "an overdue master counts as up");
+        let Some(failover) = &self.failover else { return };
+        debug_assert!(
+            failover.promoted().is_none_or(|address| self.replicas.contains_key(address)),
+            "an unknown server is promoted"
+        );
+        match failover.stage {
+            Stage::WaitStart => {}
+            Stage::ReconfigureReplicas(_) => {
+                debug_assert!(
+                    self.config_epoch >= failover.epoch,
+                    "a new master is announced with an old epoch"
+                );
+            }
+            Stage::SelectReplica | Stage::SendReplicaofNoOne(_) | Stage::WaitPromotion(_) => {
+                debug_assert!(self.vote.epoch >= failover.epoch, "a leader can still vote in its epoch");
+            }
+        }
+    }
+}

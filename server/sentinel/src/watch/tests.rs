@@ -1,0 +1,158 @@
+//! Tests of the holds and the restart rules of a watched server.
+
+use super::*;
+
+const RULES: RestartRules =
+    RestartRules { confirmations: 2, keeps_data: true, replicas: 0, down_after_ms: 30_000 };
+
+fn notice(sentinel: &str, verdict: Verdict) -> Notice {
+    let text = format!("balas-notice sentinel={sentinel},verdict=wait,sentinels=3,votes=2,hold=1,guard=1");
+    Notice { verdict, down_after_ms: 30_000, ..Notice::parse(&text).expect("a notice") }
+}
+
+fn link(bits: u64) -> Endpoints {
+    Endpoints::from_bits(bits).expect("not 0")
+}
+
+/// A Sentinel that knows one replica confirms the master. Returns the link in the reply.
+fn confirm(watch: &mut Watch, now_ms: i64, sentinel: &str, bits: u64) -> Option<Endpoints> {
+    watch.notice(now_ms, Notice { replicas: 1, link: Some(link(bits)), ..notice(sentinel, Verdict::Master) })
+}
+
+/// Returns a master with the direct links 1, 2 and 3 to the Sentinels `a`, `b` and `c`.
+fn confirmed_master() -> Watch {
+    let mut watch = restarted_master();
+    for (sentinel, bits) in [("a", 1), ("b", 2), ("c", 3)] {
+        watch.link_opened(link(bits));
+        assert_eq!(confirm(&mut watch, 1000, sentinel, bits), Some(link(bits)));
+    }
+    watch
+}
+
+fn restarted_master() -> Watch {
+    let mut watch = Watch::new(RestartRules::parse(&RULES.to_string()));
+    watch.loaded(1000, StartRole::Master { may_have_successor: false });
+    watch
+}
+
+#[test]
+fn orders_need_enough_sentinels_and_expire() {
+    let mut watch = Watch::new(None);
+    watch.loaded(1000, StartRole::Master { may_have_successor: false });
+    watch.notice(1000, notice("a", Verdict::Master));
+    assert_eq!((watch.restart_rules(), watch.holds_until_ms()), (None, 0));
+    watch.notice(1000, notice("b", Verdict::Master));
+    assert_eq!(watch.restart_rules(), Some(RULES));
+    watch.tick(1001 + FORGET_MS, false);
+    assert_eq!(watch.restart_rules(), None);
+}
+
+#[test]
+fn one_sentinel_that_knows_no_others_does_not_confirm_a_master() {
+    let mut watch = restarted_master();
+    watch.notice(1100, Notice { sentinels: 1, votes_needed: 1, ..notice("a", Verdict::Master) });
+    assert_eq!(watch.holds_until_ms(), 1000 + HOLD_MS);
+    watch.notice(1100, notice("b", Verdict::Master));
+    assert_eq!(watch.holds_until_ms(), 0);
+}
+
+#[test]
+fn sentinels_extend_the_hold_up_to_a_limit() {
+    let mut watch = restarted_master();
+    for now_ms in (1000..1000 + UNCONFIRMED_MS).step_by(500) {
+        watch.notice(now_ms, notice("a", Verdict::Replica));
+        watch.notice(now_ms, notice("b", Verdict::Replica));
+        let watch_state = watch.state(now_ms, None);
+        assert_eq!((watch_state.role, watch_state.is_holding), (RoleState::Replaced, true));
+    }
+    let limit_ms = 1000 + UNCONFIRMED_MS;
+    assert_eq!(watch.holds_until_ms(), limit_ms);
+    watch.notice(limit_ms - 1, Notice { awaits_loading: true, ..notice("a", Verdict::Wait) });
+    assert_eq!(watch.holds_until_ms(), limit_ms - 1 + HOLD_MS);
+}
+
+#[test]
+fn a_master_that_was_cut_off_is_replaced_unless_it_has_been_promoted_since() {
+    let mut watch = confirmed_master();
+    for (sentinel, role) in [("a", RoleState::Settled), ("b", RoleState::Replaced)] {
+        watch.notice(30_000, notice(sentinel, Verdict::Replica));
+        assert_eq!(watch.state(30_000, None).role, role);
+    }
+    watch.role_was_set();
+    watch.notice(30_000, notice("c", Verdict::Replica));
+    assert_eq!(watch.state(30_000, None).role, RoleState::Settled);
+}
+
+#[test]
+fn a_master_that_was_silent_for_the_timeout_needs_new_confirmations() {
+    let mut watch = confirmed_master();
+    for (now_ms, is_serving) in [(1000, true), (20_000, false), (30_000, false)] {
+        watch.note_service(now_ms, is_serving);
+        assert_eq!(watch.holds_until_ms(), 0);
+    }
+    watch.note_service(31_000, true);
+    for (now_ms, is_held) in [(31_000, true), (31_000 + STALE_NOTICES_MS, false)] {
+        confirm(&mut watch, now_ms, "a", 1);
+        confirm(&mut watch, now_ms, "b", 2);
+        assert_eq!(watch.holds_until_ms() > now_ms, is_held);
+    }
+}
+
+#[test]
+fn a_master_holds_writes_while_enough_sentinels_may_have_evidence() {
+    let mut watch = confirmed_master();
+    watch.link_ended(2000, link(1), LinkEnd::Closed);
+    watch.link_ended(2000, link(3), LinkEnd::Broken);
+    assert_eq!(watch.holds_until_ms(), 0);
+    watch.link_ended(2000, link(2), LinkEnd::Closed);
+    assert_eq!(watch.holds_until_ms(), 2000 + 30_000 + FAILOVER_MS);
+    assert_eq!(confirm(&mut watch, 2001, "a", 1), None);
+    assert!(watch.holds_until_ms() > 0, "the notice was under way");
+    assert_eq!(confirm(&mut watch, 2100, "a", 4), None, "the link is not direct");
+    assert_eq!(watch.holds_until_ms(), 0);
+}
+
+#[test]
+fn a_silent_sentinel_does_not_outweigh_one_with_evidence() {
+    let mut watch = confirmed_master();
+    confirm(&mut watch, 9000, "a", 1);
+    confirm(&mut watch, 9000, "b", 2);
+    watch.link_ended(9000, link(1), LinkEnd::Closed);
+    assert_eq!(watch.holds_until_ms(), 0);
+    watch.tick(1001 + NOTICE_MS, false);
+    assert!(watch.holds_until_ms() > 1001 + NOTICE_MS);
+}
+
+#[test]
+fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
+    let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
+    watch.loaded(1000, StartRole::Master { may_have_successor: false });
+    watch.replica_follows(1100, "a".to_owned());
+    (0..2).for_each(|_| watch.replica_follows(1000 + FOLLOWS_MS, "b".to_owned()));
+    watch.tick(1000 + UNCONFIRMED_MS, false);
+    assert_eq!(watch.holds_until_ms(), 1000 + 30_000 + FAILOVER_MS);
+    watch.replica_follows(20_000, "a".to_owned());
+    assert_eq!(watch.holds_until_ms(), 1000 + HOLD_MS);
+}
+
+#[test]
+fn a_replica_does_not_wait_for_ever() {
+    let mut watch = Watch::new(Some(RULES));
+    watch.loaded(1000, StartRole::Replica);
+    assert!(watch.restart_rules() == Some(RULES) && watch.holds_until_ms() == 0);
+    watch.tick(2000, true);
+    assert!(!watch.must_accept_master(2000 + KEEP_DATA_MS) && watch.must_accept_master(2001 + KEEP_DATA_MS));
+}
+
+#[test]
+fn a_master_that_may_have_a_successor_gives_its_replicas_a_minute_to_start() {
+    let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
+    watch.loaded(0, StartRole::Master { may_have_successor: true });
+    watch.replica_follows(FOLLOWS_MS, "a".to_owned());
+    ["a", "b"].into_iter().for_each(|sentinel| _ = watch.notice(3000, notice(sentinel, Verdict::Wait)));
+    assert_eq!(watch.holds_until_ms(), PLANNED_START_MS);
+    assert_eq!([3000, PLANNED_START_MS].map(|now_ms| watch.awaited_replicas(now_ms)), [2, 0]);
+    assert_eq!(watch.restart_rules().map(|rules| rules.replicas), Some(2), "the next process waits too");
+    watch.replica_follows(4000, "b".to_owned());
+    assert_eq!((watch.awaited_replicas(4000), watch.holds_until_ms()), (0, 3000 + HOLD_MS));
+}

@@ -1,0 +1,86 @@
+//! All servers and Sentinels are stopped and started, and their configuration files may be written anew.
+
+use balas_tests::missing::takes_long;
+use balas_tests::sentinel::{Group, MASTER, launch};
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::fs;
+
+/// Removes the lines with these beginnings from the configuration file, and adds others.
+fn rewrite(node: &Server, removed: &str, added: &str) {
+    let path = node.folder.join("redis.conf");
+    let text = fs::read_to_string(&path).expect("its file");
+    let kept = Vec::from_iter(text.lines().filter(|line| !line.starts_with(removed)));
+    fs::write(path, format!("{}\n{added}\n", kept.join("\n"))).expect("its file");
+}
+
+/// Stops a group so slowly that the replica takes over, and accepts a write.
+fn stopped_after_failover(has_new_servers: bool, has_new_sentinels: bool) -> Group {
+    let settings = ["down-after-milliseconds 2000"];
+    let mut group = Group::start_with(&[Kind::Balas; 2], &["appendonly yes"], &[Kind::Balas; 3], &settings);
+    group.wait_for_early_failover();
+    let first = group.servers[0].port;
+    let record = group.servers[0].folder.join(format!("replication-{first}.state"));
+    wait_until("the master has recorded its replica", SOON, || {
+        fs::read_to_string(&record).is_ok_and(|text| text.contains("replicas=1"))
+    });
+    group.servers[0].ok(&["SET", "key", "old"]);
+    group.servers[0].terminate();
+    assert_eq!(group.wait_for_master_after(first), 1);
+    group.servers[1].ok(&["SET", "key", "new"]);
+    group.sentinels.iter_mut().chain(&mut group.servers[1..]).for_each(|node| _ = node.terminate());
+    if has_new_servers {
+        rewrite(&group.servers[1], "replicaof", &format!("replicaof 127.0.0.1 {first}"));
+    }
+    for sentinel in group.sentinels.iter().filter(|_| has_new_sentinels) {
+        let lines = format!(
+            "sentinel monitor {MASTER} 127.0.0.1 {first} 2\nsentinel down-after-milliseconds {MASTER} 2000"
+        );
+        rewrite(sentinel, "sentinel", &lines);
+    }
+    group
+}
+
+#[test]
+fn the_last_master_wins_although_it_starts_last() {
+    takes_long();
+    std::thread::scope(|scope| {
+        for (has_new_servers, has_new_sentinels) in
+            [(false, false), (true, false), (false, true), (true, true)]
+        {
+            scope.spawn(move || {
+                let mut group = stopped_after_failover(has_new_servers, has_new_sentinels);
+                group.sentinels.iter_mut().for_each(launch);
+                group.sentinels.iter_mut().for_each(Server::wait_until_ready);
+                group.servers[0].restart();
+                let mut client = group.servers[0].client();
+                client.send_all(&[["SET", "key", "diverged"]]);
+                wait_until("the timeouts have passed", SOON, || {
+                    group.servers[0].info_number("uptime_in_seconds") > 6
+                });
+                assert_eq!(group.servers[0].ask_line("GET key"), "old");
+                group.servers[1].restart();
+                assert_eq!(group.wait_for_master_after(group.servers[0].port), 1);
+                group.servers[0].wait_until_in_sync(&group.servers[1]);
+                assert_eq!(group.servers[0].ask_line("GET key"), "new");
+            });
+        }
+    });
+}
+
+#[test]
+fn only_a_server_of_the_same_history_is_shown_to_sentinels() {
+    let master = Server::start(Kind::Balas, &["appendonly yes"]);
+    let replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
+    master.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    replica.wait_until_in_sync(&master);
+    let mut sentinel = replica.client();
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
+    for (replid, is_shown) in [("f".repeat(40), false), (master.info("master_replid"), true)] {
+        replica.ok(&["REPLCONF", "listening-port", "1", "present", &replid]);
+        assert_eq!(
+            sentinel.ask(&["INFO", "replication"]).contains("waiting_replicas:127.0.0.1:1\r"),
+            is_shown
+        );
+    }
+}
