@@ -1,0 +1,769 @@
+/*
+ * Restarts of one asynchronous shard, in a cluster or under Sentinel, for the model checker Spin.
+ * docs/internals/restart-model.md has the rules. `run` sets the sizes and switches rules off, through the environment.
+ *
+ * The voters act as one, and see each running node as it is. lease.pml has separate voters.
+ *
+ * The search chooses the events: writes, stops, starts, damage, and time that passes. After each one, `plan` finds the
+ * reaction that is due. Another event can come before a delayed reaction, and with `races` before any. A timeout passes
+ * only when no reaction is due.
+ *
+ * A dataset is a mask with one bit for each write, and one for each term that an election or a restore has begun. So a
+ * dataset is ahead of another if it contains it. Its offset is the number of its writes.
+ */
+
+#define NONE 3
+#define BIT(i) (1 << (i))
+#define HAS(mask, i) (((mask) >> (i)) & 1)
+#define WITHIN(part, whole) (((part) & ~(whole)) == 0)
+#define COUNT(mask) (HAS(mask, 0) + HAS(mask, 1) + HAS(mask, 2) + HAS(mask, 3))
+#define WHEN(condition, action) if :: condition -> action :: else fi
+#define EACH(i) for (i : 0 .. nodes - 1)
+#define ANY(test) (test(0) || test(1) || nodes > 2 && test(2))
+
+#define WRITES 15
+#define FIRST_TERM_BIT 4
+#define DATA_OF_FIRST_SYNC 1
+#define DATA_AT_START 3
+
+/* The configuration. `run` explains it. */
+hidden byte nodes, sentinel, persistence[3], max_stops, max_writes, max_voter_stops, max_damages;
+hidden byte crashes, lag, races, no_early, last_wins_ties, new_server_conf, new_sentinel_conf;
+hidden byte lost_files, lost_dir, old_files, lost_tail;
+#define RDB 1
+#define AOF 2
+
+/* The rules, each of which can be switched off. The page has them by these names. */
+hidden byte refuse, keep_files, lack_is_recorded, leftover_unloaded, leftover_no_claim, most_data;
+hidden byte take_over, await_absent, await_loading, await_comparison, await_successor, cache_serves;
+hidden byte await_rival, await_predecessor, behind_predecessor, restarted_stays, former_stands;
+hidden byte hold, hold_sync, hold_for_replicas, hold_for_start, alone_serves, list_waiting, roll_call, await_count;
+hidden byte await_former_master, await_unknown, await_replaced, choice_waits, follower_at_once, only_synchronized;
+hidden byte wrong_role, wrong_role_longer, wrong_role_at_once, wrong_role_waits, wrong_role_accepted, repoint_chain;
+
+/* The known gaps. A search does not go on after one, and reports it only if it is switched off. */
+hidden byte gap_leftover_elected, gap_late_master, gap_timeout_election, gap_unknown_master, gap_short_hold;
+hidden byte gap_slow_wrong_role, gap_absent_rival, gap_absent_replica, gap_lost_tail, gap_deadlock, gap_alone;
+hidden byte gap_forgotten_replica, gap_diverged_master, gap_diverged_forgotten, gap_stray_replica, gap_demoted_master;
+
+c_decl {
+    \#include <stdlib.h>
+    static int size(const char *name) { return getenv(name) ? atoi(getenv(name)) : 0; }
+    static int rule(const char *name) { return !getenv("without") || strcmp(getenv("without"), name); }
+}
+
+/* Prints once that the search has come here, which shows that the model is not vacuous. */
+#define REACHED(what) c_code { static int seen; if (!seen++) puts("reached " what); }
+
+#define DOWN 0
+#define LOADING 1
+#define UP 2
+
+/* How the last process has ended. */
+#define CRASHED 0
+#define SAVED 1
+#define UNSAVED 2
+
+/* When the Sentinels have seen a replica in sync. */
+#define NEVER 0
+#define EARLIER 1
+#define IN_THIS_RUN 2
+
+typedef Node {
+    short data, file;
+    unsigned phase : 2;
+    unsigned master : 2;         /* in the configuration; NONE on a master */
+
+    /* The record. */
+    unsigned ended : 2;
+    unsigned predecessor : 2;
+    unsigned promoted_at : 3;
+    unsigned former_masters : 3;
+    unsigned replicas : 2;       /* the number that the Sentinels have told it */
+    bit has_record, keeps_data, is_incomplete, was_master, was_alone, is_cache, has_served;
+    bit has_other_file;          /* the data file is not the one that the record names */
+
+    /* The process. */
+    bit is_provisional, is_planned_start, is_stopped_cache, had_replica;
+    bit has_history, refuses, accepts, is_linked, was_linked, had_other_link, was_in_sync;
+    bit is_unconfirmed, has_just_loaded, has_waited, may_have_successor;
+    unsigned followers : 3;
+
+    /* What the voters know of it. */
+    bit is_failing, is_known, is_newly_known, was_replaced_early;
+    unsigned seen_in_sync : 2;
+
+    /* For the checks only. */
+    bit has_leftover_data, has_waited_in_vain, is_overdue, has_lost_tail
+}
+Node node[3];
+
+/* The voters. */
+byte elected, most_replicas;
+bit voters_run, has_epoch, has_seen_master, awaits_loading;
+
+byte stops, writes, voter_stops, damages, terms;
+byte given_up;                   /* the writes whose loss is documented */
+bit had_fault;                   /* a crash, or damage to files */
+bit is_whole_restart;            /* all nodes were stopped in order, and the minute for their start is not over */
+bit has_begun, is_in_gap;
+
+mtype = {
+    Write, Save, Stop, Crash, Start, Load, LoseFiles, LoseDir, LoseTail, PutOldFile, StopVoters, StartVoters, Timeout, Minute,
+    Confirm, Follow, Compare, Sync, TakeOver, CorrectRole, FailOver,
+    FailOverEarly, CatchUp, EndShortWait
+}
+mtype action, due;
+byte actor, due_actor;
+byte serving;
+#define IS_DELAYED(step) (step == FailOverEarly || step == CatchUp || step == EndShortWait)
+
+/* These are computed anew in each step. */
+hidden byte i, j, source, best, missing, holding, awaited, reporting[3], offset[3], broken, suspect, victim;
+hidden byte is_comparing, awaits_replicas, awaits_predecessor, may_be_newer, is_complete, is_alone, is_minute_next;
+
+#define ME node[actor]
+#define MASTER node[elected]
+#define IS_UP(n) (node[n].phase == UP)
+#define IS_LOADING(n) (node[n].phase == LOADING)
+#define IS_DOWN(n) (node[n].phase == DOWN)
+#define RUNS(n) (node[n].phase != DOWN)
+#define IS_NOT_UP(n) (node[n].phase != UP)
+#define IS_MASTER(n) (node[n].master == NONE)
+#define HAS_KEYS(n) ((node[n].data & WRITES) != 0)
+#define WAS_MASTER(n) (IS_MASTER(n) || node[n].was_master)
+#define MAY_LACK_DATA(n) (node[n].is_incomplete && (IS_MASTER(n) -> node[n].is_provisional : node[n].was_master))
+#define IS_WATCHED(n) (voters_run && node[n].is_known)
+#define IS_PEER(n) (n != elected && node[n].is_known)
+#define FOLLOWS_OTHER(n) (IS_PEER(n) && (node[n].master != elected || IS_DOWN(n) && !node[n].seen_in_sync))
+#define LACKS_FOLLOWERS(n) (COUNT(node[n].followers) < node[n].replicas)
+#define AWAITS_START(n) (node[n].may_have_successor && LACKS_FOLLOWERS(n))
+
+/* The promises. */
+
+#define ONE_WRITER 1
+#define NO_LOSS 2
+#define NO_LEFTOVER 3
+#define FILES_KEPT 4
+#define SERVES 5
+#define BREAK_IF(condition, promise, n) WHEN(!broken && (condition), broken = promise; suspect = n)
+
+#define DATA_OF(n) (IS_UP(n) -> (node[n].has_leftover_data -> 0 : node[n].data) : (persistence[n] -> node[n].file : 0))
+
+#define IS_GIVEN_UP(n) (node[n].is_overdue && !(is_whole_restart && persistence[0]) && !(IS_UP(elected) && MASTER.predecessor == n))
+
+/* Node n serves or is promoted, which gives up the writes that it lacks. `is_allowed` is a condition on node j. */
+inline check_data(n, is_allowed) {
+    BREAK_IF(node[n].has_leftover_data, NO_LEFTOVER, n);
+    missing = 0;
+    EACH(j) {
+        if
+        :: !WITHIN(DATA_OF(j) & WRITES, node[n].data | given_up) ->
+            missing = missing | DATA_OF(j) & WRITES & ~node[n].data;
+            WHEN(!broken && !IS_GIVEN_UP(j) && !(is_allowed), broken = NO_LOSS; suspect = n; victim = j)
+        :: else
+        fi
+    }
+    WHEN(missing && !broken, REACHED("documented-loss"));
+    given_up = given_up | missing
+}
+
+#define IS_SOLE_WRITER(n) (HAS(serving, n) && node[n].has_record && !node[n].has_waited_in_vain)
+#define REDIS_WOULD_SERVE(n) (IS_UP(n) && node[n].has_served && node[n].has_history && !node[n].is_planned_start)
+#define PERSISTS(n) persistence[n]
+
+inline check() {
+    BREAK_IF(IS_SOLE_WRITER(0) + IS_SOLE_WRITER(1) + IS_SOLE_WRITER(2) > 1, ONE_WRITER, elected);
+    EACH(i) { WHEN(HAS(serving, i), check_data(i, !IS_SOLE_WRITER(i))) }
+    if
+    :: !due && voters_run && !HAS(serving, elected) ->
+        BREAK_IF(!ANY(IS_NOT_UP), SERVES, elected);
+        BREAK_IF(!sentinel && MASTER.is_failing && ANY(REDIS_WOULD_SERVE), SERVES, elected);
+        /* The masters that wait for nobody. */
+        BREAK_IF(IS_UP(elected) && IS_MASTER(elected) && !ANY(IS_LOADING) && !had_fault && terms == 0 &&
+            (MASTER.is_stopped_cache || MASTER.was_alone && persistence[elected]), SERVES, elected)
+    :: else
+    fi;
+    WHEN(is_whole_restart && !ANY(IS_NOT_UP) && HAS(serving, elected), REACHED("whole-restart"); is_whole_restart = false)
+}
+
+#define SERVES_AFTER_SHORT_HOLD(n) (IS_SOLE_WRITER(n) && node[n].has_waited && !(node[n].may_have_successor && reporting[n] & ~node[n].followers))
+#define SERVES_UNKNOWN(n) (HAS(serving, n) && !node[n].is_known)
+#define GAP(name, condition) WHEN(!is_matched && (condition), is_matched = true; is_in_gap = name)
+hidden byte is_matched;
+
+inline report() {
+    is_matched = false;
+    GAP(gap_leftover_elected, sentinel && broken == NO_LEFTOVER && action == FailOver);
+    GAP(gap_late_master, sentinel && broken == NO_LOSS && action == FailOver && is_whole_restart && IS_DOWN(victim) &&
+        !(has_epoch && ANY(FOLLOWS_OTHER)));
+    GAP(gap_timeout_election, broken == NO_LOSS && action == FailOver && victim != elected &&
+        (!IS_UP(victim) || (sentinel -> IS_MASTER(victim) : !node[victim].was_linked)));
+    GAP(gap_unknown_master, broken == ONE_WRITER && voters_run && ANY(SERVES_UNKNOWN));
+    GAP(gap_short_hold, (broken == NO_LOSS || broken == ONE_WRITER) && ANY(SERVES_AFTER_SHORT_HOLD));
+    GAP(gap_slow_wrong_role, sentinel && broken == NO_LOSS && action == FailOver && RUNS(elected) &&
+        !(IS_UP(elected) && has_epoch && MASTER.was_master && !MAY_LACK_DATA(elected)));
+    GAP(gap_absent_rival, !sentinel && broken == NO_LOSS && action == TakeOver && IS_DOWN(victim) && victim != MASTER.predecessor);
+    GAP(gap_absent_replica, sentinel && broken == NO_LOSS && IS_DOWN(victim) && node[victim].is_known &&
+        (node[victim].seen_in_sync || !node[victim].is_newly_known || !MAY_LACK_DATA(elected)) &&
+        !node[victim].was_replaced_early && action != FailOver);
+    GAP(gap_lost_tail, broken == NO_LOSS && node[suspect].has_lost_tail && !IS_UP(victim));
+    GAP(gap_deadlock, !sentinel && broken == SERVES && MASTER.predecessor != NONE && node[MASTER.predecessor].is_linked);
+    GAP(gap_alone, broken == NO_LOSS && action == Confirm && ME.was_alone && !node[victim].is_known);
+    GAP(gap_forgotten_replica, sentinel && broken == NO_LOSS && node[suspect].replicas < nodes - 1 && !IS_WATCHED(victim));
+    GAP(gap_diverged_master, broken == NO_LOSS && victim == elected && has_epoch && MASTER.accepts &&
+        !WITHIN(node[suspect].data, MASTER.data));
+    GAP(gap_diverged_forgotten, sentinel && broken == NO_LOSS && !has_epoch && terms > 0 && IS_UP(victim) &&
+        !WITHIN(node[suspect].data, node[victim].data));
+    GAP(gap_stray_replica, sentinel && broken == NO_LOSS && RUNS(victim) && !IS_MASTER(victim) &&
+        victim != elected && node[victim].master != elected);
+    GAP(gap_demoted_master, sentinel && broken == NO_LOSS && action != FailOver && !has_epoch && IS_LOADING(victim) &&
+        node[victim].is_known && !WAS_MASTER(victim) && !MAY_LACK_DATA(elected));
+    if
+    :: broken == ONE_WRITER -> printf("broken: two nodes accept writes\n")
+    :: broken == NO_LOSS -> printf("broken: node %d prevails without writes that node %d has\n", suspect, victim)
+    :: broken == NO_LEFTOVER -> printf("broken: node %d prevails with the data of a leftover file\n", suspect)
+    :: broken == FILES_KEPT -> printf("broken: node %d gives up writes, and keeps no files\n", suspect)
+    :: broken == SERVES -> printf("broken: the shard does not serve\n")
+    fi;
+    assert(!broken || is_in_gap)
+}
+
+/* The servers. */
+
+inline unlink(n) {
+    node[n].is_linked = false; node[n].accepts = false;
+    EACH(j) { WHEN(node[j].master == n, node[j].is_linked = false; node[j].accepts = false) }
+}
+
+inline end_wait(n) {
+    node[n].is_unconfirmed = false; node[n].has_just_loaded = false; node[n].has_waited = false;
+    node[n].may_have_successor = false; node[n].followers = 0; node[n].is_stopped_cache = false;
+    node[n].was_alone = false
+}
+
+inline leave_role(n) {
+    unlink(n); end_wait(n);
+    node[n].refuses = false; node[n].was_linked = false; node[n].was_in_sync = false; node[n].has_waited_in_vain = false
+}
+
+inline begin_term() {
+    assert(FIRST_TERM_BIT + terms < 15);
+    ME.data = ME.data | BIT(FIRST_TERM_BIT + terms); terms++;
+    ME.is_provisional = false
+}
+
+/* Replication::follow */
+inline follow(n) {
+    printf("node %d is told to follow node %d\n", n, elected);
+    node[n].has_history = node[n].has_history || IS_MASTER(n);
+    node[n].had_other_link = !sentinel && (node[n].had_other_link || node[n].was_linked);
+    leave_role(n);
+    node[n].master = elected; node[n].predecessor = NONE; node[n].promoted_at = 0;
+    WHEN(sentinel, node[n].former_masters = node[n].former_masters | BIT(elected); node[n].is_newly_known = true)
+}
+
+inline copy_stream(n) {
+    node[n].data = node[node[n].master].data; node[n].is_provisional = node[node[n].master].is_provisional
+}
+
+/* Replication::record and note_shutdown */
+#define IS_MY_REPLICA(n) (node[n].master == actor && node[n].is_linked)
+inline stop() {
+    stops++;
+    had_fault = had_fault || action == Crash;
+    ME.ended = (action == Crash -> CRASHED : (persistence[actor] -> SAVED : UNSAVED));
+    WHEN(ME.ended == SAVED, ME.file = ME.data);
+    ME.is_incomplete = lack_is_recorded && MAY_LACK_DATA(actor);
+    ME.was_master = WAS_MASTER(actor);
+    is_alone = sentinel && action == Stop && IS_MASTER(actor) && !ANY(IS_MY_REPLICA) && !ME.is_unconfirmed;
+    EACH(i) { WHEN(IS_MY_REPLICA(i), node[i].was_in_sync = true; WHEN(action == Stop, copy_stream(i))) }
+    leave_role(actor);
+    ME.phase = DOWN; ME.data = 0; ME.is_provisional = false; ME.is_planned_start = false; ME.had_replica = false;
+    ME.had_other_link = false; ME.has_leftover_data = false; ME.was_alone = is_alone;
+    WHEN(!ANY(RUNS) && !had_fault, is_whole_restart = true)
+}
+
+/* Target::after */
+inline start() {
+    WHEN(new_server_conf, ME.master = (actor == 0 -> NONE : 0));
+    WHEN(!(IS_MASTER(actor) -> ME.was_master : HAS(ME.former_masters, ME.master)), ME.former_masters = 0);
+    WHEN(sentinel && !IS_MASTER(actor), ME.former_masters = ME.former_masters | BIT(ME.master));
+    WHEN(ME.seen_in_sync, ME.seen_in_sync = EARLIER);
+    ME.phase = LOADING; ME.is_failing = false; ME.is_overdue = false; ME.is_planned_start = (ME.ended == SAVED)
+}
+
+/* Record::restart, Replication::note_start and Watched::loaded */
+inline load() {
+    ME.phase = UP;
+    ME.data = (leftover_unloaded && !persistence[actor] && WAS_MASTER(actor) -> 0 : ME.file);
+    ME.has_leftover_data = !persistence[actor] && HAS_KEYS(actor);
+    is_complete = ME.ended == SAVED && !ME.has_other_file || persistence[actor] == AOF && ME.file;
+    ME.is_incomplete = ME.is_incomplete || !is_complete;
+    if
+    :: IS_MASTER(actor) ->
+        ME.is_provisional = true; ME.is_unconfirmed = true; ME.has_just_loaded = true;
+        ME.is_stopped_cache = ME.is_cache && ME.ended != CRASHED;
+        ME.may_have_successor = sentinel && ME.has_record && !(cache_serves && ME.is_cache) &&
+            !(alone_serves && ME.was_alone && !ME.is_incomplete);
+        WHEN(ME.has_other_file && ME.file, REACHED("restore"); begin_term());
+        WHEN(!MAY_LACK_DATA(actor), ME.predecessor = NONE; ME.promoted_at = 0)
+    :: else ->
+        ME.has_history = ME.data && (sentinel || ME.has_history) && (persistence[actor] || !leftover_no_claim)
+    fi;
+    WHEN(!HAS_KEYS(actor), ME.seen_in_sync = NEVER);
+    ME.ended = CRASHED; ME.has_other_file = false;
+    WHEN(!IS_MASTER(actor), ME.was_alone = false)
+}
+
+/* Lineage::outranks and LinkAttempt::decide */
+#define OUTRANKS(n, m) (node[m].is_provisional && HAS_KEYS(n) && node[n].data != node[m].data \
+    && (WITHIN(node[m].data, node[n].data) || !(node[m].data & node[n].data) && !HAS_KEYS(m)))
+#define MUST_REFUSE(n, m) (refuse && node[n].has_history && node[n].keeps_data && OUTRANKS(n, m))
+inline compare() {
+    source = ME.master;
+    ME.was_in_sync = false;
+    ME.refuses = MUST_REFUSE(actor, source);
+    if
+    :: ME.refuses -> printf("node %d refuses node %d\n", actor, source)
+    :: else ->
+        printf("node %d accepts node %d\n", actor, source);
+        ME.accepts = true; ME.was_master = false; ME.is_incomplete = false;
+        WHEN(sentinel && node[source].is_unconfirmed, node[source].followers = node[source].followers | BIT(actor))
+    fi
+}
+
+inline check_sync() {
+    source = ME.master;
+    printf("node %d copies node %d\n", actor, source);
+    missing = DATA_OF(actor) & WRITES & ~node[source].data;
+    victim = actor;
+    BREAK_IF(!WITHIN(missing, given_up), NO_LOSS, source);
+    WHEN(missing && persistence[actor], REACHED("files-kept"); BREAK_IF(!keep_files || !ME.has_history, FILES_KEPT, actor))
+}
+
+inline sync() {
+    WHEN(ME.data != node[source].data, unlink(actor); ME.file = node[source].data);
+    copy_stream(actor);
+    WHEN(!sentinel, ME.is_planned_start = false);
+    ME.is_linked = true; ME.was_linked = true; ME.has_history = true; ME.accepts = false; ME.has_served = false;
+    ME.had_other_link = false; ME.has_lost_tail = false; ME.has_leftover_data = node[source].has_leftover_data;
+    node[source].is_cache = !persistence[source] && !persistence[actor] && (node[source].is_cache || !node[source].had_replica);
+    node[source].had_replica = !persistence[source]
+}
+
+/* Replication::promote and Master::switch_to */
+inline promote() {
+    WHEN(!sentinel && ME.was_linked && !MASTER.is_failing, ME.predecessor = elected; ME.promoted_at = COUNT(ME.data));
+    WHEN(!IS_MASTER(actor), begin_term());
+    leave_role(actor);
+    ME.master = NONE; ME.had_other_link = false; ME.is_failing = false;
+    if
+    :: sentinel && actor != elected ->
+        MASTER.seen_in_sync = has_seen_master; MASTER.was_replaced_early = has_seen_master && !MASTER.is_failing;
+        ME.seen_in_sync = NEVER; ME.was_replaced_early = false;
+        elected = actor; has_epoch = true; has_seen_master = false;
+        EACH(i) {
+            node[i].is_newly_known = IS_PEER(i); node[i].is_failing = false;
+            WHEN(node[i].seen_in_sync, node[i].seen_in_sync = EARLIER);
+            WHEN(IS_PEER(i) && IS_UP(i) && node[i].master != elected, follow(i))
+        }
+    :: else -> elected = actor
+    fi
+}
+
+/* What the Sentinels and the servers learn of each other, and which masters hold their writes. */
+
+#define ANSWERS(n) (IS_PEER(n) && RUNS(n))
+#define KNOWN_REPLICAS (IS_PEER(0) + IS_PEER(1) + IS_PEER(2))
+#define REPORTS(n, m) (node[n].master == m && IS_UP(n) && (list_waiting || node[n].is_linked) \
+    || roll_call && RUNS(n) && node[n].has_record && !IS_WATCHED(n) && HAS(node[n].former_masters, m) \
+        && (node[n].master == m -> IS_LOADING(n) : node[m].has_record && (!IS_MASTER(m) || node[m].is_unconfirmed)))
+#define WAITS_AT_I(n) (HAS(reporting[i], n) && !(node[n].master == i && node[n].is_linked))
+
+inline exchange_notices() {
+    EACH(i) { WHEN(HAS(reporting[elected], i) && !node[i].is_known, node[i].is_known = true; node[i].is_newly_known = true) }
+    j = ANSWERS(0) + ANSWERS(1) + ANSWERS(2);
+    WHEN(j > most_replicas, most_replicas = j);
+    EACH(i) {
+        if
+        :: node[i].is_known && IS_UP(i) ->
+            node[i].has_record = true; node[i].keeps_data = (KNOWN_REPLICAS > 0);
+            WHEN(most_replicas > node[i].replicas || !AWAITS_START(i), node[i].replicas = most_replicas);
+            WHEN(node[i].is_linked && node[i].master == elected,
+                node[i].seen_in_sync = IN_THIS_RUN; node[i].was_replaced_early = false; node[i].is_newly_known = false)
+        :: else
+        fi
+    }
+}
+
+/* Hold::until_ms */
+#define HOLDS_FOR_SENTINELS(n) (hold && node[n].has_record && (node[n].has_just_loaded || IS_WATCHED(n) \
+    || hold_for_replicas && LACKS_FOLLOWERS(n) && !node[n].has_waited || hold_for_start && AWAITS_START(n) && ANY(WAITS_AT_I)))
+
+#define OTHER_RUNS(n) (n != i && RUNS(n))
+inline observe() {
+    EACH(i) {
+        WHEN(IS_UP(i) && persistence[i] == AOF, node[i].file = node[i].data);
+        offset[i] = (IS_MASTER(i) || !sentinel && !node[i].has_history -> 0 : COUNT(node[i].data));
+        WHEN(node[i].has_waited && !voters_run && !ANY(OTHER_RUNS), node[i].has_waited_in_vain = true);
+        reporting[i] = 0;
+        WHEN(sentinel && RUNS(i), EACH(j) { WHEN(REPORTS(j, i), reporting[i] = reporting[i] | BIT(j)) })
+    }
+    WHEN(sentinel && voters_run, exchange_notices());
+    holding = 0; serving = 0;
+    EACH(i) {
+        if
+        :: !IS_UP(i) || !IS_MASTER(i)
+        :: else ->
+            if
+            :: (sentinel -> node[i].is_unconfirmed && HOLDS_FOR_SENTINELS(i) : node[i].is_unconfirmed || i != elected) ->
+                holding = holding | BIT(i)
+            :: else -> serving = serving | BIT(i); WHEN(!sentinel, node[i].has_served = true; node[i].is_planned_start = false)
+            fi
+        fi
+    }
+    WHEN(sentinel && voters_run && HAS(serving, elected), has_seen_master = true)
+}
+
+/* The reactions. The first one that is proposed is due. */
+
+#define PROPOSE(condition, step, n) WHEN(!due && (condition), due = step; due_actor = n)
+
+/* Sets `best` to the running replica with the most data, of those for which the condition on node i holds. */
+inline choose(condition) {
+    best = NONE;
+    EACH(i) {
+        WHEN(IS_PEER(i) && IS_UP(i) && (condition) &&
+            (best == NONE || most_data && offset[i] + last_wins_ties > offset[best]), best = i)
+    }
+}
+
+inline plan_replication() {
+    EACH(i) {
+        source = node[i].master;
+        if
+        :: IS_UP(i) && source != NONE && !node[i].is_linked && IS_UP(source) && (IS_MASTER(source) || node[source].is_linked) ->
+            PROPOSE(!node[i].accepts && !(node[i].refuses && MUST_REFUSE(i, source)), Compare, i);
+            PROPOSE(node[i].accepts &&
+                !(sentinel && hold_sync && HAS(holding, source) && (node[i].data != node[source].data || !node[i].data)), Sync, i)
+        :: else
+        fi
+    }
+    is_comparing = (due != 0)
+}
+
+#define IS_STOPPED_CACHE (cache_serves && MASTER.is_stopped_cache)
+#define MAY_HAVE_DATA(n) (n != elected && !node[n].is_linked && (RUNS(n) || await_absent && !node[n].is_failing && !IS_STOPPED_CACHE))
+#define PEER_LOADS(n) (IS_PEER(n) && IS_LOADING(n))
+
+/* Machine::waits_after_start, is_rescue_due and data_is_fresh */
+inline plan_in_cluster() {
+    EACH(i) { PROPOSE(IS_UP(i) && i != elected && node[i].master != elected, Follow, i) }
+    awaits_replicas = ANY(MAY_HAVE_DATA);
+    awaits_predecessor = await_predecessor && MASTER.is_unconfirmed && MASTER.predecessor != NONE &&
+        (node[MASTER.predecessor].is_failing || awaits_replicas);
+    if
+    :: awaits_predecessor || await_loading && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE && ANY(PEER_LOADS) ->
+        MASTER.has_waited = false
+    :: else ->
+        WHEN(MASTER.is_unconfirmed && (!awaits_replicas ||
+                (MAY_LACK_DATA(elected) -> MASTER.has_waited : !MASTER.has_just_loaded || !await_comparison)),
+            due = Confirm; due_actor = elected)
+    fi;
+    choose(node[i].refuses && !(await_rival && !node[i].was_linked && ANY(PEER_LOADS)) &&
+        !(behind_predecessor && awaits_predecessor && i != MASTER.predecessor && offset[i] < MASTER.promoted_at));
+    PROPOSE(take_over && IS_UP(elected) && best != NONE, TakeOver, best);
+    choose(!restarted_stays || node[i].was_linked || node[i].refuses || node[i].has_history &&
+        (node[i].had_other_link || former_stands && node[i].has_served && !(await_successor && node[i].is_planned_start)));
+    PROPOSE(MASTER.is_failing && best != NONE, FailOver, best)
+}
+
+/* Master::awaited_copy */
+#define AWAITS_OTHER 1
+#define AWAITS_LOADING 2
+#define MAY_RETURN(n) (await_unknown && !node[n].seen_in_sync && node[n].is_newly_known || await_replaced && node[n].was_replaced_early)
+inline find_awaited() {
+    WHEN(await_count && AWAITS_START(elected) && KNOWN_REPLICAS < MASTER.replicas, awaited = AWAITS_OTHER);
+    EACH(i) {
+        may_be_newer = MAY_LACK_DATA(elected) || await_former_master && !has_epoch && WAS_MASTER(i);
+        if
+        :: IS_PEER(i) && IS_DOWN(i) && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE && MAY_RETURN(i) ->
+            awaited = awaited | AWAITS_OTHER
+        :: PEER_LOADS(i) && await_loading && may_be_newer -> awaited = awaited | AWAITS_LOADING
+        :: IS_PEER(i) && IS_UP(i) && !node[i].refuses && (may_be_newer && WAS_MASTER(i) ||
+                await_comparison && (is_comparing || IS_MASTER(i)) && HAS_KEYS(i) && !WITHIN(node[i].data, MASTER.data)) ->
+            awaited = awaited | AWAITS_OTHER
+        :: else
+        fi
+    }
+}
+
+/* Master::newest_after_wrong_role. Leaves the result in `best`. */
+#define HAS_SYNCHRONIZED(n) (!only_synchronized || node[n].seen_in_sync || node[n].was_replaced_early || !has_seen_master && HAS_KEYS(n))
+#define DELAYS_CHOICE(n) (IS_PEER(n) && (IS_LOADING(n) || IS_DOWN(n) && MAY_RETURN(n)))
+#define WAS_ELECTED (MASTER.was_master && has_epoch)
+inline choose_after_wrong_role() {
+    choose(wrong_role_longer && (node[i].refuses || node[i].master == elected && HAS_SYNCHRONIZED(i)) &&
+        !node[i].is_linked && offset[i] > offset[elected]);
+    WHEN(best == NONE, best = elected);
+    source = MASTER.master;
+    if
+    :: wrong_role_at_once && WAS_ELECTED && !MAY_LACK_DATA(elected)
+    :: else ->
+        if
+        :: !IS_PEER(source) || !IS_UP(source) -> WHEN(!WAS_ELECTED, best = NONE)
+        :: IS_PEER(source) && IS_UP(source) && !IS_MASTER(source) -> WHEN(node[source].is_linked, best = NONE)
+        :: else -> WHEN(wrong_role_accepted && best == elected && !MASTER.refuses && !MASTER.was_master, best = source)
+        fi;
+        WHEN(wrong_role_waits && ANY(DELAYS_CHOICE), best = NONE)
+    fi
+}
+
+/* Master::awaits_start_of_master */
+#define IS_STARTING(n) (ANSWERS(n) && node[n].is_planned_start)
+#define HAS_FOLLOWED(n) (ANSWERS(n) && node[n].seen_in_sync == IN_THIS_RUN)
+#define AWAITS_START_OF_MASTER (await_successor && has_epoch && IS_DOWN(elected) \
+    && ANY(FOLLOWS_OTHER) && ANY(IS_STARTING) && !ANY(HAS_FOLLOWED))
+
+#define IS_CHAINED(n) (node[n].is_linked && node[node[n].master].is_linked && node[node[n].master].master == elected)
+
+/* Master::verdict, early_successor, correct_role and successor */
+inline plan_under_sentinel() {
+    WHEN(MASTER.is_unconfirmed, find_awaited());
+    if
+    :: IS_UP(elected) && IS_MASTER(elected) ->
+        choose(node[i].refuses && node[i].master == elected);
+        WHEN(MASTER.is_unconfirmed && !awaited && best == NONE, due = Confirm; due_actor = elected);
+        PROPOSE(take_over && best != NONE && (!awaited || !choice_waits ||
+            follower_at_once && has_seen_master && node[best].seen_in_sync == IN_THIS_RUN), TakeOver, best)
+    :: IS_UP(elected) && !IS_MASTER(elected) && wrong_role ->
+        choose_after_wrong_role();
+        PROPOSE(best != NONE, CorrectRole, best)
+    :: else
+    fi;
+    EACH(i) {
+        PROPOSE(RUNS(elected) && IS_MASTER(elected) && IS_PEER(i) && IS_UP(i) &&
+            (IS_MASTER(i) || repoint_chain && IS_CHAINED(i)), Follow, i)
+    }
+    if
+    :: MASTER.is_failing && !AWAITS_START_OF_MASTER ->
+        choose(HAS_SYNCHRONIZED(i));
+        PROPOSE(best != NONE, FailOver, best);
+        PROPOSE(IS_UP(elected), FailOver, elected)
+    :: else
+    fi
+}
+
+#define LAGS(n) (node[n].is_linked && node[n].data != node[node[n].master].data)
+inline plan() {
+    due = 0; due_actor = 0; awaited = 0;
+    plan_replication();
+    WHEN(!sentinel, plan_in_cluster());
+    WHEN(sentinel && voters_run, plan_under_sentinel());
+    awaits_loading = ((awaited & AWAITS_LOADING) != 0);
+    if
+    :: !no_early && (sentinel -> has_seen_master && IS_DOWN(elected) : !IS_UP(elected)) ->
+        choose(node[i].was_in_sync && node[i].master == elected);
+        PROPOSE(best != NONE, FailOverEarly, best)
+    :: else
+    fi;
+    EACH(i) { PROPOSE(LAGS(nodes - 1 - i), CatchUp, nodes - 1 - i) }
+    EACH(i) { PROPOSE(node[i].has_just_loaded, EndShortWait, i) }
+}
+
+/* The waits that run out. Only these, an ordinary failover, a restore and a lost `dir` excuse the loss of a write. */
+
+inline pass_timeout() {
+    EACH(i) {
+        node[i].is_newly_known = false; node[i].was_in_sync = false;
+        WHEN(RUNS(elected) && i != elected, node[i].has_served = false);
+        node[i].was_replaced_early = false;
+        WHEN(IS_UP(i) && !MAY_LACK_DATA(i), node[i].predecessor = NONE; node[i].promoted_at = 0);
+        node[i].has_waited = node[i].is_unconfirmed;
+        WHEN(IS_DOWN(i) && voters_run && (!sentinel || i == elected), node[i].is_failing = true);
+        node[i].is_overdue = IS_DOWN(i)
+    }
+}
+
+inline pass_minute() {
+    is_whole_restart = false;
+    EACH(i) {
+        WHEN(IS_UP(i), node[i].is_planned_start = false);
+        node[i].may_have_successor = false;
+        if
+        :: sentinel && node[i].is_unconfirmed && !(awaits_loading && IS_WATCHED(i)) ->
+            /* The Sentinels decide before the limit of the hold, if they can. */
+            WHEN(!IS_WATCHED(i) || i != elected, end_wait(i); node[i].has_waited_in_vain = true)
+        :: else
+        fi
+    }
+    WHEN(sentinel && voters_run && RUNS(elected) && !IS_MASTER(elected), MASTER.is_failing = true)
+}
+
+inline stop_voters() {
+    voter_stops++;
+    voters_run = false; has_seen_master = false; most_replicas = 0;
+    WHEN(new_sentinel_conf, elected = 0; has_epoch = false);
+    EACH(i) {
+        node[i].is_failing = false; node[i].was_replaced_early = false; node[i].seen_in_sync = NEVER;
+        node[i].is_newly_known = false;
+        WHEN(new_sentinel_conf, node[i].is_known = (i == 0))
+    }
+}
+
+inline damage() {
+    damages++; had_fault = true; is_whole_restart = false;
+    if
+    :: action == LoseFiles -> printf("node %d loses its data files\n", actor); ME.file = 0; ME.has_other_file = true
+    :: action == LoseDir ->
+        printf("node %d loses its dir\n", actor);
+        ME.file = 0; ME.ended = CRASHED; ME.former_masters = 0; ME.replicas = 0; ME.has_record = false;
+        ME.keeps_data = false; ME.was_master = false; ME.was_alone = false; ME.is_cache = false
+    :: action == LoseTail ->
+        printf("node %d loses the end of its AOF\n", actor); ME.file = DATA_OF_FIRST_SYNC; ME.has_lost_tail = true
+    :: action == PutOldFile ->
+        printf("node %d gets an old data file\n", actor); ME.file = DATA_OF_FIRST_SYNC; ME.has_other_file = true;
+        WHEN(IS_MASTER(actor) || new_server_conf && actor == 0, given_up = WRITES & ~DATA_OF_FIRST_SYNC)
+    fi
+}
+
+inline perform() {
+    if
+    :: action == Write ->
+        printf("node %d accepts a write\n", actor);
+        ME.data = ME.data | BIT(2 + writes);
+        WHEN(!IS_SOLE_WRITER(actor) || ME.has_waited || serving != BIT(actor), given_up = given_up | BIT(2 + writes));
+        writes++;
+        ME.is_provisional = false;
+        EACH(i) { WHEN(!lag && IS_MY_REPLICA(i), copy_stream(i)) }
+    :: action == Save -> printf("node %d saves\n", actor); ME.file = ME.data
+    :: action == Stop || action == Crash ->
+        if
+        :: action == Stop -> printf("node %d is stopped\n", actor)
+        :: else -> printf("node %d crashes\n", actor); is_whole_restart = false
+        fi;
+        stop()
+    :: action == Start -> printf("node %d starts\n", actor); start()
+    :: action == Load -> load(); printf("node %d has loaded %d writes\n", actor, COUNT(ME.data))
+    :: action == LoseFiles || action == LoseDir || action == LoseTail || action == PutOldFile -> damage()
+    :: action == StopVoters -> printf("the Sentinels stop\n"); stop_voters()
+    :: action == StartVoters ->
+        printf("the Sentinels start, and name node %d\n", elected);
+        voters_run = true;
+        EACH(i) { node[i].is_newly_known = IS_PEER(i) }
+    :: action == Timeout -> printf("the timeout passes\n"); pass_timeout()
+    :: action == Minute -> printf("the minute passes\n"); pass_minute()
+    :: action == Confirm ->
+        printf("node %d is confirmed\n", actor);
+        check_data(actor, !ME.has_record || ME.has_waited_in_vain);
+        WHEN(!broken, end_wait(actor); ME.has_waited_in_vain = false)
+    :: action == Follow -> follow(actor)
+    :: action == Compare -> compare()
+    :: action == Sync -> check_sync(); WHEN(!broken, sync())
+    :: action == CatchUp -> printf("node %d catches up\n", actor); copy_stream(actor)
+    :: action == EndShortWait -> printf("node %d has run for 3 s\n", actor); ME.has_just_loaded = false
+    :: else ->
+        if
+        :: action == TakeOver -> printf("node %d takes over\n", actor); REACHED("takeover")
+        :: action == CorrectRole -> printf("node %d is chosen, as the master is a replica\n", actor); REACHED("wrong-role")
+        :: action == FailOver -> printf("node %d is elected after the timeout\n", actor); REACHED("failover")
+        :: action == FailOverEarly -> printf("node %d is elected early\n", actor); REACHED("early-failover")
+        fi;
+        /* As in Redis, a replica that has followed its master until it failed waits for no node that has stopped. */
+        check_data(actor, (ME.was_linked || ME.had_other_link) && !IS_UP(j));
+        WHEN(!broken, promote())
+    fi
+}
+
+#define RULE(name) name = rule(#name);
+
+inline configure() {
+    c_code {
+        nodes = size("nodes"); sentinel = size("sentinel");
+        persistence[0] = persistence[1] = persistence[2] = size("persistence");
+        if (size("bare_master")) persistence[0] = 0;
+        max_stops = size("stops"); max_writes = size("writes"); max_voter_stops = size("sentinel_stops");
+        crashes = size("crashes"); lag = size("lag"); races = size("races"); no_early = size("no_early");
+        last_wins_ties = size("last_wins_ties");
+        new_server_conf = size("new_server_conf"); new_sentinel_conf = size("new_sentinel_conf");
+        max_damages = size("damages"); lost_files = size("lost_files"); lost_dir = size("lost_dir");
+        old_files = size("old_files"); lost_tail = size("lost_tail");
+    };
+    c_code {
+        RULE(refuse) RULE(keep_files) RULE(lack_is_recorded) RULE(leftover_unloaded)
+        RULE(leftover_no_claim) RULE(most_data) RULE(take_over) RULE(await_absent) RULE(await_loading) RULE(await_comparison)
+        RULE(await_successor) RULE(cache_serves) RULE(await_rival) RULE(await_predecessor) RULE(behind_predecessor)
+        RULE(restarted_stays) RULE(former_stands) RULE(hold) RULE(hold_sync) RULE(hold_for_replicas) RULE(hold_for_start)
+        RULE(alone_serves) RULE(list_waiting) RULE(roll_call) RULE(await_count) RULE(await_former_master) RULE(await_unknown)
+        RULE(await_replaced) RULE(choice_waits) RULE(follower_at_once) RULE(only_synchronized) RULE(wrong_role)
+        RULE(wrong_role_longer) RULE(wrong_role_at_once) RULE(wrong_role_waits) RULE(wrong_role_accepted) RULE(repoint_chain)
+    };
+    c_code {
+        RULE(gap_leftover_elected) RULE(gap_late_master) RULE(gap_timeout_election) RULE(gap_unknown_master)
+        RULE(gap_short_hold) RULE(gap_slow_wrong_role) RULE(gap_absent_rival) RULE(gap_absent_replica) RULE(gap_lost_tail)
+        RULE(gap_deadlock) RULE(gap_alone) RULE(gap_forgotten_replica) RULE(gap_diverged_master) RULE(gap_diverged_forgotten)
+        RULE(gap_stray_replica) RULE(gap_demoted_master)
+    };
+    assert(nodes >= 2 && nodes <= 3 && max_writes <= 2);
+    EACH(i) {
+        node[i].phase = UP; node[i].master = (i == 0 -> NONE : 0); node[i].predecessor = NONE;
+        node[i].data = DATA_AT_START;
+        node[i].file = (persistence[i] == AOF -> DATA_AT_START : (i > 0 || persistence[i] -> DATA_OF_FIRST_SYNC : 0));
+        node[i].has_record = true; node[i].keeps_data = true; node[i].is_known = true;
+        node[i].is_linked = (i > 0); node[i].was_linked = (i > 0); node[i].has_history = (i > 0);
+        node[i].former_masters = sentinel && i > 0
+    }
+    node[0].is_cache = !ANY(PERSISTS); node[0].had_replica = !persistence[0];
+    voters_run = true;
+    due = Confirm
+}
+
+#define COUNTS_MINUTE(n) (node[n].is_planned_start || node[n].is_unconfirmed)
+#define MAY_DAMAGE (IS_DOWN(actor) && damages < max_damages)
+#define HAS_NEWER_FILE (persistence[actor] && ME.file > DATA_OF_FIRST_SYNC && HAS(ME.file, 0))
+
+init {
+    d_step { configure() }
+    do
+    :: atomic {
+        !is_in_gap;
+        if
+        :: due -> action = due; actor = due_actor
+        :: !due -> action = Timeout
+        :: !due && (is_whole_restart || ANY(COUNTS_MINUTE) || !IS_MASTER(elected)) -> action = Minute
+        :: has_begun && sentinel && voters_run && voter_stops < max_voter_stops -> action = StopVoters
+        :: !voters_run -> action = StartVoters
+        :: has_begun ->
+            if :: actor = 0 :: actor = 1 :: nodes > 2 -> actor = 2 fi;
+            if
+            :: HAS(serving, actor) && writes < max_writes -> action = Write
+            :: crashes && stops < max_stops && IS_UP(actor) && persistence[actor] == RDB && ME.file != ME.data -> action = Save
+            :: IS_UP(actor) && stops < max_stops -> action = Stop
+            :: IS_UP(actor) && stops < max_stops && crashes -> action = Crash
+            :: IS_DOWN(actor) -> action = Start
+            :: IS_LOADING(actor) -> action = Load
+            :: MAY_DAMAGE && lost_files && ME.file -> action = LoseFiles
+            :: MAY_DAMAGE && lost_dir && sentinel -> action = LoseDir
+            :: MAY_DAMAGE && lost_tail && HAS_NEWER_FILE && persistence[actor] == AOF && ME.ended == CRASHED -> action = LoseTail
+            :: MAY_DAMAGE && old_files && HAS_NEWER_FILE && (persistence[actor] == RDB || ME.ended == SAVED) -> action = PutOldFile
+            :: else
+            fi
+        fi;
+        d_step {
+            /* A minute begins with a timeout. */
+            broken = 0; is_minute_next = (action == Minute);
+            WHEN(is_minute_next, action = Timeout);
+            do
+            :: !action -> break
+            :: else ->
+                perform(); observe(); plan(); check();
+                WHEN(broken, report());
+                action = (broken || races || IS_DELAYED(due) -> 0 : due); actor = due_actor;
+                WHEN(is_minute_next && !due && !broken, action = Minute; is_minute_next = false)
+            od;
+            actor = 0; has_begun = true
+        }
+    }
+    od
+}
