@@ -19,9 +19,9 @@ hidden byte shards, max_elections;
 #define VOTERS (shards - 1)
 #define QUORUM (shards / 2 + 1)
 
-/* The rules and the known gaps, each of which can be switched off. The page has them by these names. */
+/* The rules and the limit, each of which can be switched off. The page has them by these names. */
 hidden byte lease_needed, promise_binds, vote_binds, evidence_ends;
-hidden byte reelect_stands, reelect_half, reelect_owner, reelect_binds, gap_unnoticed_winner;
+hidden byte reelect_stands, reelect_half, reelect_owner, reelect_binds, limit_unnoticed_winner;
 
 c_decl {
     \#include <stdlib.h>
@@ -55,7 +55,7 @@ inline check() {
     WHEN(MAY_WRITE(OLD) && epoch[OLD] && is_master[NEW], REACHED("reelection"));
     broken = MAY_WRITE(OLD) && successor_has_written;
     WHEN(broken, printf("broken: node 0 accepts writes, although node 1 does or did\n"));
-    assert(!broken || gap_unnoticed_winner && vote_has_run_out)
+    assert(!broken || limit_unnoticed_winner && vote_has_run_out)
 }
 
 inline stand(n) {
@@ -127,7 +127,7 @@ init {
         c_code {
             shards = size("shards"); max_elections = size("elections");
             RULE(lease_needed) RULE(promise_binds) RULE(vote_binds) RULE(evidence_ends)
-            RULE(reelect_stands) RULE(reelect_half) RULE(reelect_owner) RULE(reelect_binds) RULE(gap_unnoticed_winner)
+            RULE(reelect_stands) RULE(reelect_half) RULE(reelect_owner) RULE(reelect_binds) RULE(limit_unnoticed_winner)
         };
         assert(shards >= 3 && shards <= 5);
         is_master[OLD] = true; leases[OLD] = BIT(VOTERS) - 1;

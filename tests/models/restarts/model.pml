@@ -8,7 +8,7 @@
  * reaction that is due. Another event can come before a delayed reaction, and with `races` before any. A timeout passes
  * only when no reaction is due.
  *
- * A dataset is a mask with one bit for each write, and one for each term that an election or a restore has begun. So a
+ * A dataset is a mask with one bit for each write, and one for each term that counts, except the first. So a
  * dataset is ahead of another if it contains it. Its offset is the number of its writes.
  */
 
@@ -22,7 +22,9 @@
 #define ANY(test) (test(0) || test(1) || nodes > 2 && test(2))
 
 #define WRITES 15
-#define FIRST_TERM_BIT 4
+#define FIRST_TERM_BIT 4         /* of the terms that an election or a restore begins */
+#define WRITTEN_TERM_BIT 13      /* of those that count after their first write */
+#define TERMS(n) (node[n].data & ~WRITES)
 #define DATA_OF_FIRST_SYNC 1
 #define DATA_AT_START 3
 
@@ -38,13 +40,18 @@ hidden byte refuse, keep_files, lack_is_recorded, leftover_unloaded, leftover_no
 hidden byte take_over, await_absent, await_loading, await_comparison, await_successor, cache_serves;
 hidden byte await_rival, await_predecessor, behind_predecessor, restarted_stays, former_stands;
 hidden byte hold, hold_sync, hold_for_replicas, hold_for_start, alone_serves, list_waiting, roll_call, await_count;
-hidden byte await_former_master, await_unknown, await_replaced, choice_waits, follower_at_once, only_synchronized;
+hidden byte await_former_master, await_shown, choice_waits, follower_at_once, only_synchronized;
 hidden byte wrong_role, wrong_role_longer, wrong_role_at_once, wrong_role_waits, wrong_role_accepted, repoint_chain;
+hidden byte predecessor_accepts, hold_alone, write_counts, successor_refuses, demotion_recorded, late_roll_call, wrong_role_loads;
 
-/* The known gaps. A search does not go on after one, and reports it only if it is switched off. */
-hidden byte gap_leftover_elected, gap_late_master, gap_timeout_election, gap_unknown_master, gap_short_hold;
-hidden byte gap_slow_wrong_role, gap_absent_rival, gap_absent_replica, gap_lost_tail, gap_deadlock, gap_alone;
-hidden byte gap_forgotten_replica, gap_diverged_master, gap_diverged_forgotten, gap_stray_replica, gap_demoted_master;
+/*
+ * The limits of the promises, and the cases in which an early failover ends worse than Redis. A search does not go on
+ * after one, and reports it only if it is switched off.
+ */
+hidden byte limit_leftover_elected, limit_late_master, worse_lost_tail;
+hidden byte limit_alone, limit_forgotten_replica, limit_forgotten_order;
+hidden byte worse_timeout_election, worse_absent_rival, worse_known_successor;
+hidden byte worse_stray_replica, worse_short_hold, worse_unknown_master, worse_loading_replica, worse_named_replica;
 
 c_decl {
     \#include <stdlib.h>
@@ -87,10 +94,11 @@ typedef Node {
     bit is_provisional, is_planned_start, is_stopped_cache, had_replica;
     bit has_history, refuses, accepts, is_linked, was_linked, had_other_link, was_in_sync;
     bit is_unconfirmed, has_just_loaded, has_waited, may_have_successor;
+    bit is_in_first_minute;      /* only for the master that new files of Sentinels name */
     unsigned followers : 3;
 
     /* What the voters know of it. */
-    bit is_failing, is_known, is_newly_known, was_replaced_early;
+    bit is_failing, is_known, has_shown_more, was_replaced_early;
     unsigned seen_in_sync : 2;
 
     /* For the checks only. */
@@ -104,9 +112,10 @@ bit voters_run, has_epoch, has_seen_master, awaits_loading;
 
 byte stops, writes, voter_stops, damages, terms;
 byte given_up;                   /* the writes whose loss is documented */
+byte uncounted;                  /* the writes of provisional terms */
 bit had_fault;                   /* a crash, or damage to files */
 bit is_whole_restart;            /* all nodes were stopped in order, and the minute for their start is not over */
-bit has_begun, is_in_gap;
+bit has_begun, is_tolerated;
 
 mtype = {
     Write, Save, Stop, Crash, Start, Load, LoseFiles, LoseDir, LoseTail, PutOldFile, StopVoters, StartVoters, Timeout, Minute,
@@ -187,38 +196,37 @@ inline check() {
     WHEN(is_whole_restart && !ANY(IS_NOT_UP) && HAS(serving, elected), REACHED("whole-restart"); is_whole_restart = false)
 }
 
-#define SERVES_AFTER_SHORT_HOLD(n) (IS_SOLE_WRITER(n) && node[n].has_waited && !(node[n].may_have_successor && reporting[n] & ~node[n].followers))
+#define SERVES_AFTER_SHORT_HOLD(n) (IS_SOLE_WRITER(n) && node[n].has_waited && !node[n].may_have_successor)
 #define SERVES_UNKNOWN(n) (HAS(serving, n) && !node[n].is_known)
-#define GAP(name, condition) WHEN(!is_matched && (condition), is_matched = true; is_in_gap = name)
+#define IS_ABSENT_SUCCESSOR(n) (n != elected && IS_DOWN(n) && WAS_MASTER(n))
+#define IS_MISSED_SUCCESSOR(n) (IS_ABSENT_SUCCESSOR(n) && node[n].is_failing)
+#define TOLERATE(name, condition) WHEN(!is_matched && (condition), is_matched = true; is_tolerated = name)
 hidden byte is_matched;
 
 inline report() {
     is_matched = false;
-    GAP(gap_leftover_elected, sentinel && broken == NO_LEFTOVER && action == FailOver);
-    GAP(gap_late_master, sentinel && broken == NO_LOSS && action == FailOver && is_whole_restart && IS_DOWN(victim) &&
+    TOLERATE(limit_leftover_elected, sentinel && broken == NO_LEFTOVER && action == FailOver);
+    TOLERATE(limit_late_master, sentinel && broken == NO_LOSS && action == FailOver && is_whole_restart && IS_DOWN(victim) &&
         !(has_epoch && ANY(FOLLOWS_OTHER)));
-    GAP(gap_timeout_election, broken == NO_LOSS && action == FailOver && victim != elected &&
+    TOLERATE(worse_timeout_election, broken == NO_LOSS && action == FailOver && victim != elected &&
         (!IS_UP(victim) || (sentinel -> IS_MASTER(victim) : !node[victim].was_linked)));
-    GAP(gap_unknown_master, broken == ONE_WRITER && voters_run && ANY(SERVES_UNKNOWN));
-    GAP(gap_short_hold, (broken == NO_LOSS || broken == ONE_WRITER) && ANY(SERVES_AFTER_SHORT_HOLD));
-    GAP(gap_slow_wrong_role, sentinel && broken == NO_LOSS && action == FailOver && RUNS(elected) &&
-        !(IS_UP(elected) && has_epoch && MASTER.was_master && !MAY_LACK_DATA(elected)));
-    GAP(gap_absent_rival, !sentinel && broken == NO_LOSS && action == TakeOver && IS_DOWN(victim) && victim != MASTER.predecessor);
-    GAP(gap_absent_replica, sentinel && broken == NO_LOSS && IS_DOWN(victim) && node[victim].is_known &&
-        (node[victim].seen_in_sync || !node[victim].is_newly_known || !MAY_LACK_DATA(elected)) &&
-        !node[victim].was_replaced_early && action != FailOver);
-    GAP(gap_lost_tail, broken == NO_LOSS && node[suspect].has_lost_tail && !IS_UP(victim));
-    GAP(gap_deadlock, !sentinel && broken == SERVES && MASTER.predecessor != NONE && node[MASTER.predecessor].is_linked);
-    GAP(gap_alone, broken == NO_LOSS && action == Confirm && ME.was_alone && !node[victim].is_known);
-    GAP(gap_forgotten_replica, sentinel && broken == NO_LOSS && node[suspect].replicas < nodes - 1 && !IS_WATCHED(victim));
-    GAP(gap_diverged_master, broken == NO_LOSS && victim == elected && has_epoch && MASTER.accepts &&
-        !WITHIN(node[suspect].data, MASTER.data));
-    GAP(gap_diverged_forgotten, sentinel && broken == NO_LOSS && !has_epoch && terms > 0 && IS_UP(victim) &&
-        !WITHIN(node[suspect].data, node[victim].data));
-    GAP(gap_stray_replica, sentinel && broken == NO_LOSS && RUNS(victim) && !IS_MASTER(victim) &&
+    TOLERATE(worse_unknown_master, broken == ONE_WRITER && voters_run && ANY(SERVES_UNKNOWN) && !node[0].is_in_first_minute);
+    TOLERATE(worse_short_hold, (broken == NO_LOSS || broken == ONE_WRITER) && ANY(SERVES_AFTER_SHORT_HOLD) &&
+        !(voters_run && node[0].is_in_first_minute));
+    TOLERATE(worse_absent_rival, !sentinel && broken == NO_LOSS && action == TakeOver && IS_DOWN(victim) && victim != MASTER.predecessor);
+    TOLERATE(worse_lost_tail, broken == NO_LOSS && node[suspect].has_lost_tail && !IS_UP(victim));
+    TOLERATE(limit_alone, broken == NO_LOSS && action == Confirm && ME.was_alone && !node[victim].is_known);
+    TOLERATE(limit_forgotten_replica, sentinel && broken == NO_LOSS && node[suspect].replicas < nodes - 1 && !IS_WATCHED(victim));
+    TOLERATE(worse_stray_replica, sentinel && broken == NO_LOSS && RUNS(victim) && !IS_MASTER(victim) &&
         victim != elected && node[victim].master != elected);
-    GAP(gap_demoted_master, sentinel && broken == NO_LOSS && action != FailOver && !has_epoch && IS_LOADING(victim) &&
-        node[victim].is_known && !WAS_MASTER(victim) && !MAY_LACK_DATA(elected));
+    TOLERATE(worse_known_successor, sentinel && broken == NO_LOSS && action != FailOver && !has_epoch && IS_DOWN(victim) &&
+        ANY(IS_MISSED_SUCCESSOR));
+    TOLERATE(worse_loading_replica, sentinel && broken == NO_LOSS && action != FailOver && !has_epoch && IS_LOADING(victim) &&
+        !WAS_MASTER(victim) && !MAY_LACK_DATA(elected) && ANY(IS_ABSENT_SUCCESSOR));
+    TOLERATE(worse_named_replica, sentinel && broken == NO_LOSS && action == FailOver && !has_epoch && victim == elected &&
+        IS_UP(elected) && !IS_MASTER(elected) && IS_DOWN(MASTER.master));
+    TOLERATE(limit_forgotten_order, sentinel && broken == NO_LOSS && !has_epoch && IS_UP(victim) &&
+        !WITHIN(TERMS(suspect), TERMS(victim)) && !WITHIN(TERMS(victim), TERMS(suspect)));
     if
     :: broken == ONE_WRITER -> printf("broken: two nodes accept writes\n")
     :: broken == NO_LOSS -> printf("broken: node %d prevails without writes that node %d has\n", suspect, victim)
@@ -226,7 +234,7 @@ inline report() {
     :: broken == FILES_KEPT -> printf("broken: node %d gives up writes, and keeps no files\n", suspect)
     :: broken == SERVES -> printf("broken: the shard does not serve\n")
     fi;
-    assert(!broken || is_in_gap)
+    assert(!broken || is_tolerated)
 }
 
 /* The servers. */
@@ -248,7 +256,7 @@ inline leave_role(n) {
 }
 
 inline begin_term() {
-    assert(FIRST_TERM_BIT + terms < 15);
+    assert(FIRST_TERM_BIT + terms < WRITTEN_TERM_BIT);
     ME.data = ME.data | BIT(FIRST_TERM_BIT + terms); terms++;
     ME.is_provisional = false
 }
@@ -257,10 +265,11 @@ inline begin_term() {
 inline follow(n) {
     printf("node %d is told to follow node %d\n", n, elected);
     node[n].has_history = node[n].has_history || IS_MASTER(n);
+    WHEN(demotion_recorded && IS_MASTER(n), node[n].was_master = true);
     node[n].had_other_link = !sentinel && (node[n].had_other_link || node[n].was_linked);
     leave_role(n);
     node[n].master = elected; node[n].predecessor = NONE; node[n].promoted_at = 0;
-    WHEN(sentinel, node[n].former_masters = node[n].former_masters | BIT(elected); node[n].is_newly_known = true)
+    WHEN(sentinel, node[n].former_masters = node[n].former_masters | BIT(elected))
 }
 
 inline copy_stream(n) {
@@ -271,6 +280,7 @@ inline copy_stream(n) {
 #define IS_MY_REPLICA(n) (node[n].master == actor && node[n].is_linked)
 inline stop() {
     stops++;
+    ME.has_shown_more = sentinel && voters_run && IS_PEER(actor) && (ME.refuses || !has_epoch && WAS_MASTER(actor));
     had_fault = had_fault || action == Crash;
     ME.ended = (action == Crash -> CRASHED : (persistence[actor] -> SAVED : UNSAVED));
     WHEN(ME.ended == SAVED, ME.file = ME.data);
@@ -280,7 +290,7 @@ inline stop() {
     EACH(i) { WHEN(IS_MY_REPLICA(i), node[i].was_in_sync = true; WHEN(action == Stop, copy_stream(i))) }
     leave_role(actor);
     ME.phase = DOWN; ME.data = 0; ME.is_provisional = false; ME.is_planned_start = false; ME.had_replica = false;
-    ME.had_other_link = false; ME.has_leftover_data = false; ME.was_alone = is_alone;
+    ME.had_other_link = false; ME.has_leftover_data = false; ME.was_alone = is_alone; ME.is_in_first_minute = false;
     WHEN(!ANY(RUNS) && !had_fault, is_whole_restart = true)
 }
 
@@ -290,6 +300,8 @@ inline start() {
     WHEN(!(IS_MASTER(actor) -> ME.was_master : HAS(ME.former_masters, ME.master)), ME.former_masters = 0);
     WHEN(sentinel && !IS_MASTER(actor), ME.former_masters = ME.former_masters | BIT(ME.master));
     WHEN(ME.seen_in_sync, ME.seen_in_sync = EARLIER);
+    ME.has_shown_more = false; ME.is_in_first_minute = new_sentinel_conf && actor == 0;
+    WHEN(wrong_role_loads && IS_WATCHED(actor) && RUNS(elected), MASTER.is_failing = false);
     ME.phase = LOADING; ME.is_failing = false; ME.is_overdue = false; ME.is_planned_start = (ME.ended == SAVED)
 }
 
@@ -316,10 +328,13 @@ inline load() {
     WHEN(!IS_MASTER(actor), ME.was_alone = false)
 }
 
-/* Lineage::outranks and LinkAttempt::decide */
-#define OUTRANKS(n, m) (node[m].is_provisional && HAS_KEYS(n) && node[n].data != node[m].data \
-    && (WITHIN(node[m].data, node[n].data) || !(node[m].data & node[n].data) && !HAS_KEYS(m)))
-#define MUST_REFUSE(n, m) (refuse && node[n].has_history && node[n].keeps_data && OUTRANKS(n, m))
+/* Lineage::outranks, Lineage::succeeds and LinkAttempt::decide */
+#define COUNTED(n) (node[n].data & ~uncounted)
+#define OUTRANKS(n, m) (HAS_KEYS(n) && COUNTED(n) != COUNTED(m) \
+    && (WITHIN(COUNTED(m), node[n].data) || !(node[m].data & node[n].data) && !HAS_KEYS(m)))
+#define SUCCEEDS(n, m) ((node[n].data & node[m].data) && TERMS(n) != TERMS(m) && WITHIN(TERMS(m), TERMS(n)))
+#define MUST_REFUSE(n, m) (refuse && node[n].has_history && node[n].keeps_data && node[m].is_provisional \
+    && (OUTRANKS(n, m) || successor_refuses && sentinel && node[n].was_master && SUCCEEDS(n, m)))
 inline compare() {
     source = ME.master;
     ME.was_in_sync = false;
@@ -364,7 +379,7 @@ inline promote() {
         ME.seen_in_sync = NEVER; ME.was_replaced_early = false;
         elected = actor; has_epoch = true; has_seen_master = false;
         EACH(i) {
-            node[i].is_newly_known = IS_PEER(i); node[i].is_failing = false;
+            node[i].has_shown_more = false; node[i].is_failing = false;
             WHEN(node[i].seen_in_sync, node[i].seen_in_sync = EARLIER);
             WHEN(IS_PEER(i) && IS_UP(i) && node[i].master != elected, follow(i))
         }
@@ -376,13 +391,14 @@ inline promote() {
 
 #define ANSWERS(n) (IS_PEER(n) && RUNS(n))
 #define KNOWN_REPLICAS (IS_PEER(0) + IS_PEER(1) + IS_PEER(2))
+#define HEARS_ROLL_CALL(n) (!IS_MASTER(n) || (late_roll_call -> node[n].is_in_first_minute : node[n].is_unconfirmed))
 #define REPORTS(n, m) (node[n].master == m && IS_UP(n) && (list_waiting || node[n].is_linked) \
     || roll_call && RUNS(n) && node[n].has_record && !IS_WATCHED(n) && HAS(node[n].former_masters, m) \
-        && (node[n].master == m -> IS_LOADING(n) : node[m].has_record && (!IS_MASTER(m) || node[m].is_unconfirmed)))
+        && (node[n].master == m -> IS_LOADING(n) : node[m].has_record && HEARS_ROLL_CALL(m)))
 #define WAITS_AT_I(n) (HAS(reporting[i], n) && !(node[n].master == i && node[n].is_linked))
 
 inline exchange_notices() {
-    EACH(i) { WHEN(HAS(reporting[elected], i) && !node[i].is_known, node[i].is_known = true; node[i].is_newly_known = true) }
+    EACH(i) { WHEN(HAS(reporting[elected], i) && !node[i].is_known, node[i].is_known = true) }
     j = ANSWERS(0) + ANSWERS(1) + ANSWERS(2);
     WHEN(j > most_replicas, most_replicas = j);
     EACH(i) {
@@ -391,7 +407,7 @@ inline exchange_notices() {
             node[i].has_record = true; node[i].keeps_data = (KNOWN_REPLICAS > 0);
             WHEN(most_replicas > node[i].replicas || !AWAITS_START(i), node[i].replicas = most_replicas);
             WHEN(node[i].is_linked && node[i].master == elected,
-                node[i].seen_in_sync = IN_THIS_RUN; node[i].was_replaced_early = false; node[i].is_newly_known = false)
+                node[i].seen_in_sync = IN_THIS_RUN; node[i].was_replaced_early = false)
         :: else
         fi
     }
@@ -399,14 +415,15 @@ inline exchange_notices() {
 
 /* Hold::until_ms */
 #define HOLDS_FOR_SENTINELS(n) (hold && node[n].has_record && (node[n].has_just_loaded || IS_WATCHED(n) \
-    || hold_for_replicas && LACKS_FOLLOWERS(n) && !node[n].has_waited || hold_for_start && AWAITS_START(n) && ANY(WAITS_AT_I)))
+    || hold_for_replicas && LACKS_FOLLOWERS(n) && !node[n].has_waited \
+    || hold_for_start && AWAITS_START(n) && (hold_alone || ANY(WAITS_AT_I))))
 
 #define OTHER_RUNS(n) (n != i && RUNS(n))
 inline observe() {
     EACH(i) {
         WHEN(IS_UP(i) && persistence[i] == AOF, node[i].file = node[i].data);
         offset[i] = (IS_MASTER(i) || !sentinel && !node[i].has_history -> 0 : COUNT(node[i].data));
-        WHEN(node[i].has_waited && !voters_run && !ANY(OTHER_RUNS), node[i].has_waited_in_vain = true);
+        WHEN(node[i].has_waited && !node[i].may_have_successor && !voters_run && !ANY(OTHER_RUNS), node[i].has_waited_in_vain = true);
         reporting[i] = 0;
         WHEN(sentinel && RUNS(i), EACH(j) { WHEN(REPORTS(j, i), reporting[i] = reporting[i] | BIT(j)) })
     }
@@ -462,7 +479,7 @@ inline plan_in_cluster() {
     EACH(i) { PROPOSE(IS_UP(i) && i != elected && node[i].master != elected, Follow, i) }
     awaits_replicas = ANY(MAY_HAVE_DATA);
     awaits_predecessor = await_predecessor && MASTER.is_unconfirmed && MASTER.predecessor != NONE &&
-        (node[MASTER.predecessor].is_failing || awaits_replicas);
+        !(predecessor_accepts && node[MASTER.predecessor].is_linked) && (node[MASTER.predecessor].is_failing || awaits_replicas);
     if
     :: awaits_predecessor || await_loading && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE && ANY(PEER_LOADS) ->
         MASTER.has_waited = false
@@ -482,13 +499,14 @@ inline plan_in_cluster() {
 /* Master::awaited_copy */
 #define AWAITS_OTHER 1
 #define AWAITS_LOADING 2
-#define MAY_RETURN(n) (await_unknown && !node[n].seen_in_sync && node[n].is_newly_known || await_replaced && node[n].was_replaced_early)
+#define MAY_RETURN(n) (IS_DOWN(n) && !node[n].is_failing)
 inline find_awaited() {
     WHEN(await_count && AWAITS_START(elected) && KNOWN_REPLICAS < MASTER.replicas, awaited = AWAITS_OTHER);
     EACH(i) {
         may_be_newer = MAY_LACK_DATA(elected) || await_former_master && !has_epoch && WAS_MASTER(i);
         if
-        :: IS_PEER(i) && IS_DOWN(i) && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE && MAY_RETURN(i) ->
+        :: IS_PEER(i) && MAY_RETURN(i) &&
+                (await_shown && node[i].has_shown_more || await_absent && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE) ->
             awaited = awaited | AWAITS_OTHER
         :: PEER_LOADS(i) && await_loading && may_be_newer -> awaited = awaited | AWAITS_LOADING
         :: IS_PEER(i) && IS_UP(i) && !node[i].refuses && (may_be_newer && WAS_MASTER(i) ||
@@ -501,7 +519,8 @@ inline find_awaited() {
 
 /* Master::newest_after_wrong_role. Leaves the result in `best`. */
 #define HAS_SYNCHRONIZED(n) (!only_synchronized || node[n].seen_in_sync || node[n].was_replaced_early || !has_seen_master && HAS_KEYS(n))
-#define DELAYS_CHOICE(n) (IS_PEER(n) && (IS_LOADING(n) || IS_DOWN(n) && MAY_RETURN(n)))
+#define DELAYS_CHOICE(n) (IS_PEER(n) && (IS_LOADING(n) || MAY_RETURN(n)))
+#define GOES_AT_ONCE(n) (follower_at_once && has_seen_master && node[n].seen_in_sync == IN_THIS_RUN)
 #define WAS_ELECTED (MASTER.was_master && has_epoch)
 inline choose_after_wrong_role() {
     choose(wrong_role_longer && (node[i].refuses || node[i].master == elected && HAS_SYNCHRONIZED(i)) &&
@@ -509,7 +528,7 @@ inline choose_after_wrong_role() {
     WHEN(best == NONE, best = elected);
     source = MASTER.master;
     if
-    :: wrong_role_at_once && WAS_ELECTED && !MAY_LACK_DATA(elected)
+    :: wrong_role_at_once && WAS_ELECTED && !MAY_LACK_DATA(elected) || best != elected && GOES_AT_ONCE(best)
     :: else ->
         if
         :: !IS_PEER(source) || !IS_UP(source) -> WHEN(!WAS_ELECTED, best = NONE)
@@ -535,8 +554,7 @@ inline plan_under_sentinel() {
     :: IS_UP(elected) && IS_MASTER(elected) ->
         choose(node[i].refuses && node[i].master == elected);
         WHEN(MASTER.is_unconfirmed && !awaited && best == NONE, due = Confirm; due_actor = elected);
-        PROPOSE(take_over && best != NONE && (!awaited || !choice_waits ||
-            follower_at_once && has_seen_master && node[best].seen_in_sync == IN_THIS_RUN), TakeOver, best)
+        PROPOSE(take_over && best != NONE && (!awaited || !choice_waits || GOES_AT_ONCE(best)), TakeOver, best)
     :: IS_UP(elected) && !IS_MASTER(elected) && wrong_role ->
         choose_after_wrong_role();
         PROPOSE(best != NONE, CorrectRole, best)
@@ -576,12 +594,12 @@ inline plan() {
 
 inline pass_timeout() {
     EACH(i) {
-        node[i].is_newly_known = false; node[i].was_in_sync = false;
+        node[i].was_in_sync = false;
         WHEN(RUNS(elected) && i != elected, node[i].has_served = false);
         node[i].was_replaced_early = false;
         WHEN(IS_UP(i) && !MAY_LACK_DATA(i), node[i].predecessor = NONE; node[i].promoted_at = 0);
         node[i].has_waited = node[i].is_unconfirmed;
-        WHEN(IS_DOWN(i) && voters_run && (!sentinel || i == elected), node[i].is_failing = true);
+        WHEN(IS_DOWN(i) && voters_run && node[i].is_known, node[i].is_failing = true);
         node[i].is_overdue = IS_DOWN(i)
     }
 }
@@ -589,7 +607,7 @@ inline pass_timeout() {
 inline pass_minute() {
     is_whole_restart = false;
     EACH(i) {
-        WHEN(IS_UP(i), node[i].is_planned_start = false);
+        WHEN(IS_UP(i), node[i].is_planned_start = false; node[i].is_in_first_minute = false);
         node[i].may_have_successor = false;
         if
         :: sentinel && node[i].is_unconfirmed && !(awaits_loading && IS_WATCHED(i)) ->
@@ -598,7 +616,9 @@ inline pass_minute() {
         :: else
         fi
     }
-    WHEN(sentinel && voters_run && RUNS(elected) && !IS_MASTER(elected), MASTER.is_failing = true)
+    /* Master::wrong_role_since_ms */
+    WHEN(sentinel && voters_run && RUNS(elected) && !IS_MASTER(elected) &&
+        !(wrong_role_loads && (IS_LOADING(elected) || ANY(PEER_LOADS))), MASTER.is_failing = true)
 }
 
 inline stop_voters() {
@@ -607,7 +627,7 @@ inline stop_voters() {
     WHEN(new_sentinel_conf, elected = 0; has_epoch = false);
     EACH(i) {
         node[i].is_failing = false; node[i].was_replaced_early = false; node[i].seen_in_sync = NEVER;
-        node[i].is_newly_known = false;
+        node[i].has_shown_more = false;
         WHEN(new_sentinel_conf, node[i].is_known = (i == 0))
     }
 }
@@ -634,8 +654,13 @@ inline perform() {
         printf("node %d accepts a write\n", actor);
         ME.data = ME.data | BIT(2 + writes);
         WHEN(!IS_SOLE_WRITER(actor) || ME.has_waited || serving != BIT(actor), given_up = given_up | BIT(2 + writes));
+        if
+        :: ME.is_provisional && !write_counts && sentinel && !ME.is_incomplete -> uncounted = uncounted | BIT(2 + writes)
+        :: else ->
+            WHEN(ME.is_provisional && sentinel, ME.data = ME.data | BIT(WRITTEN_TERM_BIT + writes));
+            ME.is_provisional = false
+        fi;
         writes++;
-        ME.is_provisional = false;
         EACH(i) { WHEN(!lag && IS_MY_REPLICA(i), copy_stream(i)) }
     :: action == Save -> printf("node %d saves\n", actor); ME.file = ME.data
     :: action == Stop || action == Crash ->
@@ -650,8 +675,7 @@ inline perform() {
     :: action == StopVoters -> printf("the Sentinels stop\n"); stop_voters()
     :: action == StartVoters ->
         printf("the Sentinels start, and name node %d\n", elected);
-        voters_run = true;
-        EACH(i) { node[i].is_newly_known = IS_PEER(i) }
+        voters_run = true
     :: action == Timeout -> printf("the timeout passes\n"); pass_timeout()
     :: action == Minute -> printf("the minute passes\n"); pass_minute()
     :: action == Confirm ->
@@ -695,15 +719,19 @@ inline configure() {
         RULE(leftover_no_claim) RULE(most_data) RULE(take_over) RULE(await_absent) RULE(await_loading) RULE(await_comparison)
         RULE(await_successor) RULE(cache_serves) RULE(await_rival) RULE(await_predecessor) RULE(behind_predecessor)
         RULE(restarted_stays) RULE(former_stands) RULE(hold) RULE(hold_sync) RULE(hold_for_replicas) RULE(hold_for_start)
-        RULE(alone_serves) RULE(list_waiting) RULE(roll_call) RULE(await_count) RULE(await_former_master) RULE(await_unknown)
-        RULE(await_replaced) RULE(choice_waits) RULE(follower_at_once) RULE(only_synchronized) RULE(wrong_role)
+        RULE(alone_serves) RULE(list_waiting) RULE(roll_call) RULE(await_count) RULE(await_former_master) RULE(await_shown)
+        RULE(choice_waits) RULE(follower_at_once) RULE(only_synchronized) RULE(wrong_role)
         RULE(wrong_role_longer) RULE(wrong_role_at_once) RULE(wrong_role_waits) RULE(wrong_role_accepted) RULE(repoint_chain)
     };
     c_code {
-        RULE(gap_leftover_elected) RULE(gap_late_master) RULE(gap_timeout_election) RULE(gap_unknown_master)
-        RULE(gap_short_hold) RULE(gap_slow_wrong_role) RULE(gap_absent_rival) RULE(gap_absent_replica) RULE(gap_lost_tail)
-        RULE(gap_deadlock) RULE(gap_alone) RULE(gap_forgotten_replica) RULE(gap_diverged_master) RULE(gap_diverged_forgotten)
-        RULE(gap_stray_replica) RULE(gap_demoted_master)
+        RULE(predecessor_accepts) RULE(hold_alone) RULE(write_counts) RULE(successor_refuses) RULE(demotion_recorded)
+        RULE(late_roll_call) RULE(wrong_role_loads)
+    };
+    c_code {
+        RULE(limit_leftover_elected) RULE(limit_late_master) RULE(worse_lost_tail) RULE(limit_alone)
+        RULE(limit_forgotten_replica) RULE(limit_forgotten_order) RULE(worse_timeout_election) RULE(worse_absent_rival)
+        RULE(worse_known_successor) RULE(worse_stray_replica) RULE(worse_short_hold) RULE(worse_unknown_master)
+        RULE(worse_loading_replica) RULE(worse_named_replica)
     };
     assert(nodes >= 2 && nodes <= 3 && max_writes <= 2);
     EACH(i) {
@@ -719,7 +747,7 @@ inline configure() {
     due = Confirm
 }
 
-#define COUNTS_MINUTE(n) (node[n].is_planned_start || node[n].is_unconfirmed)
+#define COUNTS_MINUTE(n) (node[n].is_planned_start || node[n].is_in_first_minute || node[n].is_unconfirmed)
 #define MAY_DAMAGE (IS_DOWN(actor) && damages < max_damages)
 #define HAS_NEWER_FILE (persistence[actor] && ME.file > DATA_OF_FIRST_SYNC && HAS(ME.file, 0))
 
@@ -727,7 +755,7 @@ init {
     d_step { configure() }
     do
     :: atomic {
-        !is_in_gap;
+        !is_tolerated;
         if
         :: due -> action = due; actor = due_actor
         :: !due -> action = Timeout
