@@ -110,7 +110,16 @@ impl Record {
         };
         let is_saved = self.end == End::Saved && point == self.files_at;
         let is_complete = is_saved || has_keys && !is_recorded || is_aof && (has_keys || point.is_some());
-        Restart { lineage, is_provisional, is_complete: is_complete && !self.may_lack_data }
+        // A power failure right after a promotion can lose writes that the predecessor has.
+        let ends_before_promotion = self.source.is_some()
+            && self.end == End::Open
+            && !self.is_intact
+            && point.is_some_and(|point| point.end < self.promoted_at);
+        Restart {
+            lineage,
+            is_provisional,
+            is_complete: is_complete && !self.may_lack_data && !ends_before_promotion,
+        }
     }
 
     /// Whether an RDB file has the last dataset of a node without persistence, because SAVE or BGSAVE has just written it.
@@ -327,6 +336,15 @@ mod tests {
             let record = record(&format!("lineage own 1 a:0; source m; files-at a:3{lines}"));
             assert_eq!(record.is_last_dataset(&dump(point)), expected, "{lines} at {point}");
         }
+    }
+
+    #[test]
+    fn an_aof_that_ends_before_the_promotion_is_not_complete() {
+        let promoted = record("lineage own 1 a:5,b:0; source m; promoted-at 5");
+        assert_eq!(
+            ["a:3", "b:7"].map(|point| promoted.restart(&aof(point, true), true).is_complete),
+            [false, true]
+        );
     }
 
     #[test]

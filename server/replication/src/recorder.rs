@@ -101,6 +101,11 @@ impl Recorder {
         replicas.drain(..replicas.len().saturating_sub(ADDRESSES_MAX));
     }
 
+    /// Whether fewer replicas have connected to this process than the group had before its start.
+    pub(crate) fn misses_replica(&self) -> bool {
+        self.last.rules.is_some_and(|rules| self.notes.lock().replicas.len() < rules.replicas)
+    }
+
     /// A full sync has replaced the RDB file.
     pub(crate) fn note_sync_file(&self, settings: &Settings) {
         self.notes.lock().sync_file = stamp_of_dump(settings).filter(|_| !settings.persists());
@@ -117,11 +122,8 @@ impl Recorder {
 
     /// Whether this node was stopped in order with its data saved, and has just started. The others may follow soon.
     pub(crate) fn is_planned_start(&self) -> bool {
-        self.last.end == End::Saved && self.has_just_started()
-    }
-
-    pub(crate) fn has_just_started(&self) -> bool {
-        self.notes.lock().loaded_ms.is_none_or(|at_ms| clock::steady_ms() - at_ms < PLANNED_START_MS)
+        self.last.end == End::Saved
+            && self.notes.lock().loaded_ms.is_none_or(|at_ms| clock::steady_ms() - at_ms < PLANNED_START_MS)
     }
 
     pub(crate) fn quiet(&self) -> Range<u64> {
@@ -466,7 +468,10 @@ impl Replication {
             // The AOF may be incomplete, so the next start treats this shutdown as a crash.
             (false, true) => End::Open,
         };
-        record.was_alone = !self.is_replica() && !self.has_replicas() && !self.is_unconfirmed();
+        record.was_alone = !self.is_replica()
+            && !self.has_replicas()
+            && !self.is_unconfirmed()
+            && !self.recorder.misses_replica();
         record.is_intact |= is_saved && self.in_sync.is_intact.load(Ordering::Relaxed);
         if is_saved && settings.appendonly {
             record.files_at = self.data.position(proof).map(|position| position.point());

@@ -79,12 +79,12 @@ impl Replication {
         terms.map(|term| term.replid).collect()
     }
 
-    /// Handles REPLCONF PRESENT. A master that has run for long ignores former replicas, because its Sentinels know its
-    /// group, and the caller may be a copy of a server.
+    /// Handles REPLCONF PRESENT. A master ignores former replicas once it has had as many as its last process, because the
+    /// caller may then be a clone of a server.
     pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
         let known = self.known_replids();
         let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));
-        if replids == OWN_MASTER || is_related && (self.is_replica() || self.recorder.has_just_started()) {
+        if replids == OWN_MASTER || is_related && (self.is_replica() || self.recorder.misses_replica()) {
             self.watched().filter(|watched| watched.server_waits(address)).inspect(Watched::ask_for_info);
         }
     }

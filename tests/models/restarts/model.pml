@@ -43,15 +43,15 @@ hidden byte hold, hold_sync, hold_for_replicas, hold_for_start, alone_serves, li
 hidden byte await_former_master, await_shown, choice_waits, follower_at_once, only_synchronized;
 hidden byte wrong_role, wrong_role_longer, wrong_role_at_once, wrong_role_waits, wrong_role_accepted, repoint_chain;
 hidden byte predecessor_accepts, hold_alone, write_counts, successor_refuses, demotion_recorded, late_roll_call, wrong_role_loads;
+hidden byte repoint_orphan, wrong_role_competes;
 
 /*
  * The limits of the promises, and the cases in which an early failover ends worse than Redis. A search does not go on
  * after one, and reports it only if it is switched off.
  */
-hidden byte limit_leftover_elected, limit_late_master, worse_lost_tail;
+hidden byte limit_leftover_elected, limit_late_master, limit_lost_tail;
 hidden byte limit_alone, limit_forgotten_replica, limit_forgotten_order;
-hidden byte worse_timeout_election, worse_absent_rival, worse_known_successor;
-hidden byte worse_stray_replica, worse_short_hold, worse_unknown_master, worse_loading_replica, worse_named_replica;
+hidden byte worse_timeout_election, worse_absent_rival, worse_short_hold, worse_lost_successor;
 
 c_decl {
     \#include <stdlib.h>
@@ -197,9 +197,7 @@ inline check() {
 }
 
 #define SERVES_AFTER_SHORT_HOLD(n) (IS_SOLE_WRITER(n) && node[n].has_waited && !node[n].may_have_successor)
-#define SERVES_UNKNOWN(n) (HAS(serving, n) && !node[n].is_known)
-#define IS_ABSENT_SUCCESSOR(n) (n != elected && IS_DOWN(n) && WAS_MASTER(n))
-#define IS_MISSED_SUCCESSOR(n) (IS_ABSENT_SUCCESSOR(n) && node[n].is_failing)
+#define IS_LOST_SUCCESSOR(n) (n != elected && IS_DOWN(n) && WAS_MASTER(n) && !MASTER.may_have_successor)
 #define TOLERATE(name, condition) WHEN(!is_matched && (condition), is_matched = true; is_tolerated = name)
 hidden byte is_matched;
 
@@ -210,21 +208,14 @@ inline report() {
         !(has_epoch && ANY(FOLLOWS_OTHER)));
     TOLERATE(worse_timeout_election, broken == NO_LOSS && action == FailOver && victim != elected &&
         (!IS_UP(victim) || (sentinel -> IS_MASTER(victim) : !node[victim].was_linked)));
-    TOLERATE(worse_unknown_master, broken == ONE_WRITER && voters_run && ANY(SERVES_UNKNOWN) && !node[0].is_in_first_minute);
     TOLERATE(worse_short_hold, (broken == NO_LOSS || broken == ONE_WRITER) && ANY(SERVES_AFTER_SHORT_HOLD) &&
         !(voters_run && node[0].is_in_first_minute));
     TOLERATE(worse_absent_rival, !sentinel && broken == NO_LOSS && action == TakeOver && IS_DOWN(victim) && victim != MASTER.predecessor);
-    TOLERATE(worse_lost_tail, broken == NO_LOSS && node[suspect].has_lost_tail && !IS_UP(victim));
-    TOLERATE(limit_alone, broken == NO_LOSS && action == Confirm && ME.was_alone && !node[victim].is_known);
+    TOLERATE(limit_lost_tail, broken == NO_LOSS && node[suspect].has_lost_tail && !IS_UP(victim) &&
+        node[suspect].promoted_at <= COUNT(node[suspect].data));
+    TOLERATE(limit_alone, broken == NO_LOSS && action == Confirm && ME.was_alone && !IS_UP(victim));
     TOLERATE(limit_forgotten_replica, sentinel && broken == NO_LOSS && node[suspect].replicas < nodes - 1 && !IS_WATCHED(victim));
-    TOLERATE(worse_stray_replica, sentinel && broken == NO_LOSS && RUNS(victim) && !IS_MASTER(victim) &&
-        victim != elected && node[victim].master != elected);
-    TOLERATE(worse_known_successor, sentinel && broken == NO_LOSS && action != FailOver && !has_epoch && IS_DOWN(victim) &&
-        ANY(IS_MISSED_SUCCESSOR));
-    TOLERATE(worse_loading_replica, sentinel && broken == NO_LOSS && action != FailOver && !has_epoch && IS_LOADING(victim) &&
-        !WAS_MASTER(victim) && !MAY_LACK_DATA(elected) && ANY(IS_ABSENT_SUCCESSOR));
-    TOLERATE(worse_named_replica, sentinel && broken == NO_LOSS && action == FailOver && !has_epoch && victim == elected &&
-        IS_UP(elected) && !IS_MASTER(elected) && IS_DOWN(MASTER.master));
+    TOLERATE(worse_lost_successor, sentinel && broken == NO_LOSS && !has_epoch && IS_LOADING(victim) && ANY(IS_LOST_SUCCESSOR));
     TOLERATE(limit_forgotten_order, sentinel && broken == NO_LOSS && !has_epoch && IS_UP(victim) &&
         !WITHIN(TERMS(suspect), TERMS(victim)) && !WITHIN(TERMS(victim), TERMS(suspect)));
     if
@@ -286,7 +277,7 @@ inline stop() {
     WHEN(ME.ended == SAVED, ME.file = ME.data);
     ME.is_incomplete = lack_is_recorded && MAY_LACK_DATA(actor);
     ME.was_master = WAS_MASTER(actor);
-    is_alone = sentinel && action == Stop && IS_MASTER(actor) && !ANY(IS_MY_REPLICA) && !ME.is_unconfirmed;
+    is_alone = sentinel && action == Stop && IS_MASTER(actor) && !ANY(IS_MY_REPLICA) && !ME.is_unconfirmed && !ME.has_waited_in_vain;
     EACH(i) { WHEN(IS_MY_REPLICA(i), node[i].was_in_sync = true; WHEN(action == Stop, copy_stream(i))) }
     leave_role(actor);
     ME.phase = DOWN; ME.data = 0; ME.is_provisional = false; ME.is_planned_start = false; ME.had_replica = false;
@@ -310,7 +301,7 @@ inline load() {
     ME.phase = UP;
     ME.data = (leftover_unloaded && !persistence[actor] && WAS_MASTER(actor) -> 0 : ME.file);
     ME.has_leftover_data = !persistence[actor] && HAS_KEYS(actor);
-    is_complete = ME.ended == SAVED && !ME.has_other_file || persistence[actor] == AOF && ME.file;
+    is_complete = ME.ended == SAVED && !ME.has_other_file || persistence[actor] == AOF && ME.file && COUNT(ME.file) >= ME.promoted_at;
     ME.is_incomplete = ME.is_incomplete || !is_complete;
     if
     :: IS_MASTER(actor) ->
@@ -391,7 +382,7 @@ inline promote() {
 
 #define ANSWERS(n) (IS_PEER(n) && RUNS(n))
 #define KNOWN_REPLICAS (IS_PEER(0) + IS_PEER(1) + IS_PEER(2))
-#define HEARS_ROLL_CALL(n) (!IS_MASTER(n) || (late_roll_call -> node[n].is_in_first_minute : node[n].is_unconfirmed))
+#define HEARS_ROLL_CALL(n) (!IS_MASTER(n) || (late_roll_call || node[n].is_unconfirmed))
 #define REPORTS(n, m) (node[n].master == m && IS_UP(n) && (list_waiting || node[n].is_linked) \
     || roll_call && RUNS(n) && node[n].has_record && !IS_WATCHED(n) && HAS(node[n].former_masters, m) \
         && (node[n].master == m -> IS_LOADING(n) : node[m].has_record && HEARS_ROLL_CALL(m)))
@@ -497,16 +488,19 @@ inline plan_in_cluster() {
 }
 
 /* Master::awaited_copy */
+#define SHOWS_FAILOVER(n) (IS_PEER(n) && (RUNS(n) -> WAS_MASTER(n) || node[n].master != elected : node[n].has_shown_more))
+#define HAS_FORGOTTEN (!has_epoch && ANY(SHOWS_FAILOVER))
 #define AWAITS_OTHER 1
 #define AWAITS_LOADING 2
 #define MAY_RETURN(n) (IS_DOWN(n) && !node[n].is_failing)
 inline find_awaited() {
     WHEN(await_count && AWAITS_START(elected) && KNOWN_REPLICAS < MASTER.replicas, awaited = AWAITS_OTHER);
     EACH(i) {
-        may_be_newer = MAY_LACK_DATA(elected) || await_former_master && !has_epoch && WAS_MASTER(i);
+        may_be_newer = MAY_LACK_DATA(elected) || await_former_master && HAS_FORGOTTEN;
         if
-        :: IS_PEER(i) && MAY_RETURN(i) &&
-                (await_shown && node[i].has_shown_more || await_absent && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE) ->
+        :: IS_PEER(i) && (MAY_RETURN(i) || IS_DOWN(i) && AWAITS_START(elected) && HAS_FORGOTTEN) &&
+                (await_shown && (node[i].has_shown_more || HAS_FORGOTTEN && !IS_STOPPED_CACHE) ||
+                await_absent && MAY_LACK_DATA(elected) && !IS_STOPPED_CACHE) ->
             awaited = awaited | AWAITS_OTHER
         :: PEER_LOADS(i) && await_loading && may_be_newer -> awaited = awaited | AWAITS_LOADING
         :: IS_PEER(i) && IS_UP(i) && !node[i].refuses && (may_be_newer && WAS_MASTER(i) ||
@@ -524,7 +518,7 @@ inline find_awaited() {
 #define WAS_ELECTED (MASTER.was_master && has_epoch)
 inline choose_after_wrong_role() {
     choose(wrong_role_longer && (node[i].refuses || node[i].master == elected && HAS_SYNCHRONIZED(i)) &&
-        !node[i].is_linked && offset[i] > offset[elected]);
+        !node[i].is_linked && offset[i] >= offset[elected] + MASTER.was_master);
     WHEN(best == NONE, best = elected);
     source = MASTER.master;
     if
@@ -545,6 +539,9 @@ inline choose_after_wrong_role() {
 #define AWAITS_START_OF_MASTER (await_successor && has_epoch && IS_DOWN(elected) \
     && ANY(FOLLOWS_OTHER) && ANY(IS_STARTING) && !ANY(HAS_FOLLOWED))
 
+#define HAS_DATA_OF(n) (IS_UP(elected) && !MASTER.is_linked && (IS_MASTER(n) && MASTER.refuses || !IS_MASTER(n) && offset[n] <= offset[elected]))
+#define IS_ORPHAN(n) (MASTER.is_unconfirmed && !has_epoch && node[n].master != elected && !node[n].is_linked \
+    && (!node[node[n].master].is_known || node[node[n].master].is_failing))
 #define IS_CHAINED(n) (node[n].is_linked && node[node[n].master].is_linked && node[node[n].master].master == elected)
 
 /* Master::verdict, early_successor, correct_role and successor */
@@ -562,11 +559,11 @@ inline plan_under_sentinel() {
     fi;
     EACH(i) {
         PROPOSE(RUNS(elected) && IS_MASTER(elected) && IS_PEER(i) && IS_UP(i) &&
-            (IS_MASTER(i) || repoint_chain && IS_CHAINED(i)), Follow, i)
+            (IS_MASTER(i) || repoint_chain && IS_CHAINED(i) || repoint_orphan && IS_ORPHAN(i)), Follow, i)
     }
     if
     :: MASTER.is_failing && !AWAITS_START_OF_MASTER ->
-        choose(HAS_SYNCHRONIZED(i));
+        choose(HAS_SYNCHRONIZED(i) && !(wrong_role_competes && HAS_DATA_OF(i)));
         PROPOSE(best != NONE, FailOver, best);
         PROPOSE(IS_UP(elected), FailOver, elected)
     :: else
@@ -725,13 +722,12 @@ inline configure() {
     };
     c_code {
         RULE(predecessor_accepts) RULE(hold_alone) RULE(write_counts) RULE(successor_refuses) RULE(demotion_recorded)
-        RULE(late_roll_call) RULE(wrong_role_loads)
+        RULE(late_roll_call) RULE(wrong_role_loads) RULE(repoint_orphan) RULE(wrong_role_competes)
     };
     c_code {
-        RULE(limit_leftover_elected) RULE(limit_late_master) RULE(worse_lost_tail) RULE(limit_alone)
+        RULE(limit_leftover_elected) RULE(limit_late_master) RULE(limit_lost_tail) RULE(limit_alone)
         RULE(limit_forgotten_replica) RULE(limit_forgotten_order) RULE(worse_timeout_election) RULE(worse_absent_rival)
-        RULE(worse_known_successor) RULE(worse_stray_replica) RULE(worse_short_hold) RULE(worse_unknown_master)
-        RULE(worse_loading_replica) RULE(worse_named_replica)
+        RULE(worse_short_hold) RULE(worse_lost_successor)
     };
     assert(nodes >= 2 && nodes <= 3 && max_writes <= 2);
     EACH(i) {

@@ -65,15 +65,14 @@ impl Master {
         {
             return Some(Awaited::FirstInfo);
         }
-        // Without a config epoch, this Sentinel may have forgotten the failover that has made the other one a master.
-        let may_be_successor = self.config_epoch == 0 && server.was_master();
+        let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
         if !server.is_current() {
             // Each change of its role disconnects the Sentinels for a moment.
-            let has_shown_more = may_be_successor || server.info.master_lost_data;
-            let may_have_more = has_shown_more || master.may_lack_data && !master.is_stopped_cache;
-            return (may_have_more && !server.down.is_down).then_some(Awaited::Absent);
+            let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
+            let may_return =
+                !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
+            return (may_have_more && may_return).then_some(Awaited::Absent);
         }
-        let may_be_newer = master.may_lack_data || may_be_successor;
         if server.info.is_loading {
             return may_be_newer.then_some(Awaited::Loading);
         }
@@ -81,6 +80,27 @@ impl Master {
             || master.is_holding && self.may_be_ahead(replica) && unchanged_ms < COMPARISON_MS;
         (will_compare && server.info.watch_state.is_some() && !server.info.master_lost_data)
             .then_some(Awaited::Comparing)
+    }
+
+    /// Returns whether this Sentinel knows of no failover, although another server has been a master.
+    pub(super) fn has_forgotten_failover(&self, cx: &Cx<'_>) -> bool {
+        let shows_failover = |replica: &Replica| {
+            replica.server.was_master()
+                || replica.reported_master.is_some() && !replica.follows(cx, &self.profile.address)
+        };
+        self.config_epoch == 0 && self.replicas.values().any(shows_failover)
+    }
+
+    /// Returns whether the master has started as a replica, and has at least the data of this one.
+    pub(super) fn has_data_of(&self, replica: &Replica) -> bool {
+        self.has_started_as_replica()
+            && self.server.is_ready()
+            && !self.server.info.master_link_up
+            && if replica.server.role == Some(Role::Master) {
+                self.server.info.master_lost_data
+            } else {
+                replica.offset <= self.server.info.offset
+            }
     }
 
     /// Returns whether a replica has data from a history of which the master's files do not have everything.
@@ -159,7 +179,10 @@ impl Master {
         let longer = self.longest_copy(cx, |replica| {
             let has_claim = replica.server.info.master_lost_data
                 || replica.follows(cx, &self.profile.address) && self.has_synchronized(cx, replica);
-            has_claim && !replica.master_link_up && replica.offset > info.offset
+            // Of two equal copies, a former master goes first.
+            let has_more =
+                if state.was_master { replica.offset > info.offset } else { replica.offset >= info.offset };
+            has_claim && has_more && !replica.master_link_up
         });
         let newest = longer.or(Some(&self.profile.address));
         let was_elected = state.was_master && self.config_epoch > 0;
@@ -176,7 +199,12 @@ impl Master {
         }
         let Some((address, followed)) = self.followed_by(cx, server).filter(|(_, other)| other.is_ready())
         else {
-            return newest.filter(|_| was_elected);
+            // A replica follows itself if it has got the address of its master.
+            let follows_itself =
+                info.master.as_ref().is_some_and(|master| cx.hosts.are_same(master, &self.profile.address));
+            let is_any_master =
+                self.replicas.values().any(|replica| replica.server.role == Some(Role::Master));
+            return newest.filter(|_| was_elected || follows_itself && !is_any_master);
         };
         if followed.role != Some(Role::Master) {
             return newest.filter(|_| !followed.info.master_link_up);

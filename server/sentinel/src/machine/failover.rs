@@ -209,8 +209,6 @@ impl Master {
         };
         if address == self.profile.address {
             self.restore_master(cx);
-            // Until the next INFO, the master still seems to have the wrong role.
-            self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
             return self.abort_failover(cx, "-failover-abort-no-good-slave");
         }
         self.profile.warn(cx, "+selected-slave", Subject::Replica(&address));
@@ -270,6 +268,7 @@ impl Master {
             self.server.send_replicaof(cx, &self.profile, None);
             // Until its INFO shows the new role, it must not count as down, or another failover begins.
             self.server.role_since_ms = cx.steady_ms;
+            self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
             self.server.request_info(cx, self.profile.options.command("INFO"));
         }
     }

@@ -228,19 +228,22 @@ impl Master {
         }
     }
 
-    /// Returns whether a replica gets the master's writes through a former master, as after a start with an old
-    /// configuration. It can then change to the master without a full sync.
+    /// Returns whether a replica has started with another master, and is pointed to this one without the usual wait.
     fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
-        let Some(Replica { server, reported_master_since_ms, .. }) = self.replicas.get(address) else {
-            return false;
-        };
-        let follows_master = |(old, _): (&Address, _)| {
-            self.replicas[old].master_link_up && self.replicas[old].follows(cx, &self.profile.address)
-        };
+        let Some(replica) = self.replicas.get(address) else { return false };
+        let followed = self.followed_by(cx, &replica.server).map(|(old, _)| &self.replicas[old]);
+        // It gets the master's writes already, so it needs no full sync.
+        let is_chained = replica.master_link_up
+            && followed.is_some_and(|old| old.master_link_up && old.follows(cx, &self.profile.address));
+        // It may have the writes of a master that does not return, and must compare them.
+        let is_orphan = !replica.master_link_up
+            && replica.server.info.watch_state.is_some()
+            && self.server.is_unconfirmed()
+            && self.has_forgotten_failover(cx)
+            && followed.is_none_or(|old| old.server.down.is_down);
         self.failover.is_none()
-            && server.info.master_link_up
-            && Some(*reported_master_since_ms) <= server.new_run_ms
-            && self.followed_by(cx, server).is_some_and(follows_master)
+            && Some(replica.reported_master_since_ms) <= replica.server.new_run_ms
+            && (is_chained || is_orphan)
     }
 
     /// Notes the progress of a replica that is being pointed to the new master.

@@ -70,6 +70,9 @@ impl Master {
     /// others delete their data.
     pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
         let info = &replica.server.info;
+        if self.has_data_of(replica) {
+            return false;
+        }
         if self.histories.contains(info.replid.as_ref()) || self.was_replaced_early(replica) {
             return true;
         }
