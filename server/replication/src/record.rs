@@ -33,8 +33,8 @@ pub(crate) struct Record {
     pub served_ms: Option<i64>,
     /// This node is a master, or was one and has accepted no other since.
     pub was_master: bool,
-    /// No replica was connected when this master was stopped, so none can have replaced it early.
-    pub was_alone: bool,
+    /// `replicas` are those that were connected when this master was stopped. No other can have replaced it early.
+    pub has_final_replicas: bool,
     /// Neither this master nor one of its replicas persists its data.
     pub is_cache: bool,
     /// The size and the time of the RDB file that a full sync has left on a node without persistence.
@@ -189,7 +189,7 @@ impl Record {
             empty_at: field("empty-at").and_then(Term::parse),
             served_ms: field("served").and_then(|ms| ms.parse::<u64>().ok()?.try_into().ok()),
             was_master: field("was-master").is_some(),
-            was_alone: field("alone").is_some(),
+            has_final_replicas: field("final-replicas").is_some(),
             is_cache: field("cache").is_some(),
             is_unchanged: field("unchanged").is_some(),
             sync_file: field("sync-file").map(str::to_owned),
@@ -234,7 +234,7 @@ impl fmt::Display for Record {
             ("stopped", stopped),
             ("sentinels", self.rules.map(|rules| rules.to_string().trim_end().to_owned())),
             ("was-master", flag(self.was_master)),
-            ("alone", flag(self.was_alone)),
+            ("final-replicas", flag(self.has_final_replicas)),
             ("cache", flag(self.is_cache)),
             ("sync-file", self.sync_file.clone()),
             ("unchanged", flag(self.is_unchanged)),

@@ -390,6 +390,12 @@ impl Replication {
             self.recorder.notes.lock().empty = None;
             return;
         }
+        // If all replicas have accepted the files of the start, none has more.
+        let has_all_replicas =
+            self.restart_rules().is_some_and(|rules| (1..=self.acked_by(0)).contains(&rules.replicas));
+        if has_all_replicas && !self.is_unconfirmed() {
+            self.recorder.notes.lock().is_complete = true;
+        }
         let noted = self.recorder.notes.lock().empty.as_ref().map(|(_, changes)| *changes);
         if !self.data.settings().appendonly && noted != Some(self.data.changes()) {
             self.note_empty(0);
@@ -439,7 +445,7 @@ impl Replication {
             rules: self.restart_rules(),
             empty_at,
             was_master,
-            was_alone: false,
+            has_final_replicas: false,
             is_cache: !has_persistent_replica && !self.data.settings().persists(),
             sync_file,
             is_unchanged: !self.data.settings().persists()
@@ -468,10 +474,14 @@ impl Replication {
             // The AOF may be incomplete, so the next start treats this shutdown as a crash.
             (false, true) => End::Open,
         };
-        record.was_alone = !self.is_replica()
-            && !self.has_replicas()
+        if self.watched.is_some()
+            && !self.is_replica()
             && !self.is_unconfirmed()
-            && !self.recorder.misses_replica();
+            && !self.recorder.misses_replica()
+            && self.replica_count() <= ADDRESSES_MAX
+        {
+            (record.replicas, record.has_final_replicas) = (self.replica_addresses(), true);
+        }
         record.is_intact |= is_saved && self.in_sync.is_intact.load(Ordering::Relaxed);
         if is_saved && settings.appendonly {
             record.files_at = self.data.position(proof).map(|position| position.point());

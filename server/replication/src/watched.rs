@@ -47,6 +47,10 @@ impl Replication {
         self.watched.as_ref().is_some_and(|watch| watch.lock().is_unconfirmed())
     }
 
+    pub(crate) fn replica_addresses(&self) -> Vec<Address> {
+        self.replicas().iter().filter_map(|replica| Address::parse(&replica.address())).collect()
+    }
+
     /// Whether `requirepass` stands in for a missing `masterauth`.
     pub(crate) fn logs_in_with_own_password(&self, settings: &Settings) -> bool {
         self.shares_password.load(Relaxed)
@@ -59,14 +63,14 @@ impl Watched<'_> {
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
         let recorder = &self.replication.recorder;
-        let has_newest_files = recorder.last.is_cache
-            || recorder.last.was_alone && recorder.is_complete()
-            || self.replication.data.history.is_restored();
-        let role = if self.replication.is_replica() {
-            StartRole::Replica
+        let candidates = if recorder.last.is_cache || self.replication.data.history.is_restored() {
+            Some(Vec::new())
         } else {
-            StartRole::Master { may_have_successor: !has_newest_files }
+            (recorder.last.has_final_replicas && recorder.is_complete())
+                .then(|| recorder.last.replicas.clone())
         };
+        let role =
+            if self.replication.is_replica() { StartRole::Replica } else { StartRole::Master { candidates } };
         self.change(|watch| watch.loaded(clock::steady_ms(), role));
     }
 
@@ -154,7 +158,9 @@ impl Watched<'_> {
 
     /// The replica with this [address](super::label) asks for a full sync.
     pub fn replica_asks(&self, address: String) {
-        self.change(|watch| watch.replica_follows(clock::steady_ms(), address.clone()));
+        if let Some(address) = Address::parse(&address) {
+            self.change(|watch| watch.replica_follows(clock::steady_ms(), address));
+        }
         self.server_waits(&address);
     }
 
@@ -166,9 +172,7 @@ impl Watched<'_> {
 
     /// Returns the addresses of the servers that wait, with commas between them. `None` if there are none.
     pub fn waiting_replicas(&self) -> Option<String> {
-        let connected = Vec::from_iter(
-            self.replication.replicas().into_iter().map(|replica| Address::new(replica.ip, replica.port)),
-        );
+        let connected = self.replication.replica_addresses();
         let watch = self.watch.lock();
         let waiting = watch.waiting(clock::steady_ms()).filter(|address| !connected.contains(address));
         Address::list(waiting)
@@ -226,7 +230,7 @@ impl Watched<'_> {
         let replicas = if self.is_holding() { self.replication.replicas() } else { Vec::new() };
         let must_accept = self.change(|watch| {
             for replica in replicas {
-                watch.replica_follows(replica.acked_ms, replica.address());
+                watch.replica_follows(replica.acked_ms, Address::new(replica.ip, replica.port));
             }
             watch.note_service(now_ms, is_serving);
             if is_replica {

@@ -357,7 +357,8 @@ impl Conf {
             }
             ("config-epoch", [master, epoch]) => {
                 let epoch = epoch_of(epoch);
-                self.master(master)?.config_epoch = epoch;
+                let master = self.master(master)?;
+                (master.config_epoch, master.is_saved) = (epoch, true);
                 self.current_epoch = self.current_epoch.max(epoch);
             }
             ("leader-epoch", [master, epoch]) => self.master(master)?.leader_epoch = epoch_of(epoch),
@@ -568,6 +569,11 @@ sentinel primary-reboot-down-after-period m 7
 sentinel deny-scripts-reconfig yes
 ";
 
+    fn saved(mut conf: Conf) -> Conf {
+        conf.masters.iter_mut().for_each(|master| master.is_saved = true);
+        conf
+    }
+
     #[test]
     fn lines_can_have_any_order() {
         let conf = parse(FILE).expect("valid");
@@ -607,7 +613,7 @@ sentinel current-epoch 0
             "5".repeat(40)
         );
         assert_eq!(text, expected);
-        assert_eq!(parse(&text), Ok(conf.clone()));
+        assert_eq!(parse(&text), Ok(saved(conf.clone())));
         assert_eq!(conf.rewrite(&text), text, "nothing has changed");
     }
 
@@ -615,7 +621,7 @@ sentinel current-epoch 0
     fn the_saved_state_replaces_that_of_an_included_file() {
         let mut conf = parse(FILE).expect("valid");
         conf.masters[0].address = Address::new("10.0.0.3", 6379);
-        assert_eq!(parse(&format!("{FILE}{}", conf.rewrite(""))), Ok(conf));
+        assert_eq!(parse(&format!("{FILE}{}", conf.rewrite(""))), Ok(saved(conf)));
     }
 
     #[test]
@@ -657,6 +663,6 @@ sentinel current-epoch 0
             };
             (row.read)(&mut conf.options, value).expect("a valid value");
         }
-        assert_eq!(Conf::parse(&conf.rewrite(""), |_| true), Ok(conf));
+        assert_eq!(Conf::parse(&conf.rewrite(""), |_| true), Ok(saved(conf)));
     }
 }

@@ -63,6 +63,8 @@ pub struct MasterConf {
     pub options: MasterOptions,
     /// The epoch in which the current master was elected.
     pub config_epoch: Epoch,
+    /// A Sentinel has saved this state. The file of an operator or a template has no config epoch.
+    pub is_saved: bool,
     /// The last epoch in which this Sentinel has voted.
     pub leader_epoch: Epoch,
     pub replicas: Vec<Address>,
@@ -77,6 +79,7 @@ impl MasterConf {
             address,
             options: MasterOptions { quorum, ..MasterOptions::default() },
             config_epoch: 0,
+            is_saved: false,
             leader_epoch: 0,
             replicas: Vec::new(),
             sentinels: BTreeMap::new(),

@@ -79,11 +79,11 @@ impl fmt::Display for RestartRules {
 }
 
 /// The role with which a server starts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StartRole {
-    /// `may_have_successor`: the files of a replica may have writes that those of this server lack.
+    /// `candidates`: the replicas whose files may have writes that this server lacks. `None` stands for all.
     Master {
-        may_have_successor: bool,
+        candidates: Option<Vec<Address>>,
     },
     Replica,
 }
@@ -112,7 +112,9 @@ struct Hold {
     hears_from_ms: i64,
     expected_replicas: usize,
     /// The addresses of the replicas that follow.
-    followers: BTreeSet<String>,
+    followers: BTreeSet<Address>,
+    /// The only replicas that can have replaced this server early, if these are known.
+    candidates: Option<Vec<Address>>,
     /// The hold has lasted since the start.
     is_unbroken: bool,
 }
@@ -131,12 +133,13 @@ impl Hold {
             hears_from_ms: now_ms,
             expected_replicas: rules.map_or(0, |rules| rules.replicas),
             followers: BTreeSet::new(),
+            candidates: None,
             is_unbroken: is_unbroken && rules.is_some(),
         }
     }
 
     fn until_ms(&self) -> i64 {
-        let start_ms = if self.followers.len() < self.expected_replicas { self.start_until_ms } else { 0 };
+        let start_ms = if self.misses_candidate() { self.start_until_ms } else { 0 };
         self.sentinels_until_ms.max(self.replicas_until_ms).max(start_ms)
     }
 
@@ -147,8 +150,15 @@ impl Hold {
 
     /// Returns how many replicas the last process had, until all follow this one or the wait for their start is over.
     fn awaited_replicas(&self, now_ms: i64) -> usize {
-        let is_over = now_ms >= self.start_until_ms || self.followers.len() >= self.expected_replicas;
+        let is_over = now_ms >= self.start_until_ms || !self.misses_candidate();
         if is_over { 0 } else { self.expected_replicas }
+    }
+
+    /// Whether a replica that may have replaced this server does not follow it. Addresses can change, so the number counts too.
+    fn misses_candidate(&self) -> bool {
+        let is_missing = |address| !self.followers.contains(address);
+        self.followers.len() < self.expected_replicas
+            && self.candidates.as_ref().is_none_or(|list| list.iter().any(is_missing))
     }
 
     fn has_held_all(&self, now_ms: i64) -> bool {
@@ -214,12 +224,15 @@ impl Watch {
         debug_assert_eq!(self.phase, Phase::Loading);
         self.rules_ms = now_ms;
         self.phase = match role {
-            StartRole::Master { may_have_successor } => Phase::Unconfirmed(Hold {
-                start_until_ms: if may_have_successor && self.rules.is_some() {
+            StartRole::Master { candidates } => Phase::Unconfirmed(Hold {
+                start_until_ms: if candidates.as_ref().is_none_or(|list| !list.is_empty())
+                    && self.rules.is_some()
+                {
                     now_ms + PLANNED_START_MS
                 } else {
                     0
                 },
+                candidates,
                 ..Hold::new(now_ms, self.rules, true)
             }),
             StartRole::Replica => Phase::Settled,
@@ -315,7 +328,7 @@ impl Watch {
     }
 
     /// The replica with this address has acknowledged the stream at this time, or has asked for it.
-    pub fn replica_follows(&mut self, at_ms: i64, address: String) {
+    pub fn replica_follows(&mut self, at_ms: i64, address: Address) {
         let Phase::Unconfirmed(hold) = &mut self.phase else { return };
         if hold.replicas_until_ms > 0 && at_ms - hold.since_ms >= FOLLOWS_MS {
             hold.followers.insert(address);

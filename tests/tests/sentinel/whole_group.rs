@@ -36,7 +36,9 @@ fn stopped_after_failover(has_new_servers: bool, has_new_sentinels: bool) -> Gro
         let lines = format!(
             "sentinel monitor {MASTER} 127.0.0.1 {first} 2\nsentinel down-after-milliseconds {MASTER} 2000"
         );
-        rewrite(sentinel, "sentinel", &lines);
+        // Some templates list the replicas.
+        let known = format!("sentinel known-replica {MASTER} 127.0.0.1 {}", group.servers[1].port);
+        rewrite(sentinel, "sentinel", &if has_new_servers { lines + "\n" + &known } else { lines });
     }
     group
 }

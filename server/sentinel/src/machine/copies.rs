@@ -45,8 +45,10 @@ impl Master {
     /// Returns the most lasting reason to wait for another server, while the role of the master is open.
     pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<Awaited> {
         let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
-        // A Sentinel whose file was written anew knows only the replicas that have come back.
-        let unknown = (self.replicas.len() < state.awaited_replicas).then_some(Awaited::Absent);
+        // With a file that was written anew, only the INFO of a replica tells whether it has been a master.
+        let remembers = self.has_saved_state || self.config_epoch > 0;
+        let known = self.replicas.values().filter(|replica| remembers || replica.server.info_ms.is_some());
+        let unknown = (known.count() < state.awaited_replicas).then_some(Awaited::Absent);
         let is_linked =
             |address| self.server.info.replicas.iter().any(|linked| cx.hosts.are_same(linked, address));
         let others = self.replicas.iter().filter(|(address, replica)| {
@@ -76,10 +78,13 @@ impl Master {
         if server.info.is_loading {
             return may_be_newer.then_some(Awaited::Loading);
         }
+        if server.info.master_lost_data {
+            // A server that has just returned counts as down until the next tick.
+            return server.down.is_down.then_some(Awaited::Comparing);
+        }
         let will_compare = may_be_newer && server.was_master()
             || master.is_holding && self.may_be_ahead(replica) && unchanged_ms < COMPARISON_MS;
-        (will_compare && server.info.watch_state.is_some() && !server.info.master_lost_data)
-            .then_some(Awaited::Comparing)
+        (will_compare && server.info.watch_state.is_some()).then_some(Awaited::Comparing)
     }
 
     /// Returns whether this Sentinel knows of no failover, although another server has been a master.
@@ -152,6 +157,14 @@ impl Master {
         let servers = self.replicas.values().map(|replica| &replica.server).chain([&self.server]);
         let loaded = servers.filter_map(|server| server.new_run_ms).filter(|_| self.has_started_as_replica());
         (self.server.role == Some(Role::Replica)).then(|| loaded.fold(self.server.role_since_ms, i64::max))
+    }
+
+    /// Returns whether a replica that can be promoted has newer data than the master, whose role is open.
+    pub(super) fn is_refused(&self, cx: &Cx<'_>) -> bool {
+        let refuses = |replica: &Replica| {
+            replica.server.is_current() && replica.priority != 0 && self.is_newer(cx, replica)
+        };
+        self.server.is_unconfirmed() && self.replicas.values().any(refuses)
     }
 
     fn is_newer(&self, cx: &Cx<'_>, replica: &Replica) -> bool {

@@ -25,7 +25,7 @@ pub(super) const VOTE_BINDS_MS: i64 = 2 * ELECTION_MS;
 /// A master that is back within this time keeps its role.
 const RESTART_MS: i64 = 200;
 /// After a master has closed its connection, its replicas are asked for INFO at each tick for this time.
-const ALERT_MS: i64 = PLANNED_STOP_MS + ELECTION_MS;
+const ALERT_MS: i64 = PLANNED_STOP_MS + 2 * ELECTION_MS;
 /// A replica that has lost its master earlier than this Sentinel, by more than this, was not in sync.
 const SAME_MOMENT_MS: i64 = 500;
 /// One that has lost it later by more than this has followed a living master, which may accept writes again.
@@ -139,12 +139,12 @@ impl Master {
     }
 
     /// Returns what the master is told about its role, or `None` if this Sentinel will know that in a moment.
-    pub(super) fn verdict(&self, cx: &Cx<'_>, shared: &Shared) -> Option<Verdict> {
+    pub(super) fn verdict(&self, cx: &Cx<'_>) -> Option<Verdict> {
         if self.current_address() != &self.profile.address {
             return Some(Verdict::Replica);
         }
         let is_bound = self.voted_ms.is_some_and(|at_ms| self.may_have_successor(cx.steady_ms, at_ms));
-        let is_unfit = !shared.is_tilted() && self.early_successor(cx).is_some();
+        let is_unfit = self.is_refused(cx) || self.early_reason.is_some();
         if is_bound || is_unfit || self.failover.is_some() {
             return Some(Verdict::Wait);
         }

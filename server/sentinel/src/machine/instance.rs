@@ -237,6 +237,8 @@ impl Watcher {
 pub(super) struct Master {
     pub profile: Profile,
     pub config_epoch: Epoch,
+    /// This Sentinel has started with a file that it had saved, so it remembers the failovers before its start.
+    pub has_saved_state: bool,
     /// The last vote of this Sentinel.
     pub vote: Vote,
     pub voted_ms: Option<i64>,

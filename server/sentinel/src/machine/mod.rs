@@ -159,6 +159,7 @@ impl Machine {
         let master = Master {
             profile: Profile { name: conf.name.clone(), address: conf.address, options: conf.options },
             config_epoch: conf.config_epoch,
+            has_saved_state: conf.is_saved,
             vote: Vote { epoch: conf.leader_epoch, leader: None },
             server: Server::new(now_ms, crate::Role::Master),
             objectively_down: Default::default(),
@@ -267,6 +268,7 @@ impl Machine {
             address: current.clone(),
             options: master.profile.options.clone(),
             config_epoch: master.config_epoch,
+            is_saved: true,
             leader_epoch: master.vote.epoch,
             replicas: master.replicas.keys().map(replica).collect(),
             sentinels: master.sentinels.keys().filter_map(address_of).collect(),

@@ -211,7 +211,7 @@ impl Master {
         };
         let (publish, timing) = (self.profile.options.command("PUBLISH"), cx.timing);
         let link = self.server.link.subscription_endpoints();
-        if let Some(verdict) = self.verdict(cx, shared).filter(|_| link.is_some()) {
+        if let Some(verdict) = self.verdict(cx).filter(|_| link.is_some()) {
             // The reply contains the offset that a replica must have reached for an early failover. At first, it also
             // tells when the master has saved its restart rules.
             let is_saving = self.is_alert(cx.steady_ms) && !self.allows_early_failover;
@@ -296,7 +296,10 @@ impl Server {
         }
         let options = &profile.options;
         let is_waiting = self.is_unconfirmed() && self.info.role == Some(Role::Master);
-        let info_ms = if is_waiting { QUICK_INFO_MS } else { info_ms };
+        // A wait for an absent server can be long.
+        let waited_ms = self.new_run_ms.map_or(0, |at_ms| cx.steady_ms - at_ms);
+        let info_ms =
+            if is_waiting { (waited_ms / 10).clamp(QUICK_INFO_MS, URGENT_INFO_MS / 2) } else { info_ms };
         let is_due =
             |last_ms: Option<i64>, period_ms| last_ms.is_none_or(|at_ms| cx.steady_ms - at_ms > period_ms);
         if is_due(self.info_ms, info_ms) && is_due(self.info_requested_ms, URGENT_INFO_MS.min(info_ms)) {

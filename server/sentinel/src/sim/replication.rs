@@ -145,8 +145,8 @@ impl World {
 
     /// A master hears from its replica.
     fn show_up(&mut self, host: Host, master: Host) {
-        let now_ms = self.now_ms;
-        self.server_mut(master).watch.replica_follows(now_ms, host.to_string());
+        let (now_ms, address) = (self.now_ms, self.address(host));
+        self.server_mut(master).watch.replica_follows(now_ms, address);
     }
 
     fn connect_to_master(&mut self, host: Host) {

@@ -60,7 +60,7 @@ pub(super) struct Server {
 }
 
 fn start_role(master: &Option<Address>) -> StartRole {
-    if master.is_some() { StartRole::Replica } else { StartRole::Master { may_have_successor: true } }
+    if master.is_some() { StartRole::Replica } else { StartRole::Master { candidates: None } }
 }
 
 impl Server {

@@ -633,7 +633,7 @@ impl World {
     /// Replaces the sentinel.conf of a Sentinel that has crashed by the one that its operator wrote.
     pub(super) fn lose_sentinel_conf(&mut self, host: Host) {
         if let Process::Sentinel(sentinel) = &mut self.nodes[host].process {
-            sentinel.files = vec![self.first_conf.rewrite("")];
+            sentinel.files = vec![self.first_conf.rewrite("").replace("sentinel config-epoch", "#")];
         }
     }
 

@@ -31,14 +31,14 @@ fn confirmed_master() -> Watch {
 
 fn restarted_master() -> Watch {
     let mut watch = Watch::new(RestartRules::parse(&RULES.to_string()));
-    watch.loaded(1000, StartRole::Master { may_have_successor: false });
+    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
     watch
 }
 
 #[test]
 fn orders_need_enough_sentinels_and_expire() {
     let mut watch = Watch::new(None);
-    watch.loaded(1000, StartRole::Master { may_have_successor: false });
+    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
     watch.notice(1000, notice("a", Verdict::Master));
     assert_eq!((watch.restart_rules(), watch.holds_until_ms()), (None, 0));
     watch.notice(1000, notice("b", Verdict::Master));
@@ -126,12 +126,12 @@ fn a_silent_sentinel_does_not_outweigh_one_with_evidence() {
 #[test]
 fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
     let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
-    watch.loaded(1000, StartRole::Master { may_have_successor: false });
-    watch.replica_follows(1100, "a".to_owned());
-    (0..2).for_each(|_| watch.replica_follows(1000 + FOLLOWS_MS, "b".to_owned()));
+    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
+    watch.replica_follows(1100, Address::new("a", 1));
+    (0..2).for_each(|_| watch.replica_follows(1000 + FOLLOWS_MS, Address::new("b", 1)));
     watch.tick(1000 + UNCONFIRMED_MS, false);
     assert_eq!(watch.holds_until_ms(), 1000 + 30_000 + FAILOVER_MS);
-    watch.replica_follows(20_000, "a".to_owned());
+    watch.replica_follows(20_000, Address::new("a", 1));
     assert_eq!(watch.holds_until_ms(), 1000 + HOLD_MS);
 }
 
@@ -147,12 +147,22 @@ fn a_replica_does_not_wait_for_ever() {
 #[test]
 fn a_master_that_may_have_a_successor_gives_its_replicas_a_minute_to_start() {
     let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
-    watch.loaded(0, StartRole::Master { may_have_successor: true });
-    watch.replica_follows(FOLLOWS_MS, "a".to_owned());
+    watch.loaded(0, StartRole::Master { candidates: None });
+    watch.replica_follows(FOLLOWS_MS, Address::new("a", 1));
     ["a", "b"].into_iter().for_each(|sentinel| _ = watch.notice(3000, notice(sentinel, Verdict::Wait)));
     assert_eq!(watch.holds_until_ms(), PLANNED_START_MS);
     assert_eq!([3000, PLANNED_START_MS].map(|now_ms| watch.awaited_replicas(now_ms)), [2, 0]);
     assert_eq!(watch.restart_rules().map(|rules| rules.replicas), Some(2), "the next process waits too");
-    watch.replica_follows(4000, "b".to_owned());
+    watch.replica_follows(4000, Address::new("b", 1));
     assert_eq!((watch.awaited_replicas(4000), watch.holds_until_ms()), (0, 3000 + HOLD_MS));
+}
+
+#[test]
+fn a_replica_that_had_left_before_the_stop_is_not_awaited() {
+    for (follower, awaited) in [("left", 2), ("connected", 0)] {
+        let mut watch = Watch::new(Some(RestartRules { replicas: 2, ..RULES }));
+        watch.loaded(0, StartRole::Master { candidates: Some(vec![Address::new("connected", 1)]) });
+        watch.replica_follows(FOLLOWS_MS, Address::new(follower, 1));
+        assert_eq!(watch.awaited_replicas(FOLLOWS_MS), awaited, "{follower}");
+    }
 }
