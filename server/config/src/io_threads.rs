@@ -25,12 +25,6 @@ impl IoThreads {
     pub fn min(self) -> usize {
         if self.is_auto { 1 } else { self.max }
     }
-
-    /// Whether the user has asked for several threads, and so has accepted what scripts can notice of them.
-    #[inline]
-    pub fn is_fixed_above_one(self) -> bool {
-        self.min() > 1
-    }
 }
 
 impl Field for IoThreads {

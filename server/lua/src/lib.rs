@@ -27,7 +27,9 @@ mod api;
 mod patterns;
 mod library;
 pub mod extensions;
+mod analysis;
 
+pub use analysis::{Argument, CommandCall};
 pub use heap::roots::Root;
 pub use heap::string_hash::StringHash;
 pub use heap::strings::Text;

@@ -1,12 +1,13 @@
 //! The script cache: scripts by SHA1, shared by all threads. Each thread compiles them for itself.
 
 use crate::flags::{self, ScriptFlags};
+use crate::Reach;
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use sha1::{Digest, Sha1};
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The maximum number of scripts that only EVAL has added, as in Valkey 8. Clients that write values into their
 /// scripts would otherwise fill the memory.
@@ -47,49 +48,14 @@ impl Sha {
     }
 }
 
-/// Which keys a script or library accesses, as far as the server knows. See [`super::reach`].
-#[derive(Default)]
-pub struct KeyAccess {
-    /// The code contains the name of a command that accesses keys which its arguments do not name.
-    names_unbounded_command: bool,
-    /// A run has accessed a key that was not declared.
-    accesses_undeclared_keys: AtomicBool,
-    /// The code has run with exclusive access once.
-    has_run_exclusively: AtomicBool,
-}
-
-impl KeyAccess {
-    pub fn of(code: &[u8]) -> KeyAccess {
-        KeyAccess {
-            names_unbounded_command: super::reach::names_unbounded_command(code),
-            ..KeyAccess::default()
-        }
-    }
-
-    pub fn needs_exclusive(&self) -> bool {
-        self.names_unbounded_command || self.accesses_undeclared_keys.load(Ordering::Relaxed)
-    }
-
-    pub fn has_run_exclusively(&self) -> bool {
-        self.has_run_exclusively.load(Ordering::Relaxed)
-    }
-
-    pub fn note_exclusive_run(&self) {
-        self.has_run_exclusively.store(true, Ordering::Relaxed);
-    }
-
-    pub fn note_undeclared_keys(&self) {
-        self.accesses_undeclared_keys.store(true, Ordering::Relaxed);
-    }
-}
-
 pub struct Script {
     pub sha: Sha,
     pub body: Box<[u8]>,
     pub flags: ScriptFlags,
     /// The length of the first line if that is not Lua code.
     pub head_len: usize,
-    pub reach: KeyAccess,
+    /// Set when it is first compiled.
+    pub(crate) reach: OnceLock<Reach>,
     /// The number of its last use among those of evictable scripts. 0 if it never was one.
     last_use: AtomicU64,
 }
@@ -97,8 +63,13 @@ pub struct Script {
 impl Script {
     pub fn new(body: &[u8], sha: Sha) -> Result<Script, Vec<u8>> {
         let (flags, head_len) = flags::flags_of_script(body)?;
-        let reach = KeyAccess::of(&body[head_len..]);
+        let reach = OnceLock::new();
         Ok(Script { sha, body: body.into(), flags, head_len, reach, last_use: AtomicU64::new(0) })
+    }
+
+    #[inline]
+    pub fn reach(&self) -> Reach {
+        self.reach.get().copied().unwrap_or(Reach::Everything)
     }
 
     pub fn code(&self) -> &[u8] {

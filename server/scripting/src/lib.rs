@@ -18,12 +18,11 @@ pub mod engine;
 mod flags;
 mod libraries;
 mod lua;
-mod reach;
 
-pub use cache::{KeyAccess, Retention, Script, Sha};
+pub use cache::{Retention, Script, Sha};
 pub use flags::{ScriptFlags, flags_of_script};
 pub use libraries::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet};
-pub use reach::{UNBOUNDED, names_unbounded_command};
+pub use lua::reach::{Reach, UNBOUNDED};
 
 use cache::ScriptCache;
 use libraries::Libraries;

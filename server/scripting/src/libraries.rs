@@ -1,8 +1,7 @@
 //! Function libraries and the functions that they register.
 
-use crate::cache::KeyAccess;
 use crate::flags::{self, ScriptFlags};
-use crate::{Scripts, engine};
+use crate::{Reach, Scripts, engine};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -19,6 +18,7 @@ pub struct FunctionSpec {
     pub name: Vec<u8>,
     pub description: Option<Vec<u8>>,
     pub flags: ScriptFlags,
+    pub reach: Reach,
 }
 
 pub struct Library {
@@ -28,7 +28,6 @@ pub struct Library {
     /// The code including its first line.
     pub body: Box<[u8]>,
     pub functions: Vec<FunctionSpec>,
-    pub reach: KeyAccess,
     /// Its functions can keep values from one call to the next. These are in the interpreter of one thread, so only the first
     /// thread runs them.
     pub keeps_state: bool,
@@ -206,7 +205,6 @@ impl Scripts {
             return Err(b"No functions registered".to_vec());
         }
         let id = self.libraries.next_id.fetch_add(1, Ordering::Relaxed);
-        let reach = KeyAccess::of(head.code);
-        Ok(Arc::new(Library { id, name: head.name, body: body.into(), functions, reach, keeps_state }))
+        Ok(Arc::new(Library { id, name: head.name, body: body.into(), functions, keeps_state }))
     }
 }

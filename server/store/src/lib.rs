@@ -16,7 +16,6 @@ mod history;
 mod imports;
 mod indexes;
 mod keys;
-mod late_locks;
 pub mod lazyfree;
 mod limits;
 pub mod memory_policy;
@@ -76,7 +75,6 @@ pub struct Dataset {
     pub indexes: indexes::Indexes,
     /// The slow scripts that are running.
     pub busy: busy::Busy,
-    late_locks: late_locks::LateLocks,
     pub holds: Holds,
     pub loading: LoadState,
     batch_clocks: BatchClocks,
@@ -121,7 +119,6 @@ impl Dataset {
             imports: Default::default(),
             indexes: indexes::Indexes::new(settings.cluster_enabled),
             busy: Default::default(),
-            late_locks: Default::default(),
             holds: Holds::new(mailboxes.clone()),
             loading: Default::default(),
             batch_clocks: BatchClocks::new(threads::MAX_IO_THREADS),

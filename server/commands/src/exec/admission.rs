@@ -129,8 +129,7 @@ pub(super) fn admit(
             return Break(Outcome::NeedsBusyServer);
         }
         if access.exclusive.is_none()
-            && (needs_exclusive(&server.gate, session, command)
-                || script_must_run_alone(executor, batch, session, &found))
+&& needs_exclusive(&server.gate, session, command)
         {
             return Break(Outcome::NeedsExclusive);
         }
@@ -276,25 +275,4 @@ fn needs_exclusive(gate: &Gate, session: &Session, command: &Command) -> bool {
     command.has(Flags::EXCLUSIVE)
         || queue::run_by(session, command).is_some_and(|multi| multi.needs_exclusive)
         || queue::any_has(session, command, Flags::COUNTS_KEYS) && gate.threads() > 1
-}
-
-/// Whether a script needs exclusive access, so that it works as with one thread. Beside other threads, a script can fail
-/// if it writes and then accesses a key that it has not declared. Only users who choose a number of threads accept this.
-fn script_must_run_alone(executor: &Executor, batch: &Batch, session: &Session, found: &Found) -> bool {
-    if !found.command.has(Flags::RUNS_SCRIPT)
-        || batch.settings.io_threads.is_fixed_above_one()
-        || session.is(SessionFlags::AOF_REPLAY)
-    {
-        return false;
-    }
-    // A script that declares flags has WRITE instead of MAY_REPLICATE. In a cluster, it cannot leave its slot, unless a
-    // flag says so, and then it gets exclusive access anyway.
-    let stays_in_slot = batch.routing.is_some() && batch.settings.databases == 1;
-    if !(found.flags.contains(Flags::MAY_REPLICATE) || found.flags.contains(Flags::WRITE) && !stays_in_slot) {
-        return false;
-    }
-    let has_other_threads = executor.server.gate.threads() > 1;
-    // Otherwise, it is counted when it gets exclusive access.
-    executor.stats.exclusive_needs.add(u64::from(!has_other_threads));
-    has_other_threads
 }

@@ -29,7 +29,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     let skipped = if command.is_subcommand() { 2 } else { 1 };
     let is_monitored = cx.server.monitors.is_any();
     // A script is shown before the commands that it calls. It must be shown once, so it needs exclusive
-    // access: otherwise, it could start again.
+    // access: otherwise, its handler could ask for that, and be called again.
     if is_monitored && command.has(Flags::RUNS_SCRIPT) {
         if cx.exclusive.is_none() && !cx.in_transaction && !cx.session.is(SessionFlags::AOF_REPLAY) {
             cx.wait = Some(Wait::Exclusive);

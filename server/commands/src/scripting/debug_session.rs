@@ -11,7 +11,7 @@ use node::Server;
 use os::log;
 use protocol::{ArgVec, Argv, Reply};
 use scripting::engine::Code;
-use scripting::{KeyAccess, Script};
+use scripting::Script;
 use session::{Mail, Session, Wait};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -118,7 +118,7 @@ impl Eval {
         let task = Task {
             code: Code::Script(&self.script),
             flags: self.script.flags,
-            reach: &KeyAccess::default(),
+            reach: self.script.reach(),
             read_only: self.read_only,
             argv,
             keys: names,

@@ -40,7 +40,7 @@ fn run_script(
     let task = Task {
         code: Code::Script(&script),
         flags: script.flags,
-        reach: &script.reach,
+        reach: script.reach(),
         read_only,
         argv,
         keys,

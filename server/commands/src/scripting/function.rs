@@ -23,7 +23,7 @@ fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult 
     let task = Task {
         code: Code::Function(&library, &function.name),
         flags: function.flags,
-        reach: &library.reach,
+        reach: function.reach,
         read_only,
         argv,
         keys,

@@ -9,7 +9,7 @@ use command_table::{Command, DbSlot, Flags, Target, collect_places, table};
 use os::{clock, identity, log};
 use protocol::{ArgVec, Argv, Reply, ReplyError, Resp, Slot};
 use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, Verdict};
-use scripting::{KeyAccess, ScriptFlags, UNBOUNDED};
+use scripting::{Reach, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,11 +18,13 @@ use std::time::{Duration, Instant};
 use store::SlowRun;
 use write_log::Audience;
 
+const OTHER_SLOT: CallResult = CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
+
 /// A script or function to run, with its arguments.
 pub struct Task<'a> {
     pub code: Code<'a>,
     pub flags: ScriptFlags,
-    pub reach: &'a KeyAccess,
+    pub reach: Reach,
     /// True for EVAL_RO, EVALSHA_RO and FCALL_RO.
     pub read_only: bool,
     pub argv: Argv<'a>,
@@ -37,6 +39,10 @@ impl Task<'_> {
         matches!(self.code, Code::Script(_))
     }
 
+    fn may_cross_slots(&self) -> bool {
+        self.flags.intersects(ScriptFlags::COMPAT | ScriptFlags::ALLOW_CROSS_SLOT_KEYS)
+    }
+
     /// Returns the SHA1 of a script or the name of a function.
     fn name(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.code.name())
@@ -45,7 +51,7 @@ impl Task<'_> {
 
 /// Runs a script or function. If this returns `Ok`, the reply or the error has been written.
 pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
-    if needs_exclusive(cx, task) {
+    if cx.exclusive.is_none() && must_run_alone(cx, task) {
         return Err(cx.request_exclusive());
     }
     check_may_run(cx, task)?;
@@ -75,36 +81,32 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
             cx.reply.error(&ReplyError::new(identity::error_text(&text)));
         }
         Outcome::Failed(text) => return Err(ReplyError::new(identity::error_text(&text))),
-        Outcome::NeedsExclusive => {
-            task.reach.note_undeclared_keys();
-            return Err(cx.request_exclusive());
-        }
     }
     // The log gets the commands that the script has called, and not the script.
     cx.keys.effects.keep_out_of_log();
-    if cx.exclusive.is_some() {
-        task.reach.note_exclusive_run();
-    }
     Ok(())
 }
 
-/// Whether the script must not start without exclusive access.
-fn needs_exclusive(cx: &Cx<'_>, task: &Task<'_>) -> bool {
-    if cx.exclusive.is_some() {
-        return false;
-    }
-    if task.reach.needs_exclusive() {
-        return true;
-    }
-    // A run that starts again would change the variables of its library twice.
-    let must_run_once = matches!(task.code, Code::Function(library, _) if library.keeps_state);
-    match cx.batch.routing {
-        Some(_) => task.flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
-        None => {
-            cx.server.gate.threads() > 1
-                && (task.keys.is_empty() || !task.reach.has_run_exclusively() || must_run_once)
+/// Whether a script needs exclusive access. It runs without only if it is certain to get all that it can ask for.
+fn must_run_alone(cx: &Cx<'_>, task: &Task<'_>) -> bool {
+    match task.reach {
+        // The user of a debugger can run any command.
+        _ if cx.session.debugger.is_some() => true,
+        Reach::Everything => true,
+        Reach::DeclaredKeys => false,
+        Reach::NamedKeys if is_confined_to_slot(cx, task) => false,
+        Reach::NamedKeys => {
+            let has_other_threads = cx.server.gate.threads() > 1;
+            // Otherwise, it is counted when it gets exclusive access.
+            cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
+            has_other_threads
         }
     }
+}
+
+/// Whether a cluster refuses all keys outside the slot of the declared ones.
+fn is_confined_to_slot(cx: &Cx<'_>, task: &Task<'_>) -> bool {
+    !task.may_cross_slots() && !task.keys.is_empty() && cx.batch.routing.is_some() && !cx.session.must_obey()
 }
 
 /// Checks whether the script may run, in the same order as Redis.
@@ -151,15 +153,11 @@ enum Outcome {
     /// An error that the statistics include already.
     Counted(Vec<u8>),
     Failed(Vec<u8>),
-    NeedsExclusive,
 }
 
 /// The reason why a run ends early.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StopReason {
-    /// It needs the slot of an undeclared key. It has not written yet, so it can start again with exclusive
-    /// access.
-    Restart,
     Killed,
     /// The process ends without saving.
     Discarded,
@@ -178,8 +176,6 @@ struct Run<'r, 'c> {
     is_logged: bool,
     /// The first declared key and its slot.
     first_key: Option<(&'r [u8], Slot)>,
-    /// The database of the declared keys. The script may select another one.
-    declared_db: usize,
     /// In a cluster, the slot of all its keys.
     slot: Option<Slot>,
     resp: Resp,
@@ -204,11 +200,10 @@ impl<'r, 'c> Run<'r, 'c> {
         Run {
             may_write: !task.read_only && !has(ScriptFlags::NO_WRITES),
             may_oom: has(ScriptFlags::ALLOW_OOM),
-            may_cross: has(ScriptFlags::COMPAT) || has(ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
+            may_cross: task.may_cross_slots(),
             wrote: false,
             is_logged: cx.keys.effects.logged,
             first_key,
-            declared_db: cx.session.db,
             slot: first_key.map(|(_, slot)| slot),
             resp: Resp::V2,
             reply_resp: cx.reply.resp,
@@ -225,9 +220,7 @@ impl<'r, 'c> Run<'r, 'c> {
 
     fn finish(mut self, ended: RunResult) -> Outcome {
         self.set_propagated(true, true);
-        if self.stop_reason == Some(StopReason::Restart) {
-            self.cx.session.debugger = self.debugger.take();
-        } else if let Some(debugger) = &mut self.debugger {
+        if let Some(debugger) = &mut self.debugger {
             debugger.end();
             if self.task.sandbox.is_none() {
                 log::notice("Redis synchronous debugging eval session ended");
@@ -238,13 +231,9 @@ impl<'r, 'c> Run<'r, 'c> {
         if let Some(slow) = &self.slow {
             self.cx.server.data.busy.unregister(slow);
         }
-        match self.stop_reason {
-            Some(StopReason::Restart) => return Outcome::NeedsExclusive,
-            Some(StopReason::Discarded) => {
-                self.cx.keys.effects.discard();
-                return Outcome::Failed(b"ERR The server is shutting down".to_vec());
-            }
-            _ => {}
+        if self.stop_reason == Some(StopReason::Discarded) {
+            self.cx.keys.effects.discard();
+            return Outcome::Failed(b"ERR The server is shutting down".to_vec());
         }
         match ended {
             RunResult::Replied => Outcome::Done,
@@ -322,7 +311,7 @@ impl<'r, 'c> Run<'r, 'c> {
         if command.one_key_first {
             let place = (db, self.slot_of(argv.get(1)));
             self.check_routing(command, argv, &[place])?;
-            self.lock_places(command, &[place])?;
+            self.lock_places(command, &[place]);
             self.cx.keys.focus(Some(place.1));
             return Ok(());
         }
@@ -330,7 +319,7 @@ impl<'r, 'c> Run<'r, 'c> {
         places.clear();
         collect_places(command, argv, db, &mut places);
         let result =
-            self.check_routing(command, argv, &places).and_then(|()| self.lock_places(command, &places));
+            self.check_routing(command, argv, &places).map(|()| self.lock_places(command, &places));
         self.places = places;
         result
     }
@@ -353,7 +342,10 @@ impl<'r, 'c> Run<'r, 'c> {
             return Ok(());
         }
         if places.iter().any(|(_, slot)| routing.is_moving(*slot)) {
-            self.lock_places(command, places)?;
+            if !in_slot && is_confined_to_slot(self.cx, self.task) {
+                return Err(OTHER_SLOT);
+            }
+            self.lock_places(command, places);
         }
         let keys = &mut self.cx.keys;
         let checked = Checked {
@@ -382,72 +374,29 @@ impl<'r, 'c> Run<'r, 'c> {
         // The handler reports invalid arguments.
         let _ = command.spec.each_routed(argv, |pos| slot = Some(Slot::of(argv.get(pos))));
         if !self.may_cross && self.slot.is_some() && slot.is_some() && self.slot != slot {
-            return Err(CallResult::Refused(
-                "Script attempted to access keys that do not hash to the same slot",
-            ));
+            return Err(OTHER_SLOT);
         }
         self.slot = self.slot.or(slot);
         Ok(())
     }
 
     /// Locks the slots that the command needs and that are not locked yet.
-    fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
+    fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) {
         let is_unbounded = command.spec.flags.intersects(UNBOUNDED);
-        if command.has(Flags::COUNTS_KEYS) {
-            self.task.reach.note_undeclared_keys();
-            // A script that has written cannot start again. For it, a count of another moment is better than an error.
-            if self.cx.exclusive.is_none() && self.cx.server.gate.threads() > 1 && !self.wrote {
-                return Err(self.undeclared_key());
-            }
-        }
         if self.cx.exclusive.is_some() {
             if is_unbounded {
                 // The command locks slots by itself. Nobody else does meanwhile.
                 self.cx.keys.unlock();
-            } else if places.iter().any(|&place| !self.is_declared(place)) {
-                // Without exclusive access, the next run might write and then fail to lock this slot.
-                self.task.reach.note_undeclared_keys();
             }
-            return Ok(());
+            return;
         }
-        if is_unbounded {
-            return Err(self.undeclared_key());
-        }
+        debug_assert!(!is_unbounded, "{} is beyond the reach of the script", command.full_name);
         for &place in places {
-            if self.cx.keys.is_locked(place) {
-                continue;
-            }
-            // Waiting cannot cause a deadlock if there is only one thread, or if this run holds no slot.
-            if self.cx.server.gate.threads() == 1 || !self.cx.keys.is_any_locked() {
+            if !self.cx.keys.is_locked(place) {
+                debug_assert!(self.task.reach == Reach::NamedKeys && self.cx.server.gate.threads() == 1);
                 self.cx.keys.lock_more(place);
-            } else if !self.wrote || !self.cx.keys.try_lock_more(place) {
-                return Err(self.undeclared_key());
-            } else if !self.is_declared(place) {
-                // Two such runs could wait for each other.
-                self.task.reach.note_undeclared_keys();
             }
         }
-        Ok(())
-    }
-
-    /// Whether a declared key is in this slot. In a cluster, all keys of a script are in one slot, and one lock is enough.
-    fn is_declared(&self, (db, slot): DbSlot) -> bool {
-        self.cx.batch.routing.is_some()
-            || db == self.declared_db && self.task.keys.iter().any(|key| Slot::of(key) == slot)
-    }
-
-    /// Handles access to an undeclared key whose slot cannot be locked now.
-    #[cold]
-    fn undeclared_key(&mut self) -> CallResult {
-        self.task.reach.note_undeclared_keys();
-        if self.wrote {
-            return CallResult::Refused(
-                "Script attempted to access keys it did not declare, after it had written. It will run alone the \
-                 next time",
-            );
-        }
-        self.stop_reason = Some(StopReason::Restart);
-        CallResult::Abort
     }
 
     /// Registers the run as slow. From now on, other clients are served meanwhile, and it can be killed.

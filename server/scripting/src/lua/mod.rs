@@ -12,6 +12,7 @@ mod debug;
 mod environment;
 mod errors;
 mod from_reply;
+pub(crate) mod reach;
 mod redis;
 mod register;
 mod state;
@@ -24,6 +25,7 @@ use crate::libraries::{FunctionSpec, Library};
 use environment::Purpose;
 use foldhash::HashMap;
 use lua::{Root, Value};
+use reach::Reach;
 use state::State;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -91,11 +93,13 @@ impl ForScripts {
 }
 
 impl ForFunctions {
-    /// Runs a library's code. Returns the functions that it registers.
-    fn load(&mut self, code: &[u8], timeout: Option<Duration>) -> Result<Vec<(FunctionSpec, Root)>, Refusal> {
+    fn compile(&mut self, code: &[u8]) -> Result<Root, Refusal> {
         self.state.tidy();
-        let library = self.state.compile(code, b"@user_function");
-        let library = library.map_err(|text| [b"Error compiling function: ", &*text].concat())?;
+        self.state.compile(code, b"@user_function").map_err(|text| [b"Error compiling function: ", &*text].concat())
+    }
+
+    /// Runs a library's code. Returns the functions that it registers.
+    fn load(&mut self, library: &Root, timeout: Option<Duration>) -> Result<Vec<(FunctionSpec, Root)>, Refusal> {
         let functions = self.state.load_library(library.get(), timeout);
         functions.map_err(|text| [b"Error registering functions: ", &*text].concat())
     }
@@ -104,7 +108,7 @@ impl ForFunctions {
     /// but the code has ended within the timeout of FUNCTION LOAD before.
     fn function(&mut self, library: &Library, name: &[u8]) -> Result<Value, Refusal> {
         if !self.compiled.contains_key(&library.id) {
-            let functions = self.load(library.code(), None)?;
+            let functions = self.compile(library.code()).and_then(|chunk| self.load(&chunk, None))?;
             let by_name = functions.into_iter().map(|(spec, function)| (spec.name, function));
             self.compiled.insert(library.id, by_name.collect());
         }
@@ -165,16 +169,26 @@ impl Interpreter {
         }
     }
 
-    /// Compiles a script for later runs. The error has no error code yet.
+    /// Compiles a script for later runs, and finds its reach. The error has no error code yet.
     pub(crate) fn compile(&mut self, script: &Arc<Script>) -> Result<(), Refusal> {
-        self.for_scripts().function(script).map(drop)
+        let scripts = self.for_scripts();
+        let chunk = scripts.function(script)?;
+        let proven = scripts.state.reach(chunk, std::iter::empty());
+        script.reach.get_or_init(|| proven.map_or(Reach::Everything, |reach| reach[0]));
+        Ok(())
     }
 
     /// Runs a library's code and returns the functions that it registers.
     pub fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedCode, Refusal> {
         let loader = self.for_functions();
-        let functions = loader.load(code, timeout_ms.map(Duration::from_millis))?;
+        let chunk = loader.compile(code)?;
+        let mut functions = loader.load(&chunk, timeout_ms.map(Duration::from_millis))?;
         let keeps_state = loader.state.can_keep_state(functions.iter().map(|(_, function)| function));
+        let proven = loader.state.reach(chunk.get(), functions.iter().map(|(_, function)| function));
+        for ((spec, _), reach) in functions.iter_mut().zip(proven.unwrap_or_default()) {
+            // A variable can still have a key that an earlier call has declared.
+            spec.reach = if keeps_state { reach.max(Reach::NamedKeys) } else { reach };
+        }
         Ok(LoadedCode { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })
     }
 

@@ -2,6 +2,7 @@
 
 use super::errors::raise;
 use super::state::{Shared, check_size};
+use crate::Reach;
 use crate::flags::{ScriptFlags, check_name};
 use crate::libraries::FunctionSpec;
 use foldhash::HashSet;
@@ -68,7 +69,7 @@ fn positional_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     let name = text_of(lua, lua.arg(1), "first argument to redis.register_function must be a string")?;
     let callback =
         function_of(lua, lua.arg(2), "second argument to redis.register_function must be a function")?;
-    Ok((FunctionSpec { name, description: None, flags: ScriptFlags::empty() }, callback))
+    Ok((FunctionSpec { name, description: None, flags: ScriptFlags::empty(), reach: Reach::Everything }, callback))
 }
 
 fn named_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
@@ -101,7 +102,7 @@ fn named_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     let name = name.ok_or_else(|| raise(lua, "redis.register_function must get a function name argument"))?;
     let callback =
         callback.ok_or_else(|| raise(lua, "redis.register_function must get a callback argument"))?;
-    Ok((FunctionSpec { name, description, flags }, callback))
+    Ok((FunctionSpec { name, description, flags, reach: Reach::Everything }, callback))
 }
 
 fn function_flags(lua: &mut Lua, list: Table) -> Result<ScriptFlags> {

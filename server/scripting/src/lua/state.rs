@@ -4,6 +4,7 @@ use super::environment::{self, Purpose};
 use super::errors::{self, ErrorTable, Place};
 use super::register::Loading;
 use super::{Refusal, debug, to_reply};
+use crate::Reach;
 use crate::engine::{Code, Host, Job, RunResult, Verdict};
 use crate::libraries::FunctionSpec;
 use config::Identity;
@@ -174,6 +175,12 @@ impl State {
     /// Whether these functions can keep a value from one call to the next.
     pub(crate) fn can_keep_state<'a>(&self, functions: impl Iterator<Item = &'a Root>) -> bool {
         self.lua.can_keep_state(functions.filter_map(|function| function.get().as_function()))
+    }
+
+    /// Returns the reach of a script, or of each function that a library has registered. `None` if nothing is proven.
+    pub(super) fn reach<'a>(&self, chunk: Value, functions: impl Iterator<Item = &'a Root>) -> Option<Vec<Reach>> {
+        let functions: Vec<_> = functions.map(|function| function.get().as_function()).collect::<Option<_>>()?;
+        self.lua.rate_calls(chunk.as_function()?, &functions, Reach::of_call)
     }
 
     /// Frees all garbage. Requires: no script runs.

@@ -77,17 +77,8 @@ impl<'a> Guards<'a> {
         }
         debug_assert!(places.is_sorted_by(|&a, &b| rank(a) < rank(b)), "slots are locked out of order");
         let mut guards = Vec::with_capacity(places.len());
-        while let Some(&place) = places.get(guards.len()) {
-            let db = database(data, place.0);
-            let gives_up = || data.late_locks.is_any() || data.busy.is_any();
-            match db.try_lock(place.1).or_else(|| wait_for(db, place.1, gives_up)) {
-                Some(guard) => guards.push((place, guard)),
-                None => {
-                    // The slot may belong to a script that needs one of the others for an undeclared key.
-                    guards.clear();
-                    drop(lock_slot(data, place, false)?);
-                }
-            }
+        for &place in places.iter() {
+            guards.push((place, lock_slot(data, place, false)?));
         }
         if writes {
             guards.iter_mut().for_each(|(_, guard)| guard.ensure_saved());
@@ -256,26 +247,6 @@ impl<'a> Keys<'a> {
     /// Requires: no thread that holds this slot waits for one of those that are locked here.
     pub fn lock_more(&mut self, place: DbSlot) {
         let guard = lock_and_wait(self.data, place, self.rules.writes);
-        self.put_guard(guard);
-    }
-
-    /// Like [`Keys::lock_more`], but gives up in a deadlock, or when a script is busy. Returns whether the slot is locked.
-    pub fn try_lock_more(&mut self, place: DbSlot) -> bool {
-        let (data, db) = (self.data, database(self.data, place.0));
-        let guard = db.try_lock(place.1).or_else(|| {
-            let held = Vec::from_iter(self.guards.many().guards.iter().map(|&(place, _)| place));
-            data.late_locks
-                .wait(&held, partition(data, place), || db.lock_unless(place.1, || data.busy.is_any()))
-        });
-        let is_locked = guard.is_some();
-        if let Some(mut guard) = guard {
-            guard.ensure_saved();
-            self.put_guard(guard);
-        }
-        is_locked
-    }
-
-    fn put_guard(&mut self, guard: SlotGuard<'a>) {
         let (place, many) = ((guard.db_index(), guard.slot()), self.guards.many());
         if let Err(at) = many.find(place) {
             many.insert(at, place, guard);
@@ -354,7 +325,7 @@ pub fn lock_slot(data: &Dataset, (db, slot): DbSlot, writes: bool) -> Result<Slo
     let db = database(data, db);
     let mut guard = match db.try_lock(slot) {
         Some(guard) => guard,
-        None => wait_for(db, slot, || data.busy.is_any()).ok_or(SlotBusy)?,
+        None => wait_for(data, db, slot).ok_or(SlotBusy)?,
     };
     if writes {
         guard.ensure_saved();
@@ -363,9 +334,9 @@ pub fn lock_slot(data: &Dataset, (db, slot): DbSlot, writes: bool) -> Result<Slo
 }
 
 #[cold]
-fn wait_for(db: &Db, slot: Slot, gives_up: impl Fn() -> bool) -> Option<SlotGuard<'_>> {
+fn wait_for<'d>(data: &Dataset, db: &'d Db, slot: Slot) -> Option<SlotGuard<'d>> {
     os::clock::note_wait();
-    db.lock_unless(slot, gives_up)
+    db.lock_unless(slot, || data.busy.is_any())
 }
 
 /// Locks a slot, and waits for it if necessary.

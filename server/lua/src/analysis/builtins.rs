@@ -1,0 +1,106 @@
+//! What the globals of a script are, and what those functions do through which keys usually pass.
+
+use super::sets::{Atom, List, Set};
+use super::{Analysis, KEYS};
+use crate::value::Str;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Builtin {
+    /// The table `redis`.
+    Api,
+    /// `redis.call` or `redis.pcall`.
+    CallCommand,
+    /// The table `table`.
+    TableLibrary,
+    /// The table `cjson` or `cmsgpack`.
+    CodecLibrary,
+    /// A function that does not change, call or return its arguments. A table with a metamethod has escaped already.
+    Inspect,
+    Assert,
+    Insert,
+    Next,
+    Pairs,
+    ProtectedCall,
+    Remove,
+    Sort,
+    Unpack,
+}
+
+impl Builtin {
+    pub fn leads_to_commands(self) -> bool {
+        matches!(self, Builtin::Api | Builtin::CallCommand)
+    }
+}
+
+impl Analysis<'_> {
+    /// Returns `None` for a global that is not listed, such as `_G`, `getfenv`, `setfenv` and `loadstring`.
+    pub(super) fn global(&mut self, name: Str) -> Option<Set> {
+        let builtin = match self.lua.bytes(name) {
+            b"KEYS" => return Some(self.sets.single(Atom::Table(KEYS))),
+            b"redis" | b"server" => Builtin::Api,
+            b"table" => Builtin::TableLibrary,
+            b"cjson" | b"cmsgpack" => Builtin::CodecLibrary,
+            b"type" | b"tonumber" | b"tostring" | b"rawequal" => Builtin::Inspect,
+            b"assert" => Builtin::Assert,
+            b"next" => Builtin::Next,
+            b"pairs" | b"ipairs" => Builtin::Pairs,
+            b"pcall" => Builtin::ProtectedCall,
+            b"unpack" => Builtin::Unpack,
+            b"ARGV" | b"_VERSION" | b"bit" | b"collectgarbage" | b"coroutine" | b"error" | b"gcinfo"
+            | b"getmetatable" | b"math" | b"os" | b"rawget" | b"rawset" | b"select" | b"setmetatable" | b"string"
+            | b"struct" | b"xpcall" => return Some(Set::UNKNOWN),
+            // To read a global that does not exist is an error.
+            _ if self.lua.raw_get(self.lua.globals(), name).is_nil() => return Some(Set::EMPTY),
+            _ => return None,
+        };
+        Some(self.sets.single(Atom::Builtin(builtin)))
+    }
+
+    pub(super) fn field_of_builtin(&mut self, table: Builtin, name: Option<Str>) -> Set {
+        let builtin = match (table, name.map(|name| self.lua.bytes(name))) {
+            (Builtin::Api, None) => {
+                let call = self.sets.single(Atom::Builtin(Builtin::CallCommand));
+                return self.sets.union(call, Set::UNKNOWN);
+            }
+            (Builtin::Api, Some(b"call" | b"pcall")) => Builtin::CallCommand,
+            // The host names the registered functions itself.
+            (Builtin::Api, Some(b"register_function"))
+            | (Builtin::TableLibrary, Some(b"concat" | b"getn" | b"maxn"))
+            | (Builtin::CodecLibrary, Some(b"encode" | b"pack")) => Builtin::Inspect,
+            (Builtin::TableLibrary, Some(b"insert")) => Builtin::Insert,
+            (Builtin::TableLibrary, Some(b"remove")) => Builtin::Remove,
+            (Builtin::TableLibrary, Some(b"sort")) => Builtin::Sort,
+            _ => return Set::UNKNOWN,
+        };
+        self.sets.single(Atom::Builtin(builtin))
+    }
+
+    pub(super) fn call_builtin(&mut self, caller: usize, builtin: Builtin, arguments: &List) -> Option<List> {
+        let first = arguments.get(0);
+        Some(match builtin {
+            Builtin::CallCommand => {
+                self.functions[caller].commands.push(arguments.clone());
+                List::of([Set::UNKNOWN])
+            }
+            Builtin::Inspect => List::of([Set::UNKNOWN]),
+            Builtin::Assert => arguments.clone(),
+            Builtin::Insert => {
+                let has_position = arguments.is_exact && arguments.first.len() == 3;
+                let value = self.sets.any_of(&arguments.skip(if has_position { 2 } else { 1 }));
+                self.store(first, None, value).map(|()| List::default())?
+            }
+            // The keys of all tables have escaped.
+            Builtin::Next => List::of([Set::UNKNOWN, self.load(first, None)?]),
+            Builtin::Pairs => List::of([self.sets.single(Atom::Builtin(Builtin::Next)), first, Set::UNKNOWN]),
+            Builtin::ProtectedCall if !self.sets.atoms(first).contains(&Atom::Builtin(builtin)) => {
+                let results = self.call(caller, first, &arguments.skip(1))?;
+                let or_error = self.sets.union_of_lists(&results, &List::of([Set::UNKNOWN]));
+                List::of([Set::EMPTY]).followed_by(or_error)
+            }
+            Builtin::Remove => List::of([self.load(first, None)?]),
+            Builtin::Sort if arguments.get(1) == Set::EMPTY => List::default(),
+            Builtin::Unpack => List::any_number_of(self.load(first, None)?),
+            _ => self.call_unknown(arguments)?,
+        })
+    }
+}

@@ -1,0 +1,290 @@
+//! Finds all commands that compiled code can call, and what their arguments can be, without running it.
+//!
+//! This is an abstract interpretation. Each register has the [set](sets) of the values that it can hold at an instruction. Each
+//! captured variable, each table constructor and the parameters of each function have one set for the whole run. All functions are
+//! [walked](walk) again until no set grows.
+//!
+//! A value *escapes* if it reaches code that is not followed: most library functions, and metamethods. An escaped table can contain
+//! anything, and an escaped function can be called with anything.
+//!
+//! **Invariant:** the result covers every call of every run. If `redis.call` itself escapes, or the code names a global through
+//! which it could be found, there is no result.
+
+mod builtins;
+mod sets;
+mod walk;
+
+use crate::Lua;
+use crate::code::{Origin, Prototype};
+use crate::heap::objects::FunctionData;
+use crate::value::{Function, Str};
+use foldhash::HashMap;
+use sets::{Atom, List, Set, Sets};
+use std::ptr;
+
+/// What an argument of a command can be. Values that `redis.call` refuses are left out.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Argument<'l> {
+    Text(&'l [u8]),
+    Number(f64),
+    /// One of the keys that the caller has declared.
+    DeclaredKey,
+    Unknown,
+}
+
+/// A place in the code that calls `redis.call` or `redis.pcall`.
+pub struct CommandCall<'a> {
+    analysis: &'a Analysis<'a>,
+    arguments: &'a List,
+}
+
+impl CommandCall<'_> {
+    /// Returns the number of arguments with the command's name, if it is always the same.
+    pub fn exact_count(&self) -> Option<usize> {
+        self.arguments.is_exact.then_some(self.arguments.first.len())
+    }
+
+    /// Returns the position from which all arguments can have the same values.
+    pub fn uniform_from(&self) -> usize {
+        self.arguments.first.len()
+    }
+
+    /// Returns all that an argument can be. The name of the command has position 0.
+    pub fn argument(&self, position: usize) -> impl Iterator<Item = Argument<'_>> {
+        self.analysis.sets.atoms(self.arguments.get(position)).iter().filter_map(|&atom| match atom {
+            Atom::Text(text) => Some(Argument::Text(self.analysis.lua.bytes(Str(text)))),
+            Atom::Number(bits) => Some(Argument::Number(f64::from_bits(bits))),
+            Atom::DeclaredKey => Some(Argument::DeclaredKey),
+            Atom::Unknown => Some(Argument::Unknown),
+            Atom::Table(_) | Atom::Function(_) | Atom::Builtin(_) => None,
+        })
+    }
+}
+
+impl Lua {
+    /// Analyses a script, or a library with the `callbacks` that it has registered. Returns for the script, or for each callback, the
+    /// highest rating of the calls that it can make. Returns `None` if these are not known.
+    ///
+    /// Requires: the globals and the tables in them are read-only.
+    pub fn rate_calls<R: Ord + Copy + Default>(
+        &self,
+        chunk: Function,
+        callbacks: &[Function],
+        rate: impl Fn(&CommandCall<'_>) -> R,
+    ) -> Option<Vec<R>> {
+        let code_of = |function: Function| match &self.heap.functions[function.0] {
+            FunctionData::Lua(closure) => Some(&*closure.prototype),
+            _ => None,
+        };
+        let mut analysis = Analysis::new(self, code_of(chunk)?);
+        let by_code: HashMap<_, _> =
+            analysis.functions.iter().map(|function| ptr::from_ref(function.code)).zip(0..).collect();
+        let find = |&callback| by_code.get(&ptr::from_ref(code_of(callback)?)).copied();
+        let entries: Vec<usize> = callbacks.iter().map(find).collect::<Option<_>>()?;
+        analysis.solve(&entries)?;
+        let highest = |function: &FunctionFacts<'_>| {
+            let calls = function.commands.iter();
+            calls.map(|arguments| rate(&CommandCall { analysis: &analysis, arguments })).max()
+        };
+        let own = analysis.functions.iter().map(|function| highest(function).unwrap_or_default()).collect();
+        let ratings = analysis.with_callees(own)?;
+        let entries = if entries.is_empty() { &[CHUNK][..] } else { &entries };
+        Some(entries.iter().map(|&entry| ratings[entry]).collect())
+    }
+}
+
+/// The index of the outermost function.
+const CHUNK: usize = 0;
+/// The index of the table of the declared keys.
+const KEYS: usize = 0;
+
+/// A captured variable: a function and one of its registers.
+type Variable = (usize, usize);
+
+struct FunctionFacts<'l> {
+    code: &'l Prototype,
+    /// The index of its first child. The others follow.
+    first_child: usize,
+    upvalues: Vec<Variable>,
+    /// `None` if it is never called.
+    parameters: Option<List>,
+    results: List,
+    has_escaped: bool,
+    /// The registers at the targets of jumps.
+    at_targets: HashMap<usize, Vec<walk::Register>>,
+    /// The functions that it calls.
+    callees: Vec<usize>,
+    /// The arguments of the commands that it calls.
+    commands: Vec<List>,
+}
+
+#[derive(Default)]
+struct TableFacts {
+    /// The values that were stored under a constant name.
+    named: HashMap<u32, Set>,
+    /// The values that were stored under any other key.
+    unnamed: Set,
+    all: Set,
+    has_escaped: bool,
+}
+
+struct Analysis<'l> {
+    lua: &'l Lua,
+    sets: Sets,
+    functions: Vec<FunctionFacts<'l>>,
+    tables: Vec<TableFacts>,
+    /// The index of a table by the function and the instruction that create it.
+    constructors: HashMap<(usize, usize), usize>,
+    variables: HashMap<Variable, Set>,
+}
+
+impl<'l> Analysis<'l> {
+    fn new(lua: &'l Lua, chunk: &'l Prototype) -> Analysis<'l> {
+        let facts = |code, upvalues| FunctionFacts {
+            code,
+            first_child: 0,
+            upvalues,
+            parameters: None,
+            results: List::default(),
+            has_escaped: false,
+            at_targets: HashMap::default(),
+            callees: Vec::new(),
+            commands: Vec::new(),
+        };
+        let (mut functions, mut parent) = (vec![facts(chunk, Vec::new())], CHUNK);
+        while let Some(&FunctionFacts { code, .. }) = functions.get(parent) {
+            functions[parent].first_child = functions.len();
+            for child in &code.children {
+                let upvalues = child.captures.iter().map(|capture| match capture.origin {
+                    Origin::Register(register) => (parent, usize::from(register)),
+                    Origin::Upvalue(at) => functions[parent].upvalues[usize::from(at)],
+                });
+                functions.push(facts(child, upvalues.collect()));
+            }
+            parent += 1;
+        }
+        functions[CHUNK].parameters = Some(List::default());
+        let keys = TableFacts { unnamed: Set::DECLARED_KEY, all: Set::DECLARED_KEY, ..TableFacts::default() };
+        let (constructors, variables) = Default::default();
+        Analysis { lua, sets: Sets::new(), functions, tables: vec![keys], constructors, variables }
+    }
+
+    /// Walks all functions until nothing changes. The host calls `callbacks` with the keys and the other arguments.
+    fn solve(&mut self, callbacks: &[usize]) -> Option<()> {
+        for &callback in callbacks {
+            let arguments = List::of([self.sets.single(Atom::Table(KEYS)), Set::UNKNOWN]);
+            self.pass(callback, &arguments);
+        }
+        loop {
+            self.sets.has_grown = false;
+            (0..self.functions.len()).try_for_each(|function| self.walk(function))?;
+            if !self.sets.has_grown {
+                return Some(());
+            }
+        }
+    }
+
+    /// Raises the rating of each function to those of the functions that it can call. These include all escaped ones.
+    fn with_callees<R: Ord + Copy>(&mut self, mut ratings: Vec<R>) -> Option<Vec<R>> {
+        loop {
+            let escaped = self.functions.iter().zip(&ratings).filter(|(function, _)| function.has_escaped);
+            let (of_escaped, mut is_raised) = (escaped.map(|(_, &rating)| rating).max(), false);
+            for (at, function) in self.functions.iter().enumerate() {
+                self.sets.spend(1 + function.callees.len())?;
+                let highest = function.callees.iter().map(|&callee| ratings[callee]).max().max(of_escaped);
+                if let Some(highest) = highest.filter(|&highest| highest > ratings[at]) {
+                    (ratings[at], is_raised) = (highest, true);
+                }
+            }
+            if !is_raised {
+                return Some(ratings);
+            }
+        }
+    }
+
+    /// Records that a function can be called with these arguments.
+    fn pass(&mut self, function: usize, arguments: &List) {
+        let parameters = &mut self.functions[function].parameters;
+        self.sets.has_grown |= parameters.is_none();
+        self.sets.grow_list(parameters.get_or_insert_default(), arguments);
+    }
+
+    /// Returns the results of a call in the function `caller`.
+    fn call(&mut self, caller: usize, callee: Set, arguments: &List) -> Option<List> {
+        let mut results = List::default();
+        for atom in self.sets.each(callee)? {
+            self.sets.spend(arguments.first.len())?;
+            let more = match atom {
+                Atom::Function(function) => {
+                    self.pass(function, arguments);
+                    self.functions[caller].callees.push(function);
+                    self.functions[function].results.clone()
+                }
+                Atom::Builtin(builtin) => self.call_builtin(caller, builtin, arguments)?,
+                _ => self.call_unknown(arguments)?,
+            };
+            results = self.sets.union_of_lists(&results, &more);
+        }
+        Some(results)
+    }
+
+    fn call_unknown(&mut self, arguments: &List) -> Option<List> {
+        self.escape_all(arguments).map(|()| List::any_number_of(Set::UNKNOWN))
+    }
+
+    fn escape_all(&mut self, values: &List) -> Option<()> {
+        values.first.iter().chain([&values.rest]).try_for_each(|&value| self.escape(value))
+    }
+
+    /// Records that values escape. The contents of a table and the results of a function follow in the next walk.
+    fn escape(&mut self, values: Set) -> Option<()> {
+        for atom in self.sets.each(values)? {
+            let has_escaped = match atom {
+                Atom::Table(table) => &mut self.tables[table].has_escaped,
+                Atom::Function(function) => {
+                    self.pass(function, &List::any_number_of(Set::UNKNOWN));
+                    &mut self.functions[function].has_escaped
+                }
+                Atom::Builtin(builtin) if builtin.leads_to_commands() => return None,
+                _ => continue,
+            };
+            self.sets.has_grown |= !std::mem::replace(has_escaped, true);
+        }
+        Some(())
+    }
+
+    /// Returns what `tables[name]` can be. Without a name, the key can be any.
+    fn load(&mut self, tables: Set, name: Option<Str>) -> Option<Set> {
+        let mut found = Set::EMPTY;
+        for atom in self.sets.each(tables)? {
+            let more = match atom {
+                Atom::Table(table) => match (&self.tables[table], name) {
+                    (TableFacts { has_escaped: true, .. }, _) => Set::UNKNOWN,
+                    (TableFacts { named, unnamed, .. }, Some(name)) => {
+                        self.sets.union(*unnamed, named.get(&name.0).copied().unwrap_or_default())
+                    }
+                    (TableFacts { all, .. }, None) => *all,
+                },
+                Atom::Builtin(builtin) => self.field_of_builtin(builtin, name),
+                _ => Set::UNKNOWN,
+            };
+            found = self.sets.union(found, more);
+        }
+        Some(found)
+    }
+
+    /// Records `tables[name] = value`. Without a name, the key can be any.
+    fn store(&mut self, tables: Set, name: Option<Str>, value: Set) -> Option<()> {
+        for atom in self.sets.each(tables)? {
+            match atom {
+                Atom::Table(table) if !self.tables[table].has_escaped => {
+                    let TableFacts { named, unnamed, all, .. } = &mut self.tables[table];
+                    self.sets.grow(name.map_or(unnamed, |name| named.entry(name.0).or_default()), value);
+                    self.sets.grow(all, value);
+                }
+                _ => self.escape(value)?,
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,163 @@
+//! The sets of values that a register or variable can hold, and the limit of the work on them.
+
+use super::builtins::Builtin;
+use foldhash::HashMap;
+use std::rc::Rc;
+
+/// The analysis gives up after so many steps, each of which takes some nanoseconds and bytes.
+const STEPS_MAX: usize = 4_000_000;
+/// A set with more constants has [`Atom::Unknown`] in their place.
+const CONSTANTS_MAX: usize = 32;
+
+/// A member of a set. Nil and the booleans need none: they cannot be called, indexed or sent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Atom {
+    /// Any string or number, any value that has escaped, or a part of the library that cannot call commands.
+    Unknown,
+    DeclaredKey,
+    /// A constant string, by its handle.
+    Text(u32),
+    /// A constant number, by its bits.
+    Number(u64),
+    /// Any table that one constructor creates.
+    Table(usize),
+    /// Any closure of one function.
+    Function(usize),
+    Builtin(Builtin),
+}
+
+/// The handle of a set. Equal sets have equal handles.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Set(u32);
+
+impl Set {
+    pub const EMPTY: Set = Set(0);
+    pub const UNKNOWN: Set = Set(1);
+    pub const DECLARED_KEY: Set = Set(2);
+}
+
+/// Arguments or results.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct List {
+    pub first: Vec<Set>,
+    /// Each of the values that can follow.
+    pub rest: Set,
+    /// There are always as many values as `first` has. Otherwise, there can be more or fewer.
+    pub is_exact: bool,
+}
+
+impl List {
+    pub fn of(values: impl IntoIterator<Item = Set>) -> List {
+        List { first: Vec::from_iter(values), rest: Set::EMPTY, is_exact: true }
+    }
+
+    pub fn any_number_of(rest: Set) -> List {
+        List { rest, ..List::default() }
+    }
+
+    pub fn get(&self, position: usize) -> Set {
+        self.first.get(position).copied().unwrap_or(self.rest)
+    }
+
+    pub fn skip(&self, count: usize) -> List {
+        List { first: self.first.iter().skip(count).copied().collect(), ..*self }
+    }
+
+    pub fn followed_by(mut self, other: List) -> List {
+        debug_assert!(self.is_exact);
+        self.first.extend(other.first);
+        List { first: self.first, ..other }
+    }
+}
+
+pub struct Sets {
+    members: Vec<Rc<[Atom]>>,
+    handles: HashMap<Rc<[Atom]>, Set>,
+    steps: usize,
+    /// Something has grown that may have been read before, so another walk is necessary.
+    pub has_grown: bool,
+}
+
+impl Sets {
+    pub fn new() -> Sets {
+        let mut sets = Sets { members: Vec::new(), handles: HashMap::default(), steps: 0, has_grown: false };
+        for atoms in [&[][..], &[Atom::Unknown], &[Atom::DeclaredKey]] {
+            sets.handle_of(atoms);
+        }
+        sets
+    }
+
+    /// Counts work. Returns `None` if there has been too much.
+    pub fn spend(&mut self, steps: usize) -> Option<()> {
+        self.steps += steps;
+        (self.steps <= STEPS_MAX).then_some(())
+    }
+
+    /// Requires: the atoms are sorted and distinct.
+    fn handle_of(&mut self, atoms: &[Atom]) -> Set {
+        self.steps += 4 * atoms.len();
+        if let Some(&set) = self.handles.get(atoms) {
+            return set;
+        }
+        let (set, atoms) = (Set(self.members.len() as u32), Rc::<[Atom]>::from(atoms));
+        self.steps += 20;
+        self.members.push(atoms.clone());
+        self.handles.insert(atoms, set);
+        set
+    }
+
+    pub fn single(&mut self, atom: Atom) -> Set {
+        self.handle_of(&[atom])
+    }
+
+    pub fn atoms(&self, set: Set) -> &[Atom] {
+        &self.members[set.0 as usize]
+    }
+
+    /// Like [`Sets::atoms`], but counts the work and borrows nothing.
+    pub fn each(&mut self, set: Set) -> Option<impl Iterator<Item = Atom> + use<>> {
+        let atoms = self.members[set.0 as usize].clone();
+        self.spend(atoms.len()).map(|()| (0..atoms.len()).map(move |at| atoms[at]))
+    }
+
+    pub fn union(&mut self, one: Set, other: Set) -> Set {
+        self.steps += 1;
+        if one == other || other == Set::EMPTY {
+            return one;
+        }
+        if one == Set::EMPTY {
+            return other;
+        }
+        let mut atoms = [self.atoms(one), self.atoms(other)].concat();
+        atoms.sort_unstable();
+        atoms.dedup();
+        let is_scalar = |atom: &Atom| *atom < Atom::Table(0);
+        let scalars = atoms.partition_point(is_scalar);
+        if atoms[0] == Atom::Unknown || scalars > CONSTANTS_MAX {
+            atoms.splice(..scalars, [Atom::Unknown]);
+        }
+        self.handle_of(&atoms)
+    }
+
+    pub fn union_of_lists(&mut self, one: &List, other: &List) -> List {
+        let positions = 0..one.first.len().max(other.first.len());
+        let first = positions.map(|at| self.union(one.get(at), other.get(at))).collect();
+        List { first, rest: self.union(one.rest, other.rest), is_exact: false }
+    }
+
+    /// Returns what any value of a list can be.
+    pub fn any_of(&mut self, list: &List) -> Set {
+        list.first.iter().fold(list.rest, |all, &value| self.union(all, value))
+    }
+
+    pub fn grow(&mut self, set: &mut Set, more: Set) {
+        let grown = self.union(*set, more);
+        self.has_grown |= std::mem::replace(set, grown) != grown;
+    }
+
+    pub fn grow_list(&mut self, list: &mut List, more: &List) {
+        let grown = self.union_of_lists(list, more);
+        self.has_grown |= *list != grown;
+        *list = grown;
+    }
+}

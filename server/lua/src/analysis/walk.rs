@@ -1,0 +1,278 @@
+//! One walk through the instructions of a function. It takes both ways at each test.
+
+use super::sets::{Atom, List, Set};
+use super::{Analysis, CHUNK, TableFacts};
+use crate::code::{Instruction, Op, Operand, Origin, Prototype, Varargs};
+use crate::value::{Str, Value, View};
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Register {
+    values: Set,
+    /// A closure may share it. Then it can also hold all values of its [variable](super::Variable).
+    is_captured: bool,
+}
+
+struct Walk<'a, 'l> {
+    analysis: &'a mut Analysis<'l>,
+    function: usize,
+    code: &'l Prototype,
+    pc: usize,
+    registers: Vec<Register>,
+    /// The previous instruction can be followed by this one.
+    is_reached: bool,
+    varargs: List,
+    /// The values up to the top of the stack that the previous instruction has left, and their first register.
+    open: Option<(usize, List)>,
+}
+
+impl Analysis<'_> {
+    pub(super) fn walk(&mut self, function: usize) -> Option<()> {
+        self.sets.spend(1)?;
+        let facts = &mut self.functions[function];
+        let Some(parameters) = &facts.parameters else { return Some(()) };
+        let (code, count) = (facts.code, usize::from(facts.code.parameters));
+        let mut registers = vec![Register::default(); code.registers.into()];
+        (0..count).zip(&mut registers).for_each(|(at, register)| register.values = parameters.get(at));
+        let varargs = parameters.skip(count);
+        facts.callees.clear();
+        facts.commands.clear();
+        if code.varargs == Varargs::Table {
+            self.escape_all(&varargs)?;
+            registers.get_mut(count)?.values = Set::UNKNOWN;
+        }
+        Walk { analysis: self, function, code, pc: 0, registers, is_reached: true, varargs, open: None }.run()
+    }
+}
+
+impl Walk<'_, '_> {
+    fn run(mut self) -> Option<()> {
+        for (pc, &instruction) in self.code.code.iter().enumerate() {
+            self.analysis.sets.spend(4)?;
+            self.pc = pc;
+            if self.analysis.functions[self.function].at_targets.contains_key(&pc) {
+                if self.is_reached {
+                    self.merge_into(pc)?;
+                }
+                self.registers.clone_from(&self.analysis.functions[self.function].at_targets[&pc]);
+                self.is_reached = true;
+            }
+            if self.is_reached {
+                self.step(instruction)?;
+            }
+        }
+        Some(())
+    }
+
+    fn step(&mut self, i: Instruction) -> Option<()> {
+        let (a, b, c) = (usize::from(i.a), usize::from(i.b), usize::from(i.c));
+        let value = match i.op.general() {
+            Op::Move => self.get(b)?,
+            Op::LoadConstant => self.constant(self.code.constants[i.x() as usize]),
+            Op::GetUpvalue => {
+                let variable = self.analysis.functions[self.function].upvalues[b];
+                self.analysis.variables.get(&variable).copied().unwrap_or_default()
+            }
+            Op::GetGlobal => self.analysis.global(self.code.constants[i.x() as usize].as_str()?)?,
+            op @ (Op::GetTable | Op::Method) => {
+                let (table, name) = (self.get(b)?, self.name(i.operand_c())?);
+                if op == Op::Method {
+                    self.set(a + 1, table)?;
+                }
+                self.analysis.load(table, name)?
+            }
+            Op::NewTable => {
+                let Analysis { constructors, tables, sets, .. } = &mut *self.analysis;
+                sets.single(Atom::Table(*constructors.entry((self.function, self.pc)).or_insert_with(|| {
+                    tables.push(TableFacts::default());
+                    tables.len() - 1
+                })))
+            }
+            // The metamethod of one operand also gets the other one.
+            Op::Add | Op::Sub | Op::Mul | Op::Div | Op::Mod | Op::Pow => {
+                self.escape([i.operand_b(), i.operand_c()]).map(|()| Set::UNKNOWN)?
+            }
+            Op::Concat => self.escape((i.b..=i.c).map(Operand::Register)).map(|()| Set::UNKNOWN)?,
+            Op::Negate | Op::Length => Set::UNKNOWN,
+            Op::Not => Set::EMPTY,
+            _ => return self.statement(i, (a, b, c)),
+        };
+        self.set(a, value)
+    }
+
+    /// Follows an instruction that does more than to set its register `a`.
+    fn statement(&mut self, i: Instruction, (a, b, c): (usize, usize, usize)) -> Option<()> {
+        match i.op.general() {
+            Op::LoadNil => (a..=b).try_for_each(|at| self.set(at, Set::EMPTY))?,
+            Op::SetUpvalue => {
+                let value = self.get(a)?;
+                let Analysis { functions, variables, sets, .. } = &mut *self.analysis;
+                sets.grow(variables.entry(functions[self.function].upvalues[b]).or_default(), value);
+            }
+            // It fails, because the globals are read-only.
+            Op::SetGlobal => {}
+            Op::SetTable => {
+                let (name, value) = (self.name(i.operand_b())?, self.operand(i.operand_c())?);
+                let table = self.get(a)?;
+                self.analysis.store(table, name, value)?;
+            }
+            Op::SetList => {
+                let (table, items) = (self.get(a)?, self.list(a + 1, (b != 0).then_some(b))?);
+                let value = self.analysis.sets.any_of(&items);
+                self.analysis.store(table, None, value)?;
+            }
+            op @ (Op::Call | Op::TailCall) => {
+                let (callee, arguments) = (self.get(a)?, self.list(a + 1, b.checked_sub(1))?);
+                let results = self.analysis.call(self.function, callee, &arguments)?;
+                if op == Op::TailCall {
+                    return self.leave(&results);
+                }
+                self.set_list(a, c.checked_sub(1), results)?;
+            }
+            Op::Return => self.list(a, b.checked_sub(1)).and_then(|results| self.leave(&results))?,
+            Op::Vararg => self.set_list(a, b.checked_sub(1), self.varargs.clone())?,
+            Op::Closure => self.closure(a, i.x() as usize)?,
+            Op::Close => {
+                for at in a..self.registers.len() {
+                    self.registers[at] = Register { values: self.get(at)?, is_captured: false };
+                }
+            }
+            _ => self.jump(i, (a, b, c))?,
+        }
+        Some(())
+    }
+
+    /// Follows an instruction that can be followed by another than the next one.
+    fn jump(&mut self, i: Instruction, (a, b, c): (usize, usize, usize)) -> Option<()> {
+        match i.op.general() {
+            Op::LoadBool => {
+                self.set(a, Set::EMPTY)?;
+                self.is_reached = false;
+                self.branch(i.c.into())
+            }
+            Op::Jump | Op::ForPrepare => {
+                self.is_reached = false;
+                self.branch(i.x())
+            }
+            Op::ForLoop => self.set(a + 3, Set::UNKNOWN).and_then(|()| self.branch(i.x())),
+            // A comparison calls only a metamethod that both operands have, so these have escaped.
+            Op::Equal | Op::Less | Op::LessEqual | Op::Test => self.branch(1),
+            Op::TestSet => {
+                self.branch(1)?;
+                let value = if c == 0 { Set::EMPTY } else { self.get(b)? };
+                self.set(a, value)
+            }
+            Op::ForIn => {
+                let (iterator, arguments) = (self.get(a)?, self.list(a + 1, Some(2))?);
+                let results = self.analysis.call(self.function, iterator, &arguments)?;
+                self.set(a + 2, results.get(0))?;
+                self.set_list(a + 3, Some(c), results)?;
+                self.branch(1)
+            }
+            _ => None,
+        }
+    }
+
+    /// Records that the code can continue so many instructions after the next one.
+    fn branch(&mut self, distance: i32) -> Option<()> {
+        let has_grown = self.merge_into((self.pc + 1).checked_add_signed(distance as isize)?)?;
+        self.analysis.sets.has_grown |= has_grown && distance < 0;
+        Some(())
+    }
+
+    /// Adds the registers to those at an instruction. Returns whether these have grown.
+    fn merge_into(&mut self, target: usize) -> Option<bool> {
+        let Analysis { functions, sets, .. } = &mut *self.analysis;
+        let known = functions[self.function].at_targets.entry(target).or_default();
+        let mut has_grown = known.is_empty();
+        known.resize(self.registers.len(), Register::default());
+        for (known, own) in known.iter_mut().zip(&self.registers) {
+            let values = sets.union(known.values, own.values);
+            let merged = Register { values, is_captured: known.is_captured || own.is_captured };
+            has_grown |= std::mem::replace(known, merged) != merged;
+        }
+        sets.spend(1).map(|()| has_grown)
+    }
+
+    fn leave(&mut self, results: &List) -> Option<()> {
+        self.is_reached = false;
+        let facts = &mut self.analysis.functions[self.function];
+        // Only the host gets the results of the chunk.
+        if self.function != CHUNK {
+            self.analysis.sets.grow_list(&mut facts.results, results);
+        }
+        if facts.has_escaped { self.analysis.escape_all(results) } else { Some(()) }
+    }
+
+    fn closure(&mut self, a: usize, child: usize) -> Option<()> {
+        let function = Atom::Function(self.analysis.functions[self.function].first_child + child);
+        let function = self.analysis.sets.single(function);
+        self.set(a, function)?;
+        for capture in self.code.children[child].captures.iter() {
+            let Origin::Register(at) = capture.origin else { continue };
+            let register = self.registers.get_mut(usize::from(at))?;
+            register.is_captured = true;
+            let values = register.values;
+            self.set(at.into(), values)?;
+        }
+        Some(())
+    }
+
+    fn get(&mut self, at: usize) -> Option<Set> {
+        let Register { values, is_captured } = *self.registers.get(at)?;
+        let shared = is_captured.then(|| self.analysis.variables.get(&(self.function, at)).copied());
+        Some(self.analysis.sets.union(values, shared.flatten().unwrap_or_default()))
+    }
+
+    fn set(&mut self, at: usize, values: Set) -> Option<()> {
+        let register = self.registers.get_mut(at)?;
+        register.values = values;
+        if register.is_captured {
+            self.analysis.sets.grow(self.analysis.variables.entry((self.function, at)).or_default(), values);
+        }
+        Some(())
+    }
+
+    /// Returns `count` registers, or all up to the top of the stack.
+    fn list(&mut self, from: usize, count: Option<usize>) -> Option<List> {
+        let (end, open) = count.map(|count| (from + count, List::of([]))).or_else(|| self.open.take())?;
+        let first: Vec<Set> = (from..end).map(|at| self.get(at)).collect::<Option<_>>()?;
+        Some(List::of(first).followed_by(open))
+    }
+
+    /// Sets `count` registers, or as many as there are values.
+    fn set_list(&mut self, from: usize, count: Option<usize>, values: List) -> Option<()> {
+        self.analysis.sets.spend(values.first.len())?;
+        match count {
+            Some(count) => (0..count).try_for_each(|at| self.set(from + at, values.get(at)))?,
+            None => self.open = Some((from, values)),
+        }
+        Some(())
+    }
+
+    fn constant(&mut self, value: Value) -> Set {
+        match value.view() {
+            View::Str(text) => self.analysis.sets.single(Atom::Text(text.0)),
+            View::Number(number) => self.analysis.sets.single(Atom::Number(number.to_bits())),
+            _ => Set::EMPTY,
+        }
+    }
+
+    fn operand(&mut self, operand: Operand) -> Option<Set> {
+        match operand {
+            Operand::Register(at) => self.get(at.into()),
+            Operand::Constant(at) => Some(self.constant(self.code.constants[usize::from(at)])),
+        }
+    }
+
+    fn escape(&mut self, operands: impl IntoIterator<Item = Operand>) -> Option<()> {
+        let mut operands = operands.into_iter();
+        operands.try_for_each(|operand| self.operand(operand).and_then(|values| self.analysis.escape(values)))
+    }
+
+    /// Lets the key of a table escape. Returns its text, if it is always the same string.
+    fn name(&mut self, key: Operand) -> Option<Option<Str>> {
+        let values = self.operand(key)?;
+        self.analysis.escape(values)?;
+        Some(if let [Atom::Text(text)] = self.analysis.sets.atoms(values) { Some(Str(*text)) } else { None })
+    }
+}

@@ -1,0 +1,91 @@
+//! Proves from its code what a script or function can reach, whatever its arguments and the data are.
+
+use command_table::{Begin, Command, Find, Flags, KeyFlags, KeySpec, table};
+use lua::{Argument, CommandCall};
+use protocol::number::parse_u64;
+
+/// The flags of unbounded commands: they access more than the keys that their arguments name.
+pub const UNBOUNDED: Flags = Flags::EXCLUSIVE
+    .union(Flags::WALKS)
+    .union(Flags::TWO_DATABASES)
+    .union(Flags::PATTERNS)
+    .union(Flags::COUNTS_KEYS);
+
+/// The most that any run can reach.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Reach {
+    /// The keys that its caller declares.
+    #[default]
+    DeclaredKeys,
+    /// Any key of the selected database, by its name.
+    NamedKeys,
+    /// Nothing is proven, or it can call an [unbounded](UNBOUNDED) command.
+    Everything,
+}
+
+impl Reach {
+    pub(crate) fn of_call(call: &CommandCall<'_>) -> Reach {
+        let of_name = |name| match name {
+            Argument::Text(name) => table().find(name).map(|command| Reach::of_command(command, call)),
+            _ => Some(Reach::Everything),
+        };
+        call.argument(0).filter_map(of_name).max().unwrap_or_default()
+    }
+
+    fn of_command(command: &Command, call: &CommandCall<'_>) -> Reach {
+        let spec = command.spec;
+        // DEBUG can allow the commands with NOSCRIPT.
+        if spec.flags.intersects(UNBOUNDED | Flags::NOSCRIPT) {
+            return Reach::Everything;
+        }
+        let is_proven = spec.finder.is_none() && spec.keys.iter().all(|keys| are_declared(keys, call));
+        let own = if is_proven { Reach::DeclaredKeys } else { Reach::NamedKeys };
+        let subcommands = command.subcommands.iter().filter(|sub| can_be(call, 1, sub.spec.name));
+        subcommands.map(|sub| Reach::of_command(sub, call)).fold(own, Reach::max)
+    }
+}
+
+fn can_be(call: &CommandCall<'_>, position: usize, word: &str) -> bool {
+    call.argument(position).any(|argument| match argument {
+        Argument::Text(text) => text.eq_ignore_ascii_case(word.as_bytes()),
+        Argument::Number(_) => false,
+        Argument::DeclaredKey | Argument::Unknown => true,
+    })
+}
+
+/// Whether each argument that a key spec can select is a declared key.
+fn are_declared(keys: &KeySpec, call: &CommandCall<'_>) -> bool {
+    match keys.begin {
+        _ if keys.flags.contains(KeyFlags::NOT_KEY) => true,
+        Begin::Index(begin) => are_declared_from(begin, keys.find, call),
+        Begin::Keyword(word, from @ 0..) => {
+            let found = (from as usize..call.uniform_from()).find(|&at| can_be(call, at, word));
+            let is_certain = |at| matches!(Vec::from_iter(call.argument(at))[..], [Argument::Text(_)]);
+            found.is_some_and(|at| is_certain(at) && are_declared_from(at + 1, keys.find, call))
+        }
+        Begin::Keyword(..) | Begin::Unknown => false,
+    }
+}
+
+fn are_declared_from(begin: usize, find: Find, call: &CommandCall<'_>) -> bool {
+    let (first, end, step) = match find {
+        Find::Range { last: last @ 0.., step, .. } => (begin, Some(begin + last as usize + 1), step),
+        Find::Range { last: -1, step, limit: limit @ 2.. } => {
+            (begin, call.exact_count().map(|count| begin + count.saturating_sub(begin) / limit), step)
+        }
+        Find::Range { last, step, .. } => {
+            (begin, call.exact_count().map(|count| count.saturating_add_signed(last as isize + 1)), step)
+        }
+        Find::KeyNum { index, first, step } => {
+            let most = call.argument(begin + index).try_fold(0, |most: usize, count| match count {
+                Argument::Number(count) => Some(most.max(count as usize)),
+                Argument::Text(count) => Some(most.max(parse_u64(count)? as usize)),
+                Argument::DeclaredKey | Argument::Unknown => None,
+            });
+            (begin + first, most.and_then(|most| most.checked_mul(step)?.checked_add(begin + first)), step)
+        }
+        Find::Unknown => return false,
+    };
+    let end = end.unwrap_or(usize::MAX).min(call.uniform_from().max(first) + step);
+    (first..end).step_by(step).all(|at| call.argument(at).all(|key| key == Argument::DeclaredKey))
+}
