@@ -1,42 +1,72 @@
 //! Error replies, with the exact texts of Redis.
 
 use crate::slot::Slot;
-use std::borrow::Cow;
 
 /// A first word that is longer is not an error code.
 const CODE_LEN_MAX: usize = 30;
 
+/// Why a command has failed. The server decides by this, never by the text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ErrorKind {
+    /// This server does not accept the command. An error has this kind unless it is given another one.
+    Refused,
+    /// The command does not fit the present data, or the state of the connection. Any server would fail in the same way.
+    State,
+    /// The command needs a database that this server does not have.
+    Database,
+    /// The machine or container lacks the memory for a value.
+    Memory,
+    /// The command has changed nothing, and runs again with exclusive access. The error is not sent.
+    NeedsExclusive,
+    /// The slot is being handed over. The command waits instead of getting the error, unless it has begun.
+    SlotHeld,
+}
+
 /// An error reply without the `-` before it and the CRLF after it: an error code, a space and a text.
 ///
 /// If Redis has the same error, the text is equal byte for byte, because clients compare it.
+#[derive(Clone, Eq)]
+pub struct ReplyError(Text);
+
+/// The kind is in each variant, where it takes no further room. Each handler returns this type.
 #[derive(Clone, PartialEq, Eq)]
-pub struct ReplyError(Cow<'static, [u8]>);
+enum Text {
+    Fixed(ErrorKind, &'static [u8]),
+    Owned(ErrorKind, Box<[u8]>),
+}
 
 macro_rules! errors {
-    ($($(#[$doc:meta])* $name:ident = $text:literal;)*) => {
-        impl ReplyError { $($(#[$doc])* pub const $name: ReplyError = ReplyError::fixed($text);)* }
+    ($kind:ident: $($name:ident = $text:literal;)*) => {
+        impl ReplyError { $(pub const $name: ReplyError = ReplyError::of(ErrorKind::$kind, $text);)* }
     };
 }
 
 errors! {
-    SYNTAX = "ERR syntax error";
+    State:
     WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
     NO_SUCH_KEY = "ERR no such key";
-    NOT_INTEGER = "ERR value is not an integer or out of range";
-    NOT_FLOAT = "ERR value is not a valid float";
-    OUT_OF_RANGE = "ERR value is out of range";
-    MUST_BE_POSITIVE = "ERR value is out of range, must be positive";
     INDEX_OUT_OF_RANGE = "ERR index out of range";
-    OFFSET_OUT_OF_RANGE = "ERR offset is out of range";
-    SAME_OBJECT = "ERR source and destination objects are the same";
-    STRING_TOO_LONG = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     INCR_OVERFLOW = "ERR increment or decrement would overflow";
     INCR_NAN = "ERR increment would produce NaN or Infinity";
     SCORE_NAN = "ERR resulting score is not a number (NaN)";
     BUSY_KEY = "BUSYKEY Target key name already exists.";
+    NESTED_MULTI = "ERR MULTI calls can not be nested";
+    EXEC_WITHOUT_MULTI = "ERR EXEC without MULTI";
+    DISCARD_WITHOUT_MULTI = "ERR DISCARD without MULTI";
+}
+
+errors! {
+    Refused:
+    SYNTAX = "ERR syntax error";
+    NOT_INTEGER = "ERR value is not an integer or out of range";
+    NOT_FLOAT = "ERR value is not a valid float";
+    OUT_OF_RANGE = "ERR value is out of range";
+    MUST_BE_POSITIVE = "ERR value is out of range, must be positive";
+    OFFSET_OUT_OF_RANGE = "ERR offset is out of range";
+    SAME_OBJECT = "ERR source and destination objects are the same";
+    STRING_TOO_LONG = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     INVALID_CURSOR = "ERR invalid cursor";
     INVALID_DB = "ERR invalid DB index";
-    DB_OUT_OF_RANGE = "ERR DB index is out of range";
     TIMEOUT_NOT_FLOAT = "ERR timeout is not a float or out of range";
     TIMEOUT_NEGATIVE = "ERR timeout is negative";
     TIMEOUT_NOT_INTEGER = "ERR timeout is not an integer or out of range";
@@ -57,18 +87,41 @@ errors! {
     CLUSTER_DOWN_READ_ONLY = "CLUSTERDOWN The cluster is down and only accepts read commands";
     CLUSTER_DOWN_UNBOUND = "CLUSTERDOWN Hash slot not served";
     CLUSTER_DISABLED = "ERR This instance has cluster support disabled";
-    NESTED_MULTI = "ERR MULTI calls can not be nested";
-    EXEC_WITHOUT_MULTI = "ERR EXEC without MULTI";
-    DISCARD_WITHOUT_MULTI = "ERR DISCARD without MULTI";
     WATCH_INSIDE_MULTI = "ERR WATCH inside MULTI is not allowed";
     NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL.";
     NO_PERM_DEBUG = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
 }
 
 impl ReplyError {
+    pub const DB_OUT_OF_RANGE: ReplyError =
+        ReplyError::of(ErrorKind::Database, "ERR DB index is out of range");
+    pub const NEEDS_EXCLUSIVE: ReplyError =
+        ReplyError::of(ErrorKind::NeedsExclusive, "ERR The command needs exclusive access");
+
     /// Creates an error with a constant text.
     pub const fn fixed(text: &'static str) -> ReplyError {
-        ReplyError(Cow::Borrowed(text.as_bytes()))
+        ReplyError::of(ErrorKind::Refused, text)
+    }
+
+    /// Like [`ReplyError::fixed`], with [`ErrorKind::State`].
+    pub const fn of_state(text: &'static str) -> ReplyError {
+        ReplyError::of(ErrorKind::State, text)
+    }
+
+    pub const fn of(kind: ErrorKind, text: &'static str) -> ReplyError {
+        ReplyError(Text::Fixed(kind, text.as_bytes()))
+    }
+
+    #[inline]
+    pub fn with_kind(mut self, kind: ErrorKind) -> ReplyError {
+        let (Text::Fixed(own, _) | Text::Owned(own, _)) = &mut self.0;
+        *own = kind;
+        self
+    }
+
+    pub fn kind(&self) -> ErrorKind {
+        let (Text::Fixed(kind, _) | Text::Owned(kind, _)) = self.0;
+        kind
     }
 
     /// Creates an error whose text can contain data of clients. Replaces line breaks with spaces, because a line
@@ -80,7 +133,7 @@ impl ReplyError {
                 *b = b' ';
             }
         }
-        ReplyError(Cow::Owned(text))
+        ReplyError(Text::Owned(ErrorKind::Refused, text.into()))
     }
 
     /// The error for a wrong number of arguments. `name` is the full name of the command, such as `config|get`.
@@ -176,25 +229,35 @@ impl ReplyError {
 
     /// Returns the code and the text, without the `-` before them.
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        match &self.0 {
+            Text::Fixed(_, text) => text,
+            Text::Owned(_, text) => text,
+        }
     }
 
     /// Returns the error code, which `INFO errorstats` counts: the first word, or `ERR` if that cannot be a code.
     pub fn code(&self) -> &[u8] {
-        let longest = &self.0[..self.0.len().min(CODE_LEN_MAX + 1)];
+        let text = self.as_bytes();
+        let longest = &text[..text.len().min(CODE_LEN_MAX + 1)];
         longest.iter().position(|&b| b == b' ').map_or(b"ERR", |end| &longest[..end])
+    }
+}
+
+impl PartialEq for ReplyError {
+    fn eq(&self, other: &ReplyError) -> bool {
+        self.kind() == other.kind() && self.as_bytes() == other.as_bytes()
     }
 }
 
 impl std::fmt::Debug for ReplyError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&String::from_utf8_lossy(&self.0))
+        f.write_str(&String::from_utf8_lossy(self.as_bytes()))
     }
 }
 
 impl std::fmt::Display for ReplyError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&String::from_utf8_lossy(&self.0))
+        f.write_str(&String::from_utf8_lossy(self.as_bytes()))
     }
 }
 

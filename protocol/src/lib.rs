@@ -21,7 +21,7 @@ mod decode;
 pub use absent::AbsentType;
 pub use args::{ArgVec, Args, Argv};
 pub use decode::{Decoder, InvalidReply, Limits, Skipped, Skipper};
-pub use error::ReplyError;
+pub use error::{ErrorKind, ReplyError};
 pub use module::{Module, Modules};
 pub use reply::{Reply, Resp};
 pub use slot::{SLOT_COUNT, Slot, slot_of};

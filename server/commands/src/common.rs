@@ -17,7 +17,7 @@ pub mod prelude {
     pub use command_table::{DatabaseSpec, KeySpec};
     pub use config::{Classes, Identity};
     pub use keyspace::{Entry, NewValue, Object, Type, ValueRef};
-    pub use protocol::{Args, ReplyError};
+    pub use protocol::{Args, ErrorKind, ReplyError};
     pub use session::SessionFlags;
 }
 

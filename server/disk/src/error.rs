@@ -3,6 +3,7 @@
 use config::strerror;
 use persistence::aof::AofError;
 use persistence::rdb;
+use protocol::ErrorKind;
 use std::io;
 
 /// Why an entry of an RDB file cannot be added to the dataset.
@@ -55,8 +56,10 @@ pub enum LoadError {
     UnknownCommand { file: String, name: String },
     #[error("Can't load the key '{}' of the append only file {file}: {what}", key.escape_ascii())]
     Unsupported { file: String, key: Vec<u8>, what: rdb::Unsupported },
-    #[error("Can't apply a command of the append only file {file}, at offset {offset}: {error}")]
-    NotUnderstood { file: String, offset: u64, error: String },
+    #[error(
+        "Can't apply a command of the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
+    )]
+    NotApplied { file: String, offset: u64, command: String, error: String, kind: ErrorKind },
 }
 
 impl LoadError {
@@ -66,6 +69,8 @@ impl LoadError {
             LoadError::Dataset { source, .. } => return source.advice(),
             LoadError::Rdb(source) | LoadError::Preamble { source, .. } => Some(source),
             LoadError::Unsupported { .. } => None,
+            LoadError::NotApplied { kind, .. } => return Some(remedy(*kind)),
+            LoadError::UnknownCommand { .. } => return Some(remedy(ErrorKind::Refused)),
             _ => return None,
         };
         match source {
@@ -85,5 +90,20 @@ impl LoadError {
     pub fn is_of_input(&self) -> bool {
         use rdb::RdbError::{Eof, Io};
         matches!(self, LoadError::Io(_) | LoadError::Rdb(rdb::LoadError::Rdb(Eof { .. } | Io { .. })))
+    }
+}
+
+/// Tells how to load an AOF with a command that fails.
+fn remedy(kind: ErrorKind) -> &'static str {
+    match kind {
+        ErrorKind::Database => {
+            "Nothing was changed. Start with the 'databases', 'cluster-databases' and 'cluster-enabled' under which the \
+             file was written. To have fewer databases, empty the others and run BGREWRITEAOF first."
+        }
+        ErrorKind::Memory => "Nothing was changed. Give the machine or container more memory.",
+        _ => {
+            "Nothing was changed. Start the server that has written the file, with its settings, and run BGREWRITEAOF: \
+             this replaces the commands by their result."
+        }
     }
 }

@@ -57,6 +57,9 @@ impl From<SearchError> for ReplyError {
     fn from(error: SearchError) -> ReplyError {
         match error {
             SearchError::Reply(error) => error,
+            SearchError::NothingToDrop => {
+                ReplyError::new(error.to_string()).with_kind(protocol::ErrorKind::State)
+            }
             error => ReplyError::new(error.to_string()),
         }
     }

@@ -63,6 +63,7 @@ pub fn naming_server(of_redis: ReplyError) -> ReplyError {
         Identity::Redis => of_redis,
         Identity::Valkey => {
             ReplyError::new(String::from_utf8_lossy(of_redis.as_bytes()).replace("Redis", "Valkey"))
+                .with_kind(of_redis.kind())
         }
     }
 }
@@ -76,7 +77,7 @@ pub fn error_text(of_redis: &[u8]) -> Vec<u8> {
 
 /// As [`error_text`], for a reply.
 pub fn error_reply(of_redis: ReplyError) -> ReplyError {
-    ReplyError::new(error_text(of_redis.as_bytes()))
+    ReplyError::new(error_text(of_redis.as_bytes())).with_kind(of_redis.kind())
 }
 
 /// Returns a message of the log in the words of the [own] identity.

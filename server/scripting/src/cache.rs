@@ -1,13 +1,13 @@
 //! The script cache: scripts by SHA1, shared by all threads. Each thread compiles them for itself.
 
-use crate::flags::{self, ScriptFlags};
 use crate::Reach;
+use crate::flags::{self, ScriptFlags};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use sha1::{Digest, Sha1};
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The maximum number of scripts that only EVAL has added, as in Valkey 8. Clients that write values into their
 /// scripts would otherwise fill the memory.

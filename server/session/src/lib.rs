@@ -36,7 +36,7 @@ pub use monitor::{Monitors, append_quoted};
 pub use output::{Output, SharedString, min_shared_bytes};
 pub use queue::{Queue, Queued};
 pub use receipt::Receipt;
-pub use session::{Multi, ReplicaHandshake, Request, Session, SessionFlags};
+pub use session::{Failure, Multi, ReplicaHandshake, Request, Session, SessionFlags};
 pub use subscriptions::{Delivery, SubscriptionKind, Subscriptions};
 pub use tracking::{Invalidation, Receipts, TrackingOptions};
 pub use uncommitted::{Ticket, Uncommitted};

@@ -121,6 +121,23 @@ pub struct Session {
     pub debugger: Option<Box<crate::debugger::Debugger>>,
     /// The part of the last command that needs the connection.
     pub request: Option<Box<Request>>,
+    /// The errors of the last command and of those that it has called, if nobody reads the replies. The caller takes them.
+    pub failures: Vec<Failure>,
+}
+
+/// The error of a command from the AOF, the master, a replica or the source of a migration.
+pub struct Failure {
+    /// `None` if it is unknown.
+    pub command: Option<&'static Command>,
+    pub error: protocol::ReplyError,
+}
+
+impl Failure {
+    /// Returns the name of the failed command. `argv` is the command as it was received.
+    pub fn command_name(&self, argv: protocol::Argv<'_>) -> String {
+        let received = || String::from_utf8_lossy(argv.name()).to_ascii_lowercase();
+        self.command.map_or_else(received, |command| command.full_name.to_string())
+    }
 }
 
 /// What a client has sent, received and run since it connected.
@@ -256,6 +273,14 @@ impl Multi {
 }
 
 impl Session {
+    /// Adds to [`Session::failures`], unless the client reads its replies.
+    #[cold]
+    pub fn note_failure(&mut self, command: Option<&'static Command>, error: &protocol::ReplyError) {
+        if self.must_obey() || self.is(SessionFlags::REPLICA) {
+            self.failures.push(Failure { command, error: error.clone() });
+        }
+    }
+
     pub fn new(id: u64, peer: String, local: String, now_ms: i64) -> Session {
         Session { id, peer, local, fd: -1, created_ms: now_ms, last_used_ms: now_ms, ..Session::default() }
     }

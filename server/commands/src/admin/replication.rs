@@ -369,7 +369,7 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
         return Err(ReplyError::fixed("ERR Command not allowed inside a transaction"));
     }
     if cx.exclusive.is_none() {
-        return Err(cx.request_exclusive());
+        return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     if cx.batch.loading != Loading::No {
         return Err(ReplyError::LOADING);

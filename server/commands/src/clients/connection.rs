@@ -36,7 +36,7 @@ fn echo(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn select(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = args.bytes()?;
     if cx.settings.is_redis_cluster() && crate::common::int(text)? != 0 {
-        return Err(ReplyError::fixed("ERR SELECT is not allowed in cluster mode"));
+        return Err(ReplyError::of(ErrorKind::Database, "ERR SELECT is not allowed in cluster mode"));
     }
     let index = crate::common::database(text, cx.settings.databases)?;
     cx.select(index);

@@ -2,12 +2,12 @@
 
 use crate::common::prelude::*;
 use crate::exec::usage::{self, Sizes};
-use crate::exec::{call, rights};
+use crate::exec::{call, needs_exclusive, rights};
 use acl::Context;
 use command_table::{DbSlot, Flags, Target, collect_places};
 use os::clock;
 use protocol::Slot;
-use session::{LargeArguments, Multi, Queue, Queued, Session, Wait};
+use session::{LargeArguments, Multi, Queue, Queued, Session};
 use std::sync::atomic::Ordering;
 
 fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -21,7 +21,8 @@ fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 /// Returns the error for MULTI or WATCH inside of a transaction. Redis continues the transaction, and Valkey aborts it.
 fn refuse_in_transaction(cx: &mut Cx<'_>, of_redis: ReplyError) -> ReplyError {
-    let Some(multi) = cx.session.multi.as_mut().filter(|_| cx.settings.identity == Identity::Valkey) else {
+    let aborts = cx.settings.identity == Identity::Valkey && !cx.session.must_obey();
+    let Some(multi) = cx.session.multi.as_mut().filter(|_| aborts) else {
         return of_redis;
     };
     multi.aborted = true;
@@ -41,7 +42,7 @@ fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.keys.effects.queue_shows_data = !cx.session.watched.is_empty()
         || multi.queue.iter().any(|queued| crate::exec::shows_data(queued.command));
     let done = run(cx, &mut multi);
-    if matches!(cx.wait, Some(Wait::Exclusive)) {
+    if needs_exclusive(&done) {
         cx.session.multi = Some(multi);
     } else {
         multi.end();
@@ -63,8 +64,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
                 // A script holds one of the slots. The master's transaction runs again when the script has
                 // ended.
                 multi.places.clear();
-                cx.wait = Some(Wait::Exclusive);
-                return Err(cx.server.data.busy.refusal());
+                return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.server.data.unwatch(cx.session);
             return Err(cx.server.data.busy.refusal());
@@ -73,7 +73,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
             if !cx.batch.writes_paused && cx.server.data.are_writes_paused() {
                 // The lease has ended meanwhile, for example. The transaction must be admitted again.
                 multi.places.clear();
-                return Err(cx.request_exclusive());
+                return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.read_clock();
         }
@@ -108,6 +108,10 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         cx.keys.focus(target.slot());
         let start = cx.reply.out.len();
         call(cx, command, argv);
+        if cx.session.failures.last().is_some_and(|failure| failure.error.kind() != ErrorKind::State) {
+            // The replay ends here. After a failed SELECT, the other commands would change the wrong database.
+            break;
+        }
         let reply = cx.reply.out.len().saturating_sub(start);
         if reply >= cx.settings.large_command_bytes {
             // The request was recorded when it was queued.

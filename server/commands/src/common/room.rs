@@ -2,10 +2,11 @@
 //! copy a value to a million places in a document.
 
 use super::prelude::*;
-use crate::exec::obeyed::NO_ROOM;
 use keyspace::evict::Policy;
 use node::Server;
 use os::limits;
+
+const NO_ROOM: ReplyError = ReplyError::of(ErrorKind::Memory, "ERR Insufficient memory to create the value");
 
 /// Smaller values are admitted like any other write.
 const CHECKED_BYTES_MIN: u64 = 1 << 20;
@@ -29,7 +30,7 @@ impl<'a> Room<'a> {
             return self.check_for_client(bytes);
         }
         if bytes >= CHECKED_BYTES_MIN && limits::exceeds_memory(bytes) {
-            return Err(ReplyError::fixed(NO_ROOM));
+            return Err(NO_ROOM);
         }
         Ok(())
     }
@@ -56,6 +57,6 @@ impl<'a> Room<'a> {
         if exceeds_maxmemory {
             return Err(ReplyError::OOM);
         }
-        if limits::has_memory_for(bytes) { Ok(()) } else { Err(ReplyError::fixed(NO_ROOM)) }
+        if limits::has_memory_for(bytes) { Ok(()) } else { Err(NO_ROOM) }
     }
 }

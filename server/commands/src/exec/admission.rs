@@ -3,10 +3,10 @@
 use super::checks::{self, Checked};
 use super::commit::shows_data;
 use super::refusal::{close_http, is_http};
-use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess, queue, route};
+use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
 use command_table::{Command, Flags, Target, table};
 use node::{Server, Service};
-use protocol::{Argv, ReplyError, Slot};
+use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use scripting::Scripts;
 use session::{Gate, PauseScope, Session, SessionFlags};
 use std::cell::Cell;
@@ -89,7 +89,7 @@ pub(super) fn admit(
             {
                 return Break(Outcome::Postponed);
             }
-            Err(error) if error.as_bytes() == route::HELD.as_bytes() => return Break(Outcome::SlotHeld),
+            Err(error) if error.kind() == ErrorKind::SlotHeld => return Break(Outcome::SlotHeld),
             Err(error) => {
                 replies.show_keys |= found.shows_keys();
                 if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
@@ -128,9 +128,7 @@ pub(super) fn admit(
         if access.busy_server.is_none() && runs_script(session, command) {
             return Break(Outcome::NeedsBusyServer);
         }
-        if access.exclusive.is_none()
-&& needs_exclusive(&server.gate, session, command)
-        {
+        if access.exclusive.is_none() && needs_exclusive(&server.gate, session, command) {
             return Break(Outcome::NeedsExclusive);
         }
     }

@@ -1,10 +1,9 @@
 //! Runs administrative commands, and records them in the audit log. Other commands have no part in this.
 
-use super::Cx;
 use super::handlers::{HandlerResult, unaudited_handler_of};
+use super::{Cx, needs_exclusive};
 use command_table::table;
 use protocol::Args;
-use session::Wait;
 use std::sync::Arc;
 
 /// The handler of all administrative commands. Calls the command's own handler.
@@ -16,7 +15,7 @@ pub fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let user = cx.session.user.clone();
     let result = handler(cx, args);
     // The master or the node that has written the AOF has recorded its commands itself.
-    if cx.session.must_obey() || matches!(cx.wait, Some(Wait::Exclusive)) {
+    if cx.session.must_obey() || needs_exclusive(&result) {
         return result;
     }
     // A command that switches the audit log off, or to another file, is recorded in the old file, too.

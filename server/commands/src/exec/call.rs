@@ -1,9 +1,9 @@
 //! Calls the handler of a command, for a client, a transaction or a script, and records the call.
 
-use super::handlers::handler_of;
+use super::handlers::{HandlerResult, handler_of};
 use super::{Cx, monitor, reply_limit, usage};
 use command_table::{Command, Flags};
-use protocol::{Args, Argv};
+use protocol::{Args, Argv, ErrorKind};
 use session::{SessionFlags, Wait};
 use stats::LogKind;
 use stats::latency::Event;
@@ -44,11 +44,13 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     if let Err(error) = result {
         cx.reply.out.truncate(start);
         cx.keys.unchanged();
-        if matches!(cx.wait, Some(Wait::Exclusive)) {
+        if error.kind() == ErrorKind::NeedsExclusive {
+            cx.wait = Some(Wait::Exclusive);
             cx.timer.end_run(cx.stats);
             return;
         }
         cx.reply.error(&error);
+        cx.session.note_failure(Some(command), &error);
         cx.server.stats.count_error(error.code());
         cx.stats.error_replies.add(1);
         stats.failed.add(1);
@@ -62,11 +64,11 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     if cx.session.is(SessionFlags::TRACKING) {
         remember_keys(cx, command, argv);
     }
-    if is_monitored && !command.has(Flags::RUNS_SCRIPT) && !matches!(cx.wait, Some(Wait::Exclusive)) {
+    if is_monitored && !command.has(Flags::RUNS_SCRIPT) {
         monitor::show(cx, command, argv);
     }
     // A blocked command is counted when it ends.
-    if matches!(cx.wait, Some(Wait::Keys | Wait::Exclusive)) {
+    if matches!(cx.wait, Some(Wait::Keys)) {
         cx.timer.skip();
         return;
     }
@@ -74,6 +76,11 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     cx.stats.processed.add(1);
     cx.session.totals.commands += 1;
     record_time(cx, command, argv, began, start);
+}
+
+/// Whether a handler has asked to be called again with exclusive access.
+pub fn needs_exclusive(result: &HandlerResult) -> bool {
+    result.as_ref().is_err_and(|error| error.kind() == ErrorKind::NeedsExclusive)
 }
 
 /// Records the running time of a command that has ended. `began` is given if it has called other commands. Its reply
@@ -121,7 +128,7 @@ fn record_time(
 fn remember_keys(cx: &mut Cx<'_>, command: &Command, argv: Argv<'_>) {
     let is_read =
         command.has(Flags::READONLY) && !command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::PUBSUB);
-    if !is_read || matches!(cx.wait, Some(Wait::Exclusive)) {
+    if !is_read {
         return;
     }
     let mut positions = Vec::new();

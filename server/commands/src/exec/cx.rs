@@ -60,17 +60,11 @@ impl<'a> Cx<'a> {
         ExclusiveProof::of(self.exclusive.as_ref().expect("the command has the flag EXCLUSIVE"))
     }
 
-    /// Has the command run again with exclusive access. The handler must return the result as its error, which is not sent.
-    pub fn request_exclusive(&mut self) -> ReplyError {
-        self.wait = Some(Wait::Exclusive);
-        ReplyError::fixed("ERR")
-    }
-
     /// Must be called by a command that has to see all slots at one moment. If other threads run commands, it fails, and the
     /// command runs again with exclusive access. For a transaction or script, the command's flags decide this.
-    pub fn stop_other_threads(&mut self) -> Result<(), ReplyError> {
+    pub fn stop_other_threads(&self) -> Result<(), ReplyError> {
         let is_alone = self.exclusive.is_some() || self.server.gate.threads() == 1;
-        if is_alone || !self.may_wait() { Ok(()) } else { Err(self.request_exclusive()) }
+        if is_alone || !self.may_wait() { Ok(()) } else { Err(ReplyError::NEEDS_EXCLUSIVE) }
     }
 
     /// Calls `show` for every connection, the caller's own first.

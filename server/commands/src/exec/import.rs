@@ -1,6 +1,5 @@
 //! Runs the commands that the source of an atomic slot migration sends.
 
-use super::obeyed::errors_in;
 use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use config::Settings;
 use migration::{Applied, Applier, Migrations};
@@ -61,9 +60,9 @@ impl Applier for Importer {
             access,
             &mut self.replies,
         ) {
-            Outcome::Done => errors_in(&self.replies.bytes)
-                .next()
-                .map_or(Applied::Done, |error| Applied::Failed(error.to_vec())),
+            Outcome::Done => std::mem::take(&mut self.session.failures)
+                .first()
+                .map_or(Applied::Done, |failure| Applied::Failed(failure.error.as_bytes().to_vec())),
             Outcome::NeedsExclusive => Applied::NeedsExclusive,
             _ => Applied::Failed(b"it cannot run at once".to_vec()),
         }

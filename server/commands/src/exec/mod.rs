@@ -19,7 +19,6 @@ mod ending;
 pub mod handlers;
 pub mod import;
 mod monitor;
-pub mod obeyed;
 mod queue;
 mod refusal;
 pub mod replay;
@@ -33,6 +32,7 @@ pub mod writes;
 
 pub use batch::{Batch, Conditions};
 pub use call::call;
+pub(crate) use call::needs_exclusive;
 pub(crate) use commit::shows_data;
 pub use cx::Cx;
 pub use dispatch::{Executor, Invocation, Outcome, Replies, SpecialAccess};

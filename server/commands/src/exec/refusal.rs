@@ -20,6 +20,7 @@ impl Executor {
         error: &ReplyError,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        session.note_failure(command, error);
         if command.is_some_and(|command| command.has(Flags::RUNS_QUEUE)) {
             return self.refuse_exec(session, command, error, out);
         }

@@ -1,6 +1,5 @@
 //! Loading the dataset: the AOF, by running its commands, or an RDB file.
 
-use crate::exec::obeyed::{NO_ROOM, errors_in, is_about_command, is_about_dialect};
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use command_table::{Flags, table};
 use config::Settings;
@@ -12,8 +11,8 @@ use persistence::aof::{AofError, AofNames, AofReader, AofWriter, Plan, PlannedFi
 use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
 use protocol::request::{Limits, Progress, Step};
-use protocol::{ArgVec, Argv, Slot};
-use session::{ExclusiveAccess, Session, SessionFlags};
+use protocol::{ArgVec, Argv, ErrorKind, Slot};
+use session::{ExclusiveAccess, Failure, Session, SessionFlags};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -254,19 +253,7 @@ impl<'a> Loader<'a> {
                 let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
-            for error in errors_in(&replies.bytes) {
-                if is_about_dialect(error) || error == NO_ROOM.as_bytes() {
-                    let error = String::from_utf8_lossy(error).into_owned();
-                    return Err(LoadError::NotUnderstood { file: file.name.clone(), offset: start, error });
-                }
-                if is_about_command(error) {
-                    log::warning(&format!(
-                        "== CRITICAL == This server is sending an error to its AOF-loading-client: '{}' after processing the command '{}'",
-                        log::error_reply(error).trim_start_matches("ERR "),
-                        command.full_name
-                    ));
-                }
-            }
+            session.failures.drain(..).try_for_each(|failure| check_failure(&failure, argv, file, start))?;
         }
     }
 
@@ -311,6 +298,27 @@ impl<'a> Loader<'a> {
         log::notice(&format!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64()));
         Ok(Files::Dump { point: position.map(|position| position.point()) })
     }
+}
+
+/// Fails unless any server would skip the command at `offset`. An intact AOF can have such commands: it lacks the writes that a
+/// script has kept out with `redis.set_repl`, and those of a writable replica can conflict with its master's.
+fn check_failure(
+    failure: &Failure,
+    argv: Argv<'_>,
+    file: &PlannedFile,
+    offset: u64,
+) -> Result<(), LoadError> {
+    let (command, error) =
+        (failure.command_name(argv), log::error_reply(failure.error.as_bytes()).to_string());
+    let kind = failure.error.kind();
+    if kind != ErrorKind::State {
+        return Err(LoadError::NotApplied { file: file.name.clone(), offset, command, error, kind });
+    }
+    log::warning(&format!(
+        "== CRITICAL == This server is sending an error to its AOF-loading-client: '{}' after processing the command '{command}'",
+        error.trim_start_matches("ERR "),
+    ));
+    Ok(())
 }
 
 /// Loads the current AOF into the dataset, for DEBUG LOADAOF.

@@ -6,12 +6,11 @@ use cluster_bus::RouteNode;
 use command_table::{Command, DatabaseSpec, DbSlot, Flags, Target};
 use os::clock;
 use protocol::number::parse_i64;
-use protocol::{Argv, ReplyError, Slot};
+use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use session::SessionFlags;
 use store::{SlotBusy, lock_slot};
 
-/// The slot is being handed over. A command waits instead of getting this error, unless it has begun.
-pub const HELD: ReplyError = ReplyError::fixed("TRYAGAIN The slot is being handed over");
+const HELD: ReplyError = ReplyError::of(ErrorKind::SlotHeld, "TRYAGAIN The slot is being handed over");
 
 /// Returns whether a key exists on this node.
 type KeyExists<'a> = &'a mut dyn FnMut(&[u8]) -> bool;

@@ -54,7 +54,7 @@ fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn swapdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.cluster_enabled {
-        return Err(ReplyError::fixed("ERR SWAPDB is not allowed in cluster mode"));
+        return Err(ReplyError::of(ErrorKind::Database, "ERR SWAPDB is not allowed in cluster mode"));
     }
     let index = |text, error| {
         let n = parse_i64(text).and_then(|n| i32::try_from(n).ok());

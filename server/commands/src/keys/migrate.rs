@@ -3,7 +3,6 @@
 use super::payload::{self, Portable};
 use crate::common::expiry::is_past;
 use crate::common::prelude::*;
-use crate::exec::obeyed::is_about_payload;
 use command_table::KeyFlags;
 use command_table::secrets::{self, Secrets};
 use config::Sanitize;
@@ -237,6 +236,11 @@ fn form_for(dialect: Dialect, features: Features) -> Dialect {
     form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, persistence::Fork::Redis))
 }
 
+/// Whether an error of the target says that it cannot read the payload of RESTORE.
+fn is_about_payload(error: &str) -> bool {
+    error.starts_with("ERR DUMP payload version") || error.starts_with("ERR Bad data format")
+}
+
 /// What the target has replied so far.
 #[derive(Default)]
 struct Replies<'a> {
@@ -278,7 +282,7 @@ fn exchange<'a>(
             let line = peer.line().map_err(|_| "reading")?;
             match line.strip_prefix('-') {
                 None => replies.moved.extend(is_ready.then_some(key)),
-                Some(error) if !is_about_payload(error.as_bytes()) => replies.refuse(error),
+                Some(error) if !is_about_payload(error) => replies.refuse(error),
                 Some(_) if next.zip(feature).is_some_and(|(next, feature)| feature.fits(next)) => {
                     keys.push(key)
                 }

@@ -101,7 +101,7 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, db) = (args.key()?, args.bytes()?);
     let replaces = args.flag("REPLACE");
     if cx.settings.is_redis_cluster() {
-        return Err(ReplyError::fixed("ERR MOVE is not allowed in cluster mode"));
+        return Err(ReplyError::of(ErrorKind::Database, "ERR MOVE is not allowed in cluster mode"));
     }
     let (from, to) = (cx.keys.db, crate::common::database(db, cx.settings.databases)?);
     if from == to {
@@ -143,7 +143,10 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     if cx.settings.is_redis_cluster() && to != 0 {
-        return Err(ReplyError::fixed("ERR Copying to another database is not allowed in cluster mode"));
+        return Err(ReplyError::of(
+            ErrorKind::Database,
+            "ERR Copying to another database is not allowed in cluster mode",
+        ));
     }
     if from == to && from_key == to_key {
         return Err(ReplyError::SAME_OBJECT);

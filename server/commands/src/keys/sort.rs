@@ -14,13 +14,12 @@ use keyspace::types::list::{End, ListValue};
 use keyspace::types::number::parse_double_weight;
 use os::identity;
 use protocol::Argv;
-use session::Wait;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-const NOT_NUMBERS: ReplyError = ReplyError::fixed("ERR One or more scores can't be converted into double");
+const NOT_NUMBERS: ReplyError = ReplyError::of_state("ERR One or more scores can't be converted into double");
 const NO_BY_IN_CLUSTER: ReplyError = ReplyError::fixed("ERR BY option of SORT denied in Cluster mode.");
 const NO_GET_IN_CLUSTER: ReplyError = ReplyError::fixed("ERR GET option of SORT denied in Cluster mode.");
 
@@ -396,8 +395,7 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     let key = args.key()?;
     let mut options = Options::parse(cx, args, may_store)?;
     if options.reads_other_keys() && cx.exclusive.is_none() && !cx.in_transaction {
-        cx.wait = Some(Wait::Exclusive);
-        return Ok(());
+        return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     // A set must be sorted here: the order of its members may differ between master and replica.
     if options.unsorted

@@ -73,8 +73,7 @@ fn eval(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.session.must_obey()
         && let Some(plan) = Plan::of(args.argv())
     {
-        wrapped::run(cx, plan);
-        return Ok(());
+        return wrapped::run(cx, plan);
     }
     run_script(cx, args, false, by_text)
 }

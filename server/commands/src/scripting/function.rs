@@ -62,9 +62,15 @@ fn load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let code = args.bytes()?;
     let timeout_ms = (!cx.session.must_obey()).then_some(LIBRARY_LOAD_TIMEOUT_MS);
     let scripts = &cx.server.scripts;
-    let name = scripts
-        .install_library(&cx.proof().into(), code, replace, timeout_ms)
-        .map_err(|text| error_reply(os::identity::error_text(&text)))?;
+    let name = scripts.install_library(&cx.proof().into(), code, replace, timeout_ms).map_err(|text| {
+        let exists =
+            !replace && scripts.libraries.current().iter().any(|other| other.name == library::name(code));
+        error_reply(os::identity::error_text(&text)).with_kind(if exists {
+            ErrorKind::State
+        } else {
+            ErrorKind::Refused
+        })
+    })?;
     if cx.settings.identity == Identity::Redis && library::needs_server_global(code) {
         log::warning(&format!(
             "The function library '{}' uses the global 'server'. Redis cannot load it, neither from a file nor as a \
@@ -79,7 +85,7 @@ fn load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn delete(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.server.scripts.libraries.delete(&cx.proof().into(), args.bytes()?) {
-        return Err(ReplyError::fixed("ERR Library not found"));
+        return Err(ReplyError::of_state("ERR Library not found"));
     }
     cx.keys.effects.dirty += 1;
     cx.reply.ok();
@@ -186,7 +192,8 @@ fn restore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Policy::Flush => LibrarySet::default(),
         _ => LibrarySet::clone(&scripts.libraries.current()),
     };
-    set.join(restored, policy == Policy::Replace).map_err(error_reply)?;
+    set.join(restored, policy == Policy::Replace)
+        .map_err(|text| error_reply(text).with_kind(ErrorKind::State))?;
     scripts.libraries.replace(&cx.proof().into(), set);
     if let Some(oldest) = functions::in_oldest_dialect(payload) {
         let mut words: Vec<&[u8]> = args.argv().iter().collect();

@@ -7,7 +7,7 @@ use crate::scripting::sandbox::Sandbox;
 use acl::Context;
 use command_table::{Command, DbSlot, Flags, Target, collect_places, table};
 use os::{clock, identity, log};
-use protocol::{ArgVec, Argv, Reply, ReplyError, Resp, Slot};
+use protocol::{ArgVec, Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
 use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, Verdict};
 use scripting::{Reach, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
@@ -18,7 +18,8 @@ use std::time::{Duration, Instant};
 use store::SlowRun;
 use write_log::Audience;
 
-const OTHER_SLOT: CallResult = CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
+const OTHER_SLOT: CallResult =
+    CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
 
 /// A script or function to run, with its arguments.
 pub struct Task<'a> {
@@ -52,11 +53,11 @@ impl Task<'_> {
 /// Runs a script or function. If this returns `Ok`, the reply or the error has been written.
 pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     if cx.exclusive.is_none() && must_run_alone(cx, task) {
-        return Err(cx.request_exclusive());
+        return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     check_may_run(cx, task)?;
     let (db, resp, was_in_transaction) = (cx.session.db, cx.reply.resp, cx.in_transaction);
-    let rules = cx.keys.rules;
+    let (rules, earlier) = (cx.keys.rules, (cx.session.failures.len(), cx.keys.effects.dirty));
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = Run::new(cx, task);
@@ -74,17 +75,32 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     cx.keys.rules = rules;
     cx.in_transaction = was_in_transaction;
     cx.in_script = false;
+    let kind = if cx.session.must_obey() { settle_failures(cx, earlier) } else { ErrorKind::Refused };
+    let error = |text: Vec<u8>| ReplyError::new(identity::error_text(&text)).with_kind(kind);
     match outcome {
         Outcome::Done => {}
         Outcome::Counted(text) => {
             cx.stats.commands[cx.command.id].failed.add(1);
-            cx.reply.error(&ReplyError::new(identity::error_text(&text)));
+            let error = error(text);
+            cx.reply.error(&error);
+            cx.session.note_failure(Some(cx.command), &error);
         }
-        Outcome::Failed(text) => return Err(ReplyError::new(identity::error_text(&text))),
+        Outcome::Failed(text) => return Err(error(text)),
     }
     // The log gets the commands that the script has called, and not the script.
     cx.keys.effects.keep_out_of_log();
     Ok(())
+}
+
+/// After a script of the AOF or the master, forgets the failed calls that may have failed in its first run too. Returns the kind
+/// for an error of the script itself. Redis before 7.0 logs a script that has written, even if it fails afterwards.
+#[cold]
+fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize, u64)) -> ErrorKind {
+    let mut failures = cx.session.failures.split_off(earlier_failures);
+    let last = failures.last().map_or(ErrorKind::Refused, |failure| failure.error.kind());
+    failures.retain(|failure| matches!(failure.error.kind(), ErrorKind::Database | ErrorKind::Memory));
+    cx.session.failures.append(&mut failures);
+    if cx.keys.effects.dirty > earlier_changes { ErrorKind::State } else { last }
 }
 
 /// Whether a script needs exclusive access. It runs without only if it is certain to get all that it can ask for.
@@ -318,8 +334,7 @@ impl<'r, 'c> Run<'r, 'c> {
         let mut places = std::mem::take(&mut self.places);
         places.clear();
         collect_places(command, argv, db, &mut places);
-        let result =
-            self.check_routing(command, argv, &places).map(|()| self.lock_places(command, &places));
+        let result = self.check_routing(command, argv, &places).map(|()| self.lock_places(command, &places));
         self.places = places;
         result
     }

@@ -1,30 +1,32 @@
 //! Runs the [wrapped commands](persistence::aof::wrapped) of the AOF and of the master, without Lua.
 
-use crate::exec::{Cx, call};
+use crate::common::prelude::*;
+use crate::exec::call;
 use command_table::table;
 use persistence::aof::wrapped::Plan;
 use protocol::Argv;
 
 /// Does what the script would do. Requires: the slot of its key is locked.
-pub fn run(cx: &mut Cx<'_>, plan: Plan) {
-    let next = if attempt(cx, plan.first.as_argv()) { plan.on_success } else { plan.on_failure };
-    if let Some(next) = next {
-        attempt(cx, next.as_argv());
-    }
+pub fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
+    let result = match (attempt(cx, plan.first.as_argv()), plan.on_success, plan.on_failure) {
+        (Ok(()), Some(next), _) | (Err(_), _, Some(next)) => attempt(cx, next.as_argv()),
+        (result, ..) => result,
+    };
     cx.keys.effects.keep_out_of_log();
     cx.reply.null();
+    // The script ignores errors for the sake of servers that lack the commands. This one must have them.
+    result.or_else(|error| if error.kind() == ErrorKind::State { Ok(()) } else { Err(error) })
 }
 
-/// Calls a command by its original name, and drops its reply. Returns whether it has succeeded.
-fn attempt(cx: &mut Cx<'_>, argv: Argv<'_>) -> bool {
+/// Calls a command by its original name, and drops its reply.
+fn attempt(cx: &mut Cx<'_>, argv: Argv<'_>) -> HandlerResult {
     let command = table().original(argv.name()).filter(|command| command.spec.arity_fits(argv));
-    let Some(command) = command else { return false };
-    let start = cx.reply.out.len();
+    let command = command.ok_or(ReplyError::SYNTAX)?;
+    let (start, earlier_failures) = (cx.reply.out.len(), cx.session.failures.len());
     let outer = std::mem::replace(&mut cx.command, command);
     call(cx, command, argv);
     cx.keys.focus(None);
     cx.command = outer;
-    let has_failed = cx.reply.out.get(start) == Some(&b'-');
     cx.reply.out.truncate(start);
-    !has_failed
+    cx.session.failures.drain(earlier_failures..).next().map_or(Ok(()), |failure| Err(failure.error))
 }

@@ -23,6 +23,7 @@ pub fn refusal(error: search::Error) -> ReplyError {
 /// Returns the error for an index that does not exist. Libraries look for each of its wordings.
 pub fn unknown_index(name: &[u8]) -> ReplyError {
     ReplyError::new([b"Unknown index name: ", name, b": no such index, not found"].concat())
+        .with_kind(ErrorKind::State)
 }
 
 /// Reads the name or an alias of an index, and returns the index if the client may use it. Other databases than 0 have none.
@@ -82,7 +83,7 @@ pub fn run(
         (false, true) => reply_later(cx, Reach::ThisNode, Some(index), |searches, out| {
             job(searches, Place::Here(Access::Background), out)
         }),
-        (false, false) if cx.exclusive.is_none() => Err(cx.request_exclusive()),
+        (false, false) if cx.exclusive.is_none() => Err(ReplyError::NEEDS_EXCLUSIVE),
         (false, false) => {
             cx.keys.unlock();
             let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);

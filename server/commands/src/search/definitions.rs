@@ -17,7 +17,7 @@ fn defining(definition: &Definition) -> Vec<Edit> {
 }
 
 fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    const EXISTS: ReplyError = ReplyError::fixed("Index already exists");
+    const EXISTS: ReplyError = ReplyError::of_state("Index already exists");
     if cx.session.db != 0 {
         return Err(ReplyError::fixed("Cannot create index on db != 0"));
     }
@@ -91,11 +91,11 @@ fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerRes
     }
     change(cx, args, &names, move |set| {
         if !replaces && set.resolve(&alias).is_some() {
-            return Err(ReplyError::fixed("Alias already exists"));
+            return Err(ReplyError::of_state("Alias already exists"));
         }
         set.get(&name).filter(|_| db == 0).ok_or_else(|| unknown_index(&name))?;
         if set.get(&alias).is_some() {
-            return Err(ReplyError::fixed("Alias conflicts with an existing index name"));
+            return Err(ReplyError::of_state("Alias conflicts with an existing index name"));
         }
         Ok((vec![(Kind::Alias, alias, vec![name])], None))
     })
@@ -108,7 +108,7 @@ fn aliasadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn aliasdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let alias = args.bytes()?.to_vec();
     change(cx, args, &[args.argv().get(1)], move |set| {
-        set.catalog.get(Kind::Alias, &alias).ok_or(ReplyError::fixed("Alias does not exist"))?;
+        set.catalog.get(Kind::Alias, &alias).ok_or(ReplyError::of_state("Alias does not exist"))?;
         Ok((vec![(Kind::Alias, alias, Vec::new())], None))
     })
 }

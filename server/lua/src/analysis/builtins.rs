@@ -47,8 +47,8 @@ impl Analysis<'_> {
             b"pcall" => Builtin::ProtectedCall,
             b"unpack" => Builtin::Unpack,
             b"ARGV" | b"_VERSION" | b"bit" | b"collectgarbage" | b"coroutine" | b"error" | b"gcinfo"
-            | b"getmetatable" | b"math" | b"os" | b"rawget" | b"rawset" | b"select" | b"setmetatable" | b"string"
-            | b"struct" | b"xpcall" => return Some(Set::UNKNOWN),
+            | b"getmetatable" | b"math" | b"os" | b"rawget" | b"rawset" | b"select" | b"setmetatable"
+            | b"string" | b"struct" | b"xpcall" => return Some(Set::UNKNOWN),
             // To read a global that does not exist is an error.
             _ if self.lua.raw_get(self.lua.globals(), name).is_nil() => return Some(Set::EMPTY),
             _ => return None,

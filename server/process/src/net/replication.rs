@@ -1,10 +1,9 @@
 //! Replies to the master or to a replica, which must not get any.
 
-use commands::exec::obeyed::{errors_in, is_about_command};
 use config::OnPropagationError;
 use node::Server;
 use os::log;
-use protocol::Argv;
+use protocol::{Argv, ErrorKind};
 use session::Conn;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -21,13 +20,17 @@ pub fn check_unwanted_reply(
         Some(command) => command.full_name.to_string(),
         None => String::from_utf8_lossy(argv.name()).to_ascii_lowercase(),
     };
-    for error in errors_in(&out[start..]) {
+    for failure in std::mem::take(&mut conn.session.failures) {
         let (us, them) = if conn.master.is_some() { ("replica", "master") } else { ("master", "replica") };
-        let text = format!("'{}' after processing the command '{}'", log::error_reply(error), name(conn));
+        let text = format!(
+            "'{}' after processing the command '{}'",
+            log::error_reply(failure.error.as_bytes()),
+            failure.command_name(argv)
+        );
         server.stats.unexpected_errors.fetch_add(1, Relaxed);
         log::warning(&format!("== CRITICAL == This {us} is sending an error to its {them}: {text}"));
         if conn.master.is_some() && !conn.close_asap {
-            handle_stream_error(server, conn, error, text);
+            handle_stream_error(server, conn, failure.error.kind(), text);
         }
     }
     if conn.feed.is_some() {
@@ -43,11 +46,11 @@ pub fn check_unwanted_reply(
 }
 
 /// Handles an error of a command in the master's stream.
-fn handle_stream_error(server: &Server, conn: &mut Conn, error: &[u8], reason: String) {
+fn handle_stream_error(server: &Server, conn: &mut Conn, kind: ErrorKind, reason: String) {
     if server.settings().replica_read_only {
         let is_fatal = server.settings().on_propagation_error == OnPropagationError::Panic;
         assert!(!is_fatal, "This replica panicked sending an error to its master: {reason}");
-    } else if !is_about_command(error) {
+    } else if kind == ErrorKind::State {
         // The own writes of a writable replica can cause this, and the user has asked for them.
         return;
     }

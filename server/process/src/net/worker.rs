@@ -442,7 +442,7 @@ impl Worker {
         if conn.session.is(SessionFlags::RESERVED) {
             login::check_reserved(&server.stats, conn, out, start);
         }
-        if out.len() > start && (conn.master.is_some() || conn.feed.is_some()) {
+        if !conn.session.failures.is_empty() || out.len() > start && conn.feed.is_some() {
             replication::check_unwanted_reply(server, conn, command.invocation.argv, out, start);
         }
         match conn.session.request.take().map(|request| *request) {

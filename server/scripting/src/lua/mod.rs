@@ -95,11 +95,17 @@ impl ForScripts {
 impl ForFunctions {
     fn compile(&mut self, code: &[u8]) -> Result<Root, Refusal> {
         self.state.tidy();
-        self.state.compile(code, b"@user_function").map_err(|text| [b"Error compiling function: ", &*text].concat())
+        self.state
+            .compile(code, b"@user_function")
+            .map_err(|text| [b"Error compiling function: ", &*text].concat())
     }
 
     /// Runs a library's code. Returns the functions that it registers.
-    fn load(&mut self, library: &Root, timeout: Option<Duration>) -> Result<Vec<(FunctionSpec, Root)>, Refusal> {
+    fn load(
+        &mut self,
+        library: &Root,
+        timeout: Option<Duration>,
+    ) -> Result<Vec<(FunctionSpec, Root)>, Refusal> {
         let functions = self.state.load_library(library.get(), timeout);
         functions.map_err(|text| [b"Error registering functions: ", &*text].concat())
     }

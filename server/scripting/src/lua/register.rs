@@ -69,7 +69,10 @@ fn positional_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {
     let name = text_of(lua, lua.arg(1), "first argument to redis.register_function must be a string")?;
     let callback =
         function_of(lua, lua.arg(2), "second argument to redis.register_function must be a function")?;
-    Ok((FunctionSpec { name, description: None, flags: ScriptFlags::empty(), reach: Reach::Everything }, callback))
+    Ok((
+        FunctionSpec { name, description: None, flags: ScriptFlags::empty(), reach: Reach::Everything },
+        callback,
+    ))
 }
 
 fn named_arguments(lua: &mut Lua) -> Result<(FunctionSpec, Function)> {

@@ -178,8 +178,13 @@ impl State {
     }
 
     /// Returns the reach of a script, or of each function that a library has registered. `None` if nothing is proven.
-    pub(super) fn reach<'a>(&self, chunk: Value, functions: impl Iterator<Item = &'a Root>) -> Option<Vec<Reach>> {
-        let functions: Vec<_> = functions.map(|function| function.get().as_function()).collect::<Option<_>>()?;
+    pub(super) fn reach<'a>(
+        &self,
+        chunk: Value,
+        functions: impl Iterator<Item = &'a Root>,
+    ) -> Option<Vec<Reach>> {
+        let functions: Vec<_> =
+            functions.map(|function| function.get().as_function()).collect::<Option<_>>()?;
         self.lua.rate_calls(chunk.as_function()?, &functions, Reach::of_call)
     }
 

@@ -3,7 +3,6 @@
 use crate::common::prelude::*;
 use cluster::Cluster;
 use cluster_bus::{CommandError, Cx as BusCx, Machine};
-use session::Wait;
 use threads::Loading;
 
 pub(super) fn require_cluster<'a>(cx: &Cx<'a>) -> Result<&'a Cluster, ReplyError> {
@@ -25,9 +24,7 @@ pub(super) fn settled_for_reading<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, Re
     if cx.exclusive.is_some() {
         apply_decisions(cx, cluster);
     } else if !cluster.is_settled() && !cx.in_transaction && cx.batch.loading == Loading::No {
-        // The command runs again with exclusive access. The error is not sent.
-        cx.wait = Some(Wait::Exclusive);
-        return Err(ReplyError::fixed("ERR"));
+        return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     Ok(cluster)
 }

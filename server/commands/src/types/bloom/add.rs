@@ -79,7 +79,7 @@ fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let (key, options) = (args.key()?, reserve_options(args.argv(), cx.settings)?);
     if cx.keys.find_typed::<BloomValue>(key)?.is_some() {
-        return Err(ReplyError::fixed("ERR item exists"));
+        return Err(ReplyError::of_state("ERR item exists"));
     }
     options.create(cx, key)?;
     cx.keys.effects.dirty += 1;
@@ -177,7 +177,10 @@ fn add_items(
         // Stock logs such a command too. It has had the same effect there, so this is no error of replication.
         Some(error) if must_obey && *error == NON_SCALING => cx.reply.boolean(false),
         Some(error) if replies == Replies::One && !has_changed => return Err(error.clone()),
-        Some(error) => cx.reply.error(error),
+        Some(error) => {
+            cx.reply.error(error);
+            cx.session.note_failure(Some(cx.command), error);
+        }
         None => {}
     }
     if replies == Replies::Array {
@@ -186,7 +189,7 @@ fn add_items(
     Ok(())
 }
 
-const NON_SCALING: ReplyError = ReplyError::fixed("ERR non scaling filter is full");
+const NON_SCALING: ReplyError = ReplyError::of_state("ERR non scaling filter is full");
 
 #[inline]
 fn add_item(filter: &mut BloomValue, item: &[u8], room: Room<'_>) -> Result<bool, ReplyError> {
@@ -195,7 +198,7 @@ fn add_item(filter: &mut BloomValue, item: &[u8], room: Room<'_>) -> Result<bool
             Ok(is_added) => return Ok(is_added),
             Err(Full::NeedsLayer(shape)) => room.check(shape.bytes()).map(|()| filter.grow(shape))?,
             Err(Full::NonScaling) => return Err(NON_SCALING),
-            Err(Full::Exhausted) => return Err(ReplyError::fixed("ERR problem inserting into filter")),
+            Err(Full::Exhausted) => return Err(ReplyError::of_state("ERR problem inserting into filter")),
         }
     }
 }

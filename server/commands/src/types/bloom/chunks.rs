@@ -32,9 +32,11 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match loaded {
         Some(Ok(())) => {}
         Some(Err(BadChunk::Cursor)) => return Err(BAD_DATA),
-        Some(Err(BadChunk::Position)) => return Err(ReplyError::fixed("ERR invalid offset - no link found")),
+        Some(Err(BadChunk::Position)) => {
+            return Err(ReplyError::of_state("ERR invalid offset - no link found"));
+        }
         Some(Err(BadChunk::Length)) => {
-            return Err(ReplyError::fixed("ERR invalid chunk - Too big for current filter"));
+            return Err(ReplyError::of_state("ERR invalid chunk - Too big for current filter"));
         }
         None if cursor == HEADER_CURSOR => {
             let header = Header::parse(chunk).ok_or(BAD_DATA)?;

@@ -9,7 +9,7 @@ use keyspace::types::bloom::BloomValue;
 use keyspace::types::number::general_text;
 use protocol::Resp;
 
-const NOT_FOUND: ReplyError = ReplyError::fixed("ERR not found");
+const NOT_FOUND: ReplyError = ReplyError::of_state("ERR not found");
 
 const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
 const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | INSERT))];

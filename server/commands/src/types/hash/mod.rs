@@ -152,7 +152,7 @@ fn hincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.timed_mut::<HashValue>(key, [field])?.and_then(|hash| hash.get(field).map(|v| v.as_i64()));
     let old = match present {
         None => 0,
-        Some(None) => return Err(ReplyError::fixed("ERR hash value is not an integer")),
+        Some(None) => return Err(ReplyError::of_state("ERR hash value is not an integer")),
         Some(Some(old)) => old,
     };
     let new = old.checked_add(delta).ok_or(ReplyError::INCR_OVERFLOW)?;
@@ -176,9 +176,8 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let hash = cx.keys.timed_mut::<HashValue>(key, [field])?;
     let old = match hash.as_ref().and_then(|hash| hash.get(field)) {
         None => LongDouble::ZERO,
-        Some(value) => {
-            LongDouble::parse(&value.to_text()).ok_or(ReplyError::fixed("ERR hash value is not a float"))?
-        }
+        Some(value) => LongDouble::parse(&value.to_text())
+            .ok_or(ReplyError::of_state("ERR hash value is not a float"))?,
     };
     drop(hash);
     let new = old.checked_add(delta).filter(LongDouble::is_finite).ok_or(ReplyError::INCR_NAN)?;

@@ -54,9 +54,9 @@ fn insert(
         let at = usize::try_from(at)
             .ok()
             .filter(|&at| at <= len)
-            .ok_or(ReplyError::fixed("ERR index out of bounds"))?;
+            .ok_or(ReplyError::of_state("ERR index out of bounds"))?;
         if !location.has_room_for(depth) {
-            return Err(ReplyError::fixed("ERR recursion limit exceeded"));
+            return Err(ReplyError::of_state("ERR recursion limit exceeded"));
         }
         match copies {
             Copies::Shared => array.splice(at..at, &new),

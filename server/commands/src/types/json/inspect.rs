@@ -8,7 +8,7 @@ use crate::common::prelude::*;
 use json::{Array, Number, Object, Path, View};
 use protocol::{Reply, Resp};
 
-const NO_OBJECT: ReplyError = ReplyError::fixed("ERR Path does not exist or not an object");
+const NO_OBJECT: ReplyError = ReplyError::of_state("ERR Path does not exist or not an object");
 
 /// The errors of a command. `None` stands for a null.
 struct Errors {
@@ -112,7 +112,7 @@ fn arrlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn objlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let other_type = Some(ReplyError::fixed("WRONGTYPE wrong type of path value - expected object"));
+    let other_type = Some(ReplyError::of_state("WRONGTYPE wrong type of path value - expected object"));
     let errors = Errors { no_key: [None, Some(NO_OBJECT)], no_match: None, other_type };
     measure(cx, args.key()?, args.next_opt(), errors, |value| Some(value.as_object()?.len() as i64))
 }
@@ -136,7 +136,7 @@ fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::arity("json.arrindex"));
     }
     let wanted = operand(wanted)?;
-    let other_type = Some(ReplyError::fixed("WRONGTYPE wrong type of path value - expected array"));
+    let other_type = Some(ReplyError::of_state("WRONGTYPE wrong type of path value - expected array"));
     let errors = Errors { no_key: [Some(NO_PATH), Some(NO_PATH)], no_match: Some(NO_PATH), other_type };
     measure(cx, key, Some(path), errors, |value| Some(position(value.as_array()?, wanted.view(), start, end)))
 }

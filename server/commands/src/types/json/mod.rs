@@ -28,12 +28,13 @@ const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | UPDATE))];
 /// The reply shows the old or the new value.
 const READS_AND_WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))];
 
-const WRONG_TYPE: ReplyError = ReplyError::fixed("Existing key has wrong Redis type");
+const WRONG_TYPE: ReplyError = ReplyError::of_state("Existing key has wrong Redis type");
 const NO_KEY: ReplyError =
-    ReplyError::fixed("ERR could not perform this operation on a key that doesn't exist");
-const NO_PATH: ReplyError = ReplyError::fixed("ERR Path does not exist");
-const NO_ARRAY: ReplyError = ReplyError::fixed("ERR Path does not exist or not an array");
-const EXPECTED_STRING: ReplyError = ReplyError::fixed("WRONGTYPE wrong type of path value - expected string");
+    ReplyError::of_state("ERR could not perform this operation on a key that doesn't exist");
+const NO_PATH: ReplyError = ReplyError::of_state("ERR Path does not exist");
+const NO_ARRAY: ReplyError = ReplyError::of_state("ERR Path does not exist or not an array");
+const EXPECTED_STRING: ReplyError =
+    ReplyError::of_state("WRONGTYPE wrong type of path value - expected string");
 
 /// The path of a command that has none.
 const ROOT: &[u8] = b".";

@@ -20,12 +20,12 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
         let new = old
             .apply(operator, operand)
             .inspect_err(|_| failed_at = Some(location.clone()))
-            .map_err(error)?;
+            .map_err(|reason| error(reason).with_kind(ErrorKind::State))?;
         *value = new.into();
         Ok(new)
     });
     if failed_at.is_some_and(|location| is_overflow(cx, key, &location)) {
-        return Err(error(ArithmeticError::Overflow));
+        return Err(error(ArithmeticError::Overflow).with_kind(ErrorKind::State));
     }
     let results = results?;
     change.announce(cx, &results, event);
@@ -36,7 +36,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     let shown = if results.is_legacy {
         let last = results
             .last()
-            .ok_or(ReplyError::fixed("ERR Path does not exist or does not contains a number"))?;
+            .ok_or(ReplyError::of_state("ERR Path does not exist or does not contains a number"))?;
         Value::from(*last)
     } else {
         let all = results.all.iter().map(|result| result.map_or(Value::NULL, Value::from));
@@ -79,7 +79,11 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         suffix.and_then(|suffix| value.push_str(suffix)).ok_or(EXPECTED_STRING)
     })?;
     change.announce(cx, &results, "json.strappend");
-    results.reply(&mut cx.reply, ReplyError::fixed("ERR Path does not exist or not a string"), reply_length)
+    results.reply(
+        &mut cx.reply,
+        ReplyError::of_state("ERR Path does not exist or not a string"),
+        reply_length,
+    )
 }
 
 fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -91,13 +95,17 @@ fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Ok(new)
     })?;
     change.announce(cx, &results, "json.toggle");
-    results.reply(&mut cx.reply, ReplyError::fixed("ERR Path does not exist or not a bool"), |reply, &new| {
-        if results.is_legacy {
-            reply.text(if new { "true" } else { "false" })
-        } else {
-            reply.integer(new.into())
-        }
-    })
+    results.reply(
+        &mut cx.reply,
+        ReplyError::of_state("ERR Path does not exist or not a bool"),
+        |reply, &new| {
+            if results.is_legacy {
+                reply.text(if new { "true" } else { "false" })
+            } else {
+                reply.integer(new.into())
+            }
+        },
+    )
 }
 
 pub const COMMANDS: &[CommandSpec] = &[

@@ -8,7 +8,12 @@ use keyspace::object::{SharedObject, TypedValue};
 use keyspace::types::json::JsonValue;
 use store::lazyfree;
 
-const NOT_AT_ROOT: ReplyError = ReplyError::fixed("ERR new objects must be created at the root");
+const NOT_AT_ROOT: ReplyError = ReplyError::of_state("ERR new objects must be created at the root");
+
+/// The document has no place for a path.
+fn no_target(reason: impl std::fmt::Display) -> ReplyError {
+    error(reason).with_kind(ErrorKind::State)
+}
 /// A smaller document is freed at once when it is replaced.
 const LAZY_BYTES_MIN: usize = 256 << 10;
 
@@ -101,7 +106,7 @@ fn write(
             replace_root(root, value);
             return Ok(true);
         }
-        let Some(target) = parse_path(path)?.target(root, mode, budget.with(root)).map_err(error)? else {
+        let Some(target) = parse_path(path)?.target(root, mode, budget.with(root)).map_err(no_target)? else {
             return Ok(false);
         };
         let freed_bytes = if write == Write::Merge { 0 } else { replaced_bytes(root, &target) };
@@ -172,7 +177,7 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else {
             let (document, path) = (document.ok_or(NOT_AT_ROOT)?, parse_path(path)?);
             let target = path.target(document.root(), SetMode::Always, budget.with(key, document.root()));
-            target.map_err(error)?.map_or(Place::Nowhere, Place::Within)
+            target.map_err(no_target)?.map_or(Place::Nowhere, Place::Within)
         };
         let value = value.map_err(error)?;
         if let Place::Within(target) = &place {

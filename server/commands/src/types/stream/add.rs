@@ -244,12 +244,16 @@ fn reply_null(cx: &mut Cx<'_>) -> HandlerResult {
     Ok(())
 }
 
+fn state_error(error: impl std::fmt::Display) -> ReplyError {
+    stream_error(error).with_kind(ErrorKind::State)
+}
+
 /// Fails because an entry was not added. Removes the stream if it was created for the entry.
 fn refuse(cx: &mut Cx<'_>, key: &[u8], is_new: bool, error: AppendError) -> HandlerResult {
     if is_new {
         cx.keys.remove(key);
     }
-    Err(stream_error(error))
+    Err(state_error(error))
 }
 
 fn trim_with(stream: &mut StreamValue, trim: &Trim, references: References) -> Trimmed {
@@ -319,7 +323,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else if option(args, "MAXDELETEDID") {
             max_deleted = Some(id(args.bytes()?)?);
             if max_deleted > Some(last_id) {
-                return Err(ReplyError::fixed(
+                return Err(ReplyError::of_state(
                     "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
                 ));
             }
@@ -328,7 +332,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     let stream = cx.keys.stream_mut(key)?.ok_or(ReplyError::NO_SUCH_KEY)?;
-    let groups_changed = stream.set_id(last_id, entries_added, max_deleted).map_err(stream_error)?;
+    let groups_changed = stream.set_id(last_id, entries_added, max_deleted).map_err(state_error)?;
     if groups_changed {
         // Redis does not change the groups by itself.
         cx.keys.effects.rewrite(cx.keys.db, &args.argv().iter().collect::<Vec<_>>());

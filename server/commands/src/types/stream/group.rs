@@ -6,7 +6,7 @@ use crate::common::help::help;
 use config::Identity;
 use keyspace::types::stream::Group as ConsumerGroup;
 
-const NO_KEY: ReplyError = ReplyError::fixed(
+const NO_KEY: ReplyError = ReplyError::of_state(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
      option to create an empty stream automatically.",
 );
@@ -97,7 +97,7 @@ fn xgroup_create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let stream = cx.keys.get_or_create_stream(key)?;
     if !stream.create_group(name, last_id, options.entries_read) {
-        return Err(ReplyError::fixed("BUSYGROUP Consumer Group name already exists"));
+        return Err(ReplyError::of_state("BUSYGROUP Consumer Group name already exists"));
     }
     limit_entries_read(cx, args, key, name)?;
     if is_new {

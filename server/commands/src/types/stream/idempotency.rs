@@ -97,12 +97,12 @@ fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::fixed("ERR idempotent ID must be non-empty"));
     }
     if !obeys && !stream.contains(entry) {
-        return Err(ReplyError::fixed("ERR No such message in stream"));
+        return Err(ReplyError::of_state("ERR No such message in stream"));
     }
     match stream.idempotency().and_then(|records| records.find(message)) {
         Some(known) if known == entry => cx.keys.unchanged(),
         Some(_) if !obeys => {
-            return Err(ReplyError::fixed(
+            return Err(ReplyError::of_state(
                 "ERR IID already exists for this producer with a different stream ID",
             ));
         }

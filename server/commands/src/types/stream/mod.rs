@@ -92,10 +92,12 @@ fn error_with_arguments(parts: &[&[u8]]) -> ReplyError {
 
 fn no_group_for_key(key: &[u8], group: &[u8]) -> ReplyError {
     error_with_arguments(&[b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"])
+        .with_kind(ErrorKind::State)
 }
 
 fn no_key_or_group(key: &[u8], group: &[u8]) -> ReplyError {
     error_with_arguments(&[b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"])
+        .with_kind(ErrorKind::State)
 }
 
 /// The error for options that a subcommand does not have.

@@ -128,7 +128,8 @@ fn position(
         let (key, group) = (String::from_utf8_lossy(key), String::from_utf8_lossy(group));
         return Err(ReplyError::new(format!(
             "NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option"
-        )));
+        ))
+        .with_kind(ErrorKind::State));
     }
     match (text, reader.is_some()) {
         (b"$", false) => Ok(stream.map_or(StreamId::MIN, |stream| stream.marks().last_id)),

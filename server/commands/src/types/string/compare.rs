@@ -109,7 +109,7 @@ fn exists_and_compares(
 ) -> Result<bool, ReplyError> {
     let Some(entry) = cx.keys.get(key) else { return Ok(false) };
     if entry.type_of() != Type::String {
-        return Err(ReplyError::fixed("ERR Key should be of string type if conditions are specified"));
+        return Err(ReplyError::of_state("ERR Key should be of string type if conditions are specified"));
     }
     let comparison =
         comparison.ok_or(ReplyError::fixed("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"))?;

@@ -9,7 +9,10 @@ fn add(cx: &mut Cx<'_>, key: &[u8], delta: i64) -> HandlerResult {
     let old = match cx.keys.find(key).map(Entry::value) {
         None => None,
         Some(ValueRef::Int(n)) => Some(n),
-        Some(value) => Some(with_bytes(Some(value), parse_i64)?.ok_or(ReplyError::NOT_INTEGER)?),
+        Some(value) => Some(
+            with_bytes(Some(value), parse_i64)?
+                .ok_or_else(|| ReplyError::NOT_INTEGER.with_kind(ErrorKind::State))?,
+        ),
     };
     let new = old.unwrap_or(0).checked_add(delta).ok_or(ReplyError::INCR_OVERFLOW)?;
     match cx.keys.get_mut(key) {
@@ -45,7 +48,7 @@ fn incrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let parse = |text: &[u8]| LongDouble::parse(text).ok_or(ReplyError::NOT_FLOAT);
     let old = match cx.keys.find(key).map(Entry::value) {
         None => LongDouble::ZERO,
-        value => with_bytes(value, parse)??,
+        value => with_bytes(value, parse)?.map_err(|error| error.with_kind(ErrorKind::State))?,
     };
     let new = old.checked_add(parse(delta)?).filter(LongDouble::is_finite).ok_or(ReplyError::INCR_NAN)?;
     let text = new.text();

@@ -5,8 +5,8 @@ use keyspace::EntryMut;
 use keyspace::types::hyperloglog::{self as hll, Encoding, Registers};
 
 const NOT_A_HYPERLOGLOG: ReplyError =
-    ReplyError::fixed("WRONGTYPE Key is not a valid HyperLogLog string value.");
-const CORRUPT: ReplyError = ReplyError::fixed("INVALIDOBJ Corrupted HLL object detected");
+    ReplyError::of_state("WRONGTYPE Key is not a valid HyperLogLog string value.");
+const CORRUPT: ReplyError = ReplyError::of_state("INVALIDOBJ Corrupted HLL object detected");
 
 /// Returns the bytes and the encoding of a HyperLogLog, which is a string with a certain header.
 fn bytes<'v>(value: ValueRef<'v>) -> Result<(&'v [u8], Encoding), ReplyError> {
@@ -158,7 +158,7 @@ fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (word, key) = (args.bytes()?, args.key()?);
     let Some(entry) = cx.keys.get_mut(key) else {
-        return Err(ReplyError::fixed("ERR The specified key does not exist"));
+        return Err(ReplyError::of_state("ERR The specified key does not exist"));
     };
     // As in Redis, PFDEBUG converts the string to the encoding `raw`.
     let held = change(entry, |hll| hll.clone())?;
@@ -173,7 +173,7 @@ fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             registers.iter().for_each(|rank| cx.reply.integer(i64::from(rank)));
         }
         b"decode" => {
-            let runs = hll::runs(hll).ok_or(ReplyError::fixed("ERR HLL encoding is not sparse"))?;
+            let runs = hll::runs(hll).ok_or(ReplyError::of_state("ERR HLL encoding is not sparse"))?;
             let words: Vec<String> = runs.map(describe).collect();
             cx.reply.text(&words.join(" "));
         }

@@ -44,7 +44,8 @@ impl Number for i64 {
     fn of_value(value: ValueRef<'_>) -> Result<i64, ReplyError> {
         match value {
             ValueRef::Int(n) => Ok(n),
-            value => with_bytes(Some(value), parse_i64)?.ok_or(ReplyError::NOT_INTEGER),
+            value => with_bytes(Some(value), parse_i64)?
+                .ok_or_else(|| ReplyError::NOT_INTEGER.with_kind(ErrorKind::State)),
         }
     }
 
@@ -57,7 +58,7 @@ impl Number for i64 {
     }
 
     fn increment_from(self, old: i64) -> Result<i64, ReplyError> {
-        self.checked_sub(old).ok_or(ReplyError::fixed("ERR applied increment would overflow"))
+        self.checked_sub(old).ok_or(ReplyError::of_state("ERR applied increment would overflow"))
     }
 
     fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
@@ -82,8 +83,9 @@ impl Number for LongDouble {
     }
 
     fn of_value(value: ValueRef<'_>) -> Result<LongDouble, ReplyError> {
-        let number = with_bytes(Some(value), LongDouble::parse)?.ok_or(ReplyError::NOT_FLOAT)?;
-        number.is_finite().then_some(number).ok_or(ReplyError::fixed("ERR value cannot be Infinity"))
+        let number = with_bytes(Some(value), LongDouble::parse)?
+            .ok_or(ReplyError::NOT_FLOAT.with_kind(ErrorKind::State))?;
+        number.is_finite().then_some(number).ok_or(ReplyError::of_state("ERR value cannot be Infinity"))
     }
 
     fn is_less(self, other: LongDouble) -> bool {
@@ -95,7 +97,7 @@ impl Number for LongDouble {
     }
 
     fn increment_from(self, old: LongDouble) -> Result<LongDouble, ReplyError> {
-        self.plus(old.negated()).ok_or(ReplyError::fixed("ERR applied increment would be Infinity"))
+        self.plus(old.negated()).ok_or(ReplyError::of_state("ERR applied increment would be Infinity"))
     }
 
     fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {

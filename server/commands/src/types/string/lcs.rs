@@ -104,7 +104,7 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     if !all_strings {
-        return Err(ReplyError::fixed("ERR The specified keys must contain string values"));
+        return Err(ReplyError::of_state("ERR The specified keys must contain string values"));
     }
     let options = Options::parse(args)?;
     let (a, b) = (&strings[0][..], &strings[1][..]);

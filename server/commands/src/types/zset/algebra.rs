@@ -217,7 +217,9 @@ fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
             return Err(ReplyError::WRONG_TYPE);
         }
         if entry.timed_fields().is_some() && !keys.rules.ignores_expiry {
-            return Err(ReplyError::fixed("ERR sets with members that expire cannot be used as sorted sets"));
+            return Err(ReplyError::of_state(
+                "ERR sets with members that expire cannot be used as sorted sets",
+            ));
         }
     }
     Ok(())

@@ -90,8 +90,9 @@ impl Context<'_> {
     fn location_of(self, member: &[u8]) -> Result<Option<Point>, ReplyError> {
         let Some(zset) = self.zset else { return Ok(None) };
         let score = zset.score(member).ok_or_else(|| match self.identity {
-            Identity::Redis => ReplyError::fixed("ERR could not decode requested zset member"),
-            Identity::Valkey => ReplyError::new([b"ERR member ", member, b" does not exist"].concat()),
+            Identity::Redis => ReplyError::of_state("ERR could not decode requested zset member"),
+            Identity::Valkey => ReplyError::new([b"ERR member ", member, b" does not exist"].concat())
+                .with_kind(ErrorKind::State),
         })?;
         Ok(Some(Point::from_score(score)))
     }
