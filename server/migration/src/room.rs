@@ -4,12 +4,11 @@
 use crate::Task;
 use crate::job::Failure;
 use crate::walk::walk;
-use keyspace::evict::Policy;
 use os::clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
-use store::IMPORT_OVERSHOOT_DIVISOR;
 use store::tracking::Invalidations;
+use store::{AtLimit, import_overshoot_bytes};
 
 /// A target that cannot evict keeps this much free. So there is room for what a failed import cannot give back: one key can
 /// allocate the slots of a database, and the deletion of its keys fills the backlog.
@@ -46,12 +45,11 @@ impl Task<'_> {
         })
     }
 
-    /// Whether the policy lets this node evict any key.
+    /// Whether this node may evict, and has keys that its policy allows.
     pub(crate) fn can_evict(&self) -> bool {
         let settings = self.data.config.settings();
         let has_volatile_keys = || self.data.keyspace.dbs().iter().any(|db| db.expires() > 0);
-        settings.maxmemory_policy != Policy::NoEviction
-            && !settings.import_mode
+        AtLimit::of(self.data, &settings) == AtLimit::Evict
             && (!settings.maxmemory_policy.is_volatile() || has_volatile_keys())
     }
 
@@ -62,8 +60,9 @@ impl Task<'_> {
         let settings = self.data.settings();
         let is_volatile = settings.maxmemory_policy.is_volatile();
         // A new node has no keys with an expiry time, but can evict the imported ones in place of a reserve.
-        let brings_reserve =
-            is_volatile && !settings.import_mode && announced.volatile_bytes >= announced.bytes / 2;
+        let brings_reserve = is_volatile
+            && AtLimit::of(self.data, &settings) == AtLimit::Evict
+            && announced.volatile_bytes >= announced.bytes / 2;
         if announced.bytes == 0 || !has_limit || !(self.can_evict() || brings_reserve) {
             return Ok(());
         }
@@ -86,7 +85,7 @@ impl Task<'_> {
         let (settings, routing) = (self.data.settings(), self.cluster.routing());
         let is_volatile = settings.maxmemory_policy.is_volatile();
         // Imported keys are evicted for the overshoot after the handover.
-        let overshoot_bytes = (settings.maxmemory_bytes / IMPORT_OVERSHOOT_DIVISOR).min(if is_volatile {
+        let overshoot_bytes = import_overshoot_bytes(&settings).min(if is_volatile {
             announced.volatile_bytes
         } else {
             u64::MAX

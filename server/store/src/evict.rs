@@ -3,11 +3,11 @@
 use crate::effects::Effects;
 use crate::removed::RemovalReason;
 use crate::tracking::Invalidations;
-use crate::{Dataset, headroom};
+use crate::{AtLimit, Dataset, headroom, import_overshoot_bytes};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::access::{self, LfuKnobs};
-use keyspace::evict::{Evictor, Knobs, NoVictim, Policy, Victim};
+use keyspace::evict::{Evictor, Knobs, NoVictim, Victim};
 use keyspace::lock_order::Level;
 use parking_lot::Mutex;
 use stats::latency::Event;
@@ -66,9 +66,6 @@ impl AccessClock {
         }
     }
 }
-
-/// The hidden keys of a migration cannot be evicted. If no others are left, an import may exceed `maxmemory` by this part of it.
-pub const IMPORT_OVERSHOOT_DIVISOR: u64 = 16;
 
 /// So many IO threads can evict at the same time.
 const EVICTORS: usize = 32;
@@ -183,20 +180,16 @@ enum EvictResult {
     Failed,
 }
 
-/// Whether keys may be evicted. If not, commands are not refused for lack of memory either.
-fn may_evict(data: &Dataset, settings: &Settings) -> bool {
-    let leaves_it_to_master = data.history.is_replica() && settings.replica_ignore_maxmemory;
-    !leaves_it_to_master
-        && !data.loading.is_alone()
-        && !data.are_writes_paused()
-        && data.eviction.reprieves.load(Relaxed) == 0
+/// Returns what to do at this moment. A pause or a [`Reprieve`] postpones both evictions and refusals.
+fn at_limit_now(data: &Dataset, settings: &Settings) -> AtLimit {
+    let is_postponed = data.are_writes_paused() || data.eviction.reprieves.load(Relaxed) > 0;
+    if is_postponed { AtLimit::Exempt } else { AtLimit::of(data, settings) }
 }
 
-/// Whether memory is over the limit, and the policy allows no eviction.
+/// Whether memory is over the limit, and commands that need more must fail.
 pub fn is_full(data: &Dataset, settings: &Settings) -> bool {
-    (settings.maxmemory_policy == Policy::NoEviction || settings.import_mode)
+    at_limit_now(data, settings) == AtLimit::Refuse
         && (1..data.certainly_counted_bytes()).contains(&settings.maxmemory_bytes)
-        && may_evict(data, settings)
 }
 
 /// Evicts keys until memory is below the limit. Returns false if a command that needs memory must fail with
@@ -221,10 +214,11 @@ pub(crate) fn make_room(
         }
         return true;
     }
-    if !may_evict(data, settings) {
+    let at_limit = at_limit_now(data, settings);
+    if at_limit == AtLimit::Exempt {
         return true;
     }
-    let room = free(data, settings, now_ms, changes);
+    let room = free(data, settings, at_limit, now_ms, changes);
     data.eviction.note(!matches!(room, EvictResult::Enough));
     data.eviction.set_unfinished(matches!(room, EvictResult::InProgress));
     if matches!(room, EvictResult::Enough) {
@@ -234,14 +228,17 @@ pub(crate) fn make_room(
 }
 
 #[cold]
-fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalidations) -> EvictResult {
+fn free(
+    data: &Dataset,
+    settings: &Settings,
+    at_limit: AtLimit,
+    now_ms: i64,
+    changes: &mut Invalidations,
+) -> EvictResult {
     let excess_bytes = || data.certainly_counted_bytes().saturating_sub(settings.maxmemory_bytes);
     let wanted_bytes = excess_bytes();
     if wanted_bytes == 0 {
         return EvictResult::Enough;
-    }
-    if settings.import_mode && !data.history.is_replica() {
-        return EvictResult::Failed;
     }
     os::clock::note_wait();
     let started = os::clock::monotonic();
@@ -249,7 +246,7 @@ fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalida
     if await_flush(data, started, slice) {
         return if excess_bytes() == 0 { EvictResult::Enough } else { EvictResult::InProgress };
     }
-    if settings.maxmemory_policy == Policy::NoEviction {
+    if at_limit == AtLimit::Refuse {
         return EvictResult::Failed;
     }
     data.limits.note_eviction(wanted_bytes);
@@ -257,7 +254,7 @@ fn free(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalida
     let micros = started.elapsed().as_micros() as u64;
     data.stats.latency.note(settings.latency_monitor_threshold_ms, Event::EvictionCycle, micros);
     // Hidden keys are soon deleted or can be evicted. An import fails well before the writes of clients do.
-    let is_tolerated = || excess_bytes() <= 2 * (settings.maxmemory_bytes / IMPORT_OVERSHOOT_DIVISOR);
+    let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
         EvictResult::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => EvictResult::InProgress,
         room => room,
@@ -275,8 +272,7 @@ pub(crate) fn evict_down_to(
     now_ms: i64,
     changes: &mut Invalidations,
 ) {
-    let is_importing = settings.import_mode && !data.history.is_replica();
-    if may_evict(data, settings) && !is_importing && !crate::lazyfree::is_flushing() {
+    if at_limit_now(data, settings) == AtLimit::Evict && !crate::lazyfree::is_flushing() {
         let excess_bytes = || data.counted_bytes().saturating_sub(limit_bytes);
         data.limits.note_eviction(excess_bytes());
         evict(data, settings, excess_bytes, now_ms, os::clock::monotonic(), changes);

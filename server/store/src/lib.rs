@@ -2,6 +2,7 @@
 //! wait for keys, and subscribers of keyspace notifications.
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
+mod at_limit;
 mod budget;
 mod throttle;
 mod busy;
@@ -29,10 +30,11 @@ pub mod tracking;
 mod waiters;
 mod watch;
 
+pub use at_limit::{AtLimit, import_overshoot_bytes};
 pub use busy::SlowRun;
 pub use commits::{Commits, EVERYTHING, Fate};
 pub use effects::{Effects, Publication};
-pub use evict::{AccessClock, IMPORT_OVERSHOOT_DIVISOR, Reprieve, is_full};
+pub use evict::{AccessClock, Reprieve, is_full};
 pub use expire::Cycles;
 pub use history::{Files, History, Position};
 pub use imports::{SlotImports, encode_syncslots};

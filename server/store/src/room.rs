@@ -2,9 +2,8 @@
 
 use crate::memory_policy::URGENT_PERCENT;
 use crate::tracking::Invalidations;
-use crate::{Dataset, evict, headroom};
+use crate::{AtLimit, Dataset, evict, headroom};
 use config::Settings;
-use keyspace::evict::Policy;
 use os::clock;
 
 /// Large values can be written faster than small ones are evicted. So if used memory exceeds the ceiling by this fraction, a
@@ -33,7 +32,7 @@ fn make_room_near_limit(
     }
     let has_room = evict::make_room(data, settings, now_ms, changes);
     if let Some(ceiling_bytes) =
-        data.limits.ceiling_bytes().filter(|_| settings.maxmemory_policy != Policy::NoEviction)
+        data.limits.ceiling_bytes().filter(|_| AtLimit::of(data, settings) == AtLimit::Evict)
     {
         let used_bytes = evict_for_ceiling(data, settings, ceiling_bytes, now_ms, changes);
         let limit_bytes = match settings.maxmemory_bytes {

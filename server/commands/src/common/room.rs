@@ -2,9 +2,9 @@
 //! copy a value to a million places in a document.
 
 use super::prelude::*;
-use keyspace::evict::Policy;
 use node::Server;
 use os::limits;
+use store::AtLimit;
 
 const NO_ROOM: ReplyError = ReplyError::of(ErrorKind::Memory, "ERR Insufficient memory to create the value");
 
@@ -49,8 +49,9 @@ impl<'a> Room<'a> {
             return Ok(());
         }
         let (settings, data) = (self.server.settings(), &self.server.data);
-        let exceeds_maxmemory = match settings.maxmemory_policy {
-            Policy::NoEviction => data.lacks_room_for(bytes),
+        let exceeds_maxmemory = match AtLimit::of(data, &settings) {
+            AtLimit::Exempt if !self.must_obey => false,
+            AtLimit::Refuse => data.lacks_room_for(bytes),
             // The next commands evict other keys. Those of one transaction or script do not, so their sum has a limit too.
             _ => (1..bytes.max(bytes.midpoint(data.counted_bytes()))).contains(&settings.maxmemory_bytes),
         };

@@ -127,7 +127,7 @@ impl MemoryMonitor<'_> {
             is_written: self.is_written,
             is_loading: data.loading.get() != Loading::No,
             is_replica: data.is_replica(),
-            never_evicts: data.is_replica() && settings.replica_ignore_maxmemory || data.loading.is_alone(),
+            at_limit: store::AtLimit::of(data, settings),
             is_eviction_unfinished: data.eviction.is_unfinished(),
             is_outgrown: data.limits.is_outgrown(),
             is_purged: false,

@@ -18,10 +18,10 @@ mod simulation;
 
 pub use passes::{Help, Pace, URGENT_PERCENT};
 
+use crate::AtLimit;
 use ceiling::{GroupMemory, Pressure, TIGHT_PERCENT, percent_of};
 use config::Settings;
 use growth::GrowthLimit;
-use keyspace::evict;
 use passes::{Schedule, Usage};
 use purges::Purges;
 use std::time::Duration;
@@ -77,8 +77,7 @@ pub struct Sample {
     pub is_written: bool,
     pub is_loading: bool,
     pub is_replica: bool,
-    /// The master evicts for this node, or the dataset is being loaded.
-    pub never_evicts: bool,
+    pub at_limit: AtLimit,
     /// `maxmemory` was lowered, or the time of a command was not enough to evict.
     pub is_eviction_unfinished: bool,
     /// Writes wait, because a command has found the process beyond [`Plan::resident_limit_bytes`].
@@ -263,7 +262,7 @@ impl Policy {
         let used_bytes = sample.groups().next().map(|group| group.used_bytes);
         self.overfull_used_bytes =
             self.overfull_used_bytes.or(used_bytes).filter(|_| pressure == Pressure::Overfull);
-        let may_evict = settings.maxmemory_policy != evict::Policy::NoEviction && !sample.never_evicts;
+        let may_evict = sample.at_limit == AtLimit::Evict;
         let for_keys = sample
             .groups()
             .map(|group| group.ceiling_bytes(self.key_ceiling_bytes, self.overfull_used_bytes))
@@ -293,7 +292,7 @@ fn interval(sample: &Sample, usage: Usage, settings: &Settings) -> Duration {
     let is_near = (1..2 * usage.resident_bytes()).contains(&settings.maxmemory_bytes)
         || sample.groups().any(|group| group.is_half_full());
     // Each command interrupts the eviction of the `memory` thread until the next sample.
-    let is_evicting = sample.is_eviction_unfinished && !sample.never_evicts;
+    let is_evicting = sample.is_eviction_unfinished && sample.at_limit == AtLimit::Evict;
     // A snapshot can grow while writes wait for it, or with the first write of a burst.
     if is_evicting
         || sample.is_outgrown

@@ -74,6 +74,7 @@ impl Node {
             },
             is_written: self.is_written,
             is_purged,
+            at_limit: AtLimit::Evict,
             ..Sample::default()
         }
     }
@@ -160,7 +161,6 @@ impl Node {
 fn run(seed: u64) -> [usize; 4] {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut settings = Settings::from_values(&Values::default());
-    settings.maxmemory_policy = evict::Policy::AllkeysLru;
     settings.maxmemory_bytes = LIMIT_BYTES / 100 * [0, 50, 75][rng.usize(..3)];
     let (mut node, mut seen, mut has_had_gaps) = (Node::default(), [0; 4], false);
     let mut policy = Policy::new(&node.sample(false));
@@ -207,7 +207,7 @@ fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
         Decision::Plan(plan) => (plan.snapshot_limit_bytes, plan.gives_up_snapshot),
         Decision::Purge => panic!("there is no waste"),
     };
-    let full = Sample { snapshot_bytes: Some(11 * MB), ..Sample::default() };
+    let full = Sample { snapshot_bytes: Some(11 * MB), at_limit: AtLimit::Evict, ..Sample::default() };
     assert_eq!(plan(&full), (Some(10 * MB), false));
     assert_eq!(plan(&Sample { is_replica: true, ..full.clone() }), (Some(10 * MB), true));
     assert_eq!(plan(&Sample { is_snapshot_given_up: true, ..full }), (None, false));
@@ -216,7 +216,12 @@ fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
 #[test]
 fn a_snapshot_that_shrinks_is_not_given_up_if_its_memory_stays_resident() {
     let (settings, mut limits) = (Settings::from_values(&Values::default()), WorkLimits::default());
-    let mut sample = Sample { machine_bytes: 1000 * MB, resident_bytes: 945 * MB, ..Sample::default() };
+    let mut sample = Sample {
+        machine_bytes: 1000 * MB,
+        resident_bytes: 945 * MB,
+        at_limit: AtLimit::Evict,
+        ..Sample::default()
+    };
     for snapshot_mb in (100..200).rev() {
         let mut plan = Plan::default();
         (sample.now_ms, sample.snapshot_bytes) = (sample.now_ms + 100, Some(snapshot_mb * MB));
@@ -235,6 +240,7 @@ fn a_link_of_the_bus_may_use_the_room_that_the_keys_leave() {
             used_bytes,
             resident_bytes: used_bytes,
             bus_bytes,
+            at_limit: AtLimit::Evict,
             ..Sample::default()
         };
         let Decision::Plan(plan) = Policy::new(&sample).decide(&sample, &settings) else {

@@ -1,0 +1,64 @@
+//! Decides whether this node may evict keys.
+
+use crate::Dataset;
+use config::Settings;
+use keyspace::evict::Policy;
+
+/// What a node does when its memory reaches the limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum AtLimit {
+    Evict,
+    /// Commands that need memory fail.
+    #[default]
+    Refuse,
+    /// Nothing: its master keeps the limit, or it is loading its dataset.
+    Exempt,
+}
+
+impl AtLimit {
+    pub fn of(data: &Dataset, settings: &Settings) -> AtLimit {
+        AtLimit::decide(settings, data.is_replica(), data.loading.is_alone())
+    }
+
+    fn decide(settings: &Settings, is_replica: bool, is_loading: bool) -> AtLimit {
+        if is_loading || is_replica && settings.replica_ignore_maxmemory {
+            AtLimit::Exempt
+        } else if settings.maxmemory_policy == Policy::NoEviction || settings.import_mode && !is_replica {
+            AtLimit::Refuse
+        } else {
+            AtLimit::Evict
+        }
+    }
+}
+
+/// Returns how far the import of slots may exceed `maxmemory`, if only its own keys are left. They are hidden, and cannot be evicted.
+pub fn import_overshoot_bytes(settings: &Settings) -> u64 {
+    settings.maxmemory_bytes / 16
+}
+
+#[cfg(test)]
+mod tests {
+    use super::AtLimit::{Evict, Exempt, Refuse};
+    use super::*;
+
+    #[test]
+    fn policy_role_and_import_mode_decide() {
+        let mut settings = Settings::from_values(&config::Values::default());
+        for (policy, import_mode, on_master, on_replica_with_limit) in [
+            (Policy::AllkeysLru, false, Evict, Evict),
+            (Policy::AllkeysLru, true, Refuse, Evict),
+            (Policy::NoEviction, false, Refuse, Refuse),
+            (Policy::NoEviction, true, Refuse, Refuse),
+        ] {
+            (settings.maxmemory_policy, settings.import_mode) = (policy, import_mode);
+            for (ignores_limit, on_replica) in [(false, on_replica_with_limit), (true, Exempt)] {
+                settings.replica_ignore_maxmemory = ignores_limit;
+                let by_role = |is_loading| {
+                    [false, true].map(|is_replica| AtLimit::decide(&settings, is_replica, is_loading))
+                };
+                assert_eq!(by_role(false), [on_master, on_replica]);
+                assert_eq!(by_role(true), [Exempt; 2]);
+            }
+        }
+    }
+}
