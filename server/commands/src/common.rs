@@ -4,6 +4,7 @@
 pub mod digest;
 pub mod expiry;
 pub mod help;
+pub mod portable;
 pub mod room;
 pub mod row;
 pub mod type_commands;

@@ -2,6 +2,7 @@
 //!
 //! With BY or GET, it reads keys whose names depend on the elements. This requires exclusive access.
 
+use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
 use crate::common::room::Room;
 use crate::common::store_result;
@@ -319,15 +320,21 @@ fn by_number(
     texts: &Texts,
     options: &Options<'_>,
     wanted: Range<usize>,
+    has_unusual_weight: &mut bool,
 ) -> Result<Vec<usize>, ReplyError> {
+    let is_logged = options.store.is_some() && cx.keys.effects.logged;
+    let mut parse = |text: &[u8]| {
+        *has_unusual_weight |= is_logged && is_unusual_number(text);
+        parse_double_weight(text)
+    };
     let mut weights = Vec::with_capacity(texts.len());
     for i in 0..texts.len() {
         let text = texts.get(i);
         let weight = match &options.by {
-            None => parse_double_weight(text),
+            None => parse(text),
             Some(pattern) => {
                 pattern.prefetch(cx, texts, i);
-                pattern.look_up(cx, options, text, |value, _| value.map_or(Some(0.0), parse_double_weight))
+                pattern.look_up(cx, options, text, |value, _| value.map_or(Some(0.0), &mut parse))
             }
         };
         weights.push((ordered_bits(weight.ok_or(NOT_NUMBERS)?), i));
@@ -407,17 +414,21 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     let texts = elements(cx, key, &options)?;
     let is_cut = options.unsorted && cx.keys.held(key).is_some_and(|entry| entry.type_of() != Type::Set);
     let wanted = if is_cut { 0..texts.len() } else { options.wanted(texts.len()) };
+    let mut has_unusual_weight = false;
     let order: Vec<usize> = if options.unsorted {
         wanted.collect()
     } else if options.alpha {
         by_text(cx, &texts, &options, wanted)
     } else {
-        by_number(cx, &texts, &options, wanted)?
+        by_number(cx, &texts, &options, wanted, &mut has_unusual_weight)?
     };
     let sorted = order.iter().map(|&i| texts.get(i));
     match options.store {
         Some(to) => store(cx, to, sorted, &options)?,
         None => reply(cx, sorted, &options),
+    }
+    if let Some(to) = options.store.filter(|_| has_unusual_weight) {
+        log_contents(cx, to);
     }
     Ok(())
 }

@@ -371,8 +371,8 @@ impl<'r, 'c> Run<'r, 'c> {
             flags: command.spec.flags,
             argv,
             target: Target::Keys,
-            // If the slot is being imported, the client has sent ASKING. Otherwise, the script would not run.
-            asking: in_slot,
+            // If the declared slot is being imported, the client has sent ASKING. Otherwise, the script would not run.
+            asking: in_slot || self.cx.session.is(SessionFlags::ASKING),
             evicted: Default::default(),
             is_out_of_memory: Default::default(),
         };

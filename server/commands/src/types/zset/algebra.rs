@@ -1,5 +1,6 @@
 //! Unions, intersections and differences of sorted sets. Plain sets are accepted too.
 
+use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
 use crate::common::{at_least, element, score, store_result};
 use crate::types::source::{Source, subtract};
@@ -280,8 +281,8 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str
         zset.push(&member, score, limits);
     }
     store_result(cx, to, zset, event);
-    if query.names_count {
-        super::log_contents(cx, to);
+    if query.names_count || args.argv().tail(3 + query.names.len()).iter().any(is_unusual_number) {
+        log_contents(cx, to);
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ pub mod pop;
 pub mod range;
 mod type_commands;
 
+use crate::common::portable::with_decimal_numbers;
 use crate::common::prelude::*;
 use crate::common::score as reply_score;
 use keyspace::types::number::parse_double;
@@ -61,16 +62,19 @@ impl AddCommand {
 fn zadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let command = AddCommand::parse(args);
+    let (argv, first) = (args.argv(), args.position());
     let pairs = args.pairs().filter(|pairs| pairs.len() > 0).ok_or(ReplyError::SYNTAX)?;
     command.check(pairs.len())?;
-    add(cx, key, &command, scored(pairs)?)
+    let is_score = |at| at >= first && at % 2 == first % 2;
+    with_decimal_numbers(cx, argv, is_score, |cx| add(cx, key, &command, scored(pairs)?))
 }
 
 fn zincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let key = args.key()?;
+    let (argv, key) = (args.argv(), args.key()?);
     let pairs = args.pairs().ok_or(ReplyError::SYNTAX)?;
     let options = AddOptions { incr: true, ..AddOptions::default() };
-    add(cx, key, &AddCommand { options, changed: false }, scored(pairs)?)
+    let command = AddCommand { options, changed: false };
+    with_decimal_numbers(cx, argv, |at| at == 2, |cx| add(cx, key, &command, scored(pairs)?))
 }
 
 /// Parses pairs of a score and a member. A wrong score fails the command before anything is changed.
@@ -201,32 +205,6 @@ fn zrank(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn zrevrank(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     rank(cx, args, true)
-}
-
-/// Logs the result of a STORE command as DEL and ZADD, for options that some replicas do not know.
-pub(super) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
-    const MEMBERS_PER_COMMAND: usize = 1024;
-    if !cx.keys.effects.logged {
-        return;
-    }
-    let mut commands = Vec::new();
-    if let Some(zset) = cx.keys.held_typed::<ZSetValue>(key) {
-        let (mut members, mut text) = (zset.iter().peekable(), Vec::new());
-        while members.peek().is_some() {
-            let mut pairs = protocol::ArgVec::default();
-            for (member, score) in members.by_ref().take(MEMBERS_PER_COMMAND) {
-                text.clear();
-                keyspace::types::number::append_double(&mut text, score);
-                pairs.push(&text);
-                pairs.push(member.text(&mut itoa::Buffer::new()));
-            }
-            commands.push(pairs);
-        }
-    }
-    cx.keys.effects.rewrite(cx.keys.db, &[b"DEL", key]);
-    for pairs in commands {
-        cx.keys.effects.rewrite_with(cx.keys.db, &[b"ZADD", key], pairs.as_argv());
-    }
 }
 
 pub const COMMANDS: &[CommandSpec] = &[

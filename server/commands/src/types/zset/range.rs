@@ -1,5 +1,6 @@
 //! Sorted set commands for ranges by rank, score or member.
 
+use crate::common::portable::{is_unusual_number, log_contents, with_decimal_numbers};
 use crate::common::prelude::*;
 use crate::common::{element, score, store_result};
 use keyspace::types::list::index_range;
@@ -204,6 +205,9 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     store_result(cx, to, result, "zrangestore");
+    if matches!(query.bounds, Bounds::Score(_)) && args.argv().tail(3).iter().any(is_unusual_number) {
+        log_contents(cx, to);
+    }
     Ok(())
 }
 
@@ -247,7 +251,7 @@ fn zremrangebyrank(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn zremrangebyscore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    remove(cx, args, By::Score, "zremrangebyscore")
+    with_decimal_numbers(cx, args.argv(), |at| at >= 2, |cx| remove(cx, args, By::Score, "zremrangebyscore"))
 }
 
 fn zremrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -3,6 +3,7 @@
 mod partial_sort;
 pub mod search;
 
+use crate::common::portable::with_decimal_numbers;
 use crate::common::prelude::*;
 use crate::types::zset::{self, AddCommand};
 use keyspace::types::geo::Point;
@@ -69,11 +70,13 @@ fn geoadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !args.left().is_multiple_of(3) || is_contradictory || args.is_empty() {
         return Err(ReplyError::SYNTAX);
     }
+    let first = args.position();
     let mut elements = Vec::with_capacity(args.left() / 3);
     while !args.is_empty() {
         elements.push((point(args)?.score(), args.bytes()?));
     }
-    zset::add(cx, key, &command, elements)
+    let is_coordinate = |at| at >= first && (at - first) % 3 < 2;
+    with_decimal_numbers(cx, args.argv(), is_coordinate, |cx| zset::add(cx, key, &command, elements))
 }
 
 fn geodist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

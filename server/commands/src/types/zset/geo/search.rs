@@ -2,9 +2,9 @@
 
 use super::partial_sort::sort_front;
 use super::{point, reply_distance, reply_point, unit_meters};
+use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
 use crate::common::{element, store_result};
-use crate::types::zset::log_contents;
 use command_table::KeyFlags;
 use keyspace::listpack::Element;
 use keyspace::types::geo::{Area, Point, Polygon, Shape};
@@ -318,7 +318,7 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: Form) -> HandlerResult {
     }
     let event = if matches!(form, Form::Search { .. }) { "geosearchstore" } else { "georadiusstore" };
     store_result(cx, target, result, event);
-    if query.is_polygon() {
+    if query.is_polygon() || args.argv().tail(2).iter().any(is_unusual_number) {
         log_contents(cx, target);
     }
     Ok(())

@@ -1,0 +1,64 @@
+//! Logs a write in another form, if some stock replicas would refuse the command as it was sent.
+
+use super::prelude::*;
+use keyspace::types::number::{append_double, parse_double_bound};
+use protocol::request::{Limits, Progress, Step};
+use protocol::{ArgVec, Argv};
+
+/// Whether a text is a number, or the bound of a range, that only the servers which use `strtod` accept: it is hexadecimal or empty, or
+/// has white space or a zero byte.
+pub fn is_unusual_number(text: &[u8]) -> bool {
+    unusual_number(text).is_some()
+}
+
+fn unusual_number(text: &[u8]) -> Option<f64> {
+    let number = text.strip_prefix(b"(").unwrap_or(text);
+    let is_unusual = number.is_empty() || number.iter().any(|&byte| matches!(byte, 0..=b' ' | b'x' | b'X'));
+    is_unusual.then(|| parse_double_bound(number))?
+}
+
+/// Runs `write`. If it changes something, the numbers at these positions of the command are logged as decimal ones.
+#[inline]
+pub fn with_decimal_numbers(
+    cx: &mut Cx<'_>,
+    argv: Argv<'_>,
+    is_number: impl Fn(usize) -> bool,
+    write: impl FnOnce(&mut Cx<'_>) -> HandlerResult,
+) -> HandlerResult {
+    let changes_before = cx.keys.effects.dirty;
+    write(cx)?;
+    let number_at = |at| is_number(at).then(|| unusual_number(argv.get(at)))?;
+    let effects = &mut *cx.keys.effects;
+    if effects.logged && effects.dirty > changes_before && (2..argv.len()).any(|at| number_at(at).is_some()) {
+        let mut words = ArgVec::default();
+        for (at, word) in argv.iter().enumerate() {
+            let decimal = number_at(at).map(|number| {
+                let mut text = word[..usize::from(word.starts_with(b"("))].to_vec();
+                append_double(&mut text, number);
+                text
+            });
+            words.push(decimal.as_deref().unwrap_or(word));
+        }
+        effects.rewrite_from(cx.keys.db, words.as_argv().iter());
+    }
+    Ok(())
+}
+
+/// Logs a command that has replaced a key as DEL, and the commands that create the new value.
+pub fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
+    const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
+    if !cx.keys.effects.logged {
+        return;
+    }
+    let mut commands = Vec::new();
+    if let Some(entry) = cx.keys.held(key) {
+        persistence::rebuild::entry(&mut commands, entry);
+    }
+    cx.keys.effects.rewrite(cx.keys.db, &[b"DEL", key]);
+    let (mut rest, mut progress) = (&commands[..], Progress::default());
+    while let Ok(Step::Command { consumed }) = progress.advance(rest, &LIMITS) {
+        cx.keys.effects.rewrite_from(cx.keys.db, Argv::new(rest, &progress.ranges).iter());
+        rest = &rest[consumed..];
+        progress.reset();
+    }
+}
