@@ -73,6 +73,9 @@ pub struct Aof {
     pub last_rewrite_failed: AtomicBool,
     /// The earliest time at which a failed rewrite is repeated, by the steady clock.
     retry_at_ms: AtomicI64,
+    /// The number of writes by the own clients of a replica, which are not in the log, and how many of them the base has.
+    unlogged_writes: AtomicU64,
+    unlogged_in_base: AtomicU64,
     pub rewrites: AtomicU64,
     /// The total size of the AOF after the last rewrite.
     pub base_bytes: AtomicU64,
@@ -114,6 +117,8 @@ impl Aof {
             waits_for_base: Default::default(),
             last_rewrite_failed: Default::default(),
             retry_at_ms: Default::default(),
+            unlogged_writes: AtomicU64::new(0),
+            unlogged_in_base: AtomicU64::new(0),
             rewrites: Default::default(),
             base_bytes: Default::default(),
             current_bytes: Default::default(),

@@ -394,8 +394,13 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
     if !effects.tracked.is_empty() {
         server.data.tracking.tell(&server.mailboxes, &mut effects.tracked, cx.session, pushes);
     }
-    if effects.dirty > 0 && server.data.indexes.is_any() {
-        await_indexes(cx);
+    if effects.dirty > 0 {
+        if cx.batch.role_is_replica && !cx.session.must_obey() {
+            server.disk.aof.note_unlogged_write();
+        }
+        if server.data.indexes.is_any() {
+            await_indexes(cx);
+        }
     }
 }
 

@@ -36,6 +36,7 @@ pub enum Rewrite {
 struct Base {
     is_rdb: bool,
     checksum: AofChecksum,
+    unlogged_writes: u64,
 }
 
 impl Aof {
@@ -46,6 +47,17 @@ impl Aof {
         let Some(number) = self.rewrite.request(phase) else { return Rewrite::UnderWay };
         self.snapshots.submit(move |disk| disk.aof.run_rewrite(number));
         if phase == Phase::Scheduled { Rewrite::Scheduled } else { Rewrite::Started }
+    }
+
+    /// Counts a write of a replica's own client. It has no replication offset, so only a rewrite can store it.
+    pub fn note_unlogged_write(&self) {
+        self.unlogged_writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether there have been [such writes](Aof::note_unlogged_write) since the base was made.
+    pub fn lacks_writes(&self) -> bool {
+        self.unlogged_writes.load(Ordering::Relaxed) > self.unlogged_in_base.load(Ordering::Relaxed)
+            && self.is_open()
     }
 
     /// Performs rewrite `number` and records its result. Runs on the `snapshot` thread.
@@ -200,6 +212,7 @@ impl Aof {
         let size = files.filter_map(|info| storage.size(&names.path(&info.name)).ok().flatten()).sum();
         self.base_bytes.store(size, Ordering::Relaxed);
         self.current_bytes.store(size, Ordering::Relaxed);
+        self.unlogged_in_base.store(base.unlogged_writes, Ordering::Relaxed);
         core.replaces_failed = false;
         self.mark.advance(&core.writer);
         self.write_bell.ring();
@@ -212,6 +225,7 @@ impl Aof {
     /// Writes the dataset to a temporary base, while new writes go to a new increment.
     fn write_base(&self, number: u64) -> io::Result<Base> {
         let format = SnapshotFormat::aof_base(&self.data.settings());
+        let unlogged_writes = self.unlogged_writes.load(Ordering::Relaxed);
         let begin = |_: &mut session::Exclusive<'_>| {
             let (idle, mut locked) = self.lock_idle();
             let core = self.rewritten(&mut locked, number)?;
@@ -239,7 +253,7 @@ impl Aof {
         base.inner.file.sync()?;
         let name = aof_names(&self.data.settings()).temporary_base();
         log::notice(&format!("Successfully created the temporary AOF base file {name}"));
-        Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum })
+        Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
     }
 
     /// Removes the files of a failed rewrite. If the AOF has no other base and was switched off or has failed,
@@ -346,12 +360,13 @@ impl Aof {
     }
 
     /// Starts a rewrite if the AOF has grown by `auto-aof-rewrite-percentage`, or if `appendonly` is on, but
-    /// there is no working AOF with a base. A failed rewrite or a full sync can be the reason.
+    /// there is no working AOF with a base. A failed rewrite or a full sync can be the reason. Also starts one after
+    /// the promotion of a replica whose AOF [lacks writes](Aof::lacks_writes).
     pub(crate) fn cron(&self, settings: &Settings) {
         let is_rewriting = self.rewrite.phase().is_some();
         let lacks_base = !self.is_open() || self.waits_for_base.load(Ordering::Relaxed) || self.has_failed();
         if settings.appendonly
-            && lacks_base
+            && (lacks_base || self.lacks_writes() && !self.data.is_replica())
             && !is_rewriting
             && clock::steady_ms() >= self.retry_at_ms.load(Ordering::Relaxed)
             && !self.data.is_incomplete()

@@ -60,6 +60,7 @@ impl Attempt<'_> {
             return false;
         }
         if !self.how.force {
+            self.store_unlogged_writes();
             self.wait_for_first_aof_base();
         }
         // If nothing is saved, the results of slow scripts do not matter.
@@ -95,6 +96,23 @@ impl Attempt<'_> {
         self.server.data.loading.get() == Loading::No
             && !self.server.data.is_incomplete()
             && self.server.sentinel.is_none()
+    }
+
+    /// Rewrites an AOF that lacks the writes of a replica's own clients, for at most `shutdown-timeout`.
+    fn store_unlogged_writes(&self) {
+        let (server, aof) = (self.server, &self.server.disk.aof);
+        if self.how.now || !aof.lacks_writes() || !self.has_whole_dataset() || server.data.busy.is_any() {
+            return;
+        }
+        log::notice("Rewriting the AOF before shutting down, because clients have written to this replica.");
+        let deadline_ms = clock::steady_ms() + server.settings().shutdown_timeout_seconds as i64 * 1000;
+        let wait = || wait_while(deadline_ms, || aof.is_rewriting() || aof.is_scheduled(&server.settings()));
+        // A running rewrite may have begun before the last write.
+        wait();
+        if aof.lacks_writes() {
+            aof.ask_for_rewrite(false);
+            wait();
+        }
     }
 
     /// Gives the first rewrite of the AOF a moment to end, because it prevents the shutdown. Each full sync starts one.
