@@ -6,7 +6,7 @@ use protocol::reply::command_len;
 
 use crate::aof::commands::command;
 use crate::pieces::Pieces;
-use crate::rdb::{Dialect, Features, Fork, dump_as};
+use crate::rdb::{Dialect, Features, Fork, depends_on_reader, dump_as};
 use crate::rebuild;
 
 /// A longer string is sent in pieces of this size.
@@ -40,6 +40,10 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
         (ValueRef::Int(n), _) => set(n.to_string().as_bytes()),
         (ValueRef::Bytes(bytes), _) => set(bytes),
         (_, Some(Object::String(string))) => set(&string.to_bytes()),
+        _ if depends_on_reader(&value) => {
+            command(out, &[b"DEL", key]);
+            rebuild::entry(out, entry);
+        }
         _ => {
             let dialect = Dialect::Redis72.or_newer(Features::of(&value), Fork::Valkey);
             let payload = dump_as(value, dialect, false);

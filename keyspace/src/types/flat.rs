@@ -72,6 +72,11 @@ impl<const PARTS: usize> Flat<PARTS> {
         Flat { bytes: fitted.into() }
     }
 
+    /// See [`listpack::is_ambiguous`].
+    pub fn has_ambiguous_element(&self) -> bool {
+        self.bytes.len() > listpack::AMBIGUOUS_LEN_MIN && self.iter().flatten().any(listpack::is_ambiguous)
+    }
+
     pub fn to_listpack(&self) -> Listpack {
         let mut builder = listpack::Builder::with_capacity(self.max_listpack_bytes());
         for record in self.iter() {

@@ -684,9 +684,65 @@ fn backlen_len(encoded_len: usize) -> usize {
     }
 }
 
-/// Whether Redis 7 and the newer servers expect different backlens in an entry of this size.
-pub fn is_ambiguous(entry_len: usize) -> bool {
-    (2..=4).map(|bytes| (1 << (7 * bytes)) - 1).any(|limit| entry_len == limit + backlen_len(limit))
+/// The length of the shortest [ambiguous](is_ambiguous) element.
+pub const AMBIGUOUS_LEN_MIN: usize = 16_378;
+
+/// Whether servers disagree about the backlen of an element. With its head, such a one has 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes.
+pub fn is_ambiguous(element: Element<'_>) -> bool {
+    matches!(element, Element::Bytes(text) if is_ambiguous_len(Encoded::of_bytes(text).encoded_len()))
+}
+
+fn is_ambiguous_len(encoded_len: usize) -> bool {
+    matches!(encoded_len, 16_383 | 2_097_151 | 268_435_455)
+}
+
+/// The form of the backlens of [ambiguous](is_ambiguous) elements.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Backlens {
+    /// With a leading zero, as in a [`Listpack`].
+    Long,
+    /// Since Redis 8.8 and Valkey 9.1.
+    Short,
+}
+
+impl Backlens {
+    /// Returns the form in the untrusted bytes of a listpack, if it has an ambiguous element.
+    pub fn of(bytes: &[u8]) -> Option<Backlens> {
+        let mut rest = bytes.get(HEADER_LEN..)?;
+        while rest.len() > 1 {
+            let len = encoded_len(rest)?;
+            if is_ambiguous_len(len) {
+                return Some(if *rest.get(len)? == 0 { Backlens::Long } else { Backlens::Short });
+            }
+            rest = rest.get(len + backlen_len(len)..)?;
+        }
+        None
+    }
+}
+
+impl Listpack {
+    pub fn has_ambiguous_element(&self) -> bool {
+        self.byte_len() > AMBIGUOUS_LEN_MIN && self.iter().any(is_ambiguous)
+    }
+
+    /// Like [`Listpack::as_bytes`], in either form.
+    pub fn to_bytes_with(&self, backlens: Backlens) -> Cow<'_, [u8]> {
+        if backlens == Backlens::Long || !self.has_ambiguous_element() {
+            return Cow::Borrowed(&self.bytes);
+        }
+        let (mut out, mut at) = (self.bytes[..HEADER_LEN].to_vec(), HEADER_LEN);
+        while self.bytes[at] != END {
+            let (len, start) = (decode(&self.bytes, at).1, out.len());
+            let end = at + len + backlen_len(len);
+            out.extend_from_slice(&self.bytes[at..end - usize::from(is_ambiguous_len(len))]);
+            write_backlen(&mut out[start + len..], len);
+            at = end;
+        }
+        out.push(END);
+        let total = out.len() as u32;
+        out[..4].copy_from_slice(&total.to_le_bytes());
+        Cow::Owned(out)
+    }
 }
 
 /// Writes a backlen to `out`, which has the right length.

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use protocol::Module;
 
 use crate::index_catalog::{Catalog, Kind};
-use crate::rdb::{Dialect, Feature, Fork, LoadedEntry, Unsupported, Value, library};
+use crate::rdb::{Backlens, Dialect, Feature, Fork, LoadedEntry, Unsupported, Value, library};
 
 /// The number of keys of one unsupported type that are listed.
 const LISTED_KEYS: usize = 10;
@@ -25,6 +25,8 @@ pub(super) struct Obstacles {
     features: Vec<(&'static Feature, Vec<u8>)>,
     /// The first function library that Redis cannot load.
     valkey_library: Option<Vec<u8>>,
+    /// The first stream that has no encoding for all servers.
+    ambiguous_stream: Option<Vec<u8>>,
     /// The search indexes of Balas.
     indexes: Catalog,
 }
@@ -36,6 +38,9 @@ impl Obstacles {
             && !self.module_keys.iter().any(|(known, _)| *known == module)
         {
             self.module_keys.push((module, entry.key.clone()));
+        }
+        if matches!(object, keyspace::Object::Stream(stream) if stream.has_ambiguous_element()) {
+            self.ambiguous_stream.get_or_insert_with(|| entry.key.clone());
         }
         let Some(feature) = Feature::of_object(object) else { return };
         if !self.features.iter().any(|(known, _)| (known.of, known.what) == (feature.of, feature.what)) {
@@ -74,7 +79,8 @@ impl Obstacles {
     }
 
     /// Prints a line for Balas and for each stock server. `written_in` is the dialect of the dump's header.
-    pub fn print(&self, written_in: Dialect, out: &mut dyn Write) -> io::Result<()> {
+    pub fn print(&self, written_in: Dialect, producer: Dialect, out: &mut dyn Write) -> io::Result<()> {
+        let backlens = if producer.reads(written_in) { producer } else { written_in }.backlens();
         writeln!(out, "[move] Balas: {}", if self.balas_can_load() { "yes" } else { "no" })?;
         for (name, (count, keys)) in &self.unsupported {
             for key in keys {
@@ -88,7 +94,7 @@ impl Obstacles {
             writeln!(out, "[move]   the module '{name}' has data outside keys, which is left out")?;
         }
         for dialect in Dialect::ALL {
-            writeln!(out, "[move] {}: {}", dialect.server(), self.verdict(dialect, written_in))?;
+            writeln!(out, "[move] {}: {}", dialect.server(), self.verdict(dialect, written_in, backlens))?;
         }
         for (module, key) in &self.module_keys {
             let (name, key) = (module.name(), key.escape_ascii());
@@ -104,7 +110,7 @@ impl Obstacles {
         Ok(())
     }
 
-    fn verdict(&self, server: Dialect, written_in: Dialect) -> String {
+    fn verdict(&self, server: Dialect, written_in: Dialect, backlens: Backlens) -> String {
         if let Some(name) = self.valkey_library.as_ref().filter(|_| server.fork() != Some(Fork::Valkey)) {
             return format!("no, the function library '{}' uses the global 'server'", name.escape_ascii());
         }
@@ -112,7 +118,8 @@ impl Obstacles {
         if let Some((_, key)) = filter.filter(|_| server.fork() == Some(Fork::Valkey)) {
             return format!("no, the Bloom filter '{}' has the format of Redis", key.escape_ascii());
         }
-        if server.reads(written_in) {
+        let fatal_stream = self.ambiguous_stream.as_ref().filter(|_| server.backlens() != backlens);
+        if server.reads(written_in) && fatal_stream.is_none() {
             let needs_modules =
                 !self.modules.is_empty() || !self.module_keys.is_empty() || self.has_unsupported_module;
             return if needs_modules { "yes, if it has the modules" } else { "yes" }.to_owned();
@@ -124,6 +131,9 @@ impl Obstacles {
             return format!("no, the {}", feature.describe(key.escape_ascii()));
         }
         let mut way = format!("after Balas has saved it with rdb-dialect {}", server.name());
+        if let Some(key) = fatal_stream {
+            way += &format!("; it cannot read the stream '{}' as it is", key.escape_ascii());
+        }
         for (Feature { of, what, .. }, key) in
             self.features.iter().filter(|(feature, _)| !feature.is_in(server))
         {

@@ -55,7 +55,7 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
     match check.run()? {
         Verdict::Valid if mode == RdbMode::Validity => return Ok(EXIT_OK),
         Verdict::Valid => {
-            check.obstacles.print(check.reader.dialect(), check.out)?;
+            check.obstacles.print(check.reader.dialect(), check.reader.producer(), check.out)?;
             return Ok(if check.obstacles.balas_can_load() { EXIT_OK } else { EXIT_FAILURE });
         }
         Verdict::UnknownVersion(version) => explain_version(version, map.as_deref(), check.out)?,

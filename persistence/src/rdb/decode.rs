@@ -88,7 +88,7 @@ pub fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
     let last = match dialect {
         Dialect::Redis88 => kind::ARRAY,
         Dialect::Redis812 => kind::GCRA,
-        Dialect::Valkey9 => kind::HASH_2,
+        Dialect::Valkey9 | Dialect::Valkey90 => kind::HASH_2,
         Dialect::Valkey92 => kind::PATH_HASH,
         _ => kind::HASH_LISTPACK_EX,
     };

@@ -7,7 +7,7 @@ mod commands;
 /// ```text
 ///                     ┌─ Redis74 ── Redis88 ── Redis812
 ///  Redis70 ── Redis72 ┤
-///                     └─ Valkey8 ── Valkey9 ── Valkey92
+///                     └─ Valkey8 ── Valkey90, Valkey9 ── Valkey92
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dialect {
@@ -20,7 +20,10 @@ pub enum Dialect {
     Redis812,
     /// The formats of Redis 7.2. It differs in the dialect that follows when they are not sufficient.
     Valkey8,
+    /// Valkey 9.1.
     Valkey9,
+    /// It differs from Valkey 9.1 only in its [backlens](Dialect::backlens).
+    Valkey90,
     Valkey92,
 }
 
@@ -48,7 +51,7 @@ struct Formats {
 }
 
 #[rustfmt::skip]
-const TABLE: [Formats; 8] = {
+const TABLE: [Formats; 9] = {
     use Fork::{Redis, Valkey};
     const fn row(
         server: &'static str, fork: Option<Fork>, header: &'static Header, version: u16,
@@ -63,15 +66,16 @@ const TABLE: [Formats; 8] = {
         row("Redis 8.8",  Some(Redis),  b"REDIS0014", 14, ("redis-ver", "8.8.0")),
         row("Redis 8.12", Some(Redis),  b"REDIS0017", 17, ("redis-ver", "8.12.0")),
         row("Valkey 8",   Some(Valkey), b"REDIS0011", 11, ("valkey-ver", "8.0.0")),
-        row("Valkey 9",   Some(Valkey), b"VALKEY080", 80, ("valkey-ver", "9.0.0")),
+        row("Valkey 9",   Some(Valkey), b"VALKEY080", 80, ("valkey-ver", "9.1.0")),
+        row("Valkey 9.0", Some(Valkey), b"VALKEY080", 80, ("valkey-ver", "9.0.0")),
         row("Valkey 9.2", Some(Valkey), b"VALKEY081", 81, ("valkey-ver", "9.2.0")),
     ]
 };
 
 impl Dialect {
-    pub const ALL: [Dialect; 8] = {
+    pub const ALL: [Dialect; 9] = {
         use Dialect::*;
-        [Redis70, Redis72, Redis74, Redis88, Redis812, Valkey8, Valkey9, Valkey92]
+        [Redis70, Redis72, Redis74, Redis88, Redis812, Valkey8, Valkey9, Valkey90, Valkey92]
     };
 
     const fn formats(self) -> &'static Formats {
@@ -125,7 +129,8 @@ impl Dialect {
             // Development versions do not tell what they can read.
             (_, (u8::MAX, _)) => Dialect::Redis72,
             (Fork::Valkey, (10.., _) | (9, 2..)) => Dialect::Valkey92,
-            (Fork::Valkey, (9, _)) => Dialect::Valkey9,
+            (Fork::Valkey, (9, 1)) => Dialect::Valkey9,
+            (Fork::Valkey, (9, 0)) => Dialect::Valkey90,
             (Fork::Valkey, _) => Dialect::Valkey8,
             (Fork::Redis, (9.., _) | (8, 12..)) => Dialect::Redis812,
             (Fork::Redis, (8, 8..)) => Dialect::Redis88,

@@ -1,7 +1,7 @@
 //! Encodes entries for an RDB file, and the strings and lengths of which the [codecs](super::types) build their values.
 
 use keyspace::access::{LfuKnobs, lfu_counter, lru_idle_ms};
-use keyspace::listpack::{Element, Listpack};
+use keyspace::listpack::{Backlens, Element, Listpack};
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef, with_value};
 
@@ -58,11 +58,22 @@ impl Default for EncodeOptions {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Encoder {
     options: EncodeOptions,
+    /// `None` for those of the dialect.
+    backlens: Option<Backlens>,
 }
 
 impl Encoder {
     pub fn new(options: EncodeOptions) -> Self {
-        Encoder { options }
+        Encoder { options, backlens: None }
+    }
+
+    /// For a reader that is newer than the dialect.
+    pub fn with_backlens(self, backlens: Backlens) -> Self {
+        Encoder { backlens: Some(backlens), ..self }
+    }
+
+    pub fn backlens(&self) -> Backlens {
+        self.backlens.unwrap_or(self.options.dialect.backlens())
     }
 
     pub fn options(&self) -> &EncodeOptions {
@@ -139,7 +150,7 @@ impl Encoder {
     }
 
     pub(super) fn pack(&self, out: &mut Vec<u8>, pack: &Listpack) {
-        self.blob(out, pack.as_bytes());
+        self.blob(out, &pack.to_bytes_with(self.backlens()));
     }
 
     pub(super) fn element(&self, out: &mut Vec<u8>, element: Element<'_>) {

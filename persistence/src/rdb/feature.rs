@@ -66,9 +66,9 @@ pub struct UnfitKey {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Features {
     /// A bit for each dialect that cannot hold the data.
-    unfit: u8,
+    unfit: u16,
     /// A bit for each dialect that lacks one of the features.
-    lacking: u8,
+    lacking: u16,
 }
 
 impl Features {
@@ -96,8 +96,8 @@ impl<'f> FromIterator<&'f Feature> for Features {
         let mut all = Features::default();
         for feature in features {
             for dialect in Dialect::ALL {
-                all.unfit |= u8::from(!feature.fits(dialect)) << dialect as u8;
-                all.lacking |= u8::from(!feature.is_in(dialect)) << dialect as u8;
+                all.unfit |= u16::from(!feature.fits(dialect)) << dialect as u8;
+                all.lacking |= u16::from(!feature.is_in(dialect)) << dialect as u8;
             }
         }
         all

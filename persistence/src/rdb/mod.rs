@@ -10,6 +10,7 @@
 //! allocated while its bytes arrive, and each value is validated completely before it is returned. Only a valid
 //! Roaring bitmap can be much larger than its input: as large as SETBIT can make a string.
 
+mod backlens;
 mod decode;
 mod dialect;
 mod dump;
@@ -34,6 +35,7 @@ mod walk;
 mod writer;
 mod ziplist;
 
+pub use backlens::{backlens_in_payload, depends_on_reader};
 pub use decode::Value;
 pub use dialect::{Dialect, Fork};
 pub use dump::{
@@ -42,6 +44,7 @@ pub use dump::{
 pub use encode::{Access, EncodeOptions, Encoder};
 pub use error::{RdbError, Unsupported};
 pub use feature::{Feature, Features, UnfitKey};
+pub use keyspace::listpack::Backlens;
 pub use load::{LoadError, LoadReport, Sink, load};
 pub use raw::{Footprint, RawForm, Recipient};
 pub use reader::{Checksum, Doing, Event, LoadedEntry, ReadOptions, Reader, Usage, has_magic};

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use keyspace::types::Limits;
 use keyspace::{Entry, Type};
 
+use super::backlens::backlens_in;
 use super::decode::{Decoder, Form, Value};
 use super::dialect::Dialect;
 use super::dump::dump_as;
@@ -171,10 +172,12 @@ impl RawForm {
     }
 
     /// Returns the dialect into which a value must be converted for a server, or `None` if it can be sent as it is.
-    pub fn conversion(self, recipient: Recipient, supplement: &[u8]) -> Option<Dialect> {
+    pub fn conversion(self, recipient: Recipient, value: impl Read, supplement: &[u8]) -> Option<Dialect> {
         let Recipient::Stock(dialect) = recipient else { return None };
         let has_better_form = !supplement.is_empty() && dialect.reads(Dialect::Redis88);
-        (has_better_form || !dialect.reads(self.oldest_dialect())).then_some(dialect)
+        let backlens = backlens_in(self.form.kind, || Input::with_buffer(value, 1024)).ok().flatten();
+        let would_crash = backlens.is_some_and(|form| form != dialect.backlens());
+        (has_better_form || would_crash || !dialect.reads(self.oldest_dialect())).then_some(dialect)
     }
 
     /// Returns the payload of a value for a server of another dialect.
@@ -188,7 +191,7 @@ impl RawForm {
             || RdbError::Corrupt { offset: 0, what: "The value has no form in the dialect of the server" };
         let entry = self.decode(value, supplement)?.ok_or_else(unfit)?.into_entry(&[], None);
         let dialect = to.form_for(Features::of(&entry.value())).ok_or_else(unfit)?;
-        Ok(dump_as(entry.value(), dialect, true))
+        Ok(dump_as(entry.value(), dialect.safe_for(to, &entry.value()), true))
     }
 
     /// Appends the payload of a value.

@@ -178,6 +178,7 @@ choices!(Option<Dialect> {
     "redis-8.12" => Some(Dialect::Redis812),
     "valkey-8" => Some(Dialect::Valkey8),
     "valkey-9" => Some(Dialect::Valkey9),
+    "valkey-9.0" => Some(Dialect::Valkey90),
     "valkey-9.2" => Some(Dialect::Valkey92),
 });
 

@@ -4,9 +4,10 @@
 //! folder. `rdb-dialect` chooses another one. Each file names the dialect, so it survives restarts.
 
 use config::{Identity, Settings};
-use keyspace::Keyspace;
-use os::log;
+use keyspace::{Keyspace, ValueRef};
+use os::{clock, log};
 use parking_lot::Mutex;
+use persistence::rdb::{Backlens, depends_on_reader};
 use persistence::{Dialect, Features, Fork};
 use std::sync::OnceLock;
 
@@ -54,5 +55,24 @@ impl FolderDialect {
             ));
         }
         dialect
+    }
+}
+
+/// Warns, at most once a minute, if a value is written in a form on which the newer servers crash. The other form is only written
+/// for a server that is known to need it.
+pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: Backlens) {
+    const INTERVAL_MS: i64 = 60_000;
+    static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);
+    if backlens == Backlens::Short || !depends_on_reader(value) {
+        return;
+    }
+    let (mut warned_at_ms, now_ms) = (WARNED_AT_MS.lock(), clock::steady_ms());
+    if warned_at_ms.is_none_or(|at_ms| now_ms - at_ms > INTERVAL_MS) {
+        *warned_at_ms = Some(now_ms);
+        log::warning(&format!(
+            "The stream '{}' has a field or value of 16378, 2097146 or 268435450 bytes. It is written for Balas, Redis up \
+             to 8.6 and Valkey up to 9.0. Newer servers crash on it. For them, set rdb-dialect to redis-8.8 or valkey-9.",
+            log::key(key)
+        ));
     }
 }

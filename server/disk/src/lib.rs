@@ -10,8 +10,11 @@ mod saves;
 mod snapshot;
 
 pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
+pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
-pub use snapshot::{DatasetLoader, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged};
+pub use snapshot::{
+    DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
+};
 
 use dialect::FolderDialect;
 use error::EntryError;

@@ -22,7 +22,7 @@ mod progress;
 mod slots;
 mod writer;
 
-pub use format::{Purpose, Recipient, SnapshotFormat};
+pub use format::{Encoding, Purpose, Recipient, SnapshotFormat};
 pub use load::{DatasetLoader, Loaded, Staged};
 pub(crate) use progress::Progress;
 pub use slots::SlotSnapshots;
@@ -221,9 +221,9 @@ impl Snapshots {
         let mut exclusive = self.data.gate.enter_exclusive();
         let paused_at = clock::monotonic();
         // This locks slots, and the result of `begin` may hold locks that come after those.
-        let dialect = self.dialect_for(format);
+        let encoding = self.encoding_for(format);
         let begun = begin(&mut exclusive)?;
-        let moment = self.moment(&exclusive.proof().into(), format, dialect, self.progress.clone());
+        let moment = self.moment(&exclusive.proof().into(), format, encoding, self.progress.clone());
         // From now on, commands save a slot before they change it.
         let id = self.data.keyspace.begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
@@ -251,7 +251,7 @@ impl Snapshots {
         self.is_writing_alone.store(true, Ordering::Relaxed);
         // The progress in INFO may be that of a snapshot in the background.
         let result = self.write(
-            &self.moment(sole, format, self.dialect_for(format), Arc::default()),
+            &self.moment(sole, format, self.encoding_for(format), Arc::default()),
             &Walk::Alone,
             out,
         );
@@ -264,7 +264,7 @@ impl Snapshots {
         &self,
         sole: &SoleAccess<'_>,
         format: &SnapshotFormat,
-        dialect: Dialect,
+        encoding: Encoding,
         progress: Arc<Progress>,
     ) -> Moment {
         let settings = self.data.settings();
@@ -272,12 +272,12 @@ impl Snapshots {
         progress.begin(keys as u64);
         Moment {
             keys: (!self.data.loading.is_alone()).then_some(keys),
-            collector: Collector::new(format.encoder(dialect, &settings), progress),
+            collector: Collector::new(format.encoder(encoding, &settings), progress),
             head: self.saved_by(sole, format),
             libraries: self.scripts.libraries.current(),
             indexes: self.data.indexes.current().catalog.clone(),
             settings,
-            dialect,
+            dialect: encoding.dialect,
         }
     }
 

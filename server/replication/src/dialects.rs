@@ -28,7 +28,7 @@ use persistence::rdb::{Feature, UnfitKey};
 use protocol::{Argv, Module, Modules};
 use session::ReplicaHandshake;
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use threads::ExclusiveProof;
 
 /// The number of full syncs in vain after which a replica must pause.
@@ -72,7 +72,7 @@ fn describe(unfit: &UnfitKey) -> String {
 #[derive(Default)]
 pub(crate) struct ReplicaDialects {
     /// A bit for each dialect that is present. It changes while `logs` is locked.
-    present: AtomicU8,
+    present: AtomicU16,
     /// A release of Balas that announces the dialect of Redis 7.4 has been a replica since the start.
     had_older_balas: AtomicBool,
     logs: Mutex<[LogForDialect; Dialect::ALL.len()]>,

@@ -23,7 +23,7 @@
 use crate::Replication;
 use crate::link::MARK_LEN;
 use crate::master::ReplicaState;
-use disk::{Purpose, Recipient, SnapshotFormat};
+use disk::{Encoding, Purpose, Recipient, SnapshotFormat};
 use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
 use persistence::Dialect;
@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 /// The maximum size of one write to the sockets.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// What a replica needs. Replicas share a snapshot if it is sent in the same way, and has the same dialect.
+/// What a replica needs. Replicas share a snapshot if it is sent in the same way, and has the same encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Kind {
     /// The snapshot is sent while it is created, and ends with an EOF mark. Otherwise, it is first written to a
@@ -106,7 +106,7 @@ pub struct FullSyncs {
 struct Running {
     kind: Kind,
     /// `None` before the snapshot begins.
-    dialect: Option<Dialect>,
+    encoding: Option<Encoding>,
     /// The client IDs of all its replicas.
     clients: Vec<u64>,
     /// The replication offset of the snapshot. `None` before the snapshot begins, and when its file is complete.
@@ -148,11 +148,11 @@ impl Replication {
     /// Adds a replica that requests a full sync. If a suitable snapshot is being written to a file, the replica
     /// joins it, and its replication offset is returned. Otherwise, the replica waits for the next snapshot.
     pub(crate) fn request_full_sync(self: &Arc<Self>, replica: Waiting) -> Option<u64> {
-        let dialect = self.dialect_for(replica.kind);
+        let encoding = self.encoding_for(replica.kind);
         if let Some(running) = &mut *self.full_syncs.running.lock()
             && let Some(offset) = running.offset
             && running.kind.is_sent_like(replica.kind)
-            && running.dialect == Some(dialect)
+            && running.encoding == Some(encoding)
             && self.can_continue(replica.kind.newest_dialect(), offset)
             && !replica.kind.diskless
             && replica.expects_fullresync
@@ -208,36 +208,36 @@ impl Replication {
     /// Moves the waiting replicas that can share a snapshot to `group`. An empty one begins with the replica that has
     /// waited longest.
     fn fill_group(&self, group: &mut Vec<Waiting>) {
-        // Choosing a dialect locks slots, so it comes before the lock of the replicas.
+        // Choosing an encoding locks slots, so it comes before the lock of the replicas.
         let kinds: Vec<Kind> =
             self.full_syncs.waiting.lock().iter().chain(&*group).map(|replica| replica.kind).collect();
-        let dialects: Vec<_> = kinds.into_iter().map(|kind| (kind, self.dialect_for(kind))).collect();
-        let dialect_of =
-            |kind| dialects.iter().find(|(other, _)| *other == kind).map(|(_, dialect)| *dialect);
+        let encodings: Vec<_> = kinds.into_iter().map(|kind| (kind, self.encoding_for(kind))).collect();
+        let encoding_of =
+            |kind| encodings.iter().find(|(other, _)| *other == kind).map(|(_, encoding)| *encoding);
         let mut waiting = self.full_syncs.waiting.lock();
         waiting.retain(|replica| self.has_replica(replica.client));
         let Some(kind) = group.first().or(waiting.first()).map(|replica| replica.kind) else { return };
         let shares =
-            |other: &Waiting| other.kind.is_sent_like(kind) && dialect_of(other.kind) == dialect_of(kind);
+            |other: &Waiting| other.kind.is_sent_like(kind) && encoding_of(other.kind) == encoding_of(kind);
         group.extend(waiting.extract_if(.., |other| shares(other)));
         let clients = group.iter().map(|replica| replica.client).collect();
         let running =
-            Running { kind, dialect: None, clients, offset: None, joined: Vec::new(), cancelled: false };
+            Running { kind, encoding: None, clients, offset: None, joined: Vec::new(), cancelled: false };
         *self.full_syncs.running.lock() = Some(running);
     }
 
-    /// Returns the dialect in which a replica would get the present dataset.
-    fn dialect_for(&self, kind: Kind) -> Dialect {
-        self.disk.snapshots.dialect_for(&snapshot_format(kind))
+    /// Returns the encoding in which a replica would get the present dataset.
+    fn encoding_for(&self, kind: Kind) -> Encoding {
+        self.disk.snapshots.encoding_for(&snapshot_format(kind))
     }
 
-    /// Fails if a snapshot in `dialect` that begins at `offset` would be of no use to a replica.
-    fn check_snapshot_for(&self, kind: Kind, dialect: Option<Dialect>, offset: u64) -> io::Result<()> {
+    /// Fails if a snapshot in `encoding` that begins at `offset` would be of no use to a replica.
+    fn check_snapshot_for(&self, kind: Kind, encoding: Option<Encoding>, offset: u64) -> io::Result<()> {
         if kind.functions_only {
             return Ok(());
         }
         self.check_readable(kind.newest_dialect()).map_err(io::Error::other)?;
-        if dialect != Some(self.dialect_for(kind)) {
+        if encoding != Some(self.encoding_for(kind)) {
             return Err(io::Error::other("the replicas need different dialects"));
         }
         if !self.can_continue(kind.newest_dialect(), offset) {
@@ -278,9 +278,9 @@ impl Replication {
         // Replicas that have asked while this thread waited for exclusive access could not join yet.
         self.fill_group(group);
         // The dataset may have changed since the replicas were accepted and grouped.
-        let dialect = group.first().map(|replica| self.dialect_for(replica.kind));
+        let encoding = group.first().map(|replica| self.encoding_for(replica.kind));
         for replica in group.iter() {
-            self.check_snapshot_for(replica.kind, dialect, self.data.log.end())?;
+            self.check_snapshot_for(replica.kind, encoding, self.data.log.end())?;
         }
         let with_keys = group.iter().filter(|replica| !replica.kind.functions_only);
         let unnamed = with_keys.filter(|replica| replica.kind.recipient == Recipient::Redis7);
@@ -307,7 +307,7 @@ impl Replication {
             true
         });
         if let Some(running) = &mut *self.full_syncs.running.lock() {
-            (running.offset, running.dialect) = (Some(offset), dialect);
+            (running.offset, running.encoding) = (Some(offset), encoding);
         }
         if group.is_empty() { Err(io::Error::other("the replicas are gone")) } else { result }
     }
@@ -390,8 +390,8 @@ impl Replication {
         };
         let begin = |exclusive: &mut Exclusive<'_>| {
             changes = self.data.changes();
-            let dialect = self.dialect_for(kind);
-            suits_folder = self.disk.saves.dialect.get(&settings).reads(dialect);
+            let (encoding, own) = (self.encoding_for(kind), self.disk.saves.dialect.get(&settings));
+            suits_folder = own.reads(encoding.dialect) && own.backlens() == encoding.backlens;
             self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::WaitsForFile)
         };
         let written = self.disk.snapshots.take(&snapshot_format(kind), is_wanted, create, begin)?;

@@ -673,6 +673,11 @@ impl StreamValue {
             .map(|(&id, node)| (id, node.to_listpack()))
     }
 
+    /// See [`crate::listpack::is_ambiguous`].
+    pub fn has_ambiguous_element(&self) -> bool {
+        self.inner.nodes.values().any(|node| node.live() > 0 && node.has_ambiguous_element())
+    }
+
     /// Returns the number of nodes that [`StreamValue::nodes`] returns.
     pub fn stored_node_count(&self) -> usize {
         self.inner.nodes.values().filter(|node| node.live() > 0).count()

@@ -336,6 +336,11 @@ impl Node {
         self.listpack_bytes + int_entry_len(self.live.into()) + int_entry_len(self.deleted.into())
     }
 
+    /// Deleted entries count too, because they are written.
+    pub(super) fn has_ambiguous_element(&self) -> bool {
+        self.listpack_len() > listpack::AMBIGUOUS_LEN_MIN && self.to_listpack().has_ambiguous_element()
+    }
+
     /// Returns the node in the format of RDB files.
     pub fn to_listpack(&self) -> Listpack {
         let mut pack = listpack::Builder::with_capacity(self.listpack_len());

@@ -2,7 +2,7 @@
 
 use super::Dialect;
 use super::Dialect::{Redis74, Redis88, Redis812, Valkey9, Valkey92};
-use crate::rdb::version_of;
+use crate::rdb::{backlens_in_payload, version_of};
 use protocol::number::parse_u64;
 
 /// What makes a command new.
@@ -77,7 +77,7 @@ impl Dialect {
         let reads = |payload| version_of(payload).is_some_and(|dialect| self.reads(dialect));
         let name = word(0);
         if is_one_of(name, &["RESTORE", "RESTORE-ASKING"]) {
-            return reads(word(3));
+            return reads(word(3)) && backlens_in_payload(word(3)).is_none_or(|form| form == self.backlens());
         }
         if is_one_of(name, &["FUNCTION"]) && is_one_of(word(1), &["RESTORE"]) {
             return reads(word(2));

@@ -2,6 +2,7 @@
 
 use super::payload::{self, Portable};
 use crate::common::expiry::is_past;
+use crate::common::portable::log_contents;
 use crate::common::prelude::*;
 use command_table::KeyFlags;
 use command_table::secrets::{self, Secrets};
@@ -9,8 +10,8 @@ use config::Sanitize;
 use keyspace::table::Item;
 use os::Socket;
 use peers::{IdleConnections, Peer, Route};
-use persistence::rdb::{Usage, dump_as};
-use persistence::{Dialect, Feature, Features};
+use persistence::rdb::{Usage, depends_on_reader, dump_as};
+use persistence::{Dialect, Feature, Features, Fork};
 use protocol::Argv;
 use protocol::number::parse_i64;
 use protocol::reply::write_command;
@@ -28,9 +29,16 @@ const GUESSES: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valk
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let compress = cx.settings.rdb_compression;
-    let fork = cx.server.disk.saves.dialect.fork(cx.settings);
+    let folder = &cx.server.disk.saves.dialect;
+    let (own, fork) = (folder.get(cx.settings), folder.fork(cx.settings));
     let payload = cx.keys.get(args.key()?).map(|entry| {
-        dump_as(entry.value(), Dialect::Redis70.or_newer(Features::of(&entry.value()), fork), compress)
+        let value = entry.value();
+        let features = Features::of(&value);
+        let dialect = own.form_for(features).filter(|form| form.fork().is_some());
+        let dialect =
+            dialect.unwrap_or_else(|| Dialect::Redis70.or_newer(features, fork)).safe_for(own, &value);
+        disk::warn_if_ambiguous(entry.key(), &value, dialect.backlens());
+        dump_as(value, dialect, compress)
     });
     cx.reply.bulk_or_null(payload.as_deref());
     Ok(())
@@ -105,13 +113,17 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let mut entry = value.into_entry(key, at_ms);
     entry.set_access(o.usage.access(cx.settings.maxmemory_policy, cx.now_ms));
-    let portable =
-        cx.keys.effects.logged.then(|| Portable::of(payload, &entry, cx.settings.rdb_compression)).flatten();
+    let logs_contents = cx.keys.effects.logged && depends_on_reader(&entry.value());
+    let portable = (cx.keys.effects.logged && !logs_contents)
+        .then(|| Portable::of(payload, &entry, cx.settings.rdb_compression))
+        .flatten();
     let new_type = entry.type_of();
     cx.keys.insert_entry(cx.session.db, entry);
     cx.keys.event(Classes::NEW, "new", key);
     let at = at_ms.filter(|_| !o.absolute).map(|at_ms| at_ms.to_string());
-    if at.is_some() || portable.is_some() {
+    if logs_contents {
+        log_contents(cx, key);
+    } else if at.is_some() || portable.is_some() {
         let mut words: Vec<&[u8]> = args.argv().iter().collect();
         if let Some(at) = &at {
             words[2] = at.as_bytes();
@@ -139,6 +151,8 @@ struct Target {
     db: Option<i64>,
     /// What the target is assumed to read. It has refused the dialects that come before this one in [`GUESSES`].
     dialect: Dialect,
+    /// Its dialect by INFO. It is asked only for a value that a wrong guess would make it crash on.
+    reported: Option<Dialect>,
 }
 
 struct Migration<'a> {
@@ -183,6 +197,19 @@ impl<'a> Migration<'a> {
         Ok(Migration { host, port, db, timeout, copy, replace, auth, keys })
     }
 
+    /// Returns `None` if the target refuses INFO.
+    fn ask_dialect(&self, peer: &mut Peer<'_>) -> io::Result<Option<Dialect>> {
+        if !self.auth.is_empty() {
+            peer.ask(&[&[&b"AUTH"[..]], &self.auth[..]].concat())?;
+        }
+        peer.send(&peers::command(&[b"INFO", b"server"]))?;
+        let info = peer.value()?.text();
+        let of = |fork, field| {
+            Dialect::of_server(fork, info.lines().find_map(|line| line.strip_prefix(field))?.as_bytes())
+        };
+        Ok(of(Fork::Valkey, "valkey_version:").or_else(|| of(Fork::Redis, "redis_version:")))
+    }
+
     /// Encodes AUTH and SELECT, as far as they are needed. Also returns their number.
     fn preliminaries(&self, target: &Target) -> (Vec<u8>, usize) {
         let (mut out, selects) = (Vec::new(), target.db != Some(self.db));
@@ -195,13 +222,13 @@ impl<'a> Migration<'a> {
         (out, usize::from(!self.auth.is_empty()) + usize::from(selects))
     }
 
-    /// Appends the command that stores a key on a target that reads `dialect`. Returns the feature of its value, or `None` if
+    /// Appends the command that stores a key on the target. Returns the feature of its value, or `None` if
     /// the key does not exist.
     fn restore(
         &self,
         cx: &mut Cx<'_>,
         key: &[u8],
-        dialect: Dialect,
+        target: &Target,
         out: &mut Vec<u8>,
     ) -> Option<Option<&'static Feature>> {
         let verb: &[u8] = if cx.settings.cluster_enabled { b"RESTORE-ASKING" } else { b"RESTORE" };
@@ -212,11 +239,13 @@ impl<'a> Migration<'a> {
             Some(at_ms) => (at_ms.saturating_sub(cx.now_ms).max(1), false),
         };
         let feature = Feature::of(&entry.value());
-        let payload = dump_as(
-            entry.value(),
-            form_for(dialect, feature.into_iter().collect()),
-            cx.settings.rdb_compression,
-        );
+        let reader = target.reported.unwrap_or_else(|| cx.server.disk.saves.dialect.get(cx.settings));
+        let dialect =
+            form_for(target.dialect, feature.into_iter().collect()).safe_for(reader, &entry.value());
+        if target.reported.is_none() {
+            disk::warn_if_ambiguous(key, &entry.value(), dialect.backlens());
+        }
+        let payload = dump_as(entry.value(), dialect, cx.settings.rdb_compression);
         let ttl = ttl_ms.to_string();
         let mut words = vec![verb, entry.key(), ttl.as_bytes(), &payload];
         if self.replace {
@@ -233,7 +262,7 @@ impl<'a> Migration<'a> {
 /// Returns the oldest dialect in which a target of `dialect` gets a value with `features`, or else the oldest that has them.
 fn form_for(dialect: Dialect, features: Features) -> Dialect {
     let form = dialect.form_for(features).filter(|&form| form != Dialect::Redis72);
-    form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, persistence::Fork::Redis))
+    form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, Fork::Redis))
 }
 
 /// Whether an error of the target says that it cannot read the payload of RESTORE.
@@ -264,11 +293,14 @@ fn exchange<'a>(
     target: &mut Target,
     replies: &mut Replies<'a>,
 ) -> Result<(), &'static str> {
+    let is_ambiguous = |key: &&[u8]| cx.keys.held(key).is_some_and(|entry| depends_on_reader(&entry.value()));
+    if target.reported.is_none() && migration.keys.iter().any(is_ambiguous) {
+        target.reported = migration.ask_dialect(peer).map_err(|_| "reading")?;
+    }
     let (mut out, mut preliminaries) = migration.preliminaries(target);
     let (mut keys, mut is_ready) = (migration.keys.clone(), true);
     loop {
-        let restore =
-            |key| migration.restore(cx, key, target.dialect, &mut out).map(|feature| (key, feature));
+        let restore = |key| migration.restore(cx, key, target, &mut out).map(|feature| (key, feature));
         let sent: Vec<_> = keys.drain(..).filter_map(restore).collect();
         peer.send(&std::mem::take(&mut out)).map_err(|_| "writing")?;
         for _ in 0..std::mem::take(&mut preliminaries) {
@@ -332,9 +364,10 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    transfer(cx, &migration, (socket, Target { db: None, dialect: GUESSES[0] }), &name).unwrap_or_else(
-        |direction| Err(ReplyError::new(format!("IOERR error or timeout {direction} to target instance"))),
-    )
+    transfer(cx, &migration, (socket, Target { db: None, dialect: GUESSES[0], reported: None }), &name)
+        .unwrap_or_else(|direction| {
+            Err(ReplyError::new(format!("IOERR error or timeout {direction} to target instance")))
+        })
 }
 
 /// Sends the keys and reads the replies. Deletes the keys that the target has accepted, unless COPY is given.

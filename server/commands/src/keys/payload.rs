@@ -60,6 +60,7 @@ impl Portable {
         let value = entry.value();
         if Feature::of(&value).is_none()
             && rdb::version_of(payload).is_some_and(|dialect| dialect.fork().is_none())
+            && rdb::backlens_in_payload(payload).is_none()
         {
             return None;
         }

@@ -4,7 +4,7 @@ use super::Snapshots;
 use super::writer::KeyEncoder;
 use config::Settings;
 use os::clock;
-use persistence::rdb::{Dialect, Features, Fork, ReplicationInfo, SavedBy};
+use persistence::rdb::{Backlens, Dialect, Features, Fork, ReplicationInfo, SavedBy};
 use threads::SoleAccess;
 
 /// The format of a snapshot.
@@ -25,9 +25,16 @@ impl SnapshotFormat {
         }
     }
 
-    pub(super) fn encoder(&self, dialect: Dialect, settings: &Settings) -> KeyEncoder {
-        if self.is_commands { KeyEncoder::Commands } else { KeyEncoder::rdb(dialect, settings) }
+    pub(super) fn encoder(&self, encoding: Encoding, settings: &Settings) -> KeyEncoder {
+        if self.is_commands { KeyEncoder::Commands } else { KeyEncoder::rdb(encoding, settings) }
     }
+}
+
+/// How the keys of a snapshot are written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Encoding {
+    pub dialect: Dialect,
+    pub backlens: Backlens,
 }
 
 /// The server that will load a snapshot. It decides the dialect.
@@ -56,9 +63,22 @@ pub enum Purpose {
 }
 
 impl Snapshots {
+    /// Returns the encoding of a snapshot that begins now.
+    pub fn encoding_for(&self, format: &SnapshotFormat) -> Encoding {
+        let (dialect, own) = (self.dialect_for(format), self.saves.dialect.get(&self.data.settings()));
+        let reader = match format.recipient {
+            Recipient::Named(named) if named.fork() == Some(Fork::Valkey) => named,
+            // Redis 8.0 to 8.12 cannot be told apart, so the folder decides.
+            Recipient::Named(Dialect::Redis88) if own.reads(Dialect::Redis88) => own,
+            Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
+            _ => dialect,
+        };
+        Encoding { dialect, backlens: reader.backlens() }
+    }
+
     /// Returns the dialect of a snapshot that begins now. Files get that of the folder, and replicas the oldest one that
     /// carries the dataset.
-    pub fn dialect_for(&self, format: &SnapshotFormat) -> Dialect {
+    fn dialect_for(&self, format: &SnapshotFormat) -> Dialect {
         let (settings, folder) = (self.data.settings(), &self.saves.dialect);
         let features = match format.purpose {
             _ if format.is_commands => return folder.get(&settings),

@@ -2,7 +2,10 @@
 //!
 //! The format is an enum and not a trait, because the configuration can change at runtime.
 
+use super::Encoding;
+use crate::warn_if_ambiguous;
 use config::Settings;
+use keyspace::table::Item;
 use keyspace::{Entry, ValueRef};
 use persistence::aof::commands;
 use persistence::pieces::Pieces;
@@ -22,20 +25,26 @@ pub(super) enum KeyEncoder {
 
 impl KeyEncoder {
     /// Uses the format of an RDB file. As in Redis, it has idle times or frequencies only if the eviction policy needs them.
-    pub(super) fn rdb(dialect: Dialect, settings: &Settings) -> KeyEncoder {
+    pub(super) fn rdb(Encoding { dialect, backlens }: Encoding, settings: &Settings) -> KeyEncoder {
         let now_ms = os::clock::now_ms();
         let access = match settings.maxmemory_policy {
             policy if policy.is_lfu() => Access::Freq { now_ms, knobs: settings.lfu_knobs() },
             policy if policy.goes_by_access() => Access::Idle { now_ms },
             _ => Access::None,
         };
-        KeyEncoder::Rdb(Encoder::new(EncodeOptions { dialect, compress: settings.rdb_compression, access }))
+        let options = EncodeOptions { dialect, compress: settings.rdb_compression, access };
+        KeyEncoder::Rdb(Encoder::new(options).with_backlens(backlens))
     }
 
     /// Appends keys of one slot.
     pub(super) fn entries<'e>(&self, out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) {
         match self {
-            KeyEncoder::Rdb(encoder) => entries.for_each(|entry| encoder.entry(out, entry)),
+            KeyEncoder::Rdb(encoder) => entries.for_each(|entry| {
+                if entry.object_arc().is_some() {
+                    warn_if_ambiguous(entry.key(), &entry.value(), encoder.backlens());
+                }
+                encoder.entry(out, entry)
+            }),
             KeyEncoder::Commands => entries.for_each(|entry| rebuild::entry(out, entry)),
             KeyEncoder::Migration => migration::entries(out, entries),
         }
@@ -52,7 +61,10 @@ impl KeyEncoder {
         value: ValueRef<'_>,
     ) {
         match self {
-            KeyEncoder::Rdb(encoder) => encoder.parts_in_pieces(out, key, expire_at_ms, access, value),
+            KeyEncoder::Rdb(encoder) => {
+                warn_if_ambiguous(key, &value, encoder.backlens());
+                encoder.parts_in_pieces(out, key, expire_at_ms, access, value)
+            }
             KeyEncoder::Commands => rebuild::parts_in_pieces(out, key, expire_at_ms, value),
             KeyEncoder::Migration => migration::parts_in_pieces(out, key, expire_at_ms, value),
         }

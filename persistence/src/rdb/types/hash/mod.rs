@@ -30,8 +30,8 @@ impl Codec for HashValue {
 
     fn kind(&self, dialect: Dialect) -> u8 {
         match self.encoding() {
-            HashEncoding::Listpack(_) => kind::HASH_LISTPACK,
-            HashEncoding::Table => kind::HASH,
+            HashEncoding::Listpack(fields) if !fields.has_ambiguous_element() => kind::HASH_LISTPACK,
+            HashEncoding::Listpack(_) | HashEncoding::Table => kind::HASH,
             HashEncoding::Timed { .. } if dialect.reads(Dialect::Valkey9) => kind::HASH_2,
             HashEncoding::Timed { .. } => kind::HASH_METADATA,
         }
@@ -39,8 +39,10 @@ impl Codec for HashValue {
 
     fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
         match self.encoding() {
-            HashEncoding::Listpack(fields) => encoder.pack(out, &fields.to_listpack()),
-            HashEncoding::Table => fields(encoder, out, self),
+            HashEncoding::Listpack(fields) if !fields.has_ambiguous_element() => {
+                encoder.pack(out, &fields.to_listpack())
+            }
+            HashEncoding::Listpack(_) | HashEncoding::Table => fields(encoder, out, self),
             HashEncoding::Timed { .. } if encoder.options().dialect.reads(Dialect::Valkey9) => {
                 timed_hash_of_valkey(encoder, out, self)
             }

@@ -4,8 +4,9 @@ use super::prelude::*;
 use crate::aof::commands::batches;
 use crate::rdb::encode::{put_len, put_lzf_header};
 use crate::rdb::format::container;
-use keyspace::listpack::{EMPTY_BYTES, Listpack, is_ambiguous};
+use keyspace::listpack::{AMBIGUOUS_LEN_MIN, Backlens, Listpack, is_ambiguous};
 use keyspace::types::list::{End, ListEncoding, ListValue, Node, Quicklist};
+use std::borrow::Borrow;
 
 impl Codec for ListValue {
     const FEATURES: &'static [Feature] = &[];
@@ -20,27 +21,15 @@ impl Codec for ListValue {
 
     fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
         match self.encoding() {
+            ListEncoding::Listpack(pack) if pack.has_ambiguous_element() => {
+                put_nodes(encoder, out, || [Node::packed(pack)].into_iter())
+            }
             ListEncoding::Listpack(pack) => {
                 put_len(out, 1);
                 put_len(out, container::PACKED);
-                encoder.blob(out, pack.as_bytes());
+                encoder.pack(out, pack);
             }
-            ListEncoding::Quicklist(quick) => {
-                put_len(out, quick.nodes().len() as u64);
-                for node in quick.nodes() {
-                    let plain = as_plain_if_ambiguous(node);
-                    let node = plain.as_ref().unwrap_or(node);
-                    put_len(out, if node.is_plain() { container::PLAIN } else { container::PACKED });
-                    // As in Redis, a compressed node stays so even without `rdbcompression`.
-                    if let Some(compressed) = node.as_compressed() {
-                        put_lzf_header(out, compressed.len(), node.uncompressed_bytes());
-                        out.extend_from_slice(compressed);
-                    } else {
-                        encoder.blob(out, &node.to_bytes());
-                    }
-                    out.pass_on();
-                }
-            }
+            ListEncoding::Quicklist(quick) => put_nodes(encoder, out, || quick.nodes().iter()),
         }
     }
 
@@ -62,12 +51,53 @@ impl Codec for ListValue {
     }
 }
 
-/// Converts a node whose listpack only some servers could read. With the default size of nodes, its element is alone.
-fn as_plain_if_ambiguous(node: &Node) -> Option<Node> {
-    if node.is_plain() || node.len() > 1 || !is_ambiguous(node.uncompressed_bytes() - EMPTY_BYTES) {
+fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
+    encoder: &Encoder,
+    out: &mut Pieces<'_, '_>,
+    nodes: impl Fn() -> I,
+) {
+    let (mut count, mut has_ambiguous) = (0, false);
+    for node in nodes() {
+        let parts = split_at_ambiguous(node.borrow());
+        has_ambiguous |= parts.is_some();
+        count += parts.map_or(1, |parts| parts.len());
+    }
+    put_len(out, count as u64);
+    for node in nodes() {
+        let parts = has_ambiguous.then(|| split_at_ambiguous(node.borrow())).flatten();
+        for node in parts.as_deref().unwrap_or(std::slice::from_ref(node.borrow())) {
+            put_len(out, if node.is_plain() { container::PLAIN } else { container::PACKED });
+            // As in Redis, a compressed node stays so even without `rdbcompression`.
+            if let Some(compressed) = node.as_compressed() {
+                put_lzf_header(out, compressed.len(), node.uncompressed_bytes());
+                out.extend_from_slice(compressed);
+            } else {
+                encoder.blob(out, &node.to_bytes());
+            }
+            out.pass_on();
+        }
+    }
+}
+
+/// Gives each ambiguous element of a node a plain node, which has no backlen. Returns `None` if there is no such element.
+fn split_at_ambiguous(node: &Node) -> Option<Vec<Node>> {
+    if node.is_plain() || node.uncompressed_bytes() < AMBIGUOUS_LEN_MIN {
         return None;
     }
-    Some(Node::plain(Listpack::from_bytes(node.to_bytes().into_owned()).ok()?.get(0)?.to_vec()))
+    let bytes = node.to_bytes();
+    Backlens::of(&bytes)?;
+    let pack = Listpack::from_bytes(bytes.into_owned()).ok()?;
+    let elements = Vec::from_iter(pack.iter());
+    let runs = elements.chunk_by(|&one, &next| !is_ambiguous(one) && !is_ambiguous(next));
+    let nodes = runs.map(|run| {
+        if is_ambiguous(run[0]) {
+            return Node::plain(run[0].to_vec());
+        }
+        let mut part = Listpack::new();
+        run.iter().for_each(|&element| part.push_back_element(element));
+        Node::packed(&part)
+    });
+    Some(nodes.collect())
 }
 
 fn elements(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<ListValue>, RdbError> {

@@ -30,7 +30,9 @@ impl Codec for SetValue {
         match self.encoding() {
             _ if self.timed_fields().is_some() => kind::SET_METADATA,
             SetEncoding::Intset(_) => kind::SET_INTSET,
-            SetEncoding::Listpack(_) if has_listpacks(dialect) => kind::SET_LISTPACK,
+            SetEncoding::Listpack(members) if has_listpacks(dialect) && !members.has_ambiguous_element() => {
+                kind::SET_LISTPACK
+            }
             SetEncoding::Listpack(_) | SetEncoding::Table => kind::SET,
         }
     }
@@ -41,7 +43,9 @@ impl Codec for SetValue {
         }
         match self.encoding() {
             SetEncoding::Intset(ints) => encoder.blob(out, ints.as_bytes()),
-            SetEncoding::Listpack(members) if has_listpacks(encoder.options().dialect) => {
+            SetEncoding::Listpack(members)
+                if has_listpacks(encoder.options().dialect) && !members.has_ambiguous_element() =>
+            {
                 encoder.pack(out, &members.to_listpack())
             }
             SetEncoding::Listpack(_) | SetEncoding::Table => append_members(encoder, out, self),

@@ -98,7 +98,7 @@ fn put_stream(encoder: &Encoder, out: &mut Pieces<'_, '_>, stream: &StreamValue)
     put_len(out, stream.stored_node_count() as u64);
     for (id, pack) in stream.nodes() {
         encoder.string(out, &id.to_bytes());
-        encoder.blob(out, pack.as_bytes());
+        encoder.pack(out, &pack);
         out.pass_on();
     }
     let marks = stream.marks();

@@ -18,15 +18,15 @@ impl Codec for ZSetValue {
 
     fn kind(&self, _: Dialect) -> u8 {
         match self.encoding() {
-            ZSetEncoding::Listpack(_) => kind::ZSET_LISTPACK,
-            ZSetEncoding::Tree => kind::ZSET_2,
+            ZSetEncoding::Listpack(pack) if !pack.has_ambiguous_element() => kind::ZSET_LISTPACK,
+            ZSetEncoding::Listpack(_) | ZSetEncoding::Tree => kind::ZSET_2,
         }
     }
 
     fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>) {
         match self.encoding() {
-            ZSetEncoding::Listpack(pack) => encoder.pack(out, pack),
-            ZSetEncoding::Tree => {
+            ZSetEncoding::Listpack(pack) if !pack.has_ambiguous_element() => encoder.pack(out, pack),
+            ZSetEncoding::Listpack(_) | ZSetEncoding::Tree => {
                 put_len(out, self.len() as u64);
                 // In descending order, like Redis: it loads this order faster, because it always inserts at the head
                 // of the skip list.

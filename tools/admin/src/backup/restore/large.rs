@@ -93,9 +93,10 @@ fn read_until_pong(master: &mut Master) -> Result<(), Error> {
 
 /// Sends one RESTORE, whose payload comes straight from the file unless it must be converted.
 fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
+    let conversion = raw.form.conversion(master.recipient, file.section(raw.range.clone()), &raw.supplement);
     let (mut value, unread) =
         (file.section(raw.range.clone()), |error| Error::file("read", &file.path, error));
-    if let Some(dialect) = raw.form.conversion(master.recipient, &raw.supplement) {
+    if let Some(dialect) = conversion {
         let mut bytes = Vec::new();
         value.read_to_end(&mut bytes).map_err(unread)?;
         let payload = raw.form.converted_payload(&bytes, &raw.supplement, dialect)?;

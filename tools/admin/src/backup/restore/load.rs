@@ -58,7 +58,7 @@ impl Loader<'_> {
         }
         let recipient = self.target.masters[self.target.owner_of(key.slot)?].recipient;
         self.payload.clear();
-        match raw.form.conversion(recipient, &raw.supplement) {
+        match raw.form.conversion(recipient, value, &raw.supplement) {
             Some(dialect) => self.payload = raw.form.converted_payload(value, &raw.supplement, dialect)?,
             None => raw.form.append_payload(&mut self.payload, value, &raw.supplement),
         }

@@ -1,0 +1,72 @@
+//! Values with [ambiguous](keyspace::listpack::is_ambiguous) elements. A stock server crashes if it finds the other form of their
+//! backlens. All types but streams have an encoding without backlens, which is then written.
+
+use std::io::Read;
+
+use keyspace::listpack::{AMBIGUOUS_LEN_MIN, Backlens};
+use keyspace::{Object, ValueRef};
+
+use super::dialect::Dialect;
+use super::error::RdbError;
+use super::format::{container, kind};
+use super::input::Input;
+use super::walk::{Field, Walk};
+
+/// Whether no encoding of a value suits all servers.
+pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
+    matches!(value.object(), Some(Object::Stream(stream)) if stream.has_ambiguous_element())
+}
+
+impl Dialect {
+    pub fn backlens(self) -> Backlens {
+        use Dialect::*;
+        match self {
+            Redis70 | Redis72 | Redis74 | Valkey8 | Valkey90 => Backlens::Long,
+            Redis88 | Redis812 | Valkey9 | Valkey92 => Backlens::Short,
+        }
+    }
+
+    /// Returns this dialect for the payload of a value, unless `reader` would crash on it. Then returns `reader`.
+    pub fn safe_for(self, reader: Dialect, value: &ValueRef<'_>) -> Dialect {
+        if self.backlens() != reader.backlens() && depends_on_reader(value) { reader } else { self }
+    }
+}
+
+/// Returns the form of the ambiguous backlens in a payload, if it has any.
+pub fn backlens_in_payload(payload: &[u8]) -> Option<Backlens> {
+    let (&kind, value) = payload.split_first()?;
+    backlens_in(kind, || Input::with_buffer(value, value.len().min(AMBIGUOUS_LEN_MIN))).ok()?
+}
+
+/// Like [`backlens_in_payload`], for a value without its type byte. Decompresses only the listpacks that are long enough.
+pub(super) fn backlens_in<R: Read>(
+    kind: u8,
+    open: impl FnOnce() -> Input<R>,
+) -> Result<Option<Backlens>, RdbError> {
+    let (has_nodes, before_listpack): (_, &[Field]) = match kind {
+        kind::HASH_LISTPACK | kind::SET_LISTPACK | kind::ZSET_LISTPACK => (false, &[]),
+        kind::HASH_LISTPACK_EX | kind::SET_LISTPACK_EX => (false, &[Field::Bytes(8)]),
+        kind::LIST_QUICKLIST_2 => (true, &[]),
+        kind::STREAM_LISTPACKS
+        | kind::STREAM_LISTPACKS_2
+        | kind::STREAM_LISTPACKS_3
+        | kind::STREAM_LISTPACKS_4
+        | kind::STREAM_LISTPACKS_5 => (true, &[Field::String]),
+        _ => return Ok(None),
+    };
+    let (mut input, mut stored) = (open(), Vec::new());
+    for _ in 0..if has_nodes { input.len()? } else { 1 } {
+        let is_packed = kind != kind::LIST_QUICKLIST_2 || input.len()? == container::PACKED;
+        stored.clear();
+        Walk::new(&mut input, &mut stored, 0).fields(before_listpack)?;
+        let mut walk = Walk::new(&mut input, &mut stored, if is_packed { u64::MAX } else { 0 });
+        walk.fields(&[Field::String])?;
+        if is_packed
+            && walk.bytes > AMBIGUOUS_LEN_MIN as u64
+            && let Some(found) = Backlens::of(&Input::with_buffer(&stored[..], stored.len()).string()?)
+        {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
