@@ -22,6 +22,7 @@ from clients import (
     Workers,
 )
 from commands import Commands, Sweep
+from computed import INCREMENTS, JOB_KEYS, ComputingScripts
 from data import HASH, LAYOUTS, SORTED_SET, STREAM, STRING, Data, Expiry, Layout
 from events import EVENTS, ExpiryWave
 from interruptions import BrokenLink, Restart
@@ -82,8 +83,14 @@ def _sessions(scenario: Scenario, rng: Random, _: Tables) -> Scenario:
     return Scenario(data, settings, (Sessions.draw(rng),), (rng.choice(snapshots),))
 
 
+def _scripts(scenario: Scenario, rng: Random, _: Tables) -> Scenario:
+    settings = replace(scenario.settings, io_threads=rng.choice(["1", "2", "4", "auto"]))
+    scenario = replace(scenario, settings=settings, clients=(ComputingScripts.draw(rng),))
+    return replace(scenario, clients=scenario.clients + _another(WRITERS, scenario, rng))
+
+
 # A mixture would rarely have all the parts that the others need.
-THEMES = {_mixture: 4, _sessions: 1, _sweep: 3, _cache: 1, _replicated: 1}
+THEMES = {_mixture: 4, _sessions: 1, _sweep: 3, _cache: 1, _replicated: 1, _scripts: 1}
 
 
 def draw(seed: int, tables: Tables, of_modules: bool, has_index: bool) -> Scenario:
@@ -109,7 +116,7 @@ QUICK = [
     Scenario(
         Data(HASH, Layout(200, 5, 10_000)),
         Settings(MemoryLimit("allkeys-lfu"), appendfsync="everysec", io_threads="2"),
-        (Adder(share=0.2, depth=1), Workers(queues=10)),
+        (Adder(share=0.2, depth=1), Workers(queues=10), ComputingScripts(JOB_KEYS[2], INCREMENTS[-1], False)),
         (Rewrite(is_disk_slow=True),),
     ),
     Scenario(

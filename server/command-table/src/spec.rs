@@ -72,7 +72,7 @@ bitflags::bitflags! {
         const STARTS_ASKING = 1 << 47;
         /// Its subcommands do not end the effect of CLIENT CACHING.
         const KEEPS_CACHING = 1 << 48;
-        /// Counts the keys of all slots. Beside other threads, a transaction or script with it needs exclusive access.
+        /// Counts the keys of all slots. A script with it needs exclusive access, and beside other threads so does a transaction.
         const COUNTS_KEYS = 1 << 49;
         /// Can be in the replication stream, but stays out of the AOF.
         const NOT_STORED = 1 << 63;

@@ -288,18 +288,133 @@ mod queues {
 }
 
 mod scripts {
-    use scripting::names_unbounded_command;
+    use command_table::{Flags, table};
+    use scripting::Reach::{self, DeclaredKeys, Everything, NamedKeys};
+    use scripting::{LibrarySet, Retention, Scripts, UNBOUNDED};
+
+    fn reach(code: &str) -> Reach {
+        super::register();
+        let script = Scripts::default().load(code.as_bytes(), Retention::Pinned);
+        script.unwrap_or_else(|error| panic!("{code}: {}", error.escape_ascii())).reach()
+    }
+
+    /// Each line is a script.
+    fn assert_reach(expected: Reach, scripts: &str) {
+        let wrong = Vec::from_iter(scripts.lines().map(str::trim).filter(|code| reach(code) != expected));
+        assert!(wrong.is_empty(), "{wrong:#?}");
+    }
 
     #[test]
-    fn only_a_quoted_name_counts() {
+    fn declared_keys_are_followed_through_variables_tables_and_functions() {
+        assert_reach(
+            DeclaredKeys,
+            "return {KEYS, 'flushall'}
+            if redis.call('GET', KEYS[1]) == ARGV[1] then return server.pcall('del', KEYS[1]) end
+            local call, key = redis.call, KEYS[2] return call('HSET', key, unpack(ARGV))
+            return redis.call('MGET', unpack(KEYS))
+            for i, key in ipairs(KEYS) do redis.call('SET', key, ARGV[i]) end
+            for i = 1, table.getn(KEYS) do redis.call('MSET', KEYS[i], i, KEYS[i + 1], key_that_is_no_global) end
+            local function push(how, key, ...) return redis.call(how, key, ...) end push(ARGV[1] and 'LPUSH' or 'RPUSH', KEYS[1], 1)
+            local key = KEYS[1] local n = redis.call('GET', key) local function f() redis.call('SET', key, n + 1) end f()
+            local old = {} table.insert(old, table.remove(KEYS)) redis.call('DEL', unpack(old))
+            local queue = {key = KEYS[1], size = 5} function queue:trim() redis.call('LTRIM', self.key, 0, self.size) end queue:trim()
+            pcall(redis.call, 'INCR', assert(KEYS[1])) redis.call('PUBLISH', KEYS[1] .. ':news', cjson.encode(KEYS))
+            redis.call('ZUNIONSTORE', KEYS[1], 2, KEYS[2], KEYS[3], 'WEIGHTS', ARGV[1], 2) redis.call('TIME')
+            redis.call('XGROUP', 'CREATE', KEYS[1], ARGV[1], '$') redis.call('BLPOP', KEYS[1], KEYS[2], 0)
+            redis.call('XREAD', 'COUNT', 1, 'STREAMS', KEYS[1], ARGV[1])",
+        );
+    }
+
+    #[test]
+    fn any_way_to_another_key_is_found() {
+        assert_reach(
+            NamedKeys,
+            "redis.call('GET', KEYS[1] .. ':job')
+            redis.call('GET', KEYS[1] or 'default')
+            redis.call('GET', tostring(KEYS[9]))
+            redis.call('RENAME', KEYS[1], ARGV[1])
+            redis.call('MSET', KEYS[1], unpack(ARGV))
+            redis.call('ZUNIONSTORE', KEYS[1], ARGV[1], KEYS[2], 'other')
+            redis.call('OBJECT', ARGV[1], 'other')
+            redis.call('XREAD', 'STREAMS', KEYS[1], 'other', 0, 0)
+            redis.call('GEORADIUS', KEYS[1], 0, 0, 1, 'm', unpack(ARGV))
+            for i = 1, 2 do redis.call('GET', KEYS[1]) KEYS[1] = 'other' end
+            for position in pairs(KEYS) do redis.call('GET', position) end
+            local a, b, c = KEYS[1], KEYS[1], 'other' while true do redis.call('GET', a) a = b b = c end
+            local key = KEYS[1] local function f() key = 'other' end key = KEYS[2] f() redis.call('GET', key)
+            local key = KEYS[1] local function f() redis.call('GET', key) end key = 'other' f()
+            local key = KEYS[1] string.gsub('a', '.', function(a) key = a end) redis.call('GET', key)
+            local t = {KEYS} table.insert(t[1], 1, 'other') redis.call('GET', KEYS[1])
+            local t = {key = KEYS[1]} t[ARGV[1]] = 'other' redis.call('GET', t.key)
+            local t = {[KEYS] = 1} next(t)[1] = 'other' redis.call('GET', KEYS[1])
+            ARGV.x = {KEYS} ARGV.x[1][1] = 'other' redis.call('GET', KEYS[1])
+            rawset(KEYS, 1, 'other') redis.call('GET', KEYS[1])
+            setmetatable(KEYS, {__index = ARGV}) redis.call('GET', KEYS[9])
+            local _ = setmetatable({}, {__add = function(_, t) t[1] = 'other' end}) + KEYS redis.call('GET', KEYS[1])
+            local _, key = pcall(function() error('other') return KEYS[1] end) redis.call('GET', key)
+            local function f(...) arg[1][1] = 'other' end f(KEYS) redis.call('GET', KEYS[1])
+            coroutine.wrap(function() return KEYS end)()[1] = 'other' redis.call('GET', KEYS[1])
+            redis[ARGV[1]]('GET', 'other')",
+        );
+    }
+
+    #[test]
+    fn any_way_to_another_command_is_found() {
+        assert_reach(
+            Everything,
+            "redis.call(ARGV[1], KEYS[1])
+            redis.call(KEYS[1])
+            redis.call('FLUSH' .. 'ALL')
+            redis.call(unpack(cjson.decode(ARGV[1])))
+            redis.call('CLUSTER', ARGV[1])
+            _G.redis.call('KEYS', '*')
+            getfenv().redis.call('KEYS', '*')
+            loadstring(ARGV[1])()
+            setfenv(1, {KEYS = ARGV})
+            rawget(redis, 'call')('KEYS', '*')
+            for _, f in pairs(redis) do pcall(f, 'KEYS', '*') end
+            pcall(pcall, redis.call, 'KEYS', '*')
+            string.gsub('FLUSHALL', '.+', redis.call)
+            table.sort({'KEYS', '*'}, redis.call)
+            for _ in redis.call, 'KEYS', '*' do end
+            setmetatable({}, {__index = redis}).call('KEYS', '*')
+            local function grow(...) return grow(1, ...) end grow()",
+        );
+    }
+
+    #[test]
+    fn each_command_has_the_reach_of_its_flags_and_keys() {
         super::register();
-        assert!(names_unbounded_command(b"redis.call('FlushAll')"));
-        assert!(names_unbounded_command(b"return redis.pcall(\"keys\", '*')"));
-        for code in
-            [&b"return KEYS[1]"[..], b"redis.call('get', KEYS[1])", b"-- flushall\nreturn 'scan me'", b"'"]
-        {
-            assert!(!names_unbounded_command(code), "{}", String::from_utf8_lossy(code));
+        for command in table().each().filter(|command| command.subcommands.is_empty()) {
+            let found =
+                reach(&format!("redis.call('{}', unpack(ARGV))", command.full_name.replace('|', "', '")));
+            let least = if command.spec.flags.intersects(UNBOUNDED) {
+                Everything
+            } else if command.spec.keys.is_empty() || command.has(Flags::PUBSUB) {
+                DeclaredKeys
+            } else {
+                NamedKeys
+            };
+            let is_callable = table().find_full(command.full_name.as_bytes()).is_some();
+            assert!(found >= least || !is_callable, "{}", command.full_name);
         }
+    }
+
+    #[test]
+    fn each_function_has_its_own_reach() {
+        super::register();
+        let reaches = |code: &str| {
+            let (mut set, body) = (LibrarySet::default(), format!("#!lua name=l\n{code}"));
+            Scripts::default().load_library(&mut set, body.as_bytes(), false, None).unwrap();
+            Vec::from_iter(set.iter().flat_map(|library| &library.functions).map(|function| function.reach))
+        };
+        let plain = "local function flush() redis.call('FLUSHALL') end
+            redis.register_function{function_name = 'a', callback = function(keys) redis.call('GET', keys[1]) end}
+            redis.register_function('b', function(keys, args) redis.call('GET', args[1]) end)
+            redis.register_function('c', function() flush() end)";
+        assert_eq!(reaches(plain), [DeclaredKeys, NamedKeys, Everything]);
+        let remembers = "local key redis.register_function('a', function(keys) key = key or keys[1] redis.call('GET', key) end)";
+        assert_eq!(reaches(remembers), [NamedKeys]);
     }
 }
 

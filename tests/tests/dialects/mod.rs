@@ -9,6 +9,7 @@ mod differential;
 mod folders;
 mod wrapped;
 mod identity;
+mod lengths;
 mod libraries;
 mod live_cluster;
 mod member_expiry;

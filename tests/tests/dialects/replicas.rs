@@ -216,3 +216,18 @@ fn a_chain_carries_data_between_the_forks() {
         assert!(middle.log().contains("needs a full sync"));
     }
 }
+
+#[test]
+fn all_replicas_get_writes_with_unusual_numbers() {
+    const WRITES: &str = "ZADD z CH 0x10 0x10 1 a 2 b -1 c 0 d; ZINCRBY z 0X1.8p1 a; ZUNIONSTORE union 1 z WEIGHTS 0x2; \
+        ZINTERSTORE inter 1 z WEIGHTS -0x2; ZRANGESTORE range z (0x2 \t20 BYSCORE; ZREMRANGEBYSCORE z ( 0x2; \
+        GEOADD g NX 0x1 0x2 0x3 1.1 2 b; GEOSEARCHSTORE near g FROMLONLAT 0x1 2 BYRADIUS 0x20 km; \
+        GEORADIUS g 1 2 0x2 km STORE nearer; RPUSH l 0x10 '' \t3 2; SORT l STORE sorted; SET w2 0x1; SORT l BY w* STORE by";
+    let master = Server::start_for_replication(Kind::Balas, &[]);
+    let replicas =
+        [Kind::Stock, Kind::Redis8, Kind::Valkey9].map(|kind| Server::start_for_replication(kind, &[]));
+    replicas.iter().for_each(|replica| replica.replicate(master.port));
+    replicas.iter().for_each(Server::wait_until_linked);
+    WRITES.split("; ").for_each(|line| assert!(!master.client().call_line(line).is_error(), "{line}"));
+    replicas.iter().for_each(|replica| assert_follows(&master, replica));
+}

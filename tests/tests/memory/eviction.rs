@@ -120,7 +120,7 @@ fn the_messages_about_evicted_keys_do_not_empty_the_cache() {
 fn a_large_value_is_admitted_only_if_keys_can_be_evicted_for_it() {
     let server =
         Server::start(Kind::Balas, &["maxmemory 30mb", "maxmemory-policy allkeys-lru", "import-mode yes"]);
-    server.ask_line("SETRANGE filler 20000000 x");
+    server.ok(&["SET", "filler", &"x".repeat(20_000_000)]);
     let reserve = "BF.RESERVE filter 0.01 12000000";
     assert!(server.ask_line(reserve).starts_with("OOM "));
     server.ok(&["CONFIG", "SET", "import-mode", "no"]);

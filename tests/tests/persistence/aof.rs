@@ -488,18 +488,3 @@ fn clients_are_served_while_a_rewrite_changes_the_manifest() {
         assert_eq!(server.ask_line("GET n"), killed_at.to_string());
     }
 }
-
-#[test]
-fn a_missing_database_is_logged_as_in_stock() {
-    for kind in balas_tests::server::both() {
-        let mut server = Server::start(kind, &["appendonly yes"]);
-        let mut client = server.client();
-        client.ok(&["SELECT", "5"]);
-        client.ok(&["SET", "a", "1"]);
-        server.terminate();
-        server.restart_with(&["databases 2"]);
-        let line = "AOF-loading-client: 'DB index is out of range' after processing the command 'select'";
-        assert!(server.log().contains(line), "{}", server.log());
-        assert_eq!(server.ask_line("GET a"), "1");
-    }
-}

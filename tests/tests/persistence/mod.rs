@@ -4,4 +4,5 @@ mod aof;
 mod background;
 mod data_folders;
 mod old_releases;
+mod replay;
 mod restart;

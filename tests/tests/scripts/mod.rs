@@ -1,5 +1,6 @@
 //! Scripts and functions.
 
+mod atomic;
 mod debugger;
 mod generated;
 mod refused_writes;

@@ -203,8 +203,7 @@ fn monitor_shows_a_script_and_its_commands_only_once() {
     assert_eq!(seen, expected);
 }
 
-/// The first run has exclusive access, so the access succeeds. Later runs must have it, too: another client may have
-/// locked the slot when the script has already written.
+/// Another client may have locked the slot when the script has already written.
 #[test]
 fn a_script_that_accesses_undeclared_keys_always_has_exclusive_access() {
     const SCRIPT: &str = "redis.call('SET', KEYS[1], 'a') redis.call('SET', ARGV[1], 'b') return 'done'";

@@ -232,9 +232,7 @@ fn any_number_of_different_scripts_can_be_run() {
 fn a_slow_script_blocks_only_the_slot_of_its_key() {
     let server = Node::ours(&["io-threads 4"]);
     let mut first = server.another();
-    // It is known not to stray after a first run.
     let script = "if ARGV[1] == 'slow' then while true do end end return 1";
-    assert_eq!(first.ask(&["EVAL", script, "1", "k", "fast"]).text(), "1");
     first.ask(&["CONFIG", "SET", "busy-reply-threshold", "20"]);
     let mut clients: Vec<Node> = (0..8).map(|_| server.another()).collect();
     let mut runner = server.another();
