@@ -242,6 +242,7 @@ fn a_slow_script_blocks_only_the_slot_of_its_key() {
         clients.iter_mut().all(|client| is_busy(&client.ask(&["GET", "k"])))
     });
     assert!(refused, "whoever wants the slot is told BUSY");
+    assert!(clients.iter_mut().all(|client| is_busy(&client.ask(&["PING"]))));
     // Three threads of four go on serving other slots.
     let served = clients.iter_mut().map(|client| client.ask(&["SET", "other", "1"]).text());
     let served = served.filter(|reply| reply == "OK").count();

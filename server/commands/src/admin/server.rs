@@ -75,7 +75,7 @@ fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         (_, true) => SaveMode::No,
         _ => SaveMode::IfConfigured,
     };
-    if cx.batch.is(crate::exec::Conditions::BUSY) && how.saving != SaveMode::No {
+    if cx.server.data.busy.is_any() && how.saving != SaveMode::No {
         return Err(cx.server.data.busy.refusal());
     }
     cx.server.shutdown.ask(how, Some(cx.session.id));

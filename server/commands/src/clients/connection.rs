@@ -10,6 +10,10 @@ use protocol::{Argv, Resp};
 use session::Request;
 
 fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    // A slow script on another thread must show here too: monitoring and Sentinels find it in this way.
+    if cx.server.data.busy.is_any() && cx.may_wait() {
+        return Err(cx.server.data.busy.refusal());
+    }
     if cx.session.is(SessionFlags::SUBSCRIBED) && cx.reply.resp == Resp::V2 {
         // Subscribed clients expect only arrays in RESP2, like those of published messages.
         let message = args.next_opt().unwrap_or_default();

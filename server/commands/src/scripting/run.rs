@@ -109,9 +109,10 @@ fn must_run_alone(cx: &Cx<'_>, task: &Task<'_>) -> bool {
         // The user of a debugger can run any command.
         _ if cx.session.debugger.is_some() => true,
         Reach::Everything => true,
-        Reach::DeclaredKeys => false,
+        // Without a key, it would hold nothing by which other clients notice that it is slow.
+        Reach::DeclaredKeys if !task.keys.is_empty() => false,
         Reach::NamedKeys if is_confined_to_slot(cx, task) => false,
-        Reach::NamedKeys => {
+        Reach::DeclaredKeys | Reach::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
             // Otherwise, it is counted when it gets exclusive access.
             cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
