@@ -122,7 +122,7 @@ fn a_large_value_is_admitted_only_if_keys_can_be_evicted_for_it() {
         Server::start(Kind::Balas, &["maxmemory 30mb", "maxmemory-policy allkeys-lru", "import-mode yes"]);
     server.ok(&["SET", "filler", &"x".repeat(20_000_000)]);
     let reserve = "BF.RESERVE filter 0.01 12000000";
-    assert!(server.ask_line(reserve).starts_with("OOM "));
+    assert!(server.ask_line(reserve).starts_with("-OOM "));
     server.ok(&["CONFIG", "SET", "import-mode", "no"]);
     assert_eq!(server.ask_line(reserve), "OK");
 }
