@@ -20,9 +20,9 @@ use crate::flags::NodeFlags;
 use crate::for_clients::ForClients;
 use crate::id::{Address, Epoch, NodeId, NodeIp, ShardId};
 use crate::in_sync::{InSyncSet, Pledge};
-use crate::slot_set::SlotSet;
 use crate::transfer::Transfer;
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 use std::fmt::{self, Write};
 
 /// The default difference between the bus port and the client port.

@@ -2,7 +2,7 @@
 
 use crate::for_clients::ForClients;
 use crate::id::{Address, Epoch, NodeId};
-use crate::slot_set::SlotSet;
+use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use std::fmt;
 use std::sync::Arc;

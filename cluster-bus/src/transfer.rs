@@ -1,7 +1,7 @@
 //! What a shard remembers of an atomic slot migration. `docs/internals/slot-migration.md` has the protocol.
 
 use crate::id::{MigrationId, NodeId};
-use crate::slot_set::SlotSet;
+use protocol::slot_set::SlotSet;
 use std::fmt;
 
 /// How far a migration has come on one side. No master reaches a stage twice.

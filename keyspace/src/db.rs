@@ -25,13 +25,13 @@ use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
 use crate::entry::Entry;
 use crate::linear::reversed;
-use crate::lock_order::{self, Held, Level};
 use crate::object::Object;
 use crate::partitions::Partitions;
 use crate::prefetch::prefetch;
 use crate::table::{Item, POSITION_BITS, Table};
 use crate::types::listpack::Element;
 use crate::types::string::StringValue;
+use lock_order::{Held, Level};
 
 /// All databases of a node.
 pub struct Keyspace {
@@ -622,3 +622,26 @@ impl Drop for SlotGuard<'_> {
 #[cfg(test)]
 #[path = "db_tests.rs"]
 mod tests;
+
+#[cfg(all(test, debug_assertions))]
+mod lock_order_tests {
+    use crate::Keyspace;
+    use lock_order::{Held, Level, before_waiting};
+    use protocol::Slot;
+
+    #[test]
+    #[should_panic(expected = "level Gate while it holds Some(Slot)")]
+    fn a_thread_with_a_slot_does_not_wait_for_the_gate() {
+        let keyspace = Keyspace::new(1);
+        let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
+        before_waiting(Level::Gate);
+    }
+
+    #[test]
+    #[should_panic(expected = "level Slot while it holds Some(Part)")]
+    fn a_thread_with_the_lock_of_a_part_does_not_wait_for_a_slot() {
+        let keyspace = Keyspace::new(1);
+        let _part = Held::new(Level::Part);
+        let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
+    }
+}

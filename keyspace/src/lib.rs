@@ -7,7 +7,6 @@ pub mod access;
 mod blocks;
 pub mod hash;
 mod linear;
-pub mod lock_order;
 mod mover;
 mod prefetch;
 mod partitions;

@@ -6,8 +6,8 @@ use super::slot_table::Imported;
 use super::{Action, BumpOutcome, CommandError, Cx, Machine, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Address, Epoch, NodeId, NodeIp, ShardId};
-use crate::slot_set::SlotSet;
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 use std::net::IpAddr;
 
 /// For how many node timeouts this node defends an imported slot, see

@@ -63,13 +63,13 @@ mod views;
 mod vote;
 
 pub use config::Config;
-pub use discovery::Seed;
 pub use error::{BumpOutcome, CommandError};
 pub use event::{Action, Cx, Event, LinkId, LogLevel, MasterLink, Provenance, ReplicationFacts};
 pub use handover::HandoverProgress;
 pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
 pub use open_slots::{ReplicaKinds, SlotChange};
+pub use protocol::Seed;
 pub use stats::{Failover, Failovers, Stats, Summary};
 pub use views::{LinkView, NodeView, ShardView, SlotRangeView};
 

@@ -7,8 +7,8 @@ use crate::machine::LinkId;
 use crate::machine::in_sync::PeerState;
 use crate::machine::lease::Lease;
 use crate::machine::process_end::MasterProcess;
-use crate::slot_set::SlotSet;
 use crate::wire::Header;
+use protocol::slot_set::SlotSet;
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
 

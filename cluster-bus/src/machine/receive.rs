@@ -3,8 +3,8 @@
 use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, LogLevel, Machine, log, notice};
 use crate::id::{Epoch, NodeId};
-use crate::slot_set::SlotBitmap;
 use crate::wire::{Body, Header, Message, ShortMessage};
+use protocol::slot_set::SlotBitmap;
 
 /// How much a single message can raise the current epoch.
 const EPOCH_STEP_MAX: u64 = 1 << 20;

@@ -4,11 +4,11 @@ use super::election::Cause;
 use super::node::{NodeIdx, SupportedExtensions};
 use super::{Action, Cx, LinkId, Machine, Provenance};
 use crate::flags::NodeFlags;
-use crate::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 use crate::wire::{
     BalasFields, Body, Extension, Header, Heartbeat, Message, MessageFlags, MessageType, ShortMessage,
 };
 use protocol::link::Endpoints;
+use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 use std::sync::Arc;
 
 const USUAL_FLAGS: MessageFlags = MessageFlags { paused: false, force_ack: false, ext_data: true };

@@ -2,7 +2,7 @@
 
 use super::node::NodeIdx;
 use crate::routing::NO_OWNER;
-use crate::slot_set::SlotSet;
+use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,9 +6,9 @@ use super::slot_table::Imported;
 use super::{Action, Cx, LogLevel, Machine, log, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
-use crate::slot_set::{SlotBitmap, bitmap_has, bitmap_len, bitmap_without};
 use crate::wire::Header;
 use protocol::Slot;
+use protocol::slot_set::{SlotBitmap, bitmap_has, bitmap_len, bitmap_without};
 
 impl Machine {
     /// Assigns a slot without an owner to a node. Returns false if it has an owner.

@@ -91,7 +91,7 @@ impl Machine {
     }
 
     #[cfg(feature = "sim")]
-    pub(crate) fn my_slots(&self) -> &crate::slot_set::SlotBitmap {
+    pub(crate) fn my_slots(&self) -> &protocol::slot_set::SlotBitmap {
         self.me().slots.bitmap()
     }
 

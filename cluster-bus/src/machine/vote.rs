@@ -5,8 +5,8 @@ use super::node::NodeIdx;
 use super::obligations::{Decision, Denial, OldWriter, OpenVote, Request};
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::in_sync::Pledge;
-use crate::slot_set::bitmap_slots;
 use crate::wire::{Header, Heartbeat, Message};
+use protocol::slot_set::bitmap_slots;
 
 /// A vote for a member of a synchronous shard keeps its rivals waiting for this time.
 pub(super) const MEMBER_VOTE_MS: i64 = 500;

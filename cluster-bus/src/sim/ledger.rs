@@ -2,9 +2,9 @@
 
 use super::net::Host;
 use super::world::World;
-use crate::slot_set::bitmap_has;
 use crate::{Action, Epoch, InSyncStatus, Machine};
 use protocol::Slot;
+use protocol::slot_set::bitmap_has;
 
 /// The acknowledged writes to one slot of a shard.
 pub(super) struct Ledger {

@@ -2,8 +2,8 @@
 
 use super::net::Host;
 use super::world::World;
-use crate::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, bitmap_has};
 use protocol::Slot;
+use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, bitmap_has};
 use std::collections::HashSet;
 
 /// The interval of this check.

@@ -4,7 +4,7 @@ use super::gossip::{GOSSIP_LEN, Gossip};
 use super::header::{BodyLayout, HEADER_LEN, id_at};
 use super::{Extension, Header, MessageType, WireError, field, u32_at, u64_at};
 use crate::id::{Epoch, NodeId};
-use crate::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
+use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 
 /// The types of messages that contain gossip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,9 +8,9 @@ use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
 use crate::in_sync::{InSyncSet, Pledge, Stamp};
-use crate::slot_set::SlotSet;
 use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 
 const HEAD_LEN: usize = 8;
 

@@ -3,8 +3,8 @@
 use super::{Body, MessageType, WireError, field, u16_at, u32_at, u64_at};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, ID_LEN, NodeId, NodeIp};
-use crate::slot_set::SlotBitmap;
 use protocol::link::Endpoints;
+use protocol::slot_set::SlotBitmap;
 
 /// The length of the header. Only [short messages](super::ShortMessage) are shorter.
 pub const HEADER_LEN: usize = 2256;

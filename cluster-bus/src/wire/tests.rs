@@ -2,9 +2,9 @@ use super::*;
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, NodeIp, ShardId};
 use crate::in_sync::{InSyncSet, Pledge, Stamp};
-use crate::slot_set::SlotSet;
 use proptest::prelude::*;
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 
 /// A message with a static lifetime, for proptest.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ fn node_id() -> impl Strategy<Value = NodeId> {
     any::<u64>().prop_map(|seed| NodeId::random(&mut fastrand::Rng::with_seed(seed)))
 }
 
-fn slots() -> impl Strategy<Value = &'static crate::slot_set::SlotBitmap> {
+fn slots() -> impl Strategy<Value = &'static protocol::slot_set::SlotBitmap> {
     proptest::collection::vec(0u16..16384, 0..20).prop_map(|slots| {
         leak(Box::new(*slots.into_iter().filter_map(Slot::new).collect::<SlotSet>().bitmap()))
     })

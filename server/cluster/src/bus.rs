@@ -11,7 +11,7 @@ use crate::socket::{BusSocket, Ends};
 use cluster_bus::wire::{raw_sender, raw_type};
 use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
 use config::Settings;
-use keyspace::lock_order::{Held, Level};
+use lock_order::{Held, Level};
 use os::{clock, log};
 use protocol::link::Endpoints;
 use std::collections::HashMap;

@@ -258,7 +258,7 @@ pub(crate) fn memory_or_unlimited(words: &[String], _old: &str) -> Parsed {
 /// Hosts with optional ports.
 pub(crate) fn seeds(words: &[String], _old: &str) -> Parsed {
     let words = split(words);
-    if words.iter().any(|word| cluster_bus::Seed::parse(word).is_none()) {
+    if words.iter().any(|word| protocol::Seed::parse(word).is_none()) {
         return Err("each seed must be HOST, HOST:PORT or HOST:PORT@BUS-PORT".into());
     }
     Ok(words.join(" "))

@@ -207,8 +207,7 @@ pub struct Config {
     saved: Mutex<Vec<Value>>,
     /// The file the server was started with, for CONFIG REWRITE.
     pub file: Option<PathBuf>,
-    /// The `sentinel` lines of the file. `None` unless the process is a Sentinel.
-    pub sentinel: Option<sentinel::Conf>,
+    pub is_sentinel: bool,
     /// What DEBUG has switched.
     pub switches: switches::Switches,
 }
@@ -217,7 +216,7 @@ impl Config {
     pub fn new(values: Values, file: Option<PathBuf>) -> Config {
         let settings = ArcSwap::from_pointee(Settings::from_values(&values));
         let (saved, values) = (Mutex::new(values.rows.clone()), Mutex::new(values));
-        Config { settings, values, saved, file, sentinel: None, switches: Default::default() }
+        Config { settings, values, saved, file, is_sentinel: false, switches: Default::default() }
     }
 
     /// Records that these values have been written to the file.
@@ -244,7 +243,7 @@ impl Config {
     /// Returns `standalone`, `cluster` or `sentinel`.
     pub fn mode_name(&self) -> &'static str {
         match () {
-            () if self.sentinel.is_some() => "sentinel",
+            () if self.is_sentinel => "sentinel",
             () if self.settings().cluster_enabled => "cluster",
             () => "standalone",
         }

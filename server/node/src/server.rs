@@ -54,7 +54,9 @@ pub struct Server {
 
 impl Server {
     /// Creates a server in the state "loading". Fails if nodes.conf cannot be read or written.
-    pub fn new(config: Config) -> io::Result<Server> {
+    ///
+    /// A Sentinel has `sentinel_conf`: the `sentinel` lines of its file.
+    pub fn new(config: Config, sentinel_conf: Option<sentinel::Conf>) -> io::Result<Server> {
         let (settings, tls) = (config.settings_shared(), Arc::new(Tls::default()));
         tls.configure(&settings.tls)
             .map_err(|_| io::Error::other("Failed to configure TLS. Check logs for more info."))?;
@@ -69,8 +71,8 @@ impl Server {
                 Arc::new(Searches::new(server.data.clone(), server.tls.clone(), server.cluster.clone()));
             server.stalls = Stalls::new(server.data.clone(), server.disk.clone(), server.cluster.clone());
         }
-        let Server { config, data, acl, tls, .. } = &server;
-        if let Some(conf) = config.sentinel.clone() {
+        let Server { data, acl, tls, .. } = &server;
+        if let Some(conf) = sentinel_conf {
             server.sentinel = Some(Arc::new(Sentinel::open(conf, data.clone(), acl.clone(), tls.clone())?));
         }
         Ok(server)

@@ -74,17 +74,17 @@ pub fn serve(start: Start) -> io::Result<i32> {
     values.normalise();
     pidfile::write(&settings);
     let mut config = Config::new(values, file);
-    config.sentinel = sentinel;
+    config.is_sentinel = sentinel.is_some();
     let settings = config.settings_shared();
     banner::show(&settings, config.mode_name());
     limits::check_backlog(settings.tcp_backlog.into());
-    if config.sentinel.is_none() {
+    if !config.is_sentinel {
         os::check_maxmemory(&config);
     }
     if settings.set_proc_title {
         title::set(&settings, config.mode_name(), config.file.as_deref());
     }
-    run(config, &loaded.users)
+    run(config, sentinel, &loaded.users)
 }
 
 /// Returns a function that puts `what` before the text of an error.
@@ -157,10 +157,10 @@ fn seed_hash(settings: &Settings) {
 }
 
 /// Starts the threads. The calling thread waits for the shutdown.
-fn run(config: Config, users: &[Vec<String>]) -> io::Result<i32> {
+fn run(config: Config, sentinel_conf: Option<sentinel::Conf>, users: &[Vec<String>]) -> io::Result<i32> {
     let settings = config.settings_shared();
     seed_hash(&settings);
-    let server = Arc::new(Server::new(config)?);
+    let server = Arc::new(Server::new(config, sentinel_conf)?);
     let (listeners, poll) = Listeners::bind(&settings)?;
     server.http_listeners.listen_to(&settings)?;
     restrict_unix_socket(&server.config)?;

@@ -66,10 +66,8 @@ struct Notes {
 
 impl Recorder {
     pub(crate) fn open(config: &Config) -> Recorder {
-        let (file, last) = match config.sentinel {
-            Some(_) => Default::default(),
-            None => RecordFile::open(&config.settings_shared()),
-        };
+        let (file, last) =
+            if config.is_sentinel { Default::default() } else { RecordFile::open(&config.settings_shared()) };
         let notes = Mutex::new(Notes {
             saved_rules: last.rules,
             sync_file: last.sync_file.clone(),

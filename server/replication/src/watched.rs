@@ -27,7 +27,7 @@ pub struct Watched<'a> {
 
 /// Starts with the restart rules that the previous process has saved. Returns `None` in a cluster and in a Sentinel.
 pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<Watch> {
-    let is_plain = !config.settings_shared().cluster_enabled && config.sentinel.is_none();
+    let is_plain = !config.settings_shared().cluster_enabled && !config.is_sentinel;
     is_plain.then(|| Watch::new(rules))
 }
 

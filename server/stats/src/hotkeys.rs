@@ -6,10 +6,10 @@
 //! ```
 
 use crate::top_keys::TopKeys;
-use cluster_bus::SlotSet;
 use os::limits::{CpuSeconds, cpu_of_process};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 use std::ops::AddAssign;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

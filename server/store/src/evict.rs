@@ -8,7 +8,7 @@ use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::access::{self, LfuKnobs};
 use keyspace::evict::{Evictor, Knobs, NoVictim, Victim};
-use keyspace::lock_order::Level;
+use lock_order::Level;
 use parking_lot::Mutex;
 use stats::latency::Event;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};

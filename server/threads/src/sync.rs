@@ -2,7 +2,7 @@
 //!
 //! `tests/models` compiles these files with the types of loom instead, so they must use no others.
 
-pub use keyspace::lock_order::{Held, Level, before_waiting};
+pub use lock_order::{Held, Level, before_waiting};
 pub use mio::Waker;
 pub use parking_lot::{Condvar, Mutex, MutexGuard};
 pub use std::sync::Arc;

@@ -3,9 +3,9 @@
 use super::Entry;
 use crate::id::{MigrationId, NodeId};
 use crate::machine::{CommandError, Cx, Machine};
-use crate::slot_set::SlotSet;
 use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 
 impl Machine {
     /// Checks that this node can take part in a migration.

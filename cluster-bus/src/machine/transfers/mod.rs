@@ -24,9 +24,9 @@ mod shard;
 use super::node::NodeIdx;
 use super::{Cx, LogLevel, Machine, log, notice};
 use crate::id::{MigrationId, NodeId};
-use crate::slot_set::SlotSet;
 use crate::transfer::{Stage, Transfer};
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 
 /// The migrations of this node's shard.
 #[derive(Default)]

@@ -3,9 +3,9 @@
 
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
-use crate::slot_set::bitmap_has;
 use crate::transfer::{Stage, Transfer};
 use crate::wire::{Extension, Header, Heartbeat};
+use protocol::slot_set::bitmap_has;
 
 /// A stage is repeated after this time without an answer.
 const REPEAT_MS: i64 = 200;

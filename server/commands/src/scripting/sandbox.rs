@@ -7,8 +7,8 @@
 //! **Invariant:** the commands of the script never get the real server, and this file only reads from it.
 
 use command_table::{Command, Flags};
+use keyspace::Entry;
 use keyspace::table::Item;
-use keyspace::{Entry, lock_order};
 use node::Server;
 use protocol::{Argv, Slot};
 use std::cell::RefCell;

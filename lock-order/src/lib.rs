@@ -1,7 +1,5 @@
 //! Checks the order in which a thread takes locks. A wrong order panics at once, even if it does not lead to a deadlock in
 //! this run. Builds without debug assertions check nothing, and have no code for it.
-//!
-//! The module is in this crate because the locks of slots are.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -75,8 +73,6 @@ pub fn apart<R>(f: impl FnOnce() -> R) -> R {
 #[cfg(all(test, debug_assertions))]
 mod tests {
     use super::*;
-    use crate::Keyspace;
-    use protocol::Slot;
 
     #[test]
     fn locks_can_be_taken_in_order_and_again_after_their_release() {
@@ -95,21 +91,5 @@ mod tests {
     fn the_gate_is_entered_once() {
         let _gate = Held::new(Level::Gate);
         before_waiting(Level::Gate);
-    }
-
-    #[test]
-    #[should_panic(expected = "level Gate while it holds Some(Slot)")]
-    fn a_thread_with_a_slot_does_not_wait_for_the_gate() {
-        let keyspace = Keyspace::new(1);
-        let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
-        before_waiting(Level::Gate);
-    }
-
-    #[test]
-    #[should_panic(expected = "level Slot while it holds Some(Part)")]
-    fn a_thread_with_the_lock_of_a_part_does_not_wait_for_a_slot() {
-        let keyspace = Keyspace::new(1);
-        let _part = Held::new(Level::Part);
-        let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
     }
 }

@@ -1,6 +1,6 @@
-//! A set of hash slots, stored as the bitmap that messages contain.
+//! A set of hash slots, stored as the bitmap that messages of the cluster bus contain.
 
-use protocol::{SLOT_COUNT, Slot};
+use crate::slot::{SLOT_COUNT, Slot};
 use std::fmt;
 use std::ops::RangeInclusive;
 
@@ -13,16 +13,19 @@ pub type SlotBitmap = [u8; SLOT_BITMAP_LEN];
 static NO_SLOTS: SlotBitmap = [0; SLOT_BITMAP_LEN];
 
 /// Returns whether a bitmap contains `slot`.
+#[inline]
 pub fn bitmap_has(bits: &SlotBitmap, slot: Slot) -> bool {
     bits[slot.index() / 8] & (1 << (slot.index() % 8)) != 0
 }
 
 /// Returns the slots in a bitmap, in ascending order.
+#[inline]
 pub fn bitmap_slots(bits: &SlotBitmap) -> impl Iterator<Item = Slot> + '_ {
     bitmap_without(bits, &NO_SLOTS)
 }
 
 /// Returns the slots in a bitmap that are not in the other one, in ascending order.
+#[inline]
 pub fn bitmap_without<'a>(bits: &'a SlotBitmap, other: &'a SlotBitmap) -> impl Iterator<Item = Slot> + 'a {
     let differences = words(bits).zip(words(other)).map(|(word, other)| word & !other);
     let mut differences = (0..).step_by(64).zip(differences).filter(|(_, word)| *word != 0);
@@ -42,6 +45,7 @@ pub fn bitmap_len(bits: &SlotBitmap) -> usize {
     words(bits).map(|word| word.count_ones() as usize).sum()
 }
 
+#[inline]
 fn words(bits: &SlotBitmap) -> impl Iterator<Item = u64> + '_ {
     bits.as_chunks::<8>().0.iter().map(|bytes| u64::from_le_bytes(*bytes))
 }
@@ -63,10 +67,11 @@ impl SlotSet {
     }
 
     /// Returns the number of slots that are in both sets.
-    pub(crate) fn count_common(&self, other: &SlotSet) -> usize {
+    pub fn count_common(&self, other: &SlotSet) -> usize {
         words(self.bitmap()).zip(words(other.bitmap())).map(|(a, b)| (a & b).count_ones() as usize).sum()
     }
 
+    #[inline]
     pub fn contains(&self, slot: Slot) -> bool {
         bitmap_has(self.bitmap(), slot)
     }
@@ -95,6 +100,7 @@ impl SlotSet {
         had
     }
 
+    #[inline]
     pub fn bitmap(&self) -> &SlotBitmap {
         self.bits.as_deref().unwrap_or(&NO_SLOTS)
     }
@@ -138,7 +144,7 @@ impl SlotSet {
     }
 
     /// Returns `None` unless each item is the first and the last slot of a range behind the one before it.
-    pub(crate) fn of_ranges(ranges: impl Iterator<Item = Option<(u16, u16)>>) -> Option<SlotSet> {
+    pub fn of_ranges(ranges: impl Iterator<Item = Option<(u16, u16)>>) -> Option<SlotSet> {
         let (mut set, mut from) = (SlotSet::default(), 0);
         for range in ranges {
             let (first, last) = range.filter(|&(first, last)| from <= first && first <= last)?;
