@@ -6,7 +6,7 @@ import { isSilent, memoryShare, nodesOf, serversOf, worstProblem } from "./shard
 
 /** @import { Figures, Overview, ServerNode, Totals } from "./api.js" */
 
-/** As in tools/admin/src/survey/rules/node.rs. */
+/** As in tools/survey/src/rules/node.rs. */
 const NEARLY_FULL = 0.9;
 
 /** @param {Overview} overview */

@@ -13,6 +13,7 @@ const ROOTS: &[&str] = &[
     "bench/src/lib.rs",
     "search/src/lib.rs",
     "tools/client/src/lib.rs",
+    "tools/survey/src/lib.rs",
     "tools/cli/src/lib.rs",
     "tools/admin/src/lib.rs",
     "tools/benchmark/src/lib.rs",

@@ -8,14 +8,13 @@
 //!
 //! A function that destroys data takes an [`Approval`]. Only a [`Plan`] gives one that allows a loss.
 
-use crate::error::Error;
-use crate::prompt;
 use clap::Args;
 use client::topology::SlotRange;
 use client::{Address, printable};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeSet;
 use std::fmt;
+use survey::{Error, prompt};
 
 /// A set of keys.
 #[derive(Clone, Debug)]

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 pub use connection::{Login, Password, Place, Seed};
-pub use sentinel::{Logins, SentinelCommand, SentinelFailoverTest, SentinelSeed, SentinelUp};
+pub use sentinel::{SentinelCommand, SentinelFailoverTest, SentinelSeed, SentinelUp};
 
 /// The default folder of a cluster.
 pub const DEFAULT_DIR: &str = "./balas-cluster";

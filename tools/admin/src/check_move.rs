@@ -4,12 +4,11 @@ mod inspect;
 mod keys;
 
 use crate::args::CheckMove;
-use crate::error::Error;
 use crate::parallel::in_parallel;
-use crate::survey::{Kind, Node, Role, Survey, by_text};
 use client::printable;
 use inspect::{Weight, inspect};
 use std::collections::{BTreeMap, BTreeSet};
+use survey::{Error, Kind, Node, Role, Survey, by_text};
 
 pub use inspect::Abilities;
 

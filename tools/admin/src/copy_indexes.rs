@@ -2,10 +2,10 @@
 
 use crate::approval::{Permit, Plan};
 use crate::args::CopyIndexes;
-use crate::error::Error;
 use crate::index_info;
 use client::{Client, Value, field, printable};
 use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
 
 type Command = Vec<Vec<u8>>;
 

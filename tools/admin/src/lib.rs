@@ -1,6 +1,6 @@
 //! The commands `balas cluster …` and `balas sentinel …`, which create, change, check and test clusters, and masters
 //! with Sentinels. `manager` is `balas cli --cluster`; it changes clusters with the same `operations` as `cluster`.
-//! `survey` finds and asks the nodes for all of them, for `balas top` and for the dashboard. `backup` has `balas backup` and
+//! The crate `survey` finds and asks the nodes for all of them. `backup` has `balas backup` and
 //! `balas restore`, and `check_move` has `balas check-move`.
 //!
 //! This crate uses none of the server's code but TLS, the RDB format and the search engine. It starts nodes as processes, reads their folders and sends them
@@ -32,21 +32,13 @@ macro_rules! print_error {
     }};
 }
 
-mod error;
-mod prompt;
-mod interrupt;
-mod clock;
 mod parallel;
 mod approval;
 mod args;
 mod problems;
-mod table;
 mod node;
 mod locate;
-mod migration;
 mod plan;
-mod setup;
-pub mod survey;
 mod operations;
 mod sentinel;
 mod cluster;
@@ -55,7 +47,7 @@ mod backup;
 mod change;
 mod copy_indexes;
 mod check_move;
-pub mod usage;
+mod usage;
 pub mod manager;
 
 use args::Command;
@@ -65,7 +57,6 @@ use std::process::ExitCode;
 pub use args::top::{Top, View};
 pub use args::{is_sentinel_command, subcommands_help};
 pub use check_move::Abilities;
-pub use error::Error;
 
 /// Runs `balas cluster …`, `balas sentinel …`, `balas backup`, `balas restore` or `balas completions …`, and passes the
 /// arguments of `balas top` to `top`. `args` begin with the subcommand.

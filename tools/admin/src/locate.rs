@@ -2,11 +2,11 @@
 
 use crate::args::resize::ResizeCommand;
 use crate::args::{self, ClusterCommand, Command, Login, Place, Seed, SentinelCommand, SentinelSeed};
-use crate::error::Error;
 use crate::node::folder::{Deployment, DeploymentFolder, Role};
 use crate::node::process;
 use client::Address;
 use std::path::Path;
+use survey::Error;
 
 const SENTINEL_PORT: u16 = 26379;
 

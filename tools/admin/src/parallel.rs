@@ -1,6 +1,6 @@
 //! Talking to several nodes at once.
 
-use crate::error::Error;
+use survey::Error;
 
 /// Calls `work` for all items at once, each in a thread. Of the errors, prefers one that is not [`Error::Interrupted`].
 pub fn in_parallel<T: Send, U: Send>(

@@ -2,19 +2,16 @@
 //! an existing cluster. Plans are values: nothing here talks to a node.
 
 pub mod load;
-pub mod machines;
 pub mod recovery;
 pub mod repair;
 pub mod transfers;
 
-use crate::error::Error;
 use client::Address;
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
-
-/// With fewer masters, the remaining ones are no majority if one fails, so they cannot elect a new master.
-pub const MASTERS_MIN: usize = 3;
+use survey::Error;
+use survey::machines::MASTERS_MIN;
 
 /// A planned cluster. Nodes are indexes into the list of addresses that was passed to [`plan`].
 #[derive(PartialEq, Eq, Debug)]

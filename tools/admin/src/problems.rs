@@ -1,17 +1,6 @@
 //! Problems of a cluster or of Sentinels, as texts for the user.
 
-use crate::error::Error;
-
-/// Returns `a`, `a and b`, `a, b and c`, or `a, b and 2 more nodes`.
-pub fn listed(addresses: &[String]) -> String {
-    match addresses {
-        [] => String::new(),
-        [only] => only.clone(),
-        [first, second] => format!("{first} and {second}"),
-        [first, second, third] => format!("{first}, {second} and {third}"),
-        [first, second, others @ ..] => format!("{first}, {second} and {} more nodes", others.len()),
-    }
-}
+use survey::Error;
 
 /// Prints the problems. Returns an error if there are any. `subject` is what has them, such as "the cluster".
 pub fn report(subject: &str, problems: &[String]) -> Result<(), Error> {

@@ -3,9 +3,9 @@
 use crate::table::{Row, Sort, Table};
 use crate::views::{self, Medium, Trends, VIEWS};
 use admin::View;
-use admin::survey::{Overview, Request, Totals};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
+use survey::{Overview, Request, Totals};
 
 /// The number of polls in the trend of a node.
 const TREND_POLLS: usize = 10;

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Each source of events has its own thread, so that no node can delay the reaction to a key. `once` prints the same
-//! tables as plain text. All figures come from [`admin::survey`].
+//! tables as plain text. All figures come from [`survey`].
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
@@ -23,11 +23,11 @@ mod once;
 mod live;
 
 use admin::Top;
-use admin::survey::{Kind, Survey};
 use client::{Address, ClientError};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
+use survey::{Kind, Survey};
 
 /// How long a poll waits for nodes.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Options(#[from] admin::Error),
+    Options(#[from] survey::Error),
     #[error("{address}: {reason}")]
     FirstNode { address: Address, reason: String },
     #[error("cannot use the terminal: {0}")]

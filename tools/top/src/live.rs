@@ -4,7 +4,6 @@ use crate::app::{Action, App};
 use crate::screen;
 use crate::terminal::{self, Terminal};
 use admin::Top;
-use admin::survey::{Overview, Request, Survey};
 use ratatui::crossterm::event::{self, Event};
 use signal_hook::consts::{SIGALRM, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
@@ -13,6 +12,7 @@ use std::io;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::thread;
 use std::time::Duration;
+use survey::{Overview, Request, Survey};
 
 /// While a terminal accepts no output, this many messages wait. Then their senders do.
 const MESSAGES_MAX: usize = 4;

@@ -2,9 +2,9 @@
 
 use crate::format;
 use crate::views::{self, Medium, summary};
-use admin::survey::Overview;
 use admin::{Top, View};
 use std::io::{self, Write};
+use survey::Overview;
 
 pub fn print(args: &Top, overview: &Overview) -> io::Result<()> {
     let lines = if args.json { vec![serde_json::to_string(overview)?] } else { lines(args, overview) };

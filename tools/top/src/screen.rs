@@ -15,12 +15,12 @@ use crate::format;
 use crate::table::Table;
 use crate::views::{VIEWS, summary};
 use admin::View;
-use admin::survey::{KEY_TRACKING_S, Overview, Severity, Totals};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Padding, Paragraph, Sparkline, Widget};
+use survey::{KEY_TRACKING_S, Overview, Severity, Totals};
 
 /// The most changes that are shown below the nodes.
 const EVENTS_MAX: usize = 4;
@@ -337,10 +337,10 @@ fn draw_popup(popup: &Popup, buffer: &mut Buffer) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use admin::survey::{
+    use ratatui::crossterm::event::KeyCode;
+    use survey::{
         Event, Figures, InSync, InSyncStatus, Kind, Migration, Node, Role, Shard, SlotRange, State,
     };
-    use ratatui::crossterm::event::KeyCode;
 
     /// A cluster with the longest IPv4 addresses, and a problem for each shard.
     fn app(shards: u16) -> App {

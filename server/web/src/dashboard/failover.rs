@@ -2,8 +2,8 @@
 
 use super::error::Error;
 use super::watches::{Purpose, Watch};
-use admin::survey::{self, Role};
 use serde::Deserialize;
+use survey::Role;
 
 /// What the user has confirmed. Both are addresses.
 #[derive(Deserialize)]

@@ -2,7 +2,6 @@
 
 use super::error::Error;
 use super::watches::{Purpose, Watch};
-use admin::survey;
 use stats::READINGS_MAX;
 use std::collections::BTreeMap;
 

@@ -22,7 +22,6 @@ mod failover;
 use crate::access::{self, Refusal};
 use crate::message::{Request, Response, json};
 use acl::User;
-use admin::survey;
 use error::Error;
 use hyper::header::SET_COOKIE;
 use hyper::{Method, StatusCode};

@@ -1,12 +1,12 @@
 //! Records the history of this node, which INFO HISTORY shows.
 
-use admin::survey::{MONITORING_COMMANDS, REDIRECTS};
 use command_table::table;
 use node::Server;
 use os::{limits, memory};
 use stats::{Reading, Stats, Traffic};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
+use survey::{MONITORING_COMMANDS, REDIRECTS};
 
 /// For each time in microseconds, the calls of all commands that took at most this time.
 type Calls = BTreeMap<u64, u64>;

@@ -1,12 +1,12 @@
 //! Measures which keys fill the memory, in a thread of its own. The page asks for the progress and the result.
 
-use admin::survey::Overview;
-use admin::usage::{self, Options, Report};
 use client::Auth;
 use os::{clock, memory};
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::sync::{Arc, Weak};
+use survey::Overview;
+use survey::usage::{self, Options, Report};
 
 /// ```text
 ///  Idle ──▶ Running ──▶ Done, Failed
@@ -79,8 +79,8 @@ fn measure(overview: &Overview, auth: &Auth, is_full: bool, shared: &Weak<Mutex<
 }
 
 /// Fails if nobody waits for the measurement.
-fn publish(shared: &Weak<Mutex<State>>, state: State) -> Result<(), admin::Error> {
-    let shared = shared.upgrade().ok_or(admin::Error::Interrupted)?;
+fn publish(shared: &Weak<Mutex<State>>, state: State) -> Result<(), survey::Error> {
+    let shared = shared.upgrade().ok_or(survey::Error::Interrupted)?;
     *shared.lock() = state;
     Ok(())
 }

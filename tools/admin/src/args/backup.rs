@@ -3,13 +3,13 @@
 use super::connection::{Place, PlaceOptions};
 use super::sentinel::SentinelLogin;
 use crate::approval::Consent;
-use crate::error::Error;
 use clap::Args;
 use client::Address;
 use client::topology::SlotRange;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
+use survey::Error;
 
 /// The default of `--wait`.
 pub const WAIT_S: u32 = 60;

@@ -1,9 +1,9 @@
 //! The arguments that say where a node is, and how to connect to it.
 
-use crate::error::Error;
 use clap::Args;
 use client::{Access, Address, Auth, Tls, TlsFlags, Uri};
 use std::path::{Path, PathBuf};
+use survey::Error;
 
 const HEADING: &str = "Connection";
 

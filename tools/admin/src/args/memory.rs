@@ -6,9 +6,7 @@ use super::sentinel::SentinelLogin;
 use clap::Args;
 use client::Address;
 use std::path::PathBuf;
-
-pub const DEFAULT_SAMPLES: u64 = 100_000;
-pub const DEFAULT_SEPARATORS: &str = ":/|";
+use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
 
 #[derive(Args)]
 #[command(

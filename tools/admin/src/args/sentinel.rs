@@ -2,10 +2,10 @@
 
 use super::{Login, Password, Place};
 use crate::approval::Consent;
-use crate::error::Error;
 use clap::{Args, Subcommand};
 use client::{Address, Auth};
 use std::path::PathBuf;
+use survey::{Error, Logins};
 
 /// The default folder of a master with replicas and Sentinels.
 const DEFAULT_DIR: &str = "./balas-sentinel";
@@ -113,19 +113,6 @@ pub struct SentinelLogin {
     // The last field, because the options that follow it would be under its heading for TLS.
     #[command(flatten)]
     pub servers: Login,
-}
-
-/// The passwords, users and certificates for both kinds of nodes.
-#[derive(Clone)]
-pub struct Logins {
-    pub servers: Auth,
-    pub sentinels: Auth,
-}
-
-impl Logins {
-    pub fn same(auth: &Auth) -> Logins {
-        Logins { servers: auth.clone(), sentinels: auth.clone() }
-    }
 }
 
 impl SentinelLogin {

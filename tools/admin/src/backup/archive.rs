@@ -5,13 +5,12 @@ use super::progress::counted;
 use super::records::{self, End, ReadError, Record, SlotSet};
 use super::storage::{Location, OpenFile, Section, if_found};
 use crate::args::backup::DatabaseMap;
-use crate::error::Error;
-use crate::table;
 use client::printable;
 use protocol::SLOT_COUNT;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::path::PathBuf;
+use survey::{Error, table};
 
 pub struct Archive {
     pub manifest: Option<Manifest>,

@@ -5,7 +5,6 @@ use super::manifest::hex;
 use super::progress;
 use super::records::{Key, ReadError, Record, Selection, SlotSet};
 use super::storage::Section;
-use crate::error::Error;
 use client::printable;
 use indicatif::ProgressBar;
 use keyspace::Type;
@@ -16,6 +15,7 @@ use protocol::SLOT_COUNT;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
+use survey::Error;
 
 /// `redis-cli --rdb -` leaves the EOF mark of a full sync behind the file.
 const EOF_MARK_BYTES: u64 = 40;

@@ -1,13 +1,12 @@
 //! Finds the shards behind an address: of a server, of a Sentinel, or of a node of a cluster.
 
-use crate::args::Logins;
 use crate::args::backup::Access;
-use crate::error::Error;
-use crate::survey::sentinel::address_of;
 use client::topology::{SlotRange, View};
 use client::{Address, Auth, Client, ClientError, Info, attribute, printable};
 use protocol::Slot;
 use std::time::Duration;
+use survey::sentinel::address_of;
+use survey::{Error, Logins};
 
 pub const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
 

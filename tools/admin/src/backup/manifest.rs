@@ -5,11 +5,11 @@
 
 use super::records::SlotSet;
 use super::storage::Location;
-use crate::error::Error;
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
 use serde::{Deserialize, Serialize};
 use std::io;
+use survey::Error;
 use time::OffsetDateTime;
 
 pub const NAME: &str = "manifest.json";

@@ -25,13 +25,13 @@ mod storage;
 pub use restore::usable_bytes;
 
 use crate::args::backup::{Access, Backup};
-use crate::error::Error;
 use archive::Archive;
 use contents::Contents;
 use progress::counted;
 use records::{Selection, SlotSet};
 use std::path::Path;
 pub(crate) use storage::Location;
+use survey::Error;
 
 pub(crate) use contents::check_value;
 pub(crate) use records::Record;

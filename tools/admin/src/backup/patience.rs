@@ -1,11 +1,10 @@
 //! Which errors can end by themselves, and how long the commands wait for that.
 
-use crate::clock::{self, POLL_MS, Stopwatch};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use client::ClientError;
 use indicatif::ProgressBar;
 use std::time::UNIX_EPOCH;
+use survey::clock::{self, POLL_MS, Stopwatch};
+use survey::{Error, Interrupt};
 
 /// The user hears of a problem that lasts this long. It is also the longest time between two attempts.
 const NOTICE_MS: u64 = 1000;

@@ -9,9 +9,8 @@ use super::series::{self, Entry};
 use super::storage::Location;
 use crate::approval::Consent;
 use crate::args::backup::Retention;
-use crate::error::Error;
-use crate::prompt;
 use client::printable;
+use survey::{Error, prompt};
 
 pub fn run(directory: &Location, retention: Retention, consent: Consent) -> Result<(), Error> {
     let (entries, now_ms) = (series::read(directory)?, patience::unix_ms());

@@ -1,12 +1,12 @@
 //! Reads the keys and functions of an RDB file, and tells which keys are wanted.
 
 use crate::args::backup::DatabaseMap;
-use crate::error::Error;
 use client::topology::SlotRange;
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Checksum, Event, RawKey, RdbError, Scanned, Scanner};
 use protocol::{SLOT_COUNT, Slot, glob};
 use std::io::Read;
+use survey::Error;
 
 /// While a restore is unfinished, its target has this key in database 0. It is never restored itself.
 pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";

@@ -4,11 +4,11 @@ use super::archive::Archive;
 use super::manifest::{self, Manifest};
 use super::progress::counted;
 use super::storage::{Listing, Location, UNFINISHED, if_found};
-use crate::error::Error;
 use crate::parallel::in_parallel;
-use crate::table::{self, Align, Table};
 use client::printable;
 use std::io;
+use survey::Error;
+use survey::table::{self, Align, Table};
 
 /// So many directories are read at once.
 const READERS: usize = 16;

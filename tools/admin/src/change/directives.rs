@@ -5,16 +5,15 @@ use super::stages::{Stage, Step};
 use super::users;
 use crate::approval::{Data, Loss};
 use crate::backup::usable_bytes;
-use crate::error::Error;
-use crate::setup::rules::Credentials;
-use crate::setup::{Topic, command};
-use crate::survey::Role;
-use crate::table::bytes;
 use client::{Info, field, printable};
 use protocol::number::parse_bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use survey::setup::rules::Credentials;
+use survey::setup::{Topic, command};
+use survey::table::bytes;
+use survey::{Error, Role};
 
 /// An empty node needs about this much, so a lower limit lacks its unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;

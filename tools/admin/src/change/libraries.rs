@@ -3,11 +3,10 @@
 use super::nodes::Nodes;
 use super::stages::{Stage, Step};
 use crate::approval::{Data, Effect, Loss};
-use crate::error::Error;
-use crate::setup::{Setup, Topic, command, digest, rules};
-use crate::survey::Role;
 use std::cell::Cell;
 use std::rc::Rc;
+use survey::setup::{Setup, Topic, command, digest, rules};
+use survey::{Error, Role};
 
 pub fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let name = name_of(code)

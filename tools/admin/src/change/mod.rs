@@ -16,12 +16,11 @@ mod passwords;
 mod libraries;
 
 use crate::args::change::ChangeCommand;
-use crate::error::Error;
-use crate::prompt;
-use crate::setup::Topic;
 use nodes::Nodes;
 use stages::{Stage, Step};
 use std::path::Path;
+use survey::setup::Topic;
+use survey::{Error, prompt};
 
 /// How the errors begin that `balas cli acl genpass > FILE` can write in place of a password.
 const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY ", "LOADING ", "MASTERDOWN "];

@@ -1,14 +1,12 @@
 //! The nodes that a change concerns, with a connection to each.
 
-use crate::args::Logins;
 use crate::args::change::Target;
-use crate::error::Error;
 use crate::parallel::in_parallel;
-use crate::setup::rules::DEFAULT_USER;
-use crate::setup::{Setup, Topic};
-use crate::survey::{self, Kind, Overview, Role, Survey};
 use client::{Address, Auth, Client, attribute};
 use std::collections::{BTreeMap, BTreeSet};
+use survey::setup::rules::DEFAULT_USER;
+use survey::setup::{Setup, Topic};
+use survey::{Error, Kind, Logins, Overview, Role, Survey};
 
 pub struct Node {
     pub address: Address,

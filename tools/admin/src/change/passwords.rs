@@ -8,13 +8,12 @@
 use super::directives;
 use super::nodes::{Node, Nodes, sentinel_users};
 use super::stages::{PATIENCE_MS, Stage, Step};
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::setup::rules::{self, DEFAULT_USER};
-use crate::setup::{Command, Topic, command};
-use crate::survey::sentinel::{address_of, has_flag};
 use client::{Auth, Client, Info};
+use survey::clock::wait_for;
+use survey::sentinel::{address_of, has_flag};
+use survey::setup::rules::{self, DEFAULT_USER};
+use survey::setup::{Command, Topic, command};
+use survey::{Error, Interrupt};
 
 /// Sets the password of a login, if it is one of this user. A node that needs none ignores it.
 pub fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {

@@ -3,13 +3,11 @@
 use super::nodes::{Node, Nodes};
 use crate::approval::{Loss, Permit, Plan};
 use crate::args::change::Target;
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::prompt;
-use crate::setup::differences::grouped;
-use crate::setup::{Command, Setup, Topic, command, without_arguments};
 use client::Client;
+use survey::clock::wait_for;
+use survey::setup::differences::grouped;
+use survey::setup::{Command, Setup, Topic, command, without_arguments};
+use survey::{Error, Interrupt, prompt};
 
 /// The time in which a change must take effect, such as a library on a replica.
 pub const PATIENCE_MS: u64 = 30_000;

@@ -2,11 +2,11 @@
 
 use super::nodes::{Node, Nodes, sentinel_users};
 use super::stages::{Stage, Step};
-use crate::error::Error;
-use crate::setup::rules::{self, Credentials, DEFAULT_USER};
-use crate::setup::{Command, Topic, command, differences, without_arguments};
 use client::{ClientError, Value};
 use protocol::reply::write_command;
+use survey::Error;
+use survey::setup::rules::{self, Credentials, DEFAULT_USER};
+use survey::setup::{Command, Topic, command, differences, without_arguments};
 
 /// Somebody who must still be able to log in as a user, and to run the commands that it may run now.
 struct Dependant {

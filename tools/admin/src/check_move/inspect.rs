@@ -1,11 +1,11 @@
 //! Asks one node what it uses.
 
 use super::keys;
-use crate::survey::{Logins, Node, Role};
 use client::{Client, ClientError, Info, Value, attribute};
 use protocol::{AbsentType, Module};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use survey::{Logins, Node, Role};
 
 /// The versions whose formats Balas has been run with.
 const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =

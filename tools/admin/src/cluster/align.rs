@@ -1,11 +1,11 @@
 //! Keeps the users and directives of a cluster when a node joins or restarts.
 
 use super::change::Changer;
-use crate::error::Error;
 use crate::operations::cluster::{Cluster, Member};
-use crate::setup::alignment::{self, Gap};
-use crate::setup::{Command, Setup, Topic, bytes_of, command, differences, rules, without_arguments};
 use client::{Address, Value};
+use survey::Error;
+use survey::setup::alignment::{self, Gap};
+use survey::setup::{Command, Setup, Topic, bytes_of, command, differences, rules, without_arguments};
 
 fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
     let read = |member: &mut Member| Ok((member.node.address.clone(), Setup::of(&mut member.client)?));

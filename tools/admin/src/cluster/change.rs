@@ -5,9 +5,6 @@ use super::progress::Bar;
 use crate::approval::{Approval, Consent, Data, Loss, Permit, Plan};
 use crate::args::Seed;
 use crate::args::resize::Change;
-use crate::clock::Stopwatch;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::event::Event;
 use crate::operations::job::{self, Goal};
@@ -20,6 +17,8 @@ use client::Address;
 use client::topology::{Node, SlotRange};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
+use survey::clock::Stopwatch;
+use survey::{Error, Interrupt};
 
 /// The number of slot ranges that a line of a plan shows.
 const RANGES_SHOWN: usize = 4;

@@ -2,16 +2,13 @@
 
 use super::report::Report;
 use crate::args::Inspect;
-use crate::clock::{POLL_MS, wait_until_solved};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::problems;
-use crate::survey::rules::cluster as rules;
-use crate::survey::{Migration, Scope, Survey, by_text};
-use crate::table;
 use client::topology::Node;
 use client::{Address, Auth};
 use protocol::SLOT_COUNT;
+use survey::clock::{POLL_MS, wait_until_solved};
+use survey::rules::cluster as rules;
+use survey::{Error, Interrupt, Migration, Scope, Survey, by_text, table};
 
 pub fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)

@@ -3,9 +3,6 @@
 //! It does so when its standard input is closed, which also happens if `run` is killed, or when the folder is gone. The
 //! nodes include those that the user's command has started again.
 
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::folder::{Deployment, DeploymentFolder, NodeFolder};
 use crate::node::process;
 use nix::sys::signal::{Signal, kill};
@@ -19,6 +16,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
+use survey::clock::wait_for;
+use survey::{Error, Interrupt};
 
 /// The beginning of the folder's name. The cleaner removes no other folder.
 pub const PREFIX: &str = "balas-run-";

@@ -1,11 +1,10 @@
 //! A client that increments a key while its master is killed. Replicas apply the increments in their order, so the value
 //! after the failover tells how many acknowledged ones are lost.
 
-use crate::clock::pause;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use client::{Client, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
+use survey::clock::pause;
+use survey::{Error, Interrupt};
 
 /// How long the client writes before the master is killed.
 const WARM_UP_MS: u64 = 200;

@@ -5,13 +5,11 @@
 use super::{check, status};
 use crate::approval::{Approval, Permit, Plan};
 use crate::args::Create;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::{creator, losses};
 use crate::plan;
-use crate::survey::Survey;
 use client::{Address, Auth};
+use survey::{Error, Interrupt, Survey};
 
 /// The time for the nodes to agree, and for the replicas to connect.
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;

@@ -9,15 +9,13 @@
 use super::{check, counter};
 use crate::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use crate::args::FailoverTest;
-use crate::clock::{Stopwatch, wait_for};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use crate::node::process::{self, Launcher};
 use crate::operations::{cluster::view_of, replicas};
-use crate::survey::{InSync, InSyncStatus, Survey, rules};
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
+use survey::clock::{Stopwatch, wait_for};
+use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
 
 const KEYS: usize = 100;
 

@@ -23,11 +23,10 @@ mod temporary;
 mod up;
 
 use crate::args::ClusterCommand;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::folder::Deployment;
 use crate::node::{self, process};
 use std::process::ExitCode;
+use survey::{Error, Interrupt};
 
 pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {

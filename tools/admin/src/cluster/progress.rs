@@ -1,11 +1,11 @@
 //! The progress bar of the commands that move slots, and its estimate of the remaining time.
 
-use crate::clock::Stopwatch;
 use crate::operations::event::Event;
 use client::printable;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::VecDeque;
 use std::time::Duration;
+use survey::clock::Stopwatch;
 
 /// A speed that was measured for a shorter time gives no estimate.
 const MEASURED_MS_MIN: u64 = 1000;

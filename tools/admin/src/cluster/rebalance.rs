@@ -3,13 +3,12 @@
 use super::change::Changer;
 use crate::approval::Permit;
 use crate::args::resize::{Measure, Rebalance};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::load as measured;
 use crate::plan::load;
 use crate::plan::transfers::{self, Transfer};
-use crate::table::{self, Align, Table};
+use survey::table::{self, Align, Table};
+use survey::{Error, Interrupt};
 
 /// The load of each slot.
 struct Loads {

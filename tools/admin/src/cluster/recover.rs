@@ -9,14 +9,13 @@
 use super::change::Changer;
 use crate::approval::{Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Recover;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::steady;
 use crate::operations::takeover::{self, LostShard, Outage, Promotion};
 use crate::plan::recovery::{self, Candidate, Link};
-use crate::table::{self, Align, Table};
 use client::topology::Node;
+use survey::table::{self, Align, Table};
+use survey::{Error, Interrupt};
 
 const SPLIT_WARNING: &str = "\
 Make sure that the lost masters do not run. If they are only cut off, two parts of the cluster can accept writes,

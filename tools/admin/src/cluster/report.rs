@@ -1,10 +1,9 @@
 //! The state of a cluster as JSON, for `--json`. Programs read it, so fields are only added, never changed.
 
-use crate::error::Error;
 use crate::problems;
-use crate::survey::{InSync, Migration, Role, Survey, rules};
 use client::topology::Node;
 use serde::Serialize;
+use survey::{Error, InSync, Migration, Role, Survey, rules};
 
 #[derive(Serialize)]
 pub struct Report {
@@ -63,7 +62,7 @@ impl NodeReport {
     fn of(node: &Node, survey: &Survey) -> NodeReport {
         let info = survey.info(node);
         let number = |name| info?.number(name);
-        let lag_bytes = || crate::table::lag_bytes(info?, survey.info(survey.view().master_of(node)?)?);
+        let lag_bytes = || survey::table::lag_bytes(info?, survey.info(survey.view().master_of(node)?)?);
         NodeReport {
             id: node.id.clone(),
             host: node.address.host.clone(),

@@ -4,14 +4,14 @@
 use super::change::Changer;
 use crate::approval::{Approval, Data, Keys, Permit};
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
 use crate::operations::{creator, losses, membership, replicas, steady};
+use crate::plan::recovery;
 use crate::plan::transfers::{self, Transfer};
-use crate::plan::{MASTERS_MIN, recovery};
 use client::topology::Node;
 use client::{Address, Client};
+use survey::machines::MASTERS_MIN;
+use survey::{Error, Interrupt};
 
 const NODE_ID_LEN: usize = 40;
 /// In this time, a synchronous master that has all writes drops a replica that has just failed.

@@ -11,17 +11,16 @@ use super::align;
 use super::change::Changer;
 use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Restart;
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::up::loss_at_stop;
 use crate::operations::cluster::Cluster;
 use crate::operations::{handover, membership, replicas, steady};
-use crate::setup::Setup;
 use client::topology::Node;
 use client::{Address, Info};
 use std::collections::BTreeMap;
 use std::process::Command;
+use survey::clock::wait_for;
+use survey::setup::Setup;
+use survey::{Error, Interrupt};
 
 /// So many characters of a node ID name it in the advice to continue.
 const SHORT_ID_LEN: usize = 8;

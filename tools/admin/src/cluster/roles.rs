@@ -2,11 +2,10 @@
 
 use super::change::Changer;
 use crate::approval::{Permit, Plan};
-use crate::error::Error;
 use crate::operations::{handover, steady};
-use crate::plan::machines;
-use crate::table::{Align, Table};
 use client::topology::{Node, View};
+use survey::table::{Align, Table};
+use survey::{Error, machines};
 
 pub fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
     changer.wait(handover::obstacle)?;

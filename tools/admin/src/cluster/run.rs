@@ -3,9 +3,6 @@
 use super::temporary::{Shape, Temporary};
 use super::up;
 use crate::args::Run;
-use crate::clock::pause;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::folder::DeploymentFolder;
 use crate::node::up::LocalDeployment;
 use client::Address;
@@ -15,6 +12,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitCode, ExitStatus};
+use survey::clock::pause;
+use survey::{Error, Interrupt};
 
 /// The time between two checks of whether the command has ended.
 const POLL_MS: u64 = 10;

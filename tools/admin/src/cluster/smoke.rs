@@ -2,11 +2,10 @@
 
 use super::check;
 use crate::approval::{Consent, Permit, Plan};
-use crate::clock::Stopwatch;
-use crate::error::Error;
-use crate::survey::Survey;
 use client::{Address, Auth, Client, Router, Value};
 use protocol::SLOT_COUNT;
+use survey::clock::Stopwatch;
+use survey::{Error, Survey};
 
 const PINGS: usize = 100;
 const PING_AVERAGE_US_MAX: u64 = 5000;

@@ -3,12 +3,11 @@
 use super::check;
 use super::report::Report;
 use crate::args::Inspect;
-use crate::error::Error;
-use crate::survey::{InSync, InSyncStatus, Survey, rules};
-use crate::table::{self, Align, Table};
 use client::Info;
 use client::topology::Node;
 use protocol::SLOT_COUNT;
+use survey::table::{self, Align, Table};
+use survey::{Error, InSync, InSyncStatus, Survey, rules};
 
 pub fn run(args: &Inspect) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;

@@ -7,8 +7,6 @@ use super::create::Draft;
 use super::up;
 use crate::approval::Approval;
 use crate::args::NewCluster;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::conf;
 use crate::node::folder::{DeploymentFolder, NewNode, Role};
 use crate::node::ports::ReservedPorts;
@@ -19,6 +17,7 @@ use client::Client;
 use std::fs::{self, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
+use survey::{Error, Interrupt};
 
 /// Another program can take a free port before its node listens on it. Then the start is repeated with other ports.
 const ATTEMPTS_MAX: usize = 3;

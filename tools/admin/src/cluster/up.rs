@@ -12,15 +12,13 @@ use super::report::Report;
 use super::{dashboard, status};
 use crate::approval::Approval;
 use crate::args::{NewCluster, Up};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::conf;
 use crate::node::folder::{Deployment, DeploymentFolder, NewNode, NodeFolder, Role};
 use crate::node::process::{self, BUS_PORT_OFFSET, Launcher};
 use crate::node::up::{self, LocalDeployment, Nodes};
 use crate::plan;
-use crate::survey::Survey;
 use client::{Address, Auth, Client};
+use survey::{Error, Interrupt, Survey};
 
 const DEFAULT_PORT: u16 = 7000;
 

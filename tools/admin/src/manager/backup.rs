@@ -3,7 +3,6 @@
 use super::check;
 use super::console::{At, Style, flags_text, ranges_text};
 use super::session::{Failure, Outcome, Session};
-use crate::error::Error;
 use crate::operations::cluster::{Cluster, Member};
 use client::topology::{Direction, Node};
 use client::{ClientError, Connection, printable};
@@ -12,6 +11,7 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
+use survey::Error;
 
 /// A master sends a line feed every second until its snapshot is ready.
 const SILENCE_MAX: Duration = Duration::from_secs(120);

@@ -1,12 +1,12 @@
 //! Prints in the colours and forms of `redis-cli`.
 
 use super::session::Failure;
-use crate::error::Error;
 use crate::operations::event::Event;
 use client::topology::{Node, SlotRange};
 use client::{Address, ClientError, NodeError, printable, printable_lines};
 use std::fmt::{self, Display};
 use std::io::{self, IsTerminal, Write};
+use survey::Error;
 
 #[derive(Clone, Copy)]
 pub enum Style {

@@ -4,16 +4,15 @@ use super::check;
 use super::console::{At, Console, describe};
 use super::session::{Failure, Outcome, Session, at, parse_address};
 use crate::approval::Approval;
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
 use crate::operations::creator;
-use crate::plan::{self, MASTERS_MIN, Plan, SharedHost};
-use crate::prompt;
+use crate::plan::{self, Plan, SharedHost};
 use client::Address;
 use client::topology::Node;
 use std::collections::BTreeMap;
+use survey::clock::wait_for;
+use survey::machines::MASTERS_MIN;
+use survey::{Error, Interrupt, prompt};
 
 /// The time to wait for all nodes to agree and to accept commands. The subcommand succeeds without that, too.
 const READY_TIMEOUT_MS: u64 = 10_000;

@@ -4,16 +4,14 @@ use super::check;
 use super::console::{Console, print_move, ranges_text};
 use super::session::{Failure, Outcome, Session, at};
 use crate::approval::{Data, Keys, Permit, Plan};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::event::Event;
 use crate::operations::mover::Mover;
 use crate::operations::{losses, repairer, steady};
 use crate::plan::repair::{Holder, Repair, repair};
-use crate::prompt;
 use client::topology::SlotRange;
 use std::collections::BTreeMap;
+use survey::{Error, Interrupt, prompt};
 
 /// The time to wait for all nodes to hear of the repairs, so that a check that follows succeeds.
 const GOSSIP_TIMEOUT_MS: u64 = 10_000;

@@ -5,9 +5,9 @@ use super::console::{At, Style, connection_error};
 use super::session::{Failure, Outcome, Session, at, parse_address};
 use crate::operations::cluster::Cluster;
 use crate::operations::keys::{self, OnConflict};
-use crate::prompt;
 use client::{Address, Auth, Client, ClientError, Info, Value, printable};
 use std::collections::HashMap;
+use survey::prompt;
 
 pub fn run(session: &Session) -> Outcome {
     let (console, seed) = (session.console, session.seed()?);

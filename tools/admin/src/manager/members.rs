@@ -4,11 +4,10 @@ use super::console::{At, Console};
 use super::session::{Failure, Outcome, Session, at};
 use super::{check, create};
 use crate::approval::{Approval, Plan};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::{Cluster, Member};
 use crate::operations::{losses, membership};
 use client::printable;
+use survey::{Error, Interrupt};
 
 pub fn add(session: &Session) -> Outcome {
     let console = session.console;

@@ -2,11 +2,11 @@
 
 use super::console::{At, Console, describe};
 use super::options::Options;
-use crate::error::Error;
 use crate::operations::cluster::{Cluster, Member};
 use crate::operations::membership;
 use client::{Address, Auth, Client, ClientError, NodeError, printable};
 use std::time::Duration;
+use survey::Error;
 
 /// The time for a node to accept a connection or to reply, unless the user has set one.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -4,17 +4,15 @@ use super::check;
 use super::console::{Console, print_move};
 use super::session::{Failure, Outcome, Session, at, print_member};
 use crate::approval::Approval;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::cluster::Cluster;
 use crate::operations::event::Event;
 use crate::operations::job::{self, Goal};
 use crate::operations::mover::Mover;
 use crate::operations::steady;
 use crate::plan::transfers;
-use crate::prompt;
 use client::{Address, printable};
 use protocol::SLOT_COUNT;
+use survey::{Error, Interrupt, prompt};
 
 /// The time to wait for all nodes to hear of the new owners, so that the next subcommand finds that they agree.
 const GOSSIP_TIMEOUT_MS: u64 = 5000;

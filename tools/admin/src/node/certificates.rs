@@ -13,8 +13,6 @@
 //! Renewed certificates have the keys of the old ones. So a copy of an old `ca.crt` also accepts a new `node.crt`, and
 //! every renewal replaces a single file.
 
-use crate::clock;
-use crate::error::Error;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber,
@@ -23,6 +21,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use survey::{Error, clock};
 use time::{Duration, OffsetDateTime};
 use transport::{TlsContext, TlsOptions};
 

@@ -1,9 +1,9 @@
 //! The configuration files of the nodes that `up` creates.
 
 use super::certificates;
-use crate::error::Error;
 use protocol::request::split_quoted;
 use std::path::Path;
+use survey::Error;
 
 /// The name under which Sentinels monitor the master.
 pub const MASTER_NAME: &str = "mymaster";

@@ -13,12 +13,12 @@
 use super::certificates::Certificates;
 use super::conf;
 use super::process::BUS_PORT_OFFSET;
-use crate::error::Error;
 use client::{Address, Auth, Tls};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use survey::Error;
 use transport::TlsOptions;
 
 /// What `up` has created in a folder.

@@ -2,10 +2,10 @@
 
 use super::folder::Role;
 use super::process;
-use crate::error::Error;
 use std::ops::Range;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
+use survey::Error;
 
 /// These ports and their bus ports do not overlap, and lie below those that Linux gives to outgoing connections.
 const CANDIDATES: Range<u16> = 10_000..20_000;

@@ -1,9 +1,6 @@
 //! Starts and stops the processes of nodes.
 
 use super::folder::{NodeFolder, Role};
-use crate::clock::{Stopwatch, pause_since, wait_for};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use client::{Auth, Client, ClientError};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill as send_signal};
@@ -15,6 +12,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use survey::clock::{Stopwatch, pause_since, wait_for};
+use survey::{Error, Interrupt};
 
 /// The port of the cluster bus is the port for clients plus this number.
 pub const BUS_PORT_OFFSET: u16 = 10_000;

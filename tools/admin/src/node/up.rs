@@ -8,13 +8,11 @@ use super::folder::{Deployment, DeploymentFolder, NewNode, NodeFolder, Role, Wor
 use super::process::{self, Launcher, Started};
 use crate::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use crate::args::Password;
-use crate::clock::pause;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::table;
 use client::{Auth, Client, Info};
 use std::io::{IsTerminal, Write};
 use std::path::Path;
+use survey::clock::pause;
+use survey::{Error, Interrupt, table};
 
 /// The time between two updates of the printed state.
 const WATCH_PERIOD_MS: u64 = 1000;

@@ -14,12 +14,11 @@ use super::cluster::{Cluster, Member};
 use super::event::{Event, Observer};
 use super::mover::{GOSSIP_TIMEOUT_MS, Move, Mover};
 use super::{keys, steady};
-use crate::clock::{Stopwatch, pause, wait_until_solved};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::migration::{Entry, Progress};
 use client::topology::{Node, SlotRange};
 use client::{Address, Info};
+use survey::clock::{Stopwatch, pause, wait_until_solved};
+use survey::migration::{Entry, Progress};
+use survey::{Error, Interrupt};
 
 /// The most migrations in which a node takes part at once.
 const PER_NODE_MAX: usize = 4;

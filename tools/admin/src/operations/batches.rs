@@ -13,10 +13,9 @@ use super::event::Event;
 use super::keys::{self, KeyMover};
 use super::mover::Mover;
 use super::restarted;
-use crate::clock::{Stopwatch, pause};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use client::topology::Direction;
+use survey::clock::{Stopwatch, pause};
+use survey::{Error, Interrupt};
 
 const BATCH_SLOTS_MAX: usize = 128;
 /// Commands with several keys can fail while their slot is open, so a batch must end soon. A larger slot is a batch.

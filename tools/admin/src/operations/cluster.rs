@@ -1,12 +1,11 @@
 //! A running cluster: a connection to each node, and what each node says.
 
-use crate::error::Error;
-use crate::migration::Entry;
-use crate::survey::{InSync, InSyncStatus, Scope, Survey};
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use survey::migration::Entry;
+use survey::{Error, InSync, InSyncStatus, Scope, Survey};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;

@@ -7,10 +7,9 @@
 use super::cluster::{Cluster, Member};
 use super::membership;
 use crate::approval::Approval;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::plan::Plan;
 use client::{Address, Auth, Client};
+use survey::{Error, Interrupt};
 
 /// Connects to a node that must run in cluster mode.
 pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {

@@ -1,7 +1,7 @@
 //! What operations tell their front end while they run.
 
-use crate::error::Error;
 use client::Address;
+use survey::Error;
 
 pub enum Event<'a> {
     /// `keys` keys are about to move in one way, and `later_keys` afterwards in another. Keys that have been sent for

@@ -2,9 +2,9 @@
 
 use super::cluster::{Cluster, Member};
 use super::event::{Event, Observer};
-use crate::error::Error;
 use client::{Value, printable};
 use std::collections::BTreeMap;
+use survey::Error;
 
 /// Loads the libraries that the target lacks, and names those for which it has other code. A refusal is only reported.
 pub fn copy_missing(

@@ -2,11 +2,9 @@
 
 use super::cluster::{Cluster, Member};
 use super::{replicas, steady};
-use crate::clock::{POLL_MS, wait_until_solved};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::survey::{InSync, InSyncStatus};
 use client::Info;
+use survey::clock::{POLL_MS, wait_until_solved};
+use survey::{Error, InSync, InSyncStatus, Interrupt};
 
 /// A manual failover ends after 5 s.
 const FAILOVER_MS: u64 = 6000;

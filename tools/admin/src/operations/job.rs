@@ -5,10 +5,10 @@ use super::event::Event;
 use super::keys::{self, OnConflict};
 use super::mover::{Move, Mover};
 use super::{repairer, steady};
-use crate::clock::pause;
-use crate::error::Error;
 use crate::plan::transfers::Transfer;
 use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
+use survey::clock::pause;
 
 /// The number of attempts in a row that may fail. After a restart, a master refuses keys for up to 5 s.
 const ATTEMPTS_MAX: u64 = 8;

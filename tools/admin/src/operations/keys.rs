@@ -6,10 +6,10 @@
 use super::cluster::{Cluster, Member};
 use super::event::{Event, Observer};
 use super::mover::Mover;
-use crate::clock::Stopwatch;
-use crate::error::Error;
 use client::{Address, Auth, Info, Value};
 use std::time::Duration;
+use survey::Error;
+use survey::clock::Stopwatch;
 
 const ROUND_KEYS_MIN: usize = 10;
 const ROUND_KEYS_MAX: usize = 2560;

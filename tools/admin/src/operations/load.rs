@@ -2,12 +2,11 @@
 
 use super::cluster::{Cluster, Member};
 use super::keys;
-use crate::clock::{Stopwatch, pause};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use client::{Address, Info, Value, attribute};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
+use survey::clock::{Stopwatch, pause};
+use survey::{Error, Interrupt};
 
 /// The number of keys in each slot and database whose memory is measured, if a node does not report that of the slot.
 pub const SAMPLES_PER_SLOT: usize = 16;

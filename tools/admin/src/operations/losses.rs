@@ -6,10 +6,9 @@
 use super::cluster::{Cluster, Member};
 use super::{functions, keys};
 use crate::approval::{Data, Effect, Keys, Loss};
-use crate::error::Error;
-use crate::survey::InSyncStatus;
 use client::topology::{Direction, Node};
 use std::collections::BTreeSet;
+use survey::{Error, InSyncStatus};
 
 /// Slots of which a node that does not answer may have the only keys.
 pub struct Stake {

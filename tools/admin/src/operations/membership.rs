@@ -3,14 +3,12 @@
 use super::cluster::{Cluster, Member};
 use super::{losses, restarted, steady};
 use crate::approval::{Approval, Permit};
-use crate::clock::{Stopwatch, pause, wait_for};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::process::BUS_PORT_OFFSET;
-use crate::survey::InSyncStatus;
 use client::topology::Node;
 use client::{Address, Value};
 use std::net::IpAddr;
+use survey::clock::{Stopwatch, pause, wait_for};
+use survey::{Error, InSyncStatus, Interrupt};
 
 pub const JOIN_TIMEOUT_MS: u64 = 60_000;
 /// A node gives up a handshake after `cluster-node-timeout`, and after one second at the earliest.

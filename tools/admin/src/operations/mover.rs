@@ -6,9 +6,8 @@ use super::event::{Event, Observer};
 use super::keys::KeyOptions;
 use super::{atomic, functions, restarted, room};
 use crate::approval::Approval;
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
+use survey::clock::wait_for;
+use survey::{Error, Interrupt};
 
 pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
 

@@ -5,11 +5,11 @@ use super::keys::{self, KeyMover};
 use super::losses;
 use super::mover::Mover;
 use super::restarted;
-use crate::error::Error;
 use crate::plan::repair::{Holder, Repair, State, repair};
 use crate::plan::transfers::spread;
 use client::topology::Direction;
 use std::collections::BTreeMap;
+use survey::Error;
 
 /// Returns for each of the slots the masters that claim it, have it open or have its keys.
 pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<Holder>>, Error> {

@@ -1,11 +1,9 @@
 //! What a master needs of its replicas: that they have its writes before a failover, and that there are enough of them.
 
 use super::cluster::Cluster;
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::survey::InSyncStatus;
 use client::{Address, Auth, Client};
+use survey::clock::wait_for;
+use survey::{Error, InSyncStatus, Interrupt};
 
 /// Waits until the replicas have all writes that the master has now. The timeout is for each of them.
 pub fn wait_caught_up(

@@ -4,11 +4,10 @@
 //! takes over. So it is not enough to wait until it serves.
 
 use super::cluster::{Cluster, view_of};
-use crate::error::Error;
-use crate::survey::{InSync, InSyncStatus};
 use client::topology::{Node, View};
 use client::{Auth, Client, Info};
 use protocol::SLOT_COUNT;
+use survey::{Error, InSync, InSyncStatus};
 
 /// Fails if one of these members may lack keys. They would be lost if it gave slots away, or got other keys.
 pub fn require_complete_members(cluster: &mut Cluster, members: &[usize]) -> Result<(), Error> {

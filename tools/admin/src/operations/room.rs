@@ -6,11 +6,9 @@
 use super::cluster::{Cluster, Member};
 use super::load;
 use super::mover::Move;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::table;
 use client::{Address, Info, attribute};
 use std::collections::BTreeMap;
+use survey::{Error, Interrupt, table};
 
 /// A round replaces at most this part of the keys that a target can evict, unless that takes more than [`ROUNDS_MAX`].
 const ROUND_DIVISOR: u64 = 4;

@@ -2,12 +2,11 @@
 
 use super::cluster::{Cluster, Member};
 use super::{creator, losses, restarted};
-use crate::clock::wait_until_solved;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
-use crate::migration::Entry;
 use client::topology::Node;
 use client::{Address, Auth};
+use survey::clock::wait_until_solved;
+use survey::migration::Entry;
+use survey::{Error, Interrupt};
 
 /// Enough for a failover with the default `cluster-node-timeout`, and a second election.
 pub const PATIENCE_MS: u64 = 60_000;

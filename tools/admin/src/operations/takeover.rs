@@ -2,14 +2,12 @@
 
 use super::cluster::{Cluster, Member};
 use crate::approval::Approval;
-use crate::clock::{POLL_MS, wait_until_solved};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::plan::recovery::{self, Candidate, KnownSet, Link};
-use crate::survey::{InSync, InSyncStatus};
 use client::topology::Node;
 use client::{Info, Value};
 use std::collections::HashMap;
+use survey::clock::{POLL_MS, wait_until_solved};
+use survey::{Error, InSync, InSyncStatus, Interrupt};
 
 /// A replica that has heard its master within this time still reaches it.
 const HEARD_S: u64 = 2;
@@ -56,7 +54,7 @@ impl Outage {
     }
 
     pub fn can_elect(&self) -> bool {
-        recovery::is_majority(self.masters - self.shards.len(), self.masters)
+        survey::machines::is_majority(self.masters - self.shards.len(), self.masters)
     }
 }
 

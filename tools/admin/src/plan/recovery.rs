@@ -5,6 +5,7 @@ use client::{Address, Info};
 use protocol::SLOT_COUNT;
 use protocol::lineage::{Lineage, Relation, Term};
 use std::cmp::Reverse;
+use survey::machines::is_majority;
 
 /// Returns the masters that own slots, in the order of their slots. If the views differ, the greatest configuration
 /// epoch decides, as it does in the cluster.
@@ -25,11 +26,6 @@ pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
         }
     }
     owners
-}
-
-/// Whether so many of the masters with slots can elect a replica.
-pub fn is_majority(part: usize, masters: usize) -> bool {
-    2 * part > masters
 }
 
 /// Returns a sentence that points to `recover`, if the masters that answer cannot elect a replica that answers.

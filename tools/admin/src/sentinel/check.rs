@@ -1,12 +1,10 @@
 //! `check`: asks all Sentinels and servers, and reports the reasons why a failover could fail or clients are refused.
 
-use crate::args::Logins;
-use crate::error::Error;
 use crate::problems;
-use crate::survey::rules::node;
-use crate::survey::rules::sentinel::Findings;
-use crate::survey::{Scope, SentinelGroup, Severity, Survey};
 use client::Address;
+use survey::rules::node;
+use survey::rules::sentinel::Findings;
+use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
 
 /// The subject of the last line of the output.
 pub const SUBJECT: &str = "the deployment";

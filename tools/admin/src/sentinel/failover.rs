@@ -9,16 +9,14 @@ use super::handover::{self, Done, Handover};
 use super::writer::{Asks, Target, Writer};
 use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::SentinelFailoverTest;
-use crate::clock::pause;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::problems;
-use crate::survey::SentinelGroup;
-use crate::survey::rules::sentinel::Findings;
-use crate::table::{Align, Table};
 use client::Address;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
+use survey::clock::pause;
+use survey::rules::sentinel::Findings;
+use survey::table::{Align, Table};
+use survey::{Error, Interrupt, SentinelGroup};
 
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;

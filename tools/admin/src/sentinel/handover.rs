@@ -13,15 +13,12 @@
 use super::check;
 use super::writer::master_address;
 use crate::approval::Approval;
-use crate::args::Logins;
-use crate::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::operations::replicas;
-use crate::survey::SentinelGroup;
-use crate::survey::rules::sentinel::Findings;
-use crate::survey::sentinel::address_of;
 use client::{Address, Client};
+use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
+use survey::rules::sentinel::Findings;
+use survey::sentinel::address_of;
+use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 /// The timeout for the whole failover, with the syncs of all replicas.
 const TIMEOUT_MS: u64 = 180_000;

@@ -8,9 +8,8 @@ pub mod up;
 mod writer;
 
 use crate::args::SentinelCommand;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::{self, folder::Deployment};
+use survey::{Error, Interrupt};
 
 pub fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {

@@ -1,13 +1,11 @@
 //! `status`: prints what one Sentinel knows: the masters, their replicas and the other Sentinels.
 
 use super::check::SUBJECT;
-use crate::args::Logins;
-use crate::error::Error;
 use crate::problems;
-use crate::survey::sentinel::{View, address_of, has_flag, is_down};
-use crate::survey::{Scope, SentinelGroup, Survey, rules};
-use crate::table::{self, Align, Table};
 use client::{Address, Info};
+use survey::sentinel::{View, address_of, has_flag, is_down};
+use survey::table::{self, Align, Table};
+use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
 
 pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
     let group = Survey::of_sentinels(seed, logins, Scope::FirstSentinel)?;

@@ -8,18 +8,16 @@
 
 use super::writer::master_address;
 use super::{check, status};
-use crate::args::{Logins, SentinelUp};
-use crate::clock::{POLL_MS, wait_for, wait_until_solved};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
+use crate::args::SentinelUp;
 use crate::node::conf;
 use crate::node::folder::{Deployment, DeploymentFolder, NewNode, Role};
 use crate::node::process::{self, Launcher};
 use crate::node::up::{self, LocalDeployment, Nodes};
-use crate::survey::SentinelGroup;
-use crate::survey::rules::sentinel::{Findings, SENTINELS_MIN};
-use crate::survey::sentinel::View;
 use client::{Auth, Client};
+use survey::clock::{POLL_MS, wait_for, wait_until_solved};
+use survey::rules::sentinel::{Findings, SENTINELS_MIN};
+use survey::sentinel::View;
+use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 pub const DEFAULT_REPLICAS: u16 = 2;
 const DEFAULT_SENTINELS: u16 = 3;

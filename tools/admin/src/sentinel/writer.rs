@@ -1,14 +1,12 @@
 //! A client that writes all the time, finds the master through the Sentinels, and remembers which writes were
 //! confirmed.
 
-use crate::args::Logins;
-use crate::clock::{Stopwatch, pause};
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use client::{Address, Client, ClientError};
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
+use survey::clock::{Stopwatch, pause};
+use survey::{Error, Interrupt, Logins};
 
 /// The time between two writes.
 const PERIOD_MS: u64 = 1;

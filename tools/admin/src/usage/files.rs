@@ -1,13 +1,11 @@
 //! Counts all keys of RDB files or of a backup.
 
-use super::report::Report;
-use super::sums::Key;
-use super::tally::Tally;
 use crate::args::backup::WAIT_S;
 use crate::args::memory::Memory;
 use crate::backup::{self, Location, Record, check_value, progress};
-use crate::error::Error;
 use client::printable;
+use survey::Error;
+use survey::usage::{Key, Report, Tally};
 
 /// What an expiry time adds to an entry.
 const EXPIRY_BYTES: u64 = 8;

@@ -1,31 +1,15 @@
-//! `balas memory` and the view of the dashboard: which keys fill the memory. `docs/internals/memory-usage.md` has the reasons.
-//!
-//! ```text
-//!  nodes ──▶ reader ──▶ live ──┐
-//!                              ├──▶ tally ──▶ Report ──▶ text, JSON
-//!  dumps, backups ──▶ files ───┘      └──▶ prefixes ──▶ names
-//! ```
+//! `balas memory`: which keys fill the memory of nodes, or would fill it after a restore.
 
-mod report;
-mod sums;
-mod names;
-mod prefixes;
-mod tally;
-mod reader;
-mod live;
 mod files;
 mod text;
 
 use crate::args::memory::Memory;
 use crate::backup::progress;
-use crate::error::Error;
-use crate::survey::Survey;
 use client::{Address, printable};
+use survey::usage::{Options, Report, measure};
+use survey::{Error, Survey};
 
-pub use live::{Options, measure};
-pub use report::Report;
-
-pub(crate) fn run(args: &Memory) -> Result<(), Error> {
+pub fn run(args: &Memory) -> Result<(), Error> {
     let report = match &args.node {
         Some(_) if args.latest => return Err(Error::Usage("--latest needs a directory of backups".into())),
         Some(seed) => of_deployment(seed, args)?,

@@ -1,9 +1,9 @@
 //! Prints a report for a person.
 
-use super::report::{Amount, Part, Prefix, Report};
 use crate::backup::progress::counted;
-use crate::table::Align::{Left, Right};
-use crate::table::{Table, bytes};
+use survey::table::Align::{Left, Right};
+use survey::table::{Table, bytes};
+use survey::usage::{Amount, Part, Prefix, Report};
 
 /// The most prefixes of one parent.
 const PREFIXES_MAX: usize = 15;

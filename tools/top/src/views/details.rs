@@ -2,7 +2,7 @@
 
 use crate::format::{bytes, count, micros, percent, seconds};
 use crate::table::{Cell, Column, Row, Table};
-use admin::survey::{Overview, Part};
+use survey::{Overview, Part};
 
 const NODE: Column = Column::text("NODE").cut_to(21);
 

@@ -6,8 +6,8 @@ pub mod summary;
 
 use crate::table::Table;
 use admin::View;
-use admin::survey::{Overview, Request};
 use std::collections::{HashMap, VecDeque};
+use survey::{Overview, Request};
 
 /// The views in the order of their keys, with their names.
 pub const VIEWS: [(View, &str); 7] = [

@@ -3,8 +3,8 @@
 use super::Medium;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
-use admin::survey::{Figures, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
 use ratatui::style::Style;
+use survey::{Figures, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
 
 /// From this width on, the traffic has a column for each direction.
 const WIDE: usize = 100;

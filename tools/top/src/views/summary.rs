@@ -3,8 +3,8 @@
 use super::Medium;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
-use admin::survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 use ratatui::style::Style;
+use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 
 /// The width of the widest label of a problem.
 pub const LABEL_WIDTH: usize = "CRITICAL".len();

@@ -4,12 +4,12 @@ use super::indexes::Indexes;
 use super::target::{Master, Target};
 use super::{Job, Mode, compare};
 use crate::backup::records::CHECKPOINT_KEY;
-use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::Value;
 use protocol::{SLOT_COUNT, Slot};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use survey::Error;
 
 #[derive(Clone, Copy, Default)]
 pub struct Tally {

@@ -7,7 +7,7 @@ use super::target::Target;
 use super::{Job, Mode};
 use crate::approval::{Data, Effect, Loss, Permit, Plan};
 use crate::backup::progress::counted;
-use crate::error::Error;
+use survey::Error;
 
 pub struct Changes {
     pub census: Census,

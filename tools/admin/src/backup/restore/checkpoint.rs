@@ -5,10 +5,10 @@ use super::headroom::Limit;
 use super::target::{Batch, Target};
 use crate::backup::contents::Position;
 use crate::backup::records::CHECKPOINT_KEY;
-use crate::error::Error;
 use client::Value;
 use protocol::Slot;
 use serde::{Deserialize, Serialize};
+use survey::Error;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Checkpoint {

@@ -6,11 +6,10 @@ use super::{Job, Mode};
 use crate::backup::contents::Contents;
 use crate::backup::progress::counted;
 use crate::backup::records::CHECKPOINT_KEY;
-use crate::error::Error;
-use crate::survey::{InSync, InSyncStatus};
 use client::{Info, printable};
 use persistence::rdb::{Recipient, library};
 use protocol::Slot;
+use survey::{Error, InSync, InSyncStatus};
 
 /// `is_unfinished`: the keys are from a restore with other files or options.
 pub fn no_keys(target: &Target, db: Option<u64>, mode: Mode, is_unfinished: bool) -> Result<(), Error> {

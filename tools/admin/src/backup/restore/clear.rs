@@ -6,11 +6,11 @@ use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss};
 use crate::backup::patience::sleep;
 use crate::backup::records::CHECKPOINT_KEY;
-use crate::clock::{POLL_MS, Stopwatch};
-use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::Info;
 use protocol::Slot;
+use survey::Error;
+use survey::clock::{POLL_MS, Stopwatch};
 
 /// Other clients can keep a server freeing values.
 const FREEING_MS_MAX: u64 = 600_000;

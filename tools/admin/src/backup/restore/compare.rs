@@ -4,8 +4,8 @@ use super::checkpoint::Checkpoint;
 use super::target::{Batch, CLOCK_MARGIN_MS, Target};
 use super::{Job, Mode};
 use crate::backup::progress::{self, counted};
-use crate::error::Error;
 use client::{Value, printable};
+use survey::Error;
 
 #[derive(Default)]
 struct Absent {

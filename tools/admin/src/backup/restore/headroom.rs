@@ -6,11 +6,11 @@ use super::memory::{BUFFER_BYTES, usable_bytes, used_bytes};
 use super::target::{Master, Target};
 use crate::backup::deployment::{Kind, online_replicas};
 use crate::backup::patience::is_passing;
-use crate::error::Error;
-use crate::table::bytes;
 use client::{Address, Client, ClientError, Info, NodeError};
 use protocol::reply::write_command;
 use serde::{Deserialize, Serialize};
+use survey::Error;
+use survey::table::bytes;
 
 /// The normal `maxmemory` of a master. The checkpoint has it, so that the next run sets it if this one is killed.
 #[derive(Clone, Serialize, Deserialize)]

@@ -5,7 +5,6 @@ use super::target::Target;
 use super::{Job, Mode, compare};
 use crate::approval::Keys;
 use crate::backup::records::{ReadError, SlotSet};
-use crate::error::Error;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
@@ -14,6 +13,7 @@ use protocol::Slot;
 use search::{Definition, Document, Index, KeyType, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use survey::Error;
 
 /// The memory of all samples.
 const SAMPLES_BYTES_MAX: usize = 64 << 20;

@@ -4,13 +4,13 @@ use super::target::Target;
 use super::{Job, Mode};
 use crate::approval::{Approval, Data, Effect, Loss, Plan};
 use crate::backup::patience::is_passing;
-use crate::error::Error;
 use crate::index_info;
 use client::{Value, field, printable};
 use persistence::index_catalog::{Catalog, Kind};
 use persistence::rdb::Recipient;
 use search::Definition;
 use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
 
 #[derive(Default)]
 pub struct Indexes {

@@ -4,13 +4,13 @@ use super::load::{PAYLOAD_AT, UNREPLICATED_BYTES_MAX, with_command};
 use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::backup::archive::RdbFile;
 use crate::backup::records::{Key, ReadError};
-use crate::error::Error;
 use client::{Value, printable};
 use persistence::rdb::{Body, RawForm, RawKey};
 use persistence::rebuild;
 use protocol::reply::write_command;
 use protocol::{Reply, Resp};
 use std::io::{self, Read, Write};
+use survey::Error;
 
 /// Fields that expire within this time may be missing when their collection is complete.
 const SENDING_MS_MAX: i64 = 600_000;

@@ -5,10 +5,10 @@ use super::headroom::{self, Headroom};
 use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss, Plan};
 use crate::backup::records::SlotSet;
-use crate::error::Error;
 use client::printable;
 use persistence::rdb::{functions, library};
 use std::collections::BTreeMap;
+use survey::Error;
 
 #[derive(Default)]
 pub struct Libraries {

@@ -7,9 +7,9 @@ use crate::backup::archive::RdbFile;
 use crate::backup::contents::Position;
 use crate::backup::progress;
 use crate::backup::records::{Key, ReadError, Record};
-use crate::error::Error;
 use indicatif::ProgressBar;
 use persistence::rdb::{Body, RawKey};
+use survey::Error;
 
 /// The replicas get time to catch up after so many bytes.
 pub const UNREPLICATED_BYTES_MAX: usize = 32 << 20;

@@ -8,12 +8,11 @@ use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::SlotUse;
 use crate::backup::records::CHECKPOINT_KEY;
-use crate::error::Error;
-use crate::table;
 use client::Info;
 use persistence::Dialect;
 use persistence::rdb::Recipient;
 use protocol::Slot;
+use survey::{Error, table};
 
 /// What a master needs for the commands that wait, and for its replicas and its AOF.
 pub const BUFFER_BYTES: u64 = 4 << 20;

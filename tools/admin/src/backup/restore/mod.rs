@@ -28,14 +28,14 @@ use super::records::{Key, ReadError, Record, Selection, SlotSet};
 use super::series;
 use crate::approval::Approval;
 use crate::args::backup::{DatabaseMap, Restore};
-use crate::clock::Stopwatch;
-use crate::error::Error;
 use changes::Changes;
 use checkpoint::Checkpoint;
 use headroom::Headroom;
 use scope::Scope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
+use survey::Error;
+use survey::clock::Stopwatch;
 use target::{Master, Target};
 
 pub use memory::usable_bytes;

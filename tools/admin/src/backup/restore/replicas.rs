@@ -3,9 +3,9 @@
 
 use super::target::{Master, Target};
 use crate::backup::deployment::{Deployment, Kind, view_of};
-use crate::error::Error;
 use client::attribute;
 use std::collections::HashMap;
+use survey::Error;
 
 /// WAIT adds REPLCONF GETACK to the replication stream, and a replica acknowledges the offset before it.
 const GETACK_BYTES: u64 = 37;

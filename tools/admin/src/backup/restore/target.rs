@@ -7,7 +7,6 @@ use crate::backup::deployment::{
 };
 use crate::backup::patience::{Patience, is_passing, unix_ms};
 use crate::backup::records::{CHECKPOINT_KEY, SlotSet};
-use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value};
@@ -18,6 +17,7 @@ use protocol::{SLOT_COUNT, Slot};
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
+use survey::Error;
 
 /// A server can need long for a large value, or for FLUSHALL.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,12 +2,12 @@
 
 use crate::backup::manifest::{self, Manifest};
 use crate::backup::storage::{Location, NewFile, UNFINISHED};
-use crate::error::Error;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use survey::Error;
 
 pub struct Directory {
     pub location: Location,

@@ -6,7 +6,6 @@ use crate::backup::deployment::set_timeout;
 use crate::backup::manifest::{Listed, hex};
 use crate::backup::records::{self, ReadError, Record, SlotSet};
 use crate::backup::storage::NewFile;
-use crate::error::Error;
 use client::topology::SlotRange;
 use client::{Address, ClientError, printable};
 use indicatif::ProgressBar;
@@ -16,6 +15,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use survey::Error;
 
 /// A node sends a line feed every second until its snapshot is ready.
 const SILENCE_MS_MAX: u64 = 60_000;

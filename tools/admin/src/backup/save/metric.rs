@@ -2,9 +2,9 @@
 
 use crate::args::backup::Backup;
 use crate::backup::deployment::{Deployment, Kind, impatient, online_replicas};
-use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::{Address, Auth, Client};
+use survey::Error;
 
 /// In place of a time, this says that backups are expected. So a series that never succeeds has a metric, too.
 pub const EXPECTED: i64 = 0;

@@ -14,10 +14,7 @@ use super::progress::{self, counted};
 use super::records::{CHECKPOINT_KEY, SlotSet};
 use super::storage::{Location, NewFile};
 use crate::args::backup::Backup;
-use crate::clock::Stopwatch;
-use crate::error::Error;
 use crate::parallel::in_parallel;
-use crate::table::{self, Align, Table};
 use client::{Address, Client};
 use directory::Directory;
 use download::{Download, Transfers};
@@ -25,6 +22,9 @@ use owners::Owners;
 use protocol::{SLOT_COUNT, Slot};
 use source::{Choice, Source};
 use std::path::Path;
+use survey::Error;
+use survey::clock::Stopwatch;
+use survey::table::{self, Align, Table};
 
 /// The most attempts that pause writes or begin snapshots.
 const ATTEMPTS_MAX: usize = 4;

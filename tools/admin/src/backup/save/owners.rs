@@ -4,10 +4,10 @@ use super::source::can_pause;
 use crate::backup::deployment::{
     ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient, view_of,
 };
-use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::topology::{Direction, SlotRange, View};
 use client::{Address, Auth, Client};
+use survey::Error;
 
 /// The default checks nothing.
 #[derive(Default)]

@@ -2,10 +2,10 @@
 
 use super::source::{Deadline, Position};
 use crate::backup::deployment::{Shard, set_timeout};
-use crate::error::Error;
 use crate::parallel::in_parallel;
 use client::{Auth, Client, Value};
 use std::time::Duration;
+use survey::Error;
 
 /// Ends the pause of a connection.
 pub const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];

@@ -4,13 +4,13 @@ use super::pause;
 use crate::args::backup::Backup;
 use crate::backup::deployment::{Deployment, Kind, Shard, impatient, online_replicas, set_timeout};
 use crate::backup::patience::sleep;
-use crate::clock::Stopwatch;
-use crate::error::Error;
 use crate::operations::restarted;
 use client::{Address, Auth, Client, Info};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
+use survey::Error;
+use survey::clock::Stopwatch;
 
 /// A replica is not used if it needs longer to get the writes that its master has.
 const LAG_MS_MAX: u64 = 250;

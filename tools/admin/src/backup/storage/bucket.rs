@@ -2,7 +2,6 @@
 
 use super::{Listing, if_found, settings};
 use crate::args::backup::Storage;
-use crate::error::Error;
 use client::printable;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::{Path, PathPart};
@@ -11,6 +10,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use survey::Error;
 use tokio::runtime::{Builder, Handle};
 
 /// The time for repetitions until a store has answered once. Most likely, its address is wrong.

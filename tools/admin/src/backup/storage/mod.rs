@@ -6,7 +6,6 @@ mod settings;
 mod upload;
 
 use crate::args::backup::Storage;
-use crate::error::Error;
 use bucket::Object;
 use client::{Uri, UriError, printable};
 use std::collections::BTreeMap;
@@ -15,6 +14,7 @@ use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use survey::Error;
 use upload::Upload;
 
 /// Ends the name of a local file until it is published.

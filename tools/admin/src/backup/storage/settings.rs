@@ -4,12 +4,12 @@
 //! would ask a metadata service.
 
 use crate::args::backup::Storage;
-use crate::error::Error;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::{Certificate, ClientConfigKey, ClientOptions};
 use reqwest::Url;
 use std::io;
 use std::time::Duration;
+use survey::Error;
 
 /// A request that hangs is repeated within the default of `--wait`, and before a node gives up its snapshot.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);

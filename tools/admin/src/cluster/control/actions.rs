@@ -4,9 +4,7 @@ use super::baseline::{PATIENCE_MS, impatient};
 use super::ready;
 use super::status::{self, State, running};
 use crate::approval::Approval;
-use crate::clock::{POLL_MS, wait_for, wait_until_solved};
 use crate::cluster::temporary::{Shape, Temporary};
-use crate::error::Error;
 use crate::node::conf::MASTER_NAME;
 use crate::node::folder::{NodeFolder, Role};
 use crate::node::process;
@@ -15,10 +13,12 @@ use crate::operations::job::{self, Goal};
 use crate::operations::keys::KeyOptions;
 use crate::operations::mover::Mover;
 use crate::operations::{handover, replicas, steady};
-use crate::survey::sentinel::{address_of, has_flag};
 use client::{Address, Client, Info, attribute};
 use nix::sys::signal::Signal;
 use std::slice;
+use survey::Error;
+use survey::clock::{POLL_MS, wait_for, wait_until_solved};
+use survey::sentinel::{address_of, has_flag};
 
 pub fn kill(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);

@@ -5,9 +5,6 @@
 //! is not known to be harmless. So the effect of a new command cannot reach the next test.
 
 use super::status::State;
-use crate::clock::wait_for;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::folder::{NodeFolder, Role};
 use crate::node::process;
 use crate::node::up::LocalDeployment;
@@ -16,6 +13,8 @@ use crate::parallel::in_parallel;
 use client::{Auth, Client, ClientError, Info, Value, attribute};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use survey::clock::wait_for;
+use survey::{Error, Interrupt};
 
 /// A node that is silent for this time counts as held by the test, with a script or CLIENT PAUSE.
 pub const PATIENCE_MS: u64 = 2000;

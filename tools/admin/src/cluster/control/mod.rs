@@ -9,9 +9,6 @@ mod status;
 use super::temporary::{Shape, Temporary};
 use super::up;
 use crate::args::control::Control;
-use crate::clock::POLL_MS;
-use crate::error::Error;
-use crate::interrupt::Interrupt;
 use crate::node::folder::{NodeFolder, Role};
 use crate::node::{conf, process};
 use crate::sentinel::up::DEFAULT_REPLICAS;
@@ -24,6 +21,8 @@ use serde_json::{Value, json};
 use std::io::BufRead;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
+use survey::clock::POLL_MS;
+use survey::{Error, Interrupt};
 
 /// The default settings. A node keeps its keys when it is killed, and neither a write nor FLUSHALL waits for the disk.
 /// The nodes learn from pings that a replaced master has become a replica.

@@ -2,16 +2,16 @@
 //! nodes do not count.
 
 use super::status::running;
-use crate::clock::{POLL_MS, wait_until_solved};
 use crate::cluster::temporary::{Shape, Temporary};
-use crate::error::Error;
 use crate::node::conf::MASTER_NAME;
 use crate::node::folder::Role;
 use crate::node::up::LocalDeployment;
 use crate::operations::cluster::{Cluster, Member};
 use crate::operations::{handover, steady};
-use crate::survey::sentinel::{address_of, is_down};
 use client::{Address, Client, Info};
+use survey::Error;
+use survey::clock::{POLL_MS, wait_until_solved};
+use survey::sentinel::{address_of, is_down};
 
 pub fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
     let timeout_ms = timeout_ms.unwrap_or(steady::PATIENCE_MS);

@@ -1,6 +1,5 @@
 //! The state and the role of each node. Unlike a survey, this knows the processes, and never waits for a paused one.
 
-use crate::error::Error;
 use crate::node::folder::{NodeFolder, Role};
 use crate::node::process;
 use crate::node::up::LocalDeployment;
@@ -9,6 +8,7 @@ use client::Client;
 use client::topology::SlotRange;
 use nix::unistd::Pid;
 use serde::Serialize;
+use survey::Error;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -1,12 +1,12 @@
 //! The problems in the views of the nodes of a cluster, and what `balas cluster check` makes of all problems.
 
 use super::{bus_links, slots};
-use crate::plan::machines;
-use crate::survey::layout::{Layout, listed};
-use crate::survey::overview::{Problem, Severity, Verdict};
-use crate::survey::probe::{SAME_POLL_MS, Sample};
-use crate::survey::target::Targets;
-use crate::survey::{Survey, migrations};
+use crate::layout::{Layout, listed};
+use crate::machines;
+use crate::overview::{Problem, Severity, Verdict};
+use crate::probe::{SAME_POLL_MS, Sample};
+use crate::target::Targets;
+use crate::{Survey, migrations};
 use client::topology::{SlotRange, View};
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! The layout of a master with replicas, from INFO replication.
 
 use super::{Layout, Member, NODES_MAX, ReplicaReport};
-use crate::survey::overview::{Role, Shard};
-use crate::survey::target::Targets;
+use crate::overview::{Role, Shard};
+use crate::target::Targets;
 use client::{Address, Info, attribute};
 use std::collections::BTreeMap;
 
@@ -170,8 +170,8 @@ fn replicas_of(info: &Info) -> impl Iterator<Item = (Address, ReplicaReport)> {
 mod tests {
     use super::*;
     use crate::clock::Stopwatch;
-    use crate::survey::probe::{Probe, Sample};
-    use crate::survey::target::Target;
+    use crate::probe::{Probe, Sample};
+    use crate::target::Target;
     use client::Auth;
 
     const MASTER: &str = "role:master\nmaster_replid:r\nmaster_repl_offset:9\nslave0:ip=127.0.0.1,port=2,state=online,offset=5";

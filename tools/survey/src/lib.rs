@@ -16,6 +16,17 @@
 //! A poll waits only for nodes that answered the last time, and only for a limited time. A late answer is part of a
 //! later poll. Between polls, nothing is sent.
 
+#![forbid(unsafe_code)]
+
+mod error;
+pub mod prompt;
+mod interrupt;
+pub mod clock;
+pub mod table;
+mod logins;
+pub mod machines;
+pub mod migration;
+pub mod setup;
 mod details;
 mod in_sync;
 mod overview;
@@ -23,21 +34,22 @@ mod link;
 mod rates;
 mod inspect;
 mod cluster_view;
-pub(crate) mod sentinel;
+pub mod sentinel;
 mod probe;
 mod pool;
 mod target;
 mod layout;
 mod numbers;
 mod migrations;
-pub(crate) mod rules;
+pub mod rules;
 mod health;
 mod merge;
 mod events;
 mod once;
+pub mod usage;
 
-use crate::clock::{self, Stopwatch};
 use client::{Address, Auth, ClientError, Timeouts};
+use clock::Stopwatch;
 use events::Events;
 use layout::{Discovery, Layout, Member};
 use numbers::ShardNumbers;
@@ -47,19 +59,21 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 use target::{Failure, Target, Targets};
 
-pub use crate::args::Logins;
 pub use client::topology::SlotRange;
 pub use details::{ClientRow, CommandRow, KeyRow, Part, Request, SlotRow, SlowRow};
+pub use error::Error;
 pub use in_sync::{InSync, InSyncStatus, ReplicationMode};
 pub use inspect::KEY_TRACKING_S;
-pub(crate) use layout::by_text;
-pub(crate) use layout::sentinel::SentinelGroup;
+pub use interrupt::Interrupt;
+pub use layout::by_text;
+pub use layout::sentinel::SentinelGroup;
 pub use link::REPLY_LIMIT;
-pub(crate) use overview::Verdict;
+pub use logins::Logins;
+pub use overview::Verdict;
 pub use overview::{
     Event, Figures, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
 };
-pub(crate) use probe::Scope;
+pub use probe::Scope;
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};
 pub use rules::node::NEARLY_FULL;
 

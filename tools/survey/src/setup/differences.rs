@@ -2,7 +2,7 @@
 
 use super::rules::{self, Credentials};
 use super::{Setup, Topic};
-use crate::problems::listed;
+use crate::table::listed;
 use client::{Address, printable};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! The links of the cluster bus whose nodes have not proved their identity. Balas nodes report them in `INFO bus`.
 
-use crate::survey::cluster_view::ClusterView;
+use crate::cluster_view::ClusterView;
 use client::attribute;
 use client::topology::Node;
 use std::collections::BTreeSet;

@@ -1,11 +1,11 @@
 //! The problems of synchronous replication, in any deployment. An asynchronous one has none.
 
-use crate::survey::in_sync::{InSync, InSyncStatus, ReplicationMode};
-use crate::survey::layout::sentinel::SentinelGroup;
-use crate::survey::layout::{Layout, Member, by_text, listed};
-use crate::survey::overview::{Problem, Role, Severity, Shard, Verdict};
-use crate::survey::sentinel::address_of;
-use crate::survey::target::Targets;
+use crate::in_sync::{InSync, InSyncStatus, ReplicationMode};
+use crate::layout::sentinel::SentinelGroup;
+use crate::layout::{Layout, Member, by_text, listed};
+use crate::overview::{Problem, Role, Severity, Shard, Verdict};
+use crate::sentinel::address_of;
+use crate::target::Targets;
 use client::{Address, Info};
 
 /// Texts for the user.

@@ -1,4 +1,4 @@
-//! Formats tables and sizes for the terminal.
+//! Formats tables, lists and sizes for the terminal.
 
 use client::Info;
 use std::fmt;
@@ -80,6 +80,17 @@ pub fn lag(replica: &Info, master: Option<&Info>) -> String {
 pub fn lag_bytes(replica: &Info, master: &Info) -> Option<u64> {
     let lag = master.number("master_repl_offset")?.saturating_sub(replica.number("slave_repl_offset")?);
     (replica.text("master_link_status") == "up").then_some(lag)
+}
+
+/// Returns `a`, `a and b`, `a, b and c`, or `a, b and 2 more nodes`.
+pub fn listed(addresses: &[String]) -> String {
+    match addresses {
+        [] => String::new(),
+        [only] => only.clone(),
+        [first, second] => format!("{first} and {second}"),
+        [first, second, third] => format!("{first}, {second} and {third}"),
+        [first, second, others @ ..] => format!("{first}, {second} and {} more nodes", others.len()),
+    }
 }
 
 #[cfg(test)]

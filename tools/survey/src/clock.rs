@@ -1,4 +1,4 @@
-//! Reads the clock and sleeps. No other file of this crate does.
+//! Reads the clock and sleeps. No other file of this crate or of `admin` does.
 #![allow(clippy::disallowed_methods, reason = "this is the adapter that reads the clock")]
 
 use crate::error::Error;

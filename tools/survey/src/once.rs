@@ -28,7 +28,7 @@ impl Survey {
     }
 
     /// Whether a node has ever refused a client or evicted a key. Only a second answer tells whether it still does.
-    pub(crate) fn needs_rates(&self) -> bool {
+    pub fn needs_rates(&self) -> bool {
         let has_counted = |info: &Info| {
             error_counts(info).next().is_some()
                 || ["evicted_keys", "rejected_connections"]
@@ -39,7 +39,7 @@ impl Survey {
     }
 
     /// Asks again after a moment, so that there are rates. Does not wait a second time for nodes that have not answered.
-    pub(crate) fn again(mut self) -> Result<Survey, Error> {
+    pub fn again(mut self) -> Result<Survey, Error> {
         pause(INTERVAL_MIN_MS, &Interrupt::default())?;
         self.targets.values_mut().for_each(Target::forget_answer);
         (self.discovery, self.layout) = (Discovery::default(), Layout::default());
@@ -50,7 +50,7 @@ impl Survey {
 
     /// Like [`Survey::of_sentinels`] for all Sentinels, with the recent errors and evictions of the servers. Also
     /// returns the problems of their setups.
-    pub(crate) fn of_sentinels_with_rates(
+    pub fn of_sentinels_with_rates(
         seed: &Address,
         logins: &Logins,
     ) -> Result<(SentinelGroup, Vec<Problem>), Error> {
@@ -61,40 +61,36 @@ impl Survey {
     }
 
     /// Requires: `scope` is `Sentinels` or `FirstSentinel`.
-    pub(crate) fn of_sentinels(
-        seed: &Address,
-        logins: &Logins,
-        scope: Scope,
-    ) -> Result<SentinelGroup, Error> {
+    pub fn of_sentinels(seed: &Address, logins: &Logins, scope: Scope) -> Result<SentinelGroup, Error> {
         Survey::take(seed, logins.clone(), scope)?.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))
     }
 
     /// Returns the nodes of any deployment, and why there may be more.
-    pub(crate) fn of_any(seed: &Address, logins: &Logins) -> Result<(Overview, Option<Problem>), Error> {
+    pub fn of_any(seed: &Address, logins: &Logins) -> Result<(Overview, Option<Problem>), Error> {
         let mut survey = Survey::take(seed, logins.clone(), Scope::Live)?;
         Ok((survey.overview(&Request::default()), survey.layout.doubt))
     }
 
     /// Requires: `scope` is `Cluster` or `Slots`.
-    pub(crate) fn of_cluster(seed: &Address, auth: &Auth, scope: Scope) -> Result<Survey, Error> {
+    pub fn of_cluster(seed: &Address, auth: &Auth, scope: Scope) -> Result<Survey, Error> {
         let survey = Survey::take(seed, Logins::same(auth), scope)?;
         survey.view_at(seed)?;
         Ok(survey)
     }
 
     /// Returns the CLUSTER NODES of the first node.
-    pub(crate) fn view(&self) -> &View {
+    pub fn view(&self) -> &View {
         &self.layout.view.view
     }
 
     /// Returns the CLUSTER NODES of the node at an address.
-    pub(crate) fn view_at(&self, address: &Address) -> Result<&View, Error> {
+    pub fn view_at(&self, address: &Address) -> Result<&View, Error> {
         let view = answer(&self.targets, address)?.view.as_ref();
         view.map(|own| &own.view).ok_or_else(|| Error::invalid_view(address))
     }
 
     /// Returns the answers of a node of the cluster, if they are complete.
-    pub(crate) fn sample(&self, node: &Node) -> Result<&Sample, Error> {
+    pub fn sample(&self, node: &Node) -> Result<&Sample, Error> {
         self.view_at(&node.address)?;
         let sample: &Sample = answer(&self.targets, &node.address)?;
         sample.error.clone().map_or(Ok(sample), |error| Err(error.at(&node.address).into()))
@@ -103,7 +99,7 @@ impl Survey {
     /// Returns the problems of a cluster, the most severe first.
     ///
     /// Requires: the scope is `Cluster`.
-    pub(crate) fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self) -> Vec<Problem> {
         let mut problems =
             health::overview(&self.layout, &self.targets, None, self.clock.elapsed_ms()).problems;
         let answering = self.view().members().filter(|node| answer(&self.targets, &node.address).is_ok());
@@ -114,17 +110,17 @@ impl Survey {
         problems
     }
 
-    pub(crate) fn migrations(&self) -> Vec<Migration> {
+    pub fn migrations(&self) -> Vec<Migration> {
         migrations::running(&self.layout, &self.targets)
     }
 
-    pub(crate) fn info(&self, node: &Node) -> Option<&Info> {
+    pub fn info(&self, node: &Node) -> Option<&Info> {
         Some(&self.sample(node).ok()?.info)
     }
 
     /// Gives away the connection to an address, with its CLUSTER NODES. Returns `None` if the address was not asked, or
     /// its connection is gone.
-    pub(crate) fn take_connection(&mut self, address: &Address) -> Result<Option<(Client, View)>, Error> {
+    pub fn take_connection(&mut self, address: &Address) -> Result<Option<(Client, View)>, Error> {
         if !self.targets.contains_key(address) {
             return Ok(None);
         }

@@ -1,10 +1,10 @@
 //! The layout of a cluster, from CLUSTER NODES.
 
 use super::{Layout, Member};
-use crate::survey::cluster_view::ClusterView;
-use crate::survey::overview::{Role, Shard};
-use crate::survey::probe::Scope;
-use crate::survey::target::Targets;
+use crate::cluster_view::ClusterView;
+use crate::overview::{Role, Shard};
+use crate::probe::Scope;
+use crate::target::Targets;
 use client::Address;
 use client::topology::{Node, View};
 use std::cmp::Reverse;

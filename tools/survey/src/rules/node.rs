@@ -2,11 +2,11 @@
 //!
 //! The state in INFO shows some causes before a client is refused. The recent error replies show all of them.
 
-use crate::survey::in_sync::{InSync, InSyncStatus};
-use crate::survey::layout::sentinel::SentinelGroup;
-use crate::survey::layout::{by_text, listed};
-use crate::survey::overview::{Problem, Severity};
-use crate::survey::probe::Sample;
+use crate::in_sync::{InSync, InSyncStatus};
+use crate::layout::sentinel::SentinelGroup;
+use crate::layout::{by_text, listed};
+use crate::overview::{Problem, Severity};
+use crate::probe::Sample;
 use client::{Address, attribute, printable};
 use std::collections::BTreeMap;
 
@@ -268,7 +268,7 @@ impl Sample {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survey::rates::Recent;
+    use crate::rates::Recent;
     use client::Info;
 
     /// Returns the problems of two masters with these fields, and these errors among 1,000 commands in 2 seconds.

@@ -2,10 +2,10 @@
 
 use super::{Layout, Member};
 use crate::error::Error;
-use crate::survey::overview::{Role, Severity, Shard};
-use crate::survey::probe::{Sample, Scope};
-use crate::survey::sentinel::{SentinelAnswer, View, address_of, has_flag};
-use crate::survey::target::{Targets, answer};
+use crate::overview::{Role, Severity, Shard};
+use crate::probe::{Sample, Scope};
+use crate::sentinel::{SentinelAnswer, View, address_of, has_flag};
+use crate::target::{Targets, answer};
 use client::{Address, Info, printable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -242,12 +242,12 @@ pub struct Problem {
     /// The addresses of the nodes that have it. The text may name only some.
     pub nodes: Vec<String>,
     #[serde(skip)]
-    pub(crate) verdict: Verdict,
+    pub verdict: Verdict,
 }
 
 /// What a problem means for `balas cluster check`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Verdict {
+pub enum Verdict {
     /// The check fails, because nodes are missing or disagree. Commands that start nodes wait until this has ended.
     Unsettled,
     /// The check fails, although the cluster has the nodes and slots that it should have.
@@ -282,7 +282,7 @@ impl Problem {
     }
 
     /// Returns the text, followed by the nodes unless it names them all.
-    pub(crate) fn with_all_nodes(&self) -> String {
+    pub fn with_all_nodes(&self) -> String {
         if self.nodes.iter().all(|node| self.words().any(|word| word == node)) {
             return self.text.clone();
         }

@@ -13,7 +13,7 @@ use client::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use crate::problems::listed;
+pub use crate::table::listed;
 use sentinel::SentinelGroup;
 
 /// The most nodes that are asked. Clients can announce replicas and Sentinels that do not exist.

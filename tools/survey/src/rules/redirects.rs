@@ -1,9 +1,9 @@
 //! The redirects that clients cannot follow. The cluster bus has addresses of its own, so no node notices them.
 
-use crate::survey::cluster_view::{ClusterView, NO_HOSTNAME};
-use crate::survey::layout::{Layout, listed};
-use crate::survey::overview::{Problem, Severity, Verdict};
-use crate::survey::target::Targets;
+use crate::cluster_view::{ClusterView, NO_HOSTNAME};
+use crate::layout::{Layout, listed};
+use crate::overview::{Problem, Severity, Verdict};
+use crate::target::Targets;
 use client::Address;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};

@@ -1,10 +1,16 @@
 //! How the shards lie on machines, and the failovers that spread their masters. A machine is the host of an address.
 
-use super::MASTERS_MIN;
-use super::recovery::is_majority;
 use client::topology::{Node, View};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+
+/// With fewer masters, the remaining ones are no majority if one fails, so they cannot elect a new master.
+pub const MASTERS_MIN: usize = 3;
+
+/// Whether so many of the masters with slots can elect a replica.
+pub fn is_majority(part: usize, masters: usize) -> bool {
+    2 * part > masters
+}
 
 /// A master with slots, and its replicas that have not failed.
 pub struct Shard<'a> {

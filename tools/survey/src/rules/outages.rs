@@ -1,10 +1,10 @@
 //! The nodes that are not up, in any deployment. A master that is gone is one problem, with all that follows from it.
 
 use super::{cluster, in_sync, slots};
-use crate::survey::layout::{Layout, listed};
-use crate::survey::overview::{Kind, Node, Overview, Problem, Role, Severity, Shard, State, Verdict};
-use crate::survey::target::Targets;
+use crate::layout::{Layout, listed};
+use crate::overview::{Kind, Node, Overview, Problem, Role, Severity, Shard, State, Verdict};
 use crate::table;
+use crate::target::Targets;
 use client::topology::SlotRange;
 use std::collections::BTreeMap;
 

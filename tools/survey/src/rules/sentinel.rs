@@ -2,10 +2,10 @@
 
 use super::in_sync;
 use crate::error::Error;
-use crate::survey::layout::sentinel::SentinelGroup;
-use crate::survey::overview::{Problem, Severity};
-use crate::survey::probe::Sample;
-use crate::survey::sentinel::{View, address_of, has_flag, is_down};
+use crate::layout::sentinel::SentinelGroup;
+use crate::overview::{Problem, Severity};
+use crate::probe::Sample;
+use crate::sentinel::{View, address_of, has_flag, is_down};
 use client::{Address, Info, printable};
 
 /// With fewer Sentinels, the failure of one can prevent a failover.
@@ -286,8 +286,8 @@ fn is_same(a: &Address, b: &Address) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survey::layout::sentinel::OtherSentinel;
-    use crate::survey::sentinel::SentinelAnswer;
+    use crate::layout::sentinel::OtherSentinel;
+    use crate::sentinel::SentinelAnswer;
     use std::collections::BTreeMap;
     use std::sync::Arc;
 

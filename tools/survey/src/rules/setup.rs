@@ -1,11 +1,11 @@
 //! What works now, but not after a failover, a restart or a lost connection. These are only warnings.
 
+use crate::layout::{Layout, Member};
+use crate::overview::{Kind, Problem, Severity};
 use crate::setup::differences::{self, Finding};
-use crate::survey::layout::{Layout, Member};
-use crate::survey::overview::{Kind, Problem, Severity};
-use crate::survey::target::Targets;
+use crate::target::Targets;
 
-pub(in crate::survey) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
+pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
     const OF_SERVERS: &str = "masteruser and masterauth";
     let mut found = compare(layout.sentinels.iter(), targets, "sentinel-user and sentinel-pass");
     if layout.kind == Kind::Cluster {

@@ -3,12 +3,13 @@
 use super::reader::{Rate, Reader};
 use super::report::{Balance, Report};
 use super::tally::Tally;
-use crate::args::memory::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
 use crate::error::Error;
-use crate::survey::{Kind, Node, Overview, Role, State};
 use crate::table::bytes;
+use crate::{Kind, Node, Overview, Role, State};
 use client::{Auth, Info};
 
+pub const DEFAULT_SAMPLES: u64 = 100_000;
+pub const DEFAULT_SEPARATORS: &str = ":/|";
 const NODES_AT_ONCE: usize = 16;
 
 /// The fields of INFO with memory that belongs to no key.

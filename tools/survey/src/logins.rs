@@ -1,0 +1,16 @@
+//! How to log in to the nodes of a deployment.
+
+use client::Auth;
+
+/// The passwords, users and certificates for both kinds of nodes.
+#[derive(Clone)]
+pub struct Logins {
+    pub servers: Auth,
+    pub sentinels: Auth,
+}
+
+impl Logins {
+    pub fn same(auth: &Auth) -> Logins {
+        Logins { servers: auth.clone(), sentinels: auth.clone() }
+    }
+}

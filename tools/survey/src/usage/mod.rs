@@ -1,0 +1,22 @@
+//! `balas memory` and the view of the dashboard: which keys fill the memory. `docs/internals/memory-usage.md` has the reasons.
+//!
+//! ```text
+//!  nodes ──▶ reader ──▶ live ──┐
+//!                              ├──▶ tally ──▶ Report ──▶ text, JSON
+//!  dumps, backups ──▶ files ───┘      └──▶ prefixes ──▶ names
+//! ```
+//!
+//! `files` and `text` are in the crate `admin`.
+
+mod report;
+mod sums;
+mod names;
+mod prefixes;
+mod tally;
+mod reader;
+mod live;
+
+pub use live::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS, Options, measure};
+pub use report::{Amount, Part, Prefix, Report};
+pub use sums::Key;
+pub use tally::Tally;
