@@ -49,8 +49,8 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
     let Ok(file) = File::open(path) else { return Ok(EXIT_FAILURE) };
     let map = mapped::map(&file);
     let mut check = match &map {
-        Some(map) => Check::new(Box::new(&map[..]) as Box<dyn Read>, now_ms, out),
-        None => Check::new(Box::new(&file) as Box<dyn Read>, now_ms, out),
+        Some(map) => Check::new(&map[..], now_ms, out),
+        None => Check::new(&file, now_ms, out),
     };
     match check.run()? {
         Verdict::Valid if mode == RdbMode::Validity => return Ok(EXIT_OK),
@@ -103,16 +103,16 @@ struct Counts {
     already_expired: u64,
 }
 
-struct Check<'a, R: Read> {
-    reader: Reader<R>,
+struct Check<'a> {
+    reader: Reader<'a>,
     out: &'a mut dyn Write,
     counts: Counts,
     obstacles: Obstacles,
     now_ms: i64,
 }
 
-impl<'a, R: Read> Check<'a, R> {
-    fn new(file: R, now_ms: i64, out: &'a mut dyn Write) -> Self {
+impl<'a> Check<'a> {
+    fn new(file: impl Read + 'a, now_ms: i64, out: &'a mut dyn Write) -> Self {
         let reader = Reader::new(file, ReadOptions { skip_unsupported: true, ..ReadOptions::default() });
         Check { reader, out, counts: Counts::default(), obstacles: Obstacles::default(), now_ms }
     }

@@ -1,7 +1,6 @@
 //! Loads a complete RDB file into a [`Sink`], such as a keyspace.
 
 use std::fmt;
-use std::io::Read;
 
 use super::dialect::Dialect;
 use super::error::RdbError;
@@ -83,10 +82,7 @@ pub struct LoadReport {
 }
 
 /// Loads the file up to its EOF opcode and checksum. If an AOF follows, its first bytes are in [`Reader::into_parts`].
-pub fn load<R: Read, S: Sink>(
-    reader: &mut Reader<R>,
-    sink: &mut S,
-) -> Result<LoadReport, LoadError<S::Error>> {
+pub fn load<S: Sink>(reader: &mut Reader<'_>, sink: &mut S) -> Result<LoadReport, LoadError<S::Error>> {
     let (mut keys, mut empty_keys_skipped) = (0, 0);
     let checksum = loop {
         let event = reader.next()?;

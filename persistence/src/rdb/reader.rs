@@ -164,8 +164,9 @@ impl Doing {
 }
 
 /// Reads one RDB file. It may read more bytes than that, which [`Reader::into_parts`] returns.
-pub struct Reader<R: Read> {
-    pub(super) input: Input<Source<R>>,
+pub struct Reader<'r> {
+    /// The type of the file is erased, because all decoders would be compiled again for each type.
+    pub(super) input: Input<Source<Box<dyn Read + 'r>>>,
     templates: Templates,
     options: ReadOptions,
     version: u32,
@@ -198,8 +199,9 @@ pub(super) enum Head {
     Other(Event),
 }
 
-impl<R: Read> Reader<R> {
-    pub fn new(inner: R, options: ReadOptions) -> Self {
+impl<'r> Reader<'r> {
+    pub fn new(inner: impl Read + 'r, options: ReadOptions) -> Self {
+        let inner: Box<dyn Read> = Box::new(inner);
         let input = Input::new(Source::Plain(inner));
         Reader {
             input,
@@ -240,7 +242,7 @@ impl<R: Read> Reader<R> {
         self.input.inner().compressed_offset().is_some()
     }
 
-    pub(super) fn decoder(&mut self) -> Decoder<'_, Source<R>> {
+    pub(super) fn decoder(&mut self) -> Decoder<'_, Source<Box<dyn Read + 'r>>> {
         let Reader { input, options, templates, .. } = self;
         Decoder { input, limits: &options.limits, dialect: self.dialect, templates }
     }

@@ -18,7 +18,7 @@ const SMALL_BYTES_MAX: u64 = 1 << 20;
 const ITEM_BYTES_MAX: u64 = 4 << 20;
 
 pub struct Scanner<'r> {
-    reader: Reader<&'r mut dyn Read>,
+    reader: Reader<'r>,
     value: Vec<u8>,
 }
 

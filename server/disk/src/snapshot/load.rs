@@ -96,7 +96,7 @@ impl<'s> DatasetLoader<'s> {
     }
 
     /// Loads an RDB file. Then records the new keys, and updates INFO, the log and the dialect of the folder.
-    pub fn load(mut self, reader: &mut Reader<impl Read>) -> Result<Loaded, rdb::LoadError<EntryError>> {
+    pub fn load(mut self, reader: &mut Reader<'_>) -> Result<Loaded, rdb::LoadError<EntryError>> {
         let report = std::thread::scope(|scope| {
             let (keyspace, inserter) = (self.keyspace, Inserter::new(scope, self.replaces));
             let mut loading = Loading { loader: &mut self, keyspace, inserter };
