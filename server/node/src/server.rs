@@ -138,6 +138,7 @@ impl Server {
         self.data.log.set_threads(exclusive.proof(), threads);
     }
 
+    #[inline]
     pub fn settings(&self) -> Arc<Settings> {
         self.config.settings_shared()
     }

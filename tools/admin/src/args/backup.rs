@@ -6,6 +6,7 @@ use crate::approval::Consent;
 use clap::Args;
 use client::Address;
 use client::topology::SlotRange;
+use records::DatabaseMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -133,12 +134,6 @@ pub struct Restore {
 
 fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
     SlotRange::parse(text).ok_or("expected a slot or FIRST-LAST, from 0 to 16383")
-}
-
-#[derive(Clone, Copy)]
-pub struct DatabaseMap {
-    pub from: u64,
-    pub to: u64,
 }
 
 fn database_map(text: &str) -> Result<DatabaseMap, &'static str> {

@@ -2,11 +2,10 @@
 
 use super::manifest::{self, Listed, Manifest};
 use super::progress::counted;
-use super::records::{self, End, ReadError, Record, SlotSet};
 use super::storage::{Location, OpenFile, Section, if_found};
-use crate::args::backup::DatabaseMap;
 use client::printable;
 use protocol::SLOT_COUNT;
+use records::{DatabaseMap, End, ReadError, Record, SlotSet};
 use std::io::{self, Read};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -166,7 +165,7 @@ impl RdbFile {
         input: &mut dyn Read,
         mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
-        let visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
-        records::read(input, self.slots(), visit).map_err(|error| self.error(error))
+        let mut visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
+        records::read(input, self.slots(), &mut visit).map_err(|error| self.error(error))
     }
 }

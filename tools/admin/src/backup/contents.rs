@@ -3,7 +3,6 @@
 use super::archive::{Archive, RdbFile};
 use super::manifest::hex;
 use super::progress;
-use super::records::{Key, ReadError, Record, Selection, SlotSet};
 use super::storage::Section;
 use client::printable;
 use indicatif::ProgressBar;
@@ -12,6 +11,7 @@ use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Body, Checksum, Footprint, RawForm, library};
 use protocol::SLOT_COUNT;
+use records::{Key, ReadError, Record, Selection, SlotSet};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};

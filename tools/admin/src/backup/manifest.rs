@@ -3,10 +3,10 @@
 //! **Invariant:** every release reads the formats of all earlier ones. A new field that a reader may ignore keeps the number of
 //! the format; any other change increases it.
 
-use super::records::SlotSet;
 use super::storage::Location;
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
+use records::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::io;
 use survey::Error;

@@ -16,7 +16,6 @@ mod manifest;
 mod patience;
 pub(crate) mod progress;
 mod prune;
-mod records;
 mod restore;
 mod save;
 mod series;

@@ -3,10 +3,10 @@
 use super::indexes::Indexes;
 use super::target::{Master, Target};
 use super::{Job, Mode, compare};
-use crate::backup::records::CHECKPOINT_KEY;
 use crate::parallel::in_parallel;
 use client::Value;
 use protocol::{SLOT_COUNT, Slot};
+use records::CHECKPOINT_KEY;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use survey::Error;

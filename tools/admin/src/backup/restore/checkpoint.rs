@@ -2,11 +2,11 @@
 //! together with the keys.
 
 use super::headroom::Limit;
-use super::target::{Batch, Target};
+use super::target::Target;
 use crate::backup::contents::Position;
-use crate::backup::records::CHECKPOINT_KEY;
 use client::Value;
 use protocol::Slot;
+use records::{Batch, CHECKPOINT_KEY};
 use serde::{Deserialize, Serialize};
 use survey::Error;
 

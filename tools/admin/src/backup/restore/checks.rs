@@ -5,10 +5,10 @@ use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::Contents;
 use crate::backup::progress::counted;
-use crate::backup::records::CHECKPOINT_KEY;
 use client::{Info, printable};
 use persistence::rdb::{Recipient, library};
 use protocol::Slot;
+use records::CHECKPOINT_KEY;
 use survey::{Error, InSync, InSyncStatus};
 
 /// `is_unfinished`: the keys are from a restore with other files or options.

@@ -5,10 +5,10 @@ use super::checkpoint::Checkpoint;
 use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss};
 use crate::backup::patience::sleep;
-use crate::backup::records::CHECKPOINT_KEY;
 use crate::parallel::in_parallel;
 use client::Info;
 use protocol::Slot;
+use records::CHECKPOINT_KEY;
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 

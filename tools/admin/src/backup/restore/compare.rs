@@ -1,10 +1,11 @@
 //! Compares the keys of the target with those of the files.
 
 use super::checkpoint::Checkpoint;
-use super::target::{Batch, CLOCK_MARGIN_MS, Target};
+use super::target::{CLOCK_MARGIN_MS, Target};
 use super::{Job, Mode};
 use crate::backup::progress::{self, counted};
 use client::{Value, printable};
+use records::Batch;
 use survey::Error;
 
 #[derive(Default)]

@@ -1,14 +1,14 @@
 //! Sends a value that is too large to keep in memory. After an error, it is sent again from its beginning.
 
-use super::load::{PAYLOAD_AT, UNREPLICATED_BYTES_MAX, with_command};
+use super::load::UNREPLICATED_BYTES_MAX;
 use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::backup::archive::RdbFile;
-use crate::backup::records::{Key, ReadError};
 use client::{Value, printable};
 use persistence::rdb::{Body, RawForm, RawKey};
 use persistence::rebuild;
 use protocol::reply::write_command;
 use protocol::{Reply, Resp};
+use records::{Key, PAYLOAD_AT, ReadError, with_command};
 use std::io::{self, Read, Write};
 use survey::Error;
 

@@ -4,9 +4,9 @@ use super::Job;
 use super::headroom::{self, Headroom};
 use super::target::{Master, Target};
 use crate::approval::{Approval, Data, Effect, Loss, Plan};
-use crate::backup::records::SlotSet;
 use client::printable;
 use persistence::rdb::{functions, library};
+use records::SlotSet;
 use std::collections::BTreeMap;
 use survey::Error;
 

@@ -1,14 +1,14 @@
 //! Sends the keys with RESTORE. The masters work on one batch while the next one is read from the file.
 
 use super::checkpoint::Checkpoint;
-use super::target::{Batch, Sent, Target};
+use super::target::{Sent, Target};
 use super::{Job, large};
 use crate::backup::archive::RdbFile;
 use crate::backup::contents::Position;
 use crate::backup::progress;
-use crate::backup::records::{Key, ReadError, Record};
 use indicatif::ProgressBar;
-use persistence::rdb::{Body, RawKey};
+use persistence::rdb::Body;
+use records::{Batch, Key, ReadError, Record};
 use survey::Error;
 
 /// The replicas get time to catch up after so many bytes.
@@ -62,7 +62,7 @@ impl Loader<'_> {
             Some(dialect) => self.payload = raw.form.converted_payload(value, &raw.supplement, dialect)?,
             None => raw.form.append_payload(&mut self.payload, value, &raw.supplement),
         }
-        with_command(raw, &self.payload, |command| self.batch.push(key.slot, command));
+        self.batch.push_restore(key, &self.payload);
         (self.batch.db, self.last) = (key.db, position);
         Ok(())
     }
@@ -100,18 +100,4 @@ impl Loader<'_> {
         }
         Ok(())
     }
-}
-
-/// The position of the payload in the command of [`with_command`].
-pub const PAYLOAD_AT: usize = 3;
-
-/// Calls `take` with the RESTORE of a key.
-pub fn with_command<T>(raw: &RawKey<'_>, payload: &[u8], take: impl FnOnce(&[&[u8]]) -> T) -> T {
-    let at_ms = raw.expire_at_ms.map(|at_ms| at_ms.to_string());
-    let idle = raw.usage.idle_s.map(|seconds| ("IDLETIME", seconds.min(i32::MAX as u64).to_string()));
-    let (name, usage) = raw.usage.freq.map(|freq| ("FREQ", freq.to_string())).or(idle).unwrap_or_default();
-    let at_ms = at_ms.as_deref().unwrap_or("0").as_bytes();
-    let command =
-        [b"RESTORE", &raw.key[..], at_ms, payload, b"REPLACE", b"ABSTTL", name.as_bytes(), usage.as_bytes()];
-    take(&command[..if name.is_empty() { 6 } else { 8 }])
 }

@@ -7,11 +7,11 @@ use super::index_size;
 use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::backup::contents::SlotUse;
-use crate::backup::records::CHECKPOINT_KEY;
 use client::Info;
 use persistence::Dialect;
 use persistence::rdb::Recipient;
 use protocol::Slot;
+use records::CHECKPOINT_KEY;
 use survey::{Error, table};
 
 /// What a master needs for the commands that wait, and for its replicas and its AOF.

@@ -6,9 +6,9 @@ use crate::args::backup::Restore;
 use crate::backup::archive::Archive;
 use crate::backup::contents::Contents;
 use crate::backup::manifest::hex;
-use crate::backup::records::{Selection, SlotSet};
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
+use records::{Selection, SlotSet};
 use sha2::{Digest, Sha256};
 
 /// A range without keys is no accident if it is so many times as long as the mean distance of the used slots.

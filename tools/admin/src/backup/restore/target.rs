@@ -6,7 +6,6 @@ use crate::backup::deployment::{
     Deployment, Kind, check_is_master, check_no_open_slot, online_replicas, set_timeout, view_of,
 };
 use crate::backup::patience::{Patience, is_passing, unix_ms};
-use crate::backup::records::{CHECKPOINT_KEY, SlotSet};
 use crate::parallel::in_parallel;
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value};
@@ -14,8 +13,8 @@ use persistence::rdb::Recipient;
 use persistence::{Dialect, Fork};
 use protocol::reply::write_command;
 use protocol::{SLOT_COUNT, Slot};
+use records::{Batch, CHECKPOINT_KEY, SlotSet};
 use std::io::Write;
-use std::ops::Range;
 use std::time::Duration;
 use survey::Error;
 
@@ -24,40 +23,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICA_WAIT_MS: &str = "5000";
 /// Allows for the error with which the clocks of the masters are known.
 pub const CLOCK_MARGIN_MS: i64 = 1000;
-
-const BATCH_COMMANDS: usize = 8192;
-const BATCH_BYTES: usize = 1 << 20;
-
-/// Commands with one key each, for one database.
-#[derive(Default)]
-pub struct Batch {
-    pub db: u64,
-    bytes: Vec<u8>,
-    commands: Vec<(Slot, Range<usize>)>,
-}
-
-impl Batch {
-    pub fn push(&mut self, slot: Slot, command: &[&[u8]]) {
-        let start = self.bytes.len();
-        write_command(&mut self.bytes, command.iter().copied());
-        self.commands.push((slot, start..self.bytes.len()));
-    }
-
-    /// Whether the batch must be sent before it can get a command for this database.
-    pub fn is_due(&self, db: u64) -> bool {
-        self.commands.len() >= BATCH_COMMANDS
-            || self.bytes.len() >= BATCH_BYTES
-            || self.db != db && !self.is_empty()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.commands.is_empty()
-    }
-
-    pub fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-}
 
 pub struct Master {
     pub client: Client,
@@ -326,7 +291,7 @@ impl Target {
 
     /// The first half of [`Target::exchange`]. The next call must be [`Target::complete`].
     pub fn send(&mut self, batch: &Batch) -> Sent {
-        Sent { commands: self.send_some(batch, 0..batch.commands.len()) }
+        Sent { commands: self.send_some(batch, 0..batch.len()) }
     }
 
     fn send_some(
@@ -336,24 +301,19 @@ impl Target {
     ) -> Result<Vec<Vec<usize>>, Error> {
         let mut by_master = vec![Vec::new(); self.masters.len()];
         for number in numbers {
-            by_master[self.owner_of(batch.commands[number].0)?].push(number);
+            by_master[self.owner_of(batch.slot(number))?].push(number);
         }
         for (master, numbers) in
             self.masters.iter_mut().zip(&by_master).filter(|(_, numbers)| !numbers.is_empty())
         {
             master.select(batch.db)?;
-            let bytes = numbers
-                .iter()
-                .map(|&number| &batch.bytes[batch.commands[number].1.clone()])
-                .collect::<Vec<_>>()
-                .concat();
-            master.write(&bytes)?;
+            master.write(&batch.select(numbers))?;
         }
         Ok(by_master)
     }
 
     pub fn complete(&mut self, batch: &Batch, mut sent: Sent) -> Result<Vec<Value>, Error> {
-        let mut replies = vec![None; batch.commands.len()];
+        let mut replies = vec![None; batch.len()];
         while let Err(error) = sent.commands.and_then(|commands| self.receive(&commands, &mut replies)) {
             self.recover(error)?;
             let open = (0..replies.len()).filter(|&number| replies[number].is_none());

@@ -4,12 +4,12 @@ use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
 use crate::backup::deployment::set_timeout;
 use crate::backup::manifest::{Listed, hex};
-use crate::backup::records::{self, ReadError, Record, SlotSet};
 use crate::backup::storage::NewFile;
 use client::topology::SlotRange;
 use client::{Address, ClientError, printable};
 use indicatif::ProgressBar;
 use persistence::rdb::RdbError;
+use records::{ReadError, Record, SlotSet};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -186,7 +186,7 @@ impl Copying<'_> {
     fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<u64>, bool), Error> {
         let mut has_checkpoint = false;
         let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);
-        let end = records::read(self, slots, |record| {
+        let end = records::read(self, slots, &mut |record| {
             if let Record::Key(key) = record {
                 keys += 1;
                 has_checkpoint |= key.is_checkpoint();

@@ -1,6 +1,5 @@
 //! Reads the keys and functions of an RDB file, and tells which keys are wanted.
 
-use crate::args::backup::DatabaseMap;
 use client::topology::SlotRange;
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Checksum, Event, RawKey, RdbError, Scanned, Scanner};
@@ -84,6 +83,12 @@ impl Key<'_> {
     }
 }
 
+#[derive(Clone, Copy)]
+pub struct DatabaseMap {
+    pub from: u64,
+    pub to: u64,
+}
+
 pub enum Record<'k> {
     Key(Key<'k>),
     /// The code of a function library.
@@ -137,7 +142,7 @@ pub struct End {
 pub fn read(
     file: &mut dyn Read,
     mut slots: SlotSet,
-    mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+    visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
 ) -> Result<End, ReadError> {
     let (mut scanner, mut db) = (Scanner::new(file), 0);
     let checksum = loop {
@@ -151,7 +156,7 @@ pub fn read(
             Scanned::Other(Event::SelectDb(selected)) => db = selected,
             Scanned::Other(Event::Function(code)) => visit(Record::Library(code))?,
             Scanned::Other(Event::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
-                Catalog::decode(&value).map(Record::Indexes).map(&mut visit).transpose()?;
+                Catalog::decode(&value).map(Record::Indexes).map(&mut *visit).transpose()?;
             }
             Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
             Scanned::Other(Event::SlotImport { ranges, .. }) => {

@@ -1,16 +1,16 @@
 //! Tables, entries, slots: nanoseconds per operation and bytes per key.
 //!
-//! `cargo bench -p balas-keyspace --bench core`, with `bytes` as an argument for the bytes alone.
+//! `cargo bench -p balas-bench --bench keyspace`, with `bytes` as an argument for the bytes alone.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::hint::black_box;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use balas_keyspace::hash::hash;
-use balas_keyspace::table::{Item, Table};
-use balas_keyspace::{Entry, Keyspace, NewValue};
 use criterion::{BatchSize, Criterion, Throughput};
+use keyspace::hash::hash;
+use keyspace::table::{Item, Table};
+use keyspace::{Entry, Keyspace, NewValue};
 use mimalloc::*;
 use protocol::slot::Slot;
 
