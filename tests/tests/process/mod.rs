@@ -2,6 +2,7 @@
 
 mod configuration;
 mod log;
+mod nesting;
 mod parameters;
 mod saved_files;
 mod shutdown;

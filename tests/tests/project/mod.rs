@@ -1,4 +1,5 @@
 //! The source and the manual themselves.
 
+mod build;
 mod docs;
 mod layers;
