@@ -22,11 +22,11 @@ use crate::in_sync::Pledge;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reelection {
     /// The voters store no in-sync set of this master.
-    ToStoreSet,
+    StoreSet,
     /// The votes of this master do not count in the elections of synchronous shards.
-    ToVote,
+    Vote,
     /// The voters grant this master no lease for two node timeouts. Redis would have held no election so early.
-    ToGetLease,
+    GetLease,
 }
 
 /// Whether a node that has won unnoticed can be made a replica without loss. A stock node cannot, because it accepts writes
@@ -57,18 +57,18 @@ impl Machine {
     /// Returns why this master must be re-elected, if it may win.
     pub(super) fn needs_reelection(&self, cx: &Cx<'_>) -> Option<Reelection> {
         let reason = if self.is_synchronous_master() {
-            Reelection::ToStoreSet
+            Reelection::StoreSet
         } else if self.needs_backing_as_voter() {
-            Reelection::ToVote
+            Reelection::Vote
         } else if self.lacks_only_a_lease(cx) {
-            Reelection::ToGetLease
+            Reelection::GetLease
         } else {
             return None;
         };
         let epoch = self.me().config_epoch;
         let is_opposed = self.overdue_pledge(cx, self.me).is_some()
             || self.nodes.iter().any(|(_, node)| node.is_voter() && node.in_sync.overdue_epoch > epoch);
-        let concerns_sets = reason == Reelection::ToStoreSet || self.has_synchronous_shard();
+        let concerns_sets = reason == Reelection::StoreSet || self.has_synchronous_shard();
         let may_win = is_opposed
             && !self.is_in_manual_failover()
             && !self.is_in_doubt()
