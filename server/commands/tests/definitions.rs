@@ -365,6 +365,7 @@ mod scripts {
             "redis.call(ARGV[1], KEYS[1])
             redis.call(KEYS[1])
             redis.call('FLUSH' .. 'ALL')
+            local t = {} t[#ARGV > 9 and 'a'] = 'flushall' redis.call(t[#ARGV > 9 and 'b'])
             redis.call(unpack(cjson.decode(ARGV[1])))
             redis.call('CLUSTER', ARGV[1])
             _G.redis.call('KEYS', '*')

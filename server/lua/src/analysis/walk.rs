@@ -112,6 +112,8 @@ impl Walk<'_, '_> {
             Op::SetGlobal => {}
             Op::SetTable => {
                 let (name, value) = (self.name(i.operand_b())?, self.operand(i.operand_c())?);
+                // A register can also hold a boolean, which is a valid key, but is in no set.
+                let name = name.filter(|_| matches!(i.operand_b(), Operand::Constant(_)));
                 let table = self.get(a)?;
                 self.analysis.store(table, name, value)?;
             }
@@ -269,7 +271,7 @@ impl Walk<'_, '_> {
         operands.try_for_each(|operand| self.operand(operand).and_then(|values| self.analysis.escape(values)))
     }
 
-    /// Lets the key of a table escape. Returns its text, if it is always the same string.
+    /// Lets the key of a table escape. Returns its text, if it can be no other string or number.
     fn name(&mut self, key: Operand) -> Option<Option<Str>> {
         let values = self.operand(key)?;
         self.analysis.escape(values)?;
