@@ -138,10 +138,25 @@ fn own_writes_of_a_replica_survive_its_promotion_or_shutdown() {
         replica.ok(&["SET", "own", "kept"]);
         if is_promoted {
             replica.ok(&["REPLICAOF", "NO", "ONE"]);
-            wait_until("the next base", SOON, || replica.info_number("aof_rewrites") == 2);
+            let mut client = replica.client();
+            client.ok(&["SET", "later", "1"]);
+            assert_eq!(client.call_line("WAITAOF 1 0 0").texts(), ["1", "0"]);
             replica.kill();
         }
         replica.restart();
         assert_eq!(replica.ask_line("GET own"), "kept");
     }
+}
+
+#[test]
+fn a_read_only_replica_has_no_writes_of_its_own_to_store() {
+    let master = Server::start_for_replication(Kind::Balas, &[]);
+    let mut replica = Server::start_for_replication(Kind::Balas, &["appendonly yes"]);
+    replica.replicate(master.port);
+    wait_until("the first base", SOON, || replica.info_number("aof_rewrites") == 1);
+    master.call(&["PFADD", "visitors", "ada"]);
+    replica.wait_until_in_sync(&master);
+    assert_eq!(replica.ask_line("PFCOUNT visitors"), "1");
+    replica.terminate();
+    assert!(!replica.log().contains("Rewriting the AOF before shutting down"));
 }

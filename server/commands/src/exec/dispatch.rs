@@ -395,7 +395,8 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         server.data.tracking.tell(&server.mailboxes, &mut effects.tracked, cx.session, pushes);
     }
     if effects.dirty > 0 {
-        if cx.batch.role_is_replica && !cx.session.must_obey() {
+        // On a read-only replica, only PFCOUNT changes something: its cached count.
+        if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
             server.disk.aof.note_unlogged_write();
         }
         if server.data.indexes.is_any() {
