@@ -6,9 +6,9 @@ use protocol::request::{Limits, Progress, Step};
 use protocol::{ArgVec, Argv};
 
 /// Whether a text is a number, or the bound of a range, that only the servers which use `strtod` accept: it is hexadecimal or empty, or
-/// has white space or a zero byte.
+/// has white space or a zero byte. Redis 7 also refuses to sort subnormal numbers.
 pub fn is_unusual_number(text: &[u8]) -> bool {
-    unusual_number(text).is_some()
+    unusual_number(text).is_some() || parse_double_bound(text).is_some_and(f64::is_subnormal)
 }
 
 fn unusual_number(text: &[u8]) -> Option<f64> {

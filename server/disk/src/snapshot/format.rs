@@ -69,7 +69,7 @@ impl Snapshots {
         let reader = match format.recipient {
             Recipient::Named(named) if named.fork() == Some(Fork::Valkey) => named,
             // Redis 8.0 to 8.12 cannot be told apart, so the folder decides.
-            Recipient::Named(Dialect::Redis88) if own.reads(Dialect::Redis88) => own,
+            Recipient::Named(Dialect::Redis88) if own.backlens() == Backlens::Short => own,
             Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
             _ => dialect,
         };
