@@ -138,7 +138,6 @@ impl Server {
         self.data.log.set_threads(exclusive.proof(), threads);
     }
 
-    #[inline]
     pub fn settings(&self) -> Arc<Settings> {
         self.config.settings_shared()
     }
