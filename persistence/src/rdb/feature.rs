@@ -178,12 +178,12 @@ mod tests {
         let unfit = || Dialect::ALL.map(|dialect| dialect.first_unfit_key(&keyspace).is_some());
         let lock = |key: &[u8]| keyspace.db(1).unwrap().lock_write(Slot::of(key));
         lock(b"stream").note_extended_stream(b"stream");
-        assert_eq!((unfit(), Features::of_dataset(&keyspace)), ([false; 8], samples()[2]));
+        assert_eq!((unfit(), Features::of_dataset(&keyspace)), ([false; 9], samples()[2]));
 
         let mut hash = HashValue::new();
         hash.set_expiring(b"field", b"value", 5, &Limits::default());
         lock(b"k").insert_entry(keyspace::Entry::new(b"k", NewValue::Object(Object::Hash(hash)), None));
-        assert_eq!(unfit(), [true, true, false, false, false, true, false, false]);
+        assert_eq!(unfit(), [true, true, false, false, false, true, false, false, false]);
         assert_eq!(Features::of_dataset(&keyspace), samples()[3]);
         let UnfitKey { key, feature } = Valkey8.first_unfit_key(&keyspace).unwrap();
         assert_eq!(feature.describe(key.escape_ascii()), "hash 'k' has fields that expire");
