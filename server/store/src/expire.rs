@@ -131,7 +131,12 @@ impl Dataset {
 
     /// Runs the cycles for keys, for fields and for the own expiries of a writable replica, each for up to `length`.
     pub fn expire(&self, cycles: &mut Cycles, length: Duration) -> Turn {
-        let keys = self.expire_keys(cycles, clock::now_ms(), &TimeBudget::starting_now(length));
+        // The budget begins after this wait, or a series of scripts that run alone would leave no time for a step.
+        let keys = if self.may_expire(&self.gate.enter_background()) {
+            self.expire_keys(cycles, clock::now_ms(), &TimeBudget::starting_now(length))
+        } else {
+            Turn::default()
+        };
         let are_fields_behind = self.expire_fields(clock::now_ms(), length);
         let own = self.expire_own(&mut cycles.own, clock::now_ms(), &TimeBudget::starting_now(length));
         Turn {
@@ -142,9 +147,6 @@ impl Dataset {
 
     /// Runs the cycle for keys in each database.
     fn expire_keys(&self, cycles: &mut Cycles, now_ms: i64, budget: &TimeBudget) -> Turn {
-        if !self.may_expire(&self.gate.enter_background()) {
-            return Turn::default();
-        }
         let mut sample = ExpirySample::default();
         for db in cycles.keys.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
             match self.expire_in(db, &mut cycles.keys, now_ms, budget, &mut sample) {

@@ -129,6 +129,8 @@ fn keys_do_not_expire_while_a_script_runs() {
         assert_eq!(seen.list()[0], seen.list()[1], "{keys} keys declared");
         assert_eq!(seen.list()[0].list()[0].text(), "1");
     }
+    let count = format!("{WAIT} return redis.call('DBSIZE')");
+    assert!((0..200).any(|_| eval(&mut server, &count).text() == "0"), "keys expire between scripts");
     // Room is made after the script, not within.
     server.ask(&["CONFIG", "SET", "maxmemory", "20mb"]);
     let script = format!(
