@@ -1,6 +1,6 @@
 //! Free ports, which neither other test processes nor `balas cluster run` choose.
 //!
-//! The lock of a port is an abstract Unix socket, with the same name as in `tools/admin/src/node/ports.rs`.
+//! The lock of a port is an abstract Unix socket, with the same name as in `tools/local/src/ports.rs`.
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;

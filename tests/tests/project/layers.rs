@@ -16,6 +16,8 @@ const ROOTS: &[&str] = &[
     "tools/survey/src/lib.rs",
     "tools/cli/src/lib.rs",
     "tools/admin/src/lib.rs",
+    "tools/backup/src/lib.rs",
+    "tools/local/src/lib.rs",
     "tools/benchmark/src/lib.rs",
     "tools/top/src/lib.rs",
     "server/transport/src/lib.rs",

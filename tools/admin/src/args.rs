@@ -1,8 +1,6 @@
 //! The arguments of `balas cluster …`, `balas sentinel …` and `balas top`. The doc comments of the arguments are the
 //! text of `--help`.
 
-mod connection;
-pub mod backup;
 pub mod control;
 pub mod change;
 pub mod resize;
@@ -11,16 +9,17 @@ mod sentinel;
 pub mod memory;
 pub mod top;
 
-use crate::approval::Consent;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand, ValueHint};
 use clap_complete::Shell;
 use client::{Access, Address};
+use common::approval::Consent;
+use common::print_error;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-pub use connection::{Login, Password, Place, Seed};
+pub use common::connection::{self, Login, Password, Place, Seed, SentinelLogin};
 pub use sentinel::{SentinelCommand, SentinelFailoverTest, SentinelSeed, SentinelUp};
 
 /// The default folder of a cluster.
@@ -46,9 +45,9 @@ pub enum Command {
     /// Shows which keys fill the memory of a deployment, a backup or a dump
     Memory(memory::Memory),
     /// Saves a server, a Sentinel group or a cluster to a directory or to S3. Lists, verifies and prunes backups
-    Backup(backup::Backup),
+    Backup(backup::args::Backup),
     /// Loads a backup or RDB files into a running server or cluster
-    Restore(backup::Restore),
+    Restore(backup::args::Restore),
     /// Tells whether a running Redis or Valkey deployment can move to Balas. Only reads
     CheckMove(CheckMove),
     /// Creates the search indexes of a running Redis or Valkey on Balas
@@ -65,7 +64,7 @@ pub struct CheckMove {
     #[command(flatten)]
     pub place: Place,
     #[command(flatten)]
-    pub login: sentinel::SentinelLogin,
+    pub login: SentinelLogin,
 }
 
 #[derive(Args)]

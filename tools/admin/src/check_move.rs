@@ -4,8 +4,9 @@ mod inspect;
 mod keys;
 
 use crate::args::CheckMove;
-use crate::parallel::in_parallel;
 use client::printable;
+use common::parallel::in_parallel;
+use common::print_line;
 use inspect::{Weight, inspect};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::{Error, Kind, Node, Role, Survey, by_text};

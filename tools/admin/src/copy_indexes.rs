@@ -1,9 +1,10 @@
 //! `balas copy-indexes`: creates the search indexes of a running Redis or Valkey on Balas. It only adds, so it can be repeated.
 
-use crate::approval::{Permit, Plan};
 use crate::args::CopyIndexes;
-use crate::index_info;
+use backup::index_info;
 use client::{Client, Value, field, printable};
+use common::approval::{Permit, Plan};
+use common::print_line;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 

@@ -1,56 +1,27 @@
-//! The commands `balas cluster …` and `balas sentinel …`, which create, change, check and test clusters, and masters
-//! with Sentinels. `manager` is `balas cli --cluster`; it changes clusters with the same `operations` as `cluster`.
-//! The crate `survey` finds and asks the nodes for all of them. `backup` has `balas backup` and
-//! `balas restore`, and `check_move` has `balas check-move`.
+//! The command line of the tools, and the commands `balas cluster …`, `sentinel …`, `change …`, `memory`, `check-move`
+//! and `copy-indexes`.
 //!
-//! This crate uses none of the server's code but TLS, the RDB format and the search engine. It starts nodes as processes, reads their folders and sends them
-//! commands, so it works with Redis nodes, too.
+//! The tools start nodes as processes, read their folders and send them commands, so they work with Redis nodes, too.
+//! Each of these crates uses only those to its right:
 //!
 //! ```text
-//!  args ──▶ cluster, sentinel, manager ──▶ operations ──▶ plan      assigns slots and replicas
-//!             │            │                   │
-//!             ▼            └──▶ survey ◀───────┘
-//!  node/{conf,folder,process}     └──▶ client::topology             parses CLUSTER NODES
+//!  admin ─┬─▶ backup ──▶ operations ─┬─▶ common ──▶ survey ──▶ client
+//!         ╰─▶ local ─────────────────╯
 //! ```
 
 #![forbid(unsafe_code)]
 
-/// Prints a line to stdout. Unlike `println!`, does not panic if stdout is closed, so that the command can still stop
-/// the nodes that it has started.
-macro_rules! print_line {
-    ($($words:tt)*) => {{
-        use std::io::Write;
-        let _ = writeln!(std::io::stdout(), $($words)*);
-    }};
-}
-
-/// Like [`print_line!`], for stderr.
-macro_rules! print_error {
-    ($($words:tt)*) => {{
-        use std::io::Write;
-        let _ = writeln!(std::io::stderr(), "{}", client::secrets::hide(format_args!($($words)*)));
-    }};
-}
-
-mod parallel;
-mod approval;
 mod args;
-mod problems;
-mod node;
 mod locate;
-mod plan;
-mod operations;
 mod sentinel;
 mod cluster;
-mod index_info;
-mod backup;
 mod change;
 mod copy_indexes;
 mod check_move;
 mod usage;
-pub mod manager;
 
 use args::Command;
+use common::{print_error, print_line};
 use std::ffi::OsString;
 use std::process::ExitCode;
 

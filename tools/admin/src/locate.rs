@@ -2,9 +2,9 @@
 
 use crate::args::resize::ResizeCommand;
 use crate::args::{self, ClusterCommand, Command, Login, Place, Seed, SentinelCommand, SentinelSeed};
-use crate::node::folder::{Deployment, DeploymentFolder, Role};
-use crate::node::process;
 use client::Address;
+use local::folder::{Deployment, DeploymentFolder, Role};
+use local::process;
 use std::path::Path;
 use survey::Error;
 

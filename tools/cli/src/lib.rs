@@ -4,7 +4,7 @@
 //!  options ──▶ run ──┬──▶ interactive ──▶ session ──▶ link ──▶ client::Connection
 //!                    │    prompt, history  one command  login, database, reconnects
 //!                    ├──▶ modes: --pipe, --rdb, --scan, --stat, … ──▶ link
-//!                    └──▶ admin::manager: --cluster
+//!                    └──▶ operations::manager: --cluster
 //! ```
 //!
 //! **Invariant:** all output passes `output::Console`, which keeps a server's control sequences from a terminal.

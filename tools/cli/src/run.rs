@@ -10,7 +10,7 @@ use crate::options::{self, ClusterCommand, Mode, Options, Parsed, StdinArgument}
 use crate::output::Console;
 use crate::session::Session;
 use crate::words;
-use admin::manager::{self, Request};
+use operations::manager::{self, Request};
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::Path;

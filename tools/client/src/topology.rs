@@ -6,6 +6,9 @@ use protocol::SLOT_COUNT;
 use serde::Serialize;
 use std::fmt;
 
+/// The default distance between the port of a node and that of its cluster bus.
+pub const BUS_PORT_OFFSET: u16 = 10_000;
+
 /// The slots `first..=last`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize)]
 pub struct SlotRange {

@@ -1,9 +1,9 @@
 //! The arguments of `balas change …`.
 
 use super::Place;
-use super::sentinel::SentinelLogin;
-use crate::approval::Consent;
 use clap::{Args, Subcommand};
+use common::approval::Consent;
+use common::connection::SentinelLogin;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]

@@ -1,10 +1,10 @@
 //! The arguments of `balas memory`.
 
-use super::backup::Storage;
-use super::connection::PlaceOptions;
-use super::sentinel::SentinelLogin;
+use backup::args::Storage;
 use clap::Args;
 use client::Address;
+use common::connection::PlaceOptions;
+use common::connection::SentinelLogin;
 use std::path::PathBuf;
 use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
 

@@ -1,9 +1,9 @@
 //! The arguments of the commands that change a running cluster.
 
 use super::Seed;
-use crate::approval::Consent;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
+use common::approval::Consent;
 
 #[derive(Subcommand)]
 pub enum ResizeCommand {

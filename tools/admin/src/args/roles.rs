@@ -1,8 +1,8 @@
 //! The arguments of the commands that promote replicas.
 
 use super::Seed;
-use crate::approval::Consent;
 use clap::Args;
+use common::approval::Consent;
 
 #[derive(Args)]
 pub struct Recover {

@@ -1,11 +1,10 @@
 //! The arguments of `balas sentinel …`.
 
-use super::{Login, Password, Place};
-use crate::approval::Consent;
+use super::{Password, Place, SentinelLogin};
 use clap::{Args, Subcommand};
-use client::{Address, Auth};
+use client::Address;
+use common::approval::Consent;
 use std::path::PathBuf;
-use survey::{Error, Logins};
 
 /// The default folder of a master with replicas and Sentinels.
 const DEFAULT_DIR: &str = "./balas-sentinel";
@@ -99,29 +98,4 @@ pub struct SentinelFailoverTest {
     pub consent: Consent,
     #[command(flatten)]
     pub seed: SentinelSeed,
-}
-
-/// How to connect to Sentinels, and to the servers that they monitor.
-#[derive(Args)]
-pub struct SentinelLogin {
-    /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or that of the nodes]
-    #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
-    sentinel_pass: Option<String>,
-    /// The ACL user of the Sentinels [default: default]
-    #[arg(long, value_name = "NAME", help_heading = "Connection")]
-    sentinel_user: Option<String>,
-    // The last field, because the options that follow it would be under its heading for TLS.
-    #[command(flatten)]
-    pub servers: Login,
-}
-
-impl SentinelLogin {
-    pub fn load(&self) -> Result<Logins, Error> {
-        let servers = self.servers.auth()?;
-        let variable = std::env::var("BALASCLI_SENTINEL_AUTH").ok().filter(|text| !text.is_empty());
-        let password =
-            self.sentinel_pass.clone().or(variable).map(String::into_bytes).or(servers.password.clone());
-        let sentinels = Auth { password, ..servers.clone() }.with_user(self.sentinel_user.clone());
-        Ok(Logins { servers, sentinels })
-    }
 }

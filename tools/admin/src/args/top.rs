@@ -1,9 +1,9 @@
 //! The arguments of `balas top`. They are in this crate, because it makes the help and the completions of the program.
 
 use super::Place;
-use super::sentinel::SentinelLogin;
 use clap::{Args, ValueEnum};
 use client::Address;
+use common::connection::SentinelLogin;
 use std::time::Duration;
 
 #[derive(Args)]

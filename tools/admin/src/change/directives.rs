@@ -3,9 +3,10 @@
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
 use super::users;
-use crate::approval::{Data, Loss};
-use crate::backup::usable_bytes;
+use backup::usable_bytes;
 use client::{Info, field, printable};
+use common::approval::{Data, Loss};
+use common::print_line;
 use protocol::number::parse_bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use super::nodes::Nodes;
 use super::stages::{Stage, Step};
-use crate::approval::{Data, Effect, Loss};
+use common::approval::{Data, Effect, Loss};
 use std::cell::Cell;
 use std::rc::Rc;
 use survey::setup::{Setup, Topic, command, digest, rules};

@@ -1,8 +1,8 @@
 //! The nodes that a change concerns, with a connection to each.
 
 use crate::args::change::Target;
-use crate::parallel::in_parallel;
 use client::{Address, Auth, Client, attribute};
+use common::parallel::in_parallel;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::setup::rules::DEFAULT_USER;
 use survey::setup::{Setup, Topic};

@@ -1,9 +1,10 @@
 //! Carries out the steps of a change. A stage begins only when all nodes have finished and saved the one before it.
 
 use super::nodes::{Node, Nodes};
-use crate::approval::{Loss, Permit, Plan};
 use crate::args::change::Target;
 use client::Client;
+use common::approval::{Loss, Permit, Plan};
+use common::print_line;
 use survey::clock::wait_for;
 use survey::setup::differences::grouped;
 use survey::setup::{Command, Setup, Topic, command, without_arguments};

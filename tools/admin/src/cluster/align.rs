@@ -1,8 +1,9 @@
 //! Keeps the users and directives of a cluster when a node joins or restarts.
 
 use super::change::Changer;
-use crate::operations::cluster::{Cluster, Member};
 use client::{Address, Value};
+use common::print_line;
+use operations::cluster::{Cluster, Member};
 use survey::Error;
 use survey::setup::alignment::{self, Gap};
 use survey::setup::{Command, Setup, Topic, bytes_of, command, differences, rules, without_arguments};

@@ -2,19 +2,20 @@
 //! what an earlier command has left open, show their plan, and carry it out with a progress bar.
 
 use super::progress::Bar;
-use crate::approval::{Approval, Consent, Data, Loss, Permit, Plan};
 use crate::args::Seed;
 use crate::args::resize::Change;
-use crate::operations::cluster::Cluster;
-use crate::operations::event::Event;
-use crate::operations::job::{self, Goal};
-use crate::operations::keys::{self, KeyOptions};
-use crate::operations::mover::Mover;
-use crate::operations::{losses, repairer, room, steady};
-use crate::plan::repair::Repair;
-use crate::plan::transfers::Transfer;
 use client::Address;
 use client::topology::{Node, SlotRange};
+use common::approval::{Approval, Consent, Data, Loss, Permit, Plan};
+use common::print_line;
+use operations::cluster::Cluster;
+use operations::event::Event;
+use operations::job::{self, Goal};
+use operations::keys::{self, KeyOptions};
+use operations::mover::Mover;
+use operations::plan::repair::Repair;
+use operations::plan::transfers::Transfer;
+use operations::{losses, repairer, room, steady};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::clock::Stopwatch;

@@ -2,9 +2,10 @@
 
 use super::report::Report;
 use crate::args::Inspect;
-use crate::problems;
 use client::topology::Node;
 use client::{Address, Auth};
+use common::print_line;
+use common::problems;
 use protocol::SLOT_COUNT;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::rules::cluster as rules;

@@ -3,8 +3,8 @@
 //! It does so when its standard input is closed, which also happens if `run` is killed, or when the folder is gone. The
 //! nodes include those that the user's command has started again.
 
-use crate::node::folder::{Deployment, DeploymentFolder, NodeFolder};
-use crate::node::process;
+use local::folder::{Deployment, DeploymentFolder, NodeFolder};
+use local::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;

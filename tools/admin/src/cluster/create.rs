@@ -3,12 +3,13 @@
 //! After an error, CLUSTER RESET makes the nodes empty again.
 
 use super::{check, status};
-use crate::approval::{Approval, Permit, Plan};
 use crate::args::Create;
-use crate::operations::cluster::Cluster;
-use crate::operations::{creator, losses};
-use crate::plan;
 use client::{Address, Auth};
+use common::approval::{Approval, Permit, Plan};
+use common::print_line;
+use operations::cluster::Cluster;
+use operations::plan;
+use operations::{creator, losses};
 use survey::{Error, Interrupt, Survey};
 
 /// The time for the nodes to agree, and for the replicas to connect.

@@ -3,8 +3,8 @@
 //! Nodes start without the port, and get it by CONFIG SET. So a port that is taken, or a server that has no such
 //! directive, prevents only the dashboard.
 
-use crate::node::folder::NodeFolder;
 use client::{Address, Auth, Client, ClientError, Info};
+use local::folder::NodeFolder;
 use std::net::IpAddr;
 
 /// The HTTP port is the port for clients plus this number. So it lies beyond the ports of the bus, and beyond those of

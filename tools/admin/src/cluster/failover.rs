@@ -7,13 +7,14 @@
 //! 4. Restart the node, also after an error. Check that it is a replica now, and check the cluster and the keys again.
 
 use super::{check, counter};
-use crate::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use crate::args::FailoverTest;
-use crate::node::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
-use crate::node::process::{self, Launcher};
-use crate::operations::{cluster::view_of, replicas};
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
+use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
+use common::print_line;
+use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
+use local::process::{self, Launcher};
+use operations::{cluster::view_of, replicas};
 use survey::clock::{Stopwatch, wait_for};
 use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
 

@@ -23,8 +23,8 @@ mod temporary;
 mod up;
 
 use crate::args::ClusterCommand;
-use crate::node::folder::Deployment;
-use crate::node::{self, process};
+use local::folder::Deployment;
+use local::process;
 use std::process::ExitCode;
 use survey::{Error, Interrupt};
 
@@ -37,7 +37,7 @@ pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),
         ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Down(args) => {
-            node::up::down(&args.dir, Deployment::Cluster, args.consent, &Interrupt::catch_signals()?)
+            local::up::down(&args.dir, Deployment::Cluster, args.consent, &Interrupt::catch_signals()?)
         }
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),

@@ -1,8 +1,9 @@
 //! The progress bar of the commands that move slots, and its estimate of the remaining time.
 
-use crate::operations::event::Event;
 use client::printable;
+use common::print_line;
 use indicatif::{ProgressBar, ProgressStyle};
+use operations::event::Event;
 use std::collections::VecDeque;
 use std::time::Duration;
 use survey::clock::Stopwatch;

@@ -1,12 +1,13 @@
 //! `rebalance`: gives the masters equal shares of the slots, or of a load.
 
 use super::change::Changer;
-use crate::approval::Permit;
 use crate::args::resize::{Measure, Rebalance};
-use crate::operations::cluster::Cluster;
-use crate::operations::load as measured;
-use crate::plan::load;
-use crate::plan::transfers::{self, Transfer};
+use common::approval::Permit;
+use common::print_line;
+use operations::cluster::Cluster;
+use operations::load as measured;
+use operations::plan::load;
+use operations::plan::transfers::{self, Transfer};
 use survey::table::{self, Align, Table};
 use survey::{Error, Interrupt};
 

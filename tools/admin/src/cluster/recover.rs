@@ -7,13 +7,14 @@
 //! It keeps no state, so running it again continues it.
 
 use super::change::Changer;
-use crate::approval::{Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Recover;
-use crate::operations::cluster::Cluster;
-use crate::operations::steady;
-use crate::operations::takeover::{self, LostShard, Outage, Promotion};
-use crate::plan::recovery::{self, Candidate, Link};
 use client::topology::Node;
+use common::approval::{Data, Keys, Loss, Permit, Plan};
+use common::print_line;
+use operations::cluster::Cluster;
+use operations::plan::recovery::{self, Candidate, Link};
+use operations::steady;
+use operations::takeover::{self, LostShard, Outage, Promotion};
 use survey::table::{self, Align, Table};
 use survey::{Error, Interrupt};
 

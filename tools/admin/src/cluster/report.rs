@@ -1,7 +1,8 @@
 //! The state of a cluster as JSON, for `--json`. Programs read it, so fields are only added, never changed.
 
-use crate::problems;
 use client::topology::Node;
+use common::print_line;
+use common::problems;
 use serde::Serialize;
 use survey::{Error, InSync, Migration, Role, Survey, rules};
 

@@ -2,14 +2,15 @@
 //! that are done. So running it again continues it.
 
 use super::change::Changer;
-use crate::approval::{Approval, Data, Keys, Permit};
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
-use crate::operations::cluster::{Cluster, Member};
-use crate::operations::{creator, losses, membership, replicas, steady};
-use crate::plan::recovery;
-use crate::plan::transfers::{self, Transfer};
 use client::topology::Node;
 use client::{Address, Client};
+use common::approval::{Approval, Data, Keys, Permit};
+use common::print_line;
+use operations::cluster::{Cluster, Member};
+use operations::plan::recovery;
+use operations::plan::transfers::{self, Transfer};
+use operations::{creator, losses, membership, replicas, steady};
 use survey::machines::MASTERS_MIN;
 use survey::{Error, Interrupt};
 

@@ -9,13 +9,14 @@
 
 use super::align;
 use super::change::Changer;
-use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::roles::Restart;
-use crate::node::up::loss_at_stop;
-use crate::operations::cluster::Cluster;
-use crate::operations::{handover, membership, replicas, steady};
 use client::topology::Node;
 use client::{Address, Info};
+use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
+use common::print_line;
+use local::up::loss_at_stop;
+use operations::cluster::Cluster;
+use operations::{handover, membership, replicas, steady};
 use std::collections::BTreeMap;
 use std::process::Command;
 use survey::clock::wait_for;

@@ -1,9 +1,10 @@
 //! `rebalance --roles`: spreads the masters over the machines, with one handover after the other.
 
 use super::change::Changer;
-use crate::approval::{Permit, Plan};
-use crate::operations::{handover, steady};
 use client::topology::{Node, View};
+use common::approval::{Permit, Plan};
+use common::print_line;
+use operations::{handover, steady};
 use survey::table::{Align, Table};
 use survey::{Error, machines};
 

@@ -3,9 +3,10 @@
 use super::temporary::{Shape, Temporary};
 use super::up;
 use crate::args::Run;
-use crate::node::folder::DeploymentFolder;
-use crate::node::up::LocalDeployment;
 use client::Address;
+use common::print_error;
+use local::folder::DeploymentFolder;
+use local::up::LocalDeployment;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp};
 use std::fs::File;

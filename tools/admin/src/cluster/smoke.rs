@@ -1,8 +1,9 @@
 //! `test`: short tests of a running cluster.
 
 use super::check;
-use crate::approval::{Consent, Permit, Plan};
 use client::{Address, Auth, Client, Router, Value};
+use common::approval::{Consent, Permit, Plan};
+use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::clock::Stopwatch;
 use survey::{Error, Survey};

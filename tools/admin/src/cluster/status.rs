@@ -5,6 +5,7 @@ use super::report::Report;
 use crate::args::Inspect;
 use client::Info;
 use client::topology::Node;
+use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
 use survey::{Error, InSync, InSyncStatus, Survey, rules};

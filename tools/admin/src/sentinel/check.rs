@@ -1,7 +1,8 @@
 //! `check`: asks all Sentinels and servers, and reports the reasons why a failover could fail or clients are refused.
 
-use crate::problems;
 use client::Address;
+use common::print_line;
+use common::problems;
 use survey::rules::node;
 use survey::rules::sentinel::Findings;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};

@@ -7,10 +7,11 @@
 use super::check::{self, SUBJECT};
 use super::handover::{self, Done, Handover};
 use super::writer::{Asks, Target, Writer};
-use crate::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use crate::args::SentinelFailoverTest;
-use crate::problems;
 use client::Address;
+use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
+use common::print_line;
+use common::problems;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;

@@ -12,9 +12,9 @@
 
 use super::check;
 use super::writer::master_address;
-use crate::approval::Approval;
-use crate::operations::replicas;
 use client::{Address, Client};
+use common::approval::Approval;
+use operations::replicas;
 use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
 use survey::rules::sentinel::Findings;
 use survey::sentinel::address_of;

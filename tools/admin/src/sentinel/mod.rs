@@ -8,14 +8,14 @@ pub mod up;
 mod writer;
 
 use crate::args::SentinelCommand;
-use crate::node::{self, folder::Deployment};
+use local::folder::Deployment;
 use survey::{Error, Interrupt};
 
 pub fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {
         SentinelCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         SentinelCommand::Down(args) => {
-            node::up::down(&args.dir, Deployment::Sentinel, args.consent, &Interrupt::catch_signals()?)
+            local::up::down(&args.dir, Deployment::Sentinel, args.consent, &Interrupt::catch_signals()?)
         }
         SentinelCommand::Status(args) => status::run(&args.sentinel, &args.login.load()?),
         SentinelCommand::Check(args) => check::run(&args.sentinel, &args.login.load()?),

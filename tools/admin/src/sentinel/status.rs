@@ -1,8 +1,9 @@
 //! `status`: prints what one Sentinel knows: the masters, their replicas and the other Sentinels.
 
 use super::check::SUBJECT;
-use crate::problems;
 use client::{Address, Info};
+use common::print_line;
+use common::problems;
 use survey::sentinel::{View, address_of, has_flag, is_down};
 use survey::table::{self, Align, Table};
 use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};

@@ -9,11 +9,12 @@
 use super::writer::master_address;
 use super::{check, status};
 use crate::args::SentinelUp;
-use crate::node::conf;
-use crate::node::folder::{Deployment, DeploymentFolder, NewNode, Role};
-use crate::node::process::{self, Launcher};
-use crate::node::up::{self, LocalDeployment, Nodes};
 use client::{Auth, Client};
+use common::print_line;
+use local::conf;
+use local::folder::{Deployment, DeploymentFolder, NewNode, Role};
+use local::process::{self, Launcher};
+use local::up::{self, LocalDeployment, Nodes};
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
 use survey::rules::sentinel::{Findings, SENTINELS_MIN};
 use survey::sentinel::View;

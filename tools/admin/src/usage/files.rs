@@ -1,9 +1,10 @@
 //! Counts all keys of RDB files or of a backup.
 
-use crate::args::backup::WAIT_S;
 use crate::args::memory::Memory;
-use crate::backup::{self, Location, Record, check_value, progress};
+use backup::args::WAIT_S;
+use backup::{Location, Record, check_value};
 use client::printable;
+use common::progress;
 use survey::Error;
 use survey::usage::{Key, Report, Tally};
 

@@ -4,8 +4,9 @@ mod files;
 mod text;
 
 use crate::args::memory::Memory;
-use crate::backup::progress;
 use client::{Address, printable};
+use common::print_line;
+use common::progress;
 use survey::usage::{Options, Report, measure};
 use survey::{Error, Survey};
 

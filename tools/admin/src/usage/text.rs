@@ -1,6 +1,7 @@
 //! Prints a report for a person.
 
-use crate::backup::progress::counted;
+use common::print_line;
+use common::progress::counted;
 use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
 use survey::usage::{Amount, Part, Prefix, Report};

@@ -5,12 +5,12 @@
 //! is not known to be harmless. So the effect of a new command cannot reach the next test.
 
 use super::status::State;
-use crate::node::folder::{NodeFolder, Role};
-use crate::node::process;
-use crate::node::up::LocalDeployment;
-use crate::operations::cluster::view_of;
-use crate::parallel::in_parallel;
 use client::{Auth, Client, ClientError, Info, Value, attribute};
+use common::parallel::in_parallel;
+use local::folder::{NodeFolder, Role};
+use local::process;
+use local::up::LocalDeployment;
+use operations::cluster::view_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use survey::clock::wait_for;

@@ -3,12 +3,12 @@
 
 use super::status::running;
 use crate::cluster::temporary::{Shape, Temporary};
-use crate::node::conf::MASTER_NAME;
-use crate::node::folder::Role;
-use crate::node::up::LocalDeployment;
-use crate::operations::cluster::{Cluster, Member};
-use crate::operations::{handover, steady};
 use client::{Address, Client, Info};
+use local::conf::MASTER_NAME;
+use local::folder::Role;
+use local::up::LocalDeployment;
+use operations::cluster::{Cluster, Member};
+use operations::{handover, steady};
 use survey::Error;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::sentinel::{address_of, is_down};

@@ -1,12 +1,12 @@
 //! The state and the role of each node. Unlike a survey, this knows the processes, and never waits for a paused one.
 
-use crate::node::folder::{NodeFolder, Role};
-use crate::node::process;
-use crate::node::up::LocalDeployment;
-use crate::operations::cluster::Member;
 use client::Client;
 use client::topology::SlotRange;
+use local::folder::{NodeFolder, Role};
+use local::process;
+use local::up::LocalDeployment;
 use nix::unistd::Pid;
+use operations::cluster::Member;
 use serde::Serialize;
 use survey::Error;
 

@@ -1,0 +1,171 @@
+//! The files to verify or restore: those of a backup, or plain RDB files.
+
+use crate::manifest::{self, Listed, Manifest};
+use crate::storage::{Location, OpenFile, Section, if_found};
+use client::printable;
+use common::progress::counted;
+use protocol::SLOT_COUNT;
+use records::{DatabaseMap, End, ReadError, Record, SlotSet};
+use std::io::{self, Read};
+use std::ops::Range;
+use std::path::PathBuf;
+use survey::{Error, table};
+
+pub struct Archive {
+    pub manifest: Option<Manifest>,
+    pub files: Vec<RdbFile>,
+}
+
+/// The file stays open, so that the one that is restored is the one that was verified, even if a server replaces it.
+pub struct RdbFile {
+    pub path: PathBuf,
+    pub bytes: u64,
+    pub listed: Option<Listed>,
+    /// A manifest tells reliably which slots the file stands for.
+    has_certain_slots: bool,
+    is_of_cluster: bool,
+    map: Option<DatabaseMap>,
+    file: OpenFile,
+}
+
+impl Archive {
+    pub fn open(sources: &[Location]) -> Result<Archive, Error> {
+        match sources {
+            [one] if one.is_directory().map_err(|error| one.error("read", error))? => Archive::of_backup(one),
+            _ => Ok(Archive {
+                manifest: None,
+                files: sources.iter().map(RdbFile::named).collect::<Result<_, _>>()?,
+            }),
+        }
+    }
+
+    pub fn of_backup(directory: &Location) -> Result<Archive, Error> {
+        let manifest = Manifest::read(directory)?;
+        let files = manifest
+            .files
+            .iter()
+            .map(|listed| RdbFile::open(&directory.join(&listed.name))?.listed_in(&manifest, listed));
+        Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest) })
+    }
+
+    /// From now on, all readers get [mapped](Record::mapped) records.
+    pub fn map(&mut self, map: Option<DatabaseMap>) {
+        self.files.iter_mut().for_each(|file| file.map = map);
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().map(|file| file.bytes).sum()
+    }
+
+    /// Returns the slots whose keys the files claim to have.
+    pub fn slots(&self) -> SlotSet {
+        self.files.iter().fold(SlotSet::default(), |all, file| all.or(&file.slots()))
+    }
+
+    /// Returns the slots for which a manifest vouches.
+    pub fn certain_slots(&self) -> SlotSet {
+        let certain = self.files.iter().filter(|file| file.has_certain_slots);
+        certain.fold(SlotSet::default(), |all, file| all.or(&file.slots()))
+    }
+
+    pub fn is_of_cluster(&self) -> bool {
+        self.files.iter().all(|file| file.is_of_cluster)
+    }
+
+    pub fn description(&self) -> String {
+        let files = counted(self.files.len() as u64, "RDB file", "RDB files");
+        let files = format!("{files}, {}", table::bytes(self.bytes()));
+        let Some(manifest) = &self.manifest else { return format!("{files}.") };
+        let at = manifest.created();
+        let mut text = format!("A backup of {} from {at}: {files}.", printable(&manifest.source));
+        if !manifest.one_moment {
+            text += " Its shards are not of one moment.";
+        }
+        if manifest.is_during_restore() {
+            text += " It was made during a restore, and can lack keys.";
+        }
+        if manifest.slot_count < SLOT_COUNT {
+            text += &format!(" It has only {} of the {SLOT_COUNT} slots.", manifest.slot_count);
+        }
+        text
+    }
+}
+
+impl RdbFile {
+    /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
+    fn named(location: &Location) -> Result<RdbFile, Error> {
+        let file = RdbFile::open(location)?;
+        let Some((directory, name)) = location.split() else { return Ok(file) };
+        let text = match if_found(manifest::text_in(&directory)) {
+            // After a passing error of a store, the file of one shard must not count for all slots.
+            Err(error) if !directory.is_local() => return Err(directory.error("read the manifest in", error)),
+            text => text.ok().flatten(),
+        };
+        let Some(manifest) = text.and_then(|text| Manifest::parse(&text).ok()) else { return Ok(file) };
+        match manifest.files.iter().find(|listed| listed.name == name && listed.bytes == file.bytes) {
+            Some(listed) => file.listed_in(&manifest, listed),
+            None => Ok(file),
+        }
+    }
+
+    fn open(location: &Location) -> Result<RdbFile, Error> {
+        let file = location.open().map_err(|error| location.error("read", error))?;
+        let (path, bytes) = (location.path.clone(), file.bytes);
+        Ok(RdbFile {
+            path,
+            bytes,
+            listed: None,
+            has_certain_slots: false,
+            is_of_cluster: false,
+            map: None,
+            file,
+        })
+    }
+
+    fn listed_in(self, manifest: &Manifest, listed: &Listed) -> Result<RdbFile, Error> {
+        if listed.bytes != self.bytes {
+            return Err(
+                self.fault(format!("it has {} bytes, and the manifest says {}", self.bytes, listed.bytes))
+            );
+        }
+        Ok(RdbFile {
+            listed: Some(listed.clone()),
+            has_certain_slots: manifest.has_certain_slots(),
+            is_of_cluster: manifest.is_of_cluster(),
+            ..self
+        })
+    }
+
+    fn slots(&self) -> SlotSet {
+        self.listed.as_ref().map_or_else(SlotSet::all, |listed| SlotSet::of(listed.ranges()))
+    }
+
+    pub fn fault(&self, reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+        Error::file("use", &self.path, io::Error::other(reason))
+    }
+
+    pub fn error(&self, error: ReadError) -> Error {
+        match error {
+            ReadError::File(error) => self.fault(error),
+            ReadError::Visitor(error) => error,
+        }
+    }
+
+    pub fn section(&self, range: Range<u64>) -> Section<'_> {
+        self.file.section(range)
+    }
+
+    pub fn whole(&self) -> Section<'_> {
+        self.section(0..self.bytes)
+    }
+
+    /// Passes the records that belong to the backup to `visit`. `input` reads the [whole](RdbFile::whole) file.
+    pub fn read(
+        &self,
+        input: &mut dyn Read,
+        mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+    ) -> Result<End, Error> {
+        let mut visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
+        records::read(input, self.slots(), &mut visit).map_err(|error| self.error(error))
+    }
+}

@@ -1,0 +1,169 @@
+//! The arguments of `balas backup` and `balas restore`.
+
+use clap::Args;
+use client::Address;
+use client::topology::SlotRange;
+use common::approval::Consent;
+use common::connection::SentinelLogin;
+use common::connection::{Place, PlaceOptions};
+use records::DatabaseMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+use survey::Error;
+
+/// The default of `--wait`.
+pub const WAIT_S: u32 = 60;
+
+#[derive(Args)]
+#[command(
+    allow_missing_positional = true,
+    override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <--verify|--list|--prune> [OPTIONS] <DIRECTORY>"
+)]
+pub struct Backup {
+    #[command(flatten)]
+    pub place: Place,
+    /// A directory, or s3://BUCKET/PREFIX. Each backup needs its own, unless --dated is given
+    pub directory: PathBuf,
+    /// Write the backup to a new subdirectory, whose name is the present time
+    #[arg(long, group = "action")]
+    pub dated: bool,
+    /// Check the backup in DIRECTORY, without a server
+    #[arg(long, group = "action", conflicts_with = "seed_address")]
+    pub verify: bool,
+    /// With --verify: check the newest backup in the subdirectories
+    #[arg(long)]
+    pub latest: bool,
+    /// Show the complete backups in the subdirectories
+    #[arg(long, group = "action", conflicts_with = "seed_address")]
+    pub list: bool,
+    /// With --list: print JSON
+    #[arg(long)]
+    pub json: bool,
+    /// Delete the backups in the subdirectories that neither --keep nor --keep-for keeps. The newest always stays
+    #[arg(long, group = "action", conflicts_with = "seed_address")]
+    pub prune: bool,
+    #[command(flatten)]
+    pub retention: Retention,
+    #[command(flatten)]
+    pub consent: Consent,
+    /// Read from the masters, not from their replicas
+    #[arg(long)]
+    pub from_masters: bool,
+    /// Save only this node, even if it belongs to a cluster or has lost its master
+    #[arg(long)]
+    pub only_node: bool,
+    /// Save one shard after the other, without a pause of writes. They are then not of one moment
+    #[arg(long)]
+    pub one_by_one: bool,
+    /// The longest pause of writes in which the snapshots of all shards must begin
+    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub max_pause: u64,
+    #[command(flatten)]
+    pub access: Access,
+}
+
+impl Backup {
+    /// Refuses options that would have no effect. The `requires` of clap does not apply if another action is given.
+    pub fn check(&self) -> Result<(), Error> {
+        let has_retention = self.retention.is_given();
+        let faults = [
+            (self.latest && !self.verify, "--latest needs --verify"),
+            (self.json && !self.list, "--json needs --list"),
+            (self.consent.dry_run && !self.prune, "--dry-run needs --prune"),
+            (self.prune && !has_retention, "--prune needs --keep or --keep-for"),
+            (has_retention && !self.prune && !self.dated, "--keep and --keep-for need --prune or --dated"),
+        ];
+        faults
+            .into_iter()
+            .find(|(applies, _)| *applies)
+            .map_or(Ok(()), |(_, text)| Err(Error::Usage(text.into())))
+    }
+}
+
+#[derive(Args, Clone, Copy)]
+pub struct Retention {
+    /// With --prune or --dated: keep so many of the newest backups
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    pub keep: Option<u32>,
+    /// With --prune or --dated: keep the backups that are younger than this, such as 36h or 30d
+    #[arg(long, value_name = "AGE", value_parser = humantime::parse_duration)]
+    pub keep_for: Option<Duration>,
+}
+
+impl Retention {
+    pub fn is_given(&self) -> bool {
+        self.keep.is_some() || self.keep_for.is_some()
+    }
+}
+
+#[derive(Args)]
+#[command(override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>")]
+pub struct Restore {
+    /// The directory of a backup, or RDB files, also as s3://BUCKET/PREFIX. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
+    #[arg(required = true, value_name = "DIRECTORY|FILE")]
+    pub sources: Vec<PathBuf>,
+    /// Restore the newest complete backup in the subdirectories of DIRECTORY
+    #[arg(long)]
+    pub latest: bool,
+    /// Restore only the database FROM of the files, into the database TO of the target
+    #[arg(long, value_name = "FROM:TO", value_parser = database_map)]
+    pub map_db: Option<DatabaseMap>,
+    /// First delete the keys of the target in the slots of the files; with --match, only those that match
+    #[arg(long)]
+    pub replace: bool,
+    /// Keep the keys of the target, and overwrite those that the backup has, too
+    #[arg(long, conflicts_with = "replace")]
+    pub merge: bool,
+    /// Restore only the keys that match this glob-style pattern, and no functions
+    #[arg(long = "match", value_name = "PATTERN")]
+    pub pattern: Option<OsString>,
+    /// Restore and replace only these slots, such as 0-5460,6000 [default: those of the files]
+    #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
+    pub slots: Vec<SlotRange>,
+    #[command(flatten)]
+    pub consent: Consent,
+    /// Begin even if the keys seem too large for the free memory
+    #[arg(long)]
+    pub no_memory_check: bool,
+    #[command(flatten)]
+    pub place: PlaceOptions,
+    #[command(flatten)]
+    pub access: Access,
+}
+
+fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
+    SlotRange::parse(text).ok_or("expected a slot or FIRST-LAST, from 0 to 16383")
+}
+
+fn database_map(text: &str) -> Result<DatabaseMap, &'static str> {
+    let map = text
+        .split_once(':')
+        .and_then(|(from, to)| Some(DatabaseMap { from: from.parse().ok()?, to: to.parse().ok()? }));
+    map.ok_or("expected the numbers of two databases, such as 3:0")
+}
+
+#[derive(Args, Clone, Copy, Default)]
+pub struct Storage {
+    /// For s3:// without AWS_ACCESS_KEY_ID: ask the metadata service of this machine or container for credentials
+    #[arg(long)]
+    pub instance_credentials: bool,
+}
+
+/// How both commands reach the nodes and the files.
+#[derive(Args)]
+pub struct Access {
+    /// Set when the arguments are parsed.
+    #[arg(skip)]
+    pub node: Address,
+    /// The name of the master, if HOST:PORT is a Sentinel [default: the only one]
+    #[arg(long, value_name = "NAME")]
+    pub master: Option<String>,
+    /// How long to wait for a failover, a migration, or a node or an S3 store that does not answer
+    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_S)]
+    pub wait: u32,
+    #[command(flatten)]
+    pub storage: Storage,
+    #[command(flatten)]
+    pub login: SentinelLogin,
+}

@@ -1,0 +1,233 @@
+//! Verifies the files of an archive, and finds what a target needs for their keys.
+
+use crate::archive::{Archive, RdbFile};
+use crate::manifest::hex;
+use crate::storage::Section;
+use client::printable;
+use common::progress;
+use indicatif::ProgressBar;
+use keyspace::Type;
+use keyspace::types::{LARGE_BYTES, allocated};
+use persistence::index_catalog::{self, Catalog};
+use persistence::rdb::{Body, Checksum, Footprint, RawForm, library};
+use protocol::SLOT_COUNT;
+use records::{Key, ReadError, Record, Selection, SlotSet};
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+use survey::Error;
+
+/// `redis-cli --rdb -` leaves the EOF mark of a full sync behind the file.
+const EOF_MARK_BYTES: u64 = 40;
+
+/// The number of a file in its archive, and the offset of a value in it.
+pub type Position = (usize, u64);
+
+#[derive(Clone, Copy, Default)]
+pub struct SlotUse {
+    pub keys: u64,
+    pub expiring_keys: u64,
+    pub memory: Footprint,
+    /// What the allocator adds to the strings.
+    pub rounding_bytes: u64,
+}
+
+/// Unless a field says otherwise, it is about the selected keys that have not expired.
+#[derive(Default)]
+pub struct Contents {
+    pub keys: u64,
+    /// The other selected keys.
+    pub expired_keys: u64,
+    /// The keys that only their database or slot keeps from being selected.
+    pub other_keys: u64,
+    /// The slots with any key, selected or not.
+    pub used_slots: SlotSet,
+    pub slots: Vec<SlotUse>,
+    pub last_db: u64,
+    /// Each form of value, with its first key.
+    pub forms: Vec<(RawForm, Vec<u8>)>,
+    /// The length of the longest payload for RESTORE, and its key.
+    pub longest_payload: (u64, Vec<u8>),
+    /// The code of each function library, by its name.
+    pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The search indexes of all files.
+    pub indexes: Catalog,
+    /// A file can have indexes of Redis or Valkey, whose definitions cannot be read.
+    pub has_stock_indexes: bool,
+    /// The checksum of each file.
+    pub sha256s: Vec<String>,
+    /// What the user should know about the files.
+    pub notes: BTreeSet<String>,
+    /// Collections without elements, which old versions of Redis could save.
+    empty: BTreeSet<Position>,
+}
+
+impl Contents {
+    pub fn verify(archive: &Archive, selection: &Selection) -> Result<Contents, Error> {
+        let mut contents = Contents { slots: vec![SlotUse::default(); SLOT_COUNT], ..Contents::default() };
+        let bar = progress::of_bytes("verifying", archive.bytes());
+        for (number, file) in archive.files.iter().enumerate() {
+            contents.add_file(number, file, selection, &bar)?;
+        }
+        Ok(contents)
+    }
+
+    /// Whether a key of the file with this number is restored.
+    pub fn has(&self, number: usize, key: &Key<'_>, selection: &Selection) -> bool {
+        selection.matches(key)
+            && !selection.has_expired(key)
+            && !self.empty.contains(&(number, key.raw.range.start))
+    }
+
+    fn add_file(
+        &mut self,
+        number: usize,
+        file: &RdbFile,
+        selection: &Selection,
+        bar: &ProgressBar,
+    ) -> Result<(), Error> {
+        let (mut input, mut keys) = (Hashing { inner: file.whole(), hash: Sha256::new(), bar }, 0);
+        let end = file.read(&mut input, |record| {
+            match record {
+                Record::Key(key) => {
+                    keys += 1;
+                    self.add_key(number, file, &key, selection)?;
+                }
+                Record::Library(code) => self.add_library(code),
+                Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
+                Record::ModuleData(name) => {
+                    self.has_stock_indexes |= index_catalog::is_of_stock(&name);
+                    self.notes.insert(format!(
+                        "The data of the module '{name}' that belongs to no key is left out."
+                    ));
+                }
+            }
+            Ok(())
+        })?;
+        if ![0, EOF_MARK_BYTES].contains(&(file.bytes - end.offset)) {
+            return Err(
+                file.fault(format!("more data follows the end of the RDB file at offset {}", end.offset))
+            );
+        }
+        io::copy(&mut input, &mut io::sink()).map_err(|error| Error::file("read", &file.path, error))?;
+        let sha256 = hex(&input.hash.finalize());
+        match &file.listed {
+            Some(listed) if listed.sha256 != sha256 => {
+                return Err(file.fault("its SHA-256 is not that in the manifest"));
+            }
+            Some(listed) if listed.keys.is_some_and(|listed| listed != keys) => {
+                return Err(
+                    file.fault(format!("its slots have {keys} keys, and the manifest has another number"))
+                );
+            }
+            None if end.checksum != Checksum::Ok => {
+                self.notes
+                    .insert(format!("{} has no checksum, so damage can go unnoticed.", file.path.display()));
+            }
+            _ => {}
+        }
+        self.sha256s.push(sha256);
+        Ok(())
+    }
+
+    fn add_key(
+        &mut self,
+        number: usize,
+        file: &RdbFile,
+        key: &Key<'_>,
+        selection: &Selection,
+    ) -> Result<(), ReadError> {
+        self.used_slots.insert(key.slot);
+        if !selection.matches(key) {
+            self.other_keys += u64::from(selection.matches_name(key));
+            return Ok(());
+        }
+        if selection.has_expired(key) {
+            self.expired_keys += 1;
+            return Ok(());
+        }
+        let raw = &key.raw;
+        let Some(memory) = check_value(file, key)? else {
+            self.empty.insert((number, raw.range.start));
+            return Ok(());
+        };
+        let slot = &mut self.slots[key.slot.index()];
+        slot.keys += 1;
+        slot.expiring_keys += u64::from(raw.expire_at_ms.is_some());
+        slot.memory.include(memory);
+        if raw.form.value_type() == Some(Type::String) && memory.bytes < LARGE_BYTES as u64 {
+            slot.rounding_bytes += allocated(memory.bytes as usize) as u64 - memory.bytes;
+        }
+        self.keys += 1;
+        self.last_db = self.last_db.max(key.db);
+        if self.forms.iter().all(|(form, _)| *form != raw.form) {
+            self.forms.push((raw.form, raw.key.clone()));
+        }
+        let len = RawForm::payload_len(raw.range.end - raw.range.start, &raw.supplement);
+        if len > self.longest_payload.0 && !matches!(raw.body, Body::Parts) {
+            self.longest_payload = (len, raw.key.clone());
+        }
+        Ok(())
+    }
+
+    fn add_library(&mut self, code: Vec<u8>) {
+        let name = library::name(&code).to_vec();
+        if *self.libraries.entry(name.clone()).or_insert_with(|| code.clone()) != code {
+            let name = printable(name);
+            self.notes.insert(format!(
+                "The function library '{name}' differs between the files. The first one counts."
+            ));
+        }
+    }
+}
+
+/// Decodes a value if Balas has its type, and if it needs little memory for that. Returns `None` if it is empty.
+pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
+    const MODULE_BYTES_MAX: u64 = 16 << 20;
+    let check = |value: &[u8], supplement: &[u8]| {
+        raw.form.check(&raw.key, value, supplement).map_err(|error| {
+            let (key, offset) = (printable(&raw.key), raw.range.start);
+            ReadError::from(
+                file.fault(format!("the value of '{key}' at offset {offset} is damaged ({error})")),
+            )
+        })
+    };
+    match raw.body {
+        Body::Small(value) if raw.form.is_supported() => check(value, &raw.supplement),
+        Body::Parts => {
+            let mut sum: Option<Footprint> = None;
+            raw.form.for_each_part(&mut file.section(raw.range.clone()), &mut |part| {
+                check(part, &[]).map(|memory| {
+                    memory.into_iter().for_each(|part| sum.get_or_insert_default().include(part))
+                })
+            })?;
+            Ok(sum)
+        }
+        // A JSON document can need several times the length of its text.
+        Body::Whole
+            if raw.form.module().is_some() && raw.form.is_supported() && raw.bytes <= MODULE_BYTES_MAX =>
+        {
+            let mut value = Vec::new();
+            file.section(raw.range.clone())
+                .read_to_end(&mut value)
+                .map_err(|error| file.fault(error.to_string()))?;
+            check(&value, &raw.supplement)
+        }
+        _ => Ok(Some(Footprint { bytes: raw.bytes, unpacked_elements: 0 })),
+    }
+}
+
+struct Hashing<'h> {
+    inner: Section<'h>,
+    hash: Sha256,
+    bar: &'h ProgressBar,
+}
+
+impl Read for Hashing<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.inner.read(buffer)?;
+        self.hash.update(&buffer[..len]);
+        self.bar.inc(len as u64);
+        Ok(len)
+    }
+}

@@ -1,0 +1,219 @@
+//! Finds the shards behind an address: of a server, of a Sentinel, or of a node of a cluster.
+
+use crate::args::Access;
+use client::topology::{SlotRange, View};
+use client::{Address, Auth, Client, ClientError, Info, attribute, printable};
+use protocol::Slot;
+use std::time::Duration;
+use survey::sentinel::address_of;
+use survey::{Error, Logins};
+
+pub const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Server,
+    Sentinel,
+    Cluster,
+}
+
+pub struct Deployment {
+    pub seed: Address,
+    pub kind: Kind,
+    logins: Logins,
+    master_name: Option<String>,
+    /// The nodes of a cluster, which are asked if the seed does not answer, or has left.
+    members: Vec<Address>,
+}
+
+pub struct Shard {
+    /// For [`Kind::Server`], this is the seed, whatever its role.
+    pub master: Address,
+    pub slots: Vec<SlotRange>,
+}
+
+pub struct Layout {
+    /// The masters that have slots, in the order of these.
+    pub shards: Vec<Shard>,
+    /// The CLUSTER NODES from which they come.
+    pub view: Option<View>,
+}
+
+impl Layout {
+    fn of_server(master: Address) -> Layout {
+        Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
+    }
+}
+
+impl Deployment {
+    pub fn find(access: &Access) -> Result<Deployment, Error> {
+        let (seed, logins) = (&access.node, access.login.load()?);
+        let info = match Client::open(seed, &logins.servers).and_then(|mut client| client.info()) {
+            Err(error)
+                if matches!(error.cause, ClientError::Reply(_))
+                    && logins.servers.command() != logins.sentinels.command() =>
+            {
+                Client::open(seed, &logins.sentinels)
+                    .and_then(|mut client| client.info())
+                    .map_err(|_| error)?
+            }
+            info => info?,
+        };
+        let is = |mode| [info.text("redis_mode"), info.text("server_mode")].contains(&mode);
+        let kind = [("cluster", Kind::Cluster), ("sentinel", Kind::Sentinel)]
+            .into_iter()
+            .find(|(mode, _)| is(*mode));
+        let kind = kind.map_or(Kind::Server, |(_, kind)| kind);
+        if access.master.is_some() && kind != Kind::Sentinel {
+            return Err(Error::Usage(format!(
+                "--master needs the address of a Sentinel, and {seed} is none"
+            )));
+        }
+        Ok(Deployment {
+            seed: seed.clone(),
+            kind,
+            logins,
+            master_name: access.master.clone(),
+            members: Vec::new(),
+        })
+    }
+
+    /// The login for servers.
+    pub fn auth(&self) -> &Auth {
+        &self.logins.servers
+    }
+
+    pub fn layout(&mut self) -> Result<Layout, Error> {
+        match self.kind {
+            Kind::Server => Ok(Layout::of_server(self.seed.clone())),
+            Kind::Sentinel => self.monitored_layout(),
+            Kind::Cluster => self.cluster_layout(),
+        }
+    }
+
+    /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed. Returns the slots that
+    /// the former seed stands for.
+    pub fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
+        if self.kind == Kind::Sentinel
+            && let Layout { mut shards, view: Some(_) } = self.monitored_layout()?
+            && let Some(shard) = shards.pop()
+        {
+            (self.seed, self.kind) = (shard.master, Kind::Cluster);
+            return Ok(shard.slots);
+        }
+        Ok(vec![ALL_SLOTS])
+    }
+
+    /// A Sentinel can monitor one shard of a cluster.
+    fn monitored_layout(&self) -> Result<Layout, Error> {
+        let master = address_of(&self.monitored_master()?);
+        let mut client = Client::open(&master, self.auth())?;
+        let info = client.info()?;
+        if info.text("cluster_enabled") != "1" {
+            return Ok(Layout::of_server(master));
+        }
+        check_is_master(&master, &info)?;
+        let view = view_of(&mut client)?;
+        let myself = view.myself().filter(|node| !node.slots.is_empty());
+        let slots = myself.ok_or_else(|| Error::refused(&master, "has no slots"))?.slots.clone();
+        Ok(Layout { shards: vec![Shard { master, slots }], view: Some(view) })
+    }
+
+    /// Returns the number of replicas that the Sentinel could promote. Fails during a failover.
+    pub fn monitored_replicas(&self) -> Result<usize, Error> {
+        let master = self.monitored_master()?;
+        if master.text("flags").contains("failover_in_progress") {
+            return Err(Error::refused(&self.seed, "is replacing the master"));
+        }
+        let question = ["SENTINEL", "REPLICAS", master.text("name")];
+        let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&question)?;
+        let is_able = |replica: &Info| {
+            !replica.text("flags").contains("s_down") && replica.text("slave-priority") != "0"
+        };
+        Ok(reply.items().iter().map(Info::from_pairs).filter(is_able).count())
+    }
+
+    fn monitored_master(&self) -> Result<Info, Error> {
+        let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
+        let masters: Vec<Info> = reply.items().iter().map(Info::from_pairs).collect();
+        let is_wanted = |master: &&Info| match &self.master_name {
+            Some(name) => master.text("name") == name,
+            None => masters.len() == 1,
+        };
+        masters.iter().find(is_wanted).cloned().ok_or_else(|| {
+            let names: Vec<String> = masters.iter().map(|master| printable(master.text("name"))).collect();
+            Error::Usage(match names.is_empty() {
+                true => format!("{} monitors no master", self.seed),
+                false => format!("give --master with one of these names: {}", names.join(", ")),
+            })
+        })
+    }
+
+    fn cluster_layout(&mut self) -> Result<Layout, Error> {
+        let ask = |address: &Address| {
+            let view = view_of(&mut Client::open(address, self.auth())?)?;
+            if view.nodes.iter().all(|node| node.slots.is_empty()) {
+                return Err(Error::Usage(format!("the cluster of {address} has no master with slots")));
+            }
+            Ok(view)
+        };
+        let view = ask(&self.seed)
+            .or_else(|error| self.members.iter().find_map(|node| ask(node).ok()).ok_or(error))?;
+        self.members = view.members().map(|node| node.address.clone()).collect();
+        let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
+        let mut shards: Vec<Shard> =
+            masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
+        shards.sort_by_key(|shard| shard.slots[0]);
+        Ok(Layout { shards, view: Some(view) })
+    }
+}
+
+/// Returns the login for a node that a backup can do without, if it does not answer within a second.
+pub fn impatient(auth: &Auth) -> Auth {
+    let mut auth = auth.clone();
+    let timeouts = &mut auth.socket.timeouts;
+    (timeouts.connect, timeouts.io) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(1)));
+    auth
+}
+
+pub fn view_of(client: &mut Client) -> Result<View, Error> {
+    let text = client.request(&["CLUSTER", "NODES"])?.text();
+    let mut view =
+        View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))?;
+    // A node may not be reachable at the address that it announces.
+    view.nodes
+        .iter_mut()
+        .filter(|node| node.is("myself"))
+        .for_each(|node| node.address = client.address().clone());
+    Ok(view)
+}
+
+/// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
+pub fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
+    match view.myself().and_then(|node| node.open_slots.first()) {
+        Some(_) => Err(Error::refused(
+            address,
+            "moves slots key by key. If no tool is at work, run 'balas cluster fix'",
+        )),
+        None => Ok(()),
+    }
+}
+
+pub fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
+    if info.text("role") == "master" { Ok(()) } else { Err(Error::refused(address, "is a replica")) }
+}
+
+/// Returns the replicas in the INFO of a master. Leaves out tools, which have no valid port.
+pub fn online_replicas(info: &Info) -> Vec<Address> {
+    let replicas = info.numbered("slave").filter_map(|(_, line)| {
+        let value = |name| attribute(line, ',', name);
+        let address = Address::new(value("ip")?, value("port")?.parse().ok()?);
+        (address.port != 0 && value("state")? == "online").then_some(address)
+    });
+    replicas.collect()
+}
+
+pub fn set_timeout(client: &mut Client, timeout: Duration) -> Result<(), Error> {
+    let result = client.connection().socket().set_timeout(Some(timeout));
+    result.map_err(|error| ClientError::Lost(error).at(client.address()).into())
+}

@@ -1,0 +1,80 @@
+//! `balas backup` and `balas restore`. `docs/internals/backup.md` has the reasons, and the format of the manifest.
+//!
+//! ```text
+//!  nodes ──▶ save ──▶ RDB files, manifest ──▶ archive ──▶ contents ──▶ restore ──▶ nodes
+//!    ▲                                        opens       verifies,                  ▲
+//!    │                                                    counts                     │
+//!    ╰────────────────────────── deployment: finds the shards ───────────────────────╯
+//! ```
+//!
+//! `storage` has the files, on a disk or in S3. `series` and `prune` work on a directory of backups.
+
+#![forbid(unsafe_code)]
+
+pub mod args;
+pub mod index_info;
+mod patience;
+mod deployment;
+mod storage;
+mod manifest;
+mod archive;
+mod save;
+mod contents;
+mod series;
+mod prune;
+mod restore;
+
+pub use restore::usable_bytes;
+
+use crate::args::{Access, Backup};
+use archive::Archive;
+use common::print_line;
+use common::progress::counted;
+use contents::Contents;
+use records::{Selection, SlotSet};
+use std::path::Path;
+pub use storage::Location;
+use survey::Error;
+
+pub use contents::check_value;
+pub use records::Record;
+pub use restore::run as restore;
+pub use series::open;
+
+pub fn run(args: &Backup) -> Result<(), Error> {
+    args.check()?;
+    let directory = args.access.location(&args.directory)?;
+    if args.verify {
+        return verify(&if args.latest { series::latest(&directory)? } else { directory });
+    }
+    if args.list {
+        return series::list(&directory, args.json);
+    }
+    if args.dated {
+        let own = directory.join(&series::name_at(patience::unix_ms()));
+        save::run(args, &own).inspect_err(|_| own.remove_if_empty())?;
+    } else if !args.prune {
+        save::run(args, &directory)?;
+    }
+    if args.retention.is_given() { prune::run(&directory, args.retention, args.consent) } else { Ok(()) }
+}
+
+impl Access {
+    fn location(&self, path: &Path) -> Result<Location, Error> {
+        Location::parse(path, self.storage, self.wait)
+    }
+}
+
+fn verify(directory: &Location) -> Result<(), Error> {
+    let archive = Archive::of_backup(directory)?;
+    print_line!("{}", archive.description());
+    let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: patience::unix_ms() };
+    let contents = Contents::verify(&archive, &all)?;
+    print_line!(
+        "The backup is intact: {}, of which {} expired, and {}.",
+        counted(contents.keys + contents.expired_keys, "key", "keys"),
+        counted(contents.expired_keys, "has", "have"),
+        counted(contents.libraries.len() as u64, "function library", "function libraries"),
+    );
+    Ok(())
+}

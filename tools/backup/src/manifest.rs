@@ -1,0 +1,210 @@
+//! The manifest of a backup: which files belong to it, with their slots and checksums.
+//!
+//! **Invariant:** every release reads the formats of all earlier ones. A new field that a reader may ignore keeps the number of
+//! the format; any other change increases it.
+
+use crate::storage::Location;
+use client::topology::SlotRange;
+use protocol::SLOT_COUNT;
+use records::SlotSet;
+use serde::{Deserialize, Serialize};
+use std::io;
+use survey::Error;
+use time::OffsetDateTime;
+
+pub const NAME: &str = "manifest.json";
+pub const FORMAT: u64 = 1;
+/// More than a manifest with a file for each slot has.
+const BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Serialize, Deserialize, Debug)]
+pub struct Manifest {
+    pub format: u64,
+    /// When the backup began, by the clock of the tool.
+    pub created_unix_ms: i64,
+    /// The address that the tool was given.
+    pub source: String,
+    /// The host name of the tool's machine, if `source` is a loopback address. Earlier releases do not say.
+    pub machine: Option<String>,
+    /// The value of `--master`.
+    pub master: Option<String>,
+    /// No write is included without those that were acknowledged before it began.
+    pub one_moment: bool,
+    /// Whether the files are of a cluster. Earlier releases do not say.
+    pub cluster: Option<bool>,
+    /// The number of slots in all files.
+    pub slot_count: usize,
+    pub files: Vec<Listed>,
+}
+
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub struct Listed {
+    pub name: String,
+    pub bytes: u64,
+    pub sha256: String,
+    /// Ranges with their first and last slot. Keys of other slots are left over from a migration, and do not belong to the
+    /// backup.
+    pub slots: Vec<[u16; 2]>,
+    /// The keys in these slots. `None` if the tool could not read the version of the file.
+    pub keys: Option<u64>,
+    /// A restore into the source was unfinished, so the backup can lack keys.
+    #[serde(default)]
+    pub during_restore: bool,
+    /// The address of the node that has sent the file.
+    pub node: String,
+    pub replication_id: String,
+    pub replication_offset: u64,
+}
+
+impl Listed {
+    pub fn ranges(&self) -> impl Iterator<Item = SlotRange> {
+        self.slots.iter().map(|&[first, last]| SlotRange { first, last })
+    }
+}
+
+/// Returns [`Manifest::machine`].
+pub fn machine_of(client::Address { host, .. }: &client::Address) -> Option<String> {
+    let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().filter(|_| is_local)?;
+    Some(name.trim().to_owned())
+}
+
+impl Manifest {
+    pub fn slots(&self) -> SlotSet {
+        SlotSet::of(self.files.iter().flat_map(Listed::ranges))
+    }
+
+    pub fn is_during_restore(&self) -> bool {
+        self.files.iter().any(|file| file.during_restore)
+    }
+
+    pub fn read(directory: &Location) -> Result<Manifest, Error> {
+        let file = directory.join(NAME);
+        let text = text_in(directory).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound if directory.list().is_ok() => Error::Usage(format!(
+                "{} has no {NAME}, so it is no complete backup. If it holds several backups, name one, or give --latest. To restore plain \
+                 RDB files, name each of them",
+                directory.path.display()
+            )),
+            _ => file.error("read", error),
+        })?;
+        Manifest::parse(&text).map_err(|error| file.error("use", error))
+    }
+
+    pub fn created(&self) -> String {
+        let at = utc(self.created_unix_ms);
+        format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second())
+    }
+
+    pub fn keys(&self) -> Option<u64> {
+        self.files.iter().try_fold(0, |sum, file| file.keys?.checked_add(sum))
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.files.iter().fold(0, |sum, file| file.bytes.saturating_add(sum))
+    }
+
+    pub fn is_of_cluster(&self) -> bool {
+        self.cluster.unwrap_or(self.files.len() > 1 || self.slot_count < SLOT_COUNT)
+    }
+
+    /// Earlier releases claim all slots for one shard of a cluster that they have found through a Sentinel.
+    pub fn has_certain_slots(&self) -> bool {
+        self.cluster.is_some()
+            || self.is_of_cluster()
+            || self.files.iter().all(|file| file.node == self.source)
+    }
+
+    pub fn parse(text: &[u8]) -> io::Result<Manifest> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u64,
+        }
+        let Version { format } = serde_json::from_slice(text)?;
+        if format != FORMAT {
+            return Err(io::Error::other(format!(
+                "it has format {format}, which needs a newer release of Balas"
+            )));
+        }
+        let manifest: Manifest = serde_json::from_slice(text)?;
+        manifest.fault().map_or(Ok(manifest), |fault| Err(io::Error::other(fault)))
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        if self.files.iter().any(|file| file.name.contains(['/', '\0'])) {
+            return Some("it names a file in another directory");
+        }
+        let mut ranges: Vec<SlotRange> = self.files.iter().flat_map(Listed::ranges).collect();
+        ranges.sort();
+        if ranges.iter().any(|range| range.first > range.last || usize::from(range.last) >= SLOT_COUNT)
+            || ranges.windows(2).any(|pair| pair[0].last >= pair[1].first)
+        {
+            return Some("its slots are invalid, or in two files");
+        }
+        let count: usize = ranges.iter().map(|range| range.len()).sum();
+        (count != self.slot_count || self.files.is_empty())
+            .then_some("its files do not have all of its slots")
+    }
+}
+
+pub fn text_in(directory: &Location) -> io::Result<Vec<u8>> {
+    directory.join(NAME).read(BYTES_MAX)
+}
+
+/// Whether a backup gives such a name to the file of a shard.
+pub fn is_of_shard(name: &str) -> bool {
+    name.starts_with("shard-") && name.ends_with(".rdb")
+}
+
+pub fn utc(unix_ms: i64) -> OffsetDateTime {
+    OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000)
+        .unwrap_or(OffsetDateTime::UNIX_EPOCH)
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Backups with this text exist, so it must never change.
+    const FORMAT_1: &str = r#"{
+      "format": 1, "created_unix_ms": 1798364400000, "source": "10.0.0.1:7000", "one_moment": true, "slot_count": 16384,
+      "files": [
+        { "name": "shard-1.rdb", "bytes": 180, "sha256": "ab", "slots": [[0, 99], [200, 16383]], "keys": 1,
+          "node": "10.0.0.2:7000", "replication_id": "cd", "replication_offset": 14 },
+        { "name": "shard-2.rdb", "bytes": 88, "sha256": "ef", "slots": [[100, 199]], "keys": null,
+          "node": "10.0.0.3:7000", "replication_id": "01", "replication_offset": 0 }
+      ]
+    }"#;
+
+    #[test]
+    fn format_1_is_read_also_with_later_fields() {
+        for text in [FORMAT_1.to_owned(), FORMAT_1.replace(r#""source""#, r#""later": [], "source""#)] {
+            let Manifest { files, one_moment, .. } = Manifest::parse(text.as_bytes()).unwrap();
+            assert_eq!((one_moment, files[0].keys, files[1].keys), (true, Some(1), None));
+            assert_eq!(
+                files[0].ranges().map(|range| range.to_string()).collect::<Vec<_>>(),
+                ["0-99", "200-16383"]
+            );
+        }
+    }
+
+    #[test]
+    fn a_damaged_or_newer_manifest_is_refused() {
+        for (from, to, error) in [
+            (r#""format": 1"#, r#""format": 2"#, "needs a newer release"),
+            ("shard-2", "../shard-2", "another directory"),
+            ("[100, 199]", "[99, 198]", "in two files"),
+            ("[100, 199]", "[199, 100]", "invalid"),
+            ("16383]", "16384]", "invalid"),
+            ("[100, 199]", "[100, 198]", "all of its slots"),
+            (r#""sha256": "ab","#, "", "missing field `sha256`"),
+        ] {
+            let text = Manifest::parse(FORMAT_1.replace(from, to).as_bytes()).unwrap_err().to_string();
+            assert!(text.contains(error), "{to}: {text}");
+        }
+    }
+}

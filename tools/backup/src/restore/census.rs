@@ -1,0 +1,93 @@
+//! Counts and measures the keys of the target that a restore deletes or overwrites, or has written before an interruption.
+
+use super::indexes::Indexes;
+use super::target::{Master, Target};
+use super::{Job, Mode, compare};
+use client::Value;
+use common::parallel::in_parallel;
+use protocol::{SLOT_COUNT, Slot};
+use records::CHECKPOINT_KEY;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use survey::Error;
+
+#[derive(Clone, Copy, Default)]
+pub struct Tally {
+    pub keys: u64,
+    /// Their memory, as far as the target tells it.
+    pub bytes: u64,
+    /// Their entries in the indexes of the target.
+    pub documents: u64,
+}
+
+pub struct Census {
+    /// Stays empty if all keys are replaced, because INFO has their figures.
+    slots: Vec<Tally>,
+    /// The number of keys in each database.
+    pub databases: BTreeMap<u64, u64>,
+}
+
+impl Census {
+    pub fn take(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
+        let mut census = Census::new();
+        if job.replaces_all() {
+            for (db, keys) in target.masters.iter().flat_map(|master| master.info.databases()) {
+                *census.databases.entry(db).or_default() += keys;
+            }
+        } else if job.mode == Mode::Replace {
+            census = target.retry(|target| Census::of_scope(target, job, indexes))?;
+        } else if target.keys_in(job.selection.db) > 0 {
+            let question = question(&mut target.masters[0]);
+            compare::ask_for_keys(target, job, "planning", question, |key, reply| {
+                census.add(key.db, &key.name, &reply, indexes);
+            })?;
+        }
+        Ok(census)
+    }
+
+    fn new() -> Census {
+        Census { slots: vec![Tally::default(); SLOT_COUNT], databases: BTreeMap::new() }
+    }
+
+    fn of_scope(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
+        let (census, slots) = (Mutex::new(Census::new()), job.scope.with_doubtful());
+        in_parallel(&mut target.masters, |master| {
+            let (keys, question) = (job.scope.keys_in(&slots.and(&master.slots)), question(master));
+            master.call_for_keys(&keys, question, |db, key, reply| {
+                census.lock().expect("no thread panics").add(db, key, &reply, indexes);
+            })
+        })?;
+        Ok(census.into_inner().expect("no thread panics"))
+    }
+
+    /// `reply` answers the [`question`].
+    fn add(&mut self, db: u64, key: &[u8], reply: &Value, indexes: &Indexes) {
+        let Some(bytes @ 1..) = reply.integer() else { return };
+        let documents = if db == 0 { indexes.present_for(key) } else { 0 };
+        let tally = &mut self.slots[Slot::of(key).index()];
+        *tally = tally.plus(Tally { keys: 1, bytes: bytes as u64, documents });
+        *self.databases.entry(db).or_default() += 1;
+    }
+
+    pub fn of(&self, slots: impl Iterator<Item = u16>) -> Tally {
+        slots.map(|slot| self.slots[usize::from(slot)]).fold(Tally::default(), Tally::plus)
+    }
+}
+
+impl Tally {
+    fn plus(self, other: Tally) -> Tally {
+        Tally {
+            keys: self.keys + other.keys,
+            bytes: self.bytes.saturating_add(other.bytes),
+            documents: self.documents + other.documents,
+        }
+    }
+}
+
+/// Returns the command that measures a key. If MEMORY is renamed or forbidden, each key counts as one byte.
+fn question(master: &mut Master) -> &'static [&'static [u8]] {
+    match master.client.request(&[&b"MEMORY"[..], b"USAGE", CHECKPOINT_KEY]) {
+        Err(error) if error.cause.is_unavailable() => &[b"EXISTS"],
+        _ => &[b"MEMORY", b"USAGE"],
+    }
+}

@@ -1,0 +1,95 @@
+//! What a restore changes in its target, and what its files and options allow it to destroy.
+
+use super::census::Census;
+use super::indexes::Indexes;
+use super::libraries::Libraries;
+use super::target::Target;
+use super::{Job, Mode};
+use common::approval::{Data, Effect, Loss, Permit, Plan};
+use common::progress::counted;
+use survey::Error;
+
+pub struct Changes {
+    pub census: Census,
+    pub libraries: Libraries,
+    pub indexes: Indexes,
+}
+
+impl Changes {
+    pub fn find(target: &mut Target, job: &Job) -> Result<Changes, Error> {
+        let libraries = target.retry(|target| Libraries::compare(target, job))?;
+        let indexes = target.retry(|target| Indexes::compare(target, job))?;
+        Ok(Changes { census: Census::take(target, job, &indexes)?, libraries, indexes })
+    }
+
+    /// A restore into an empty target can meet keys of clients when it is continued.
+    fn effect(&self, job: &Job) -> Option<Effect> {
+        match job.mode {
+            Mode::Refuse if self.census.databases.is_empty() => None,
+            Mode::Refuse | Mode::Merge => Some(Effect::Overwrite),
+            Mode::Replace => Some(Effect::Delete),
+        }
+    }
+
+    pub fn plan(&self, target: &Target, job: &Job) -> Plan {
+        let keys = |count| counted(count, "key", "keys");
+        let (present, new) = (keys(target.keys()), keys(job.contents.keys));
+        let mut plan = Plan::default();
+        plan.steps.push(format!("The target has {present}, and can take {new} from the files."));
+        if job.contents.other_keys > 0 {
+            plan.steps
+                .push(format!("Leaves out {} of other databases or slots.", keys(job.contents.other_keys)));
+        }
+        if let Some(effect) = self.effect(job) {
+            let verb = if job.mode == Mode::Replace { "Deletes" } else { "Overwrites" };
+            let databases = self.census.databases.iter();
+            plan.steps
+                .extend(databases.map(|(db, count)| format!("{verb} {} of database {db}.", keys(*count))));
+            plan.losses = self.lost_keys(target, job, effect);
+        }
+        self.libraries.declare(&mut plan, job);
+        self.indexes.declare(&mut plan);
+        plan
+    }
+
+    /// `--replace` promises that no old key stays, so it asks for those in doubtful slots, too. The permit lacks them.
+    fn lost_keys(&self, target: &Target, job: &Job, effect: Effect) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        for master in &target.masters {
+            let loss = |slots| {
+                let keys = job.scope.keys_in(&master.slots.and(slots));
+                let counted = self.census.of(keys.slots.iter().copied()).keys;
+                let count = if job.replaces_all() { master.info.keys() } else { counted };
+                let node = master.address().clone();
+                (!keys.slots.is_empty()).then_some(Loss {
+                    node,
+                    effect,
+                    data: Data::Keys(keys),
+                    keys: Some(count),
+                })
+            };
+            losses.extend(loss(&job.scope.slots));
+            losses.extend(loss(&job.scope.doubtful).filter(|loss| loss.keys != Some(0)));
+        }
+        losses
+    }
+
+    pub fn permit(&self, job: &Job) -> Permit {
+        let keys = Data::Keys(job.scope.keys_in(&job.scope.slots));
+        let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
+        if job.scope.is_whole {
+            let names = job.contents.libraries.keys();
+            allowed.extend(names.map(|name| (Effect::Overwrite, Data::Library(name.clone()))));
+        }
+        if job.mode == Mode::Replace && job.has_all_documents() {
+            allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
+        }
+        let advice = if job.mode == Mode::Replace {
+            "The files have no key in these slots, and may be of other shards. Name the slots to replace with --slots, \
+             which is 0-16383 for all, or give --merge"
+        } else {
+            "Give --replace to take the definitions in the files, or --merge to keep those of the target"
+        };
+        Permit { allowed, advice }
+    }
+}

@@ -1,0 +1,148 @@
+//! The reasons to refuse a restore before it changes anything.
+
+use super::census::Census;
+use super::target::{Master, Target};
+use super::{Job, Mode};
+use crate::contents::Contents;
+use client::{Info, printable};
+use common::progress::counted;
+use persistence::rdb::{Recipient, library};
+use protocol::Slot;
+use records::CHECKPOINT_KEY;
+use survey::{Error, InSync, InSyncStatus};
+
+/// `is_unfinished`: the keys are from a restore with other files or options.
+pub fn no_keys(target: &Target, db: Option<u64>, mode: Mode, is_unfinished: bool) -> Result<(), Error> {
+    if mode != Mode::Refuse || target.keys_in(db) == 0 {
+        return Ok(());
+    }
+    let origin = if is_unfinished { ", and an unfinished restore with other files or options" } else { "" };
+    Err(Error::Usage(format!(
+        "the target has {}{origin}. Give --replace to delete them first, or --merge to keep those that the backup lacks",
+        counted(target.keys_in(db), "key", "keys")
+    )))
+}
+
+/// Checks that the target has the slots, databases and types of the keys, and accepts their sizes.
+pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
+    let contents = &job.contents;
+    if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
+        let mut wanted = job.scope.keys_in(&job.selection.slots);
+        wanted.db = job.map.map(|map| map.from).or(wanted.db);
+        return Err(Error::Usage(format!(
+            "the files have no {wanted}, but {} elsewhere. Each key keeps its slot, and without --map-db its database",
+            counted(contents.other_keys, "key", "keys")
+        )));
+    }
+    target.retry(Target::check_no_open_slots)?;
+    let mut used = Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0);
+    used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
+    for master in &mut target.masters {
+        if let Some(reason) = refusal(master, job)? {
+            return Err(Error::Usage(format!("{} cannot take these files: {reason}", master.address())));
+        }
+    }
+    Ok(())
+}
+
+/// If one master refused writes, `--replace` would empty the others and then fail to fill them.
+pub fn accepts_writes(target: &mut Target, job: &Job, lost: &Census) -> Result<(), Error> {
+    let clears_slots = job.mode == Mode::Replace && job.scope.pattern.is_none();
+    let is_written = |slot: Slot| {
+        job.contents.slots[slot.index()].keys > 0
+            || slot == Slot::of(CHECKPOINT_KEY)
+            || clears_slots && job.scope.slots.contains(slot)
+    };
+    let may_refuse = |Master { info, .. }: &Master| {
+        info.number("min_slaves_good_slaves").is_some()
+            || InSync::of(info).status == InSyncStatus::TooFew
+            || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
+    };
+    let is_cluster = target.is_cluster();
+    let is_needed = |master: &Master| {
+        lost.of(master.slots.iter()).keys > 0
+            || Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot))
+    };
+    for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
+        if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
+            return Err(Error::refused(
+                master.address(),
+                "refuses writes, because it finds the cluster down",
+            ));
+        }
+        // This write needs neither a slot nor memory, and no library has an empty name.
+        if may_refuse(master)
+            && let Err(error) = master.client.request(&["FUNCTION", "DELETE", ""])
+            && (error.cause.code() == "NOREPLICAS" || error.cause.code() == "MISCONF")
+        {
+            return Err(error.into());
+        }
+    }
+    Ok(())
+}
+
+/// A user who may not ask learns it from the first key that needs the command.
+fn lacks_command(master: &mut Master, name: &str) -> bool {
+    let known = master.client.request(&["COMMAND", "INFO", name]);
+    known.is_ok_and(|known| known.items().iter().all(|command| command.items().is_empty()))
+}
+
+fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
+    let Contents { forms, last_db, longest_payload: (len, longest), libraries, .. } = &job.contents;
+    let unfit = forms.iter().find_map(|(form, key)| Some((key, form.refusal(master.recipient)?)));
+    if let Some((key, reason)) = unfit {
+        return Ok(Some(format!("the key '{}' {reason}. --match can select other keys", printable(key))));
+    }
+    for (module, key) in forms.iter().filter_map(|(form, key)| Some((form.module()?, key))) {
+        if lacks_command(master, module.witness()) {
+            let (key, name) = (printable(key), module.name());
+            return Ok(Some(format!(
+                "the key '{key}' needs the module '{name}'. --match can select other keys"
+            )));
+        }
+    }
+    if let Some((_, key)) =
+        forms.iter().find(|(form, _)| form.oldest_dialect() == persistence::Dialect::Redis812)
+        && master.recipient == Recipient::Balas
+        && lacks_command(master, "SPEXPIREAT")
+    {
+        return Ok(Some(format!("the key '{}' needs a later release of Balas", printable(key))));
+    }
+    let is_redis =
+        matches!(master.recipient, Recipient::Stock(_)) && master.info.text("valkey_version").is_empty();
+    let mut libraries = libraries.iter().filter(|_| is_redis && job.selection.pattern.is_none());
+    if let Some((name, _)) = libraries.find(|(_, code)| library::needs_server_global(code)) {
+        return Ok(Some(format!(
+            "the function library '{}' needs Valkey. --match '*' leaves it out",
+            printable(name)
+        )));
+    }
+    // The empty payload is refused, but only after the name of the command and the rights of the user are checked.
+    for key in forms.iter().map(|(_, key)| &key[..]).chain([CHECKPOINT_KEY]) {
+        if let Err(error) = master.client.request(&[&b"RESTORE"[..], key, b"0", b""])
+            && (error.cause.code() == "NOPERM" || error.to_string().contains("unknown command"))
+        {
+            return Ok(Some(format!("RESTORE of the key '{}' is refused ({})", printable(key), error.cause)));
+        }
+    }
+    match master.select(*last_db) {
+        Err(error) if error.is_reply() => {
+            return Ok(Some(format!(
+                "they have keys in database {last_db} ({error}). --map-db restores one database into another"
+            )));
+        }
+        selected => selected?,
+    }
+    for name in ["proto-max-bulk-len", "client-query-buffer-limit"] {
+        // The user may not be allowed to ask.
+        let limit = master
+            .client
+            .request(&["CONFIG", "GET", name])
+            .ok()
+            .and_then(|reply| Info::from_pairs(&reply).number(name));
+        if limit.is_some_and(|limit| limit < *len) {
+            return Ok(Some(format!("the key '{}' needs a {name} above {len}", printable(longest))));
+        }
+    }
+    Ok(None)
+}

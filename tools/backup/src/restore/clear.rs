@@ -1,0 +1,67 @@
+//! `--replace`: deletes the keys of the target that the files could have. The checkpoint stays, as a warning to backups.
+
+use super::Job;
+use super::checkpoint::Checkpoint;
+use super::target::{Master, Target};
+use crate::patience::sleep;
+use client::Info;
+use common::approval::{Approval, Data, Effect, Loss};
+use common::parallel::in_parallel;
+use protocol::Slot;
+use records::CHECKPOINT_KEY;
+use survey::Error;
+use survey::clock::{POLL_MS, Stopwatch};
+
+/// Other clients can keep a server freeing values.
+const FREEING_MS_MAX: u64 = 600_000;
+
+pub fn run(
+    target: &mut Target,
+    job: &Job,
+    checkpoint: &Checkpoint,
+    may_flush: bool,
+    approval: &Approval,
+) -> Result<(), Error> {
+    let mut parts = Vec::new();
+    for master in &mut target.masters {
+        let keys = job.scope.keys_in(&job.scope.slots.and(&master.slots));
+        if !keys.slots.is_empty() {
+            let (node, data) = (master.address().clone(), Data::Keys(keys.clone()));
+            approval.require(&[Loss { node, effect: Effect::Delete, data, keys: None }])?;
+            parts.push((master, keys));
+        }
+    }
+    in_parallel(parts, |(master, keys)| {
+        if !(job.replaces_all() && may_flush && flush(master, checkpoint)?) {
+            master.call_for_keys(&keys, &[b"UNLINK"], |_, _, _| {})?;
+        }
+        wait_until_freed(master)
+    })
+    .map(drop)
+}
+
+/// Returns false if FLUSHALL is renamed or forbidden.
+fn flush(master: &mut Master, checkpoint: &Checkpoint) -> Result<bool, Error> {
+    master.select(0)?;
+    match master.client.request(&["FLUSHALL", "ASYNC"]) {
+        Err(error) if error.cause.is_unavailable() => return Ok(false),
+        reply => reply?,
+    };
+    if master.slots.contains(Slot::of(CHECKPOINT_KEY)) {
+        checkpoint.write_with(|command| Ok(master.client.request(command)?))?;
+    }
+    Ok(true)
+}
+
+/// The old and the new keys may not fit together.
+fn wait_until_freed(master: &mut Master) -> Result<(), Error> {
+    let watch = Stopwatch::start();
+    while watch.elapsed_ms() < FREEING_MS_MAX {
+        let info = Info::parse(&master.client.request(&["INFO", "memory"])?.text());
+        if info.number("lazyfree_pending_objects").unwrap_or(0) == 0 {
+            break;
+        }
+        sleep(POLL_MS);
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! Compares the keys of the target with those of the files.
+
+use super::checkpoint::Checkpoint;
+use super::target::{CLOCK_MARGIN_MS, Target};
+use super::{Job, Mode};
+use client::{Value, printable};
+use common::print_line;
+use common::progress::{self, counted};
+use records::Batch;
+use survey::Error;
+
+#[derive(Default)]
+struct Absent {
+    expired: u64,
+    missing: u64,
+    first_missing: Option<Vec<u8>>,
+}
+
+/// Looks for each key, unless the numbers show that all are there.
+pub fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
+    target.reconnect()?;
+    let checkpoints = u64::from(Checkpoint::read(target)?.is_some());
+    let (sent, present) = (job.contents.keys, target.keys().saturating_sub(checkpoints));
+    let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
+    let absent = if was_empty && sent == present { Absent::default() } else { look_for_keys(target, job)? };
+    if let Some(key) = absent.first_missing {
+        return Err(Error::Unhealthy(format!(
+            "the target lacks {} of the {sent} keys, such as '{}'. It has evicted them, or clients have deleted them",
+            absent.missing,
+            printable(key)
+        )));
+    }
+    let mut text = format!("Restored {}", counted(sent - absent.expired, "key", "keys"));
+    if libraries > 0 {
+        text += &format!(" and {}", counted(libraries, "function library", "function libraries"));
+    }
+    match job.contents.expired_keys + absent.expired {
+        0 => {}
+        expired => text += &format!("; {} expired", counted(expired, "more has", "more have")),
+    }
+    print_line!("{text}. The target has {}.", counted(present, "key", "keys"));
+    if was_empty && present > sent {
+        print_line!("Clients have written to the target meanwhile, so restored keys may have changed, too.");
+    }
+    Ok(())
+}
+
+fn look_for_keys(target: &mut Target, job: &Job) -> Result<Absent, Error> {
+    let mut absent = Absent::default();
+    ask_for_keys(target, job, "comparing", &[b"EXISTS"], |key, reply| match reply {
+        Value::Integer(0) if key.may_have_expired => absent.expired += 1,
+        Value::Integer(0) => {
+            absent.missing += 1;
+            absent.first_missing.get_or_insert(key.name);
+        }
+        _ => {}
+    })?;
+    Ok(absent)
+}
+
+pub struct AskedKey {
+    pub db: u64,
+    pub name: Vec<u8>,
+    may_have_expired: bool,
+}
+
+/// Runs `command` with each restored key as its last argument, and passes the replies to `take`.
+pub fn ask_for_keys(
+    target: &mut Target,
+    job: &Job,
+    activity: &'static str,
+    command: &[&[u8]],
+    mut take: impl FnMut(AskedKey, Value),
+) -> Result<(), Error> {
+    let bar = progress::of_keys(activity, job.contents.keys);
+    let (mut batch, mut keys) = (Batch::default(), Vec::new());
+    // Each key comes with the time from which it may be gone.
+    let mut ask = |batch: Batch, keys: &mut Vec<(Vec<u8>, i64)>| {
+        let replies = target.exchange(&batch)?;
+        let now_ms = target.now_ms() + CLOCK_MARGIN_MS;
+        bar.inc(replies.len() as u64);
+        for ((name, gone_ms), reply) in keys.drain(..).zip(replies) {
+            take(AskedKey { db: batch.db, name, may_have_expired: gone_ms <= now_ms }, reply);
+        }
+        Ok::<(), Error>(())
+    };
+    job.for_each_saved_key(|key, is_restored| {
+        if !is_restored {
+            return Ok(());
+        }
+        if batch.is_due(key.db) {
+            ask(std::mem::take(&mut batch), &mut keys)?;
+        }
+        batch.db = key.db;
+        batch.push(key.slot, &[command, &[&key.raw.key]].concat());
+        let gone_ms = if key.raw.form.has_expiring_fields() { Some(0) } else { key.raw.expire_at_ms };
+        keys.push((key.raw.key, gone_ms.unwrap_or(i64::MAX)));
+        Ok(())
+    })?;
+    ask(batch, &mut keys)
+}

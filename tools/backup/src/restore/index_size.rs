@@ -1,0 +1,159 @@
+//! Estimates the memory of search indexes, by building them for the first documents that each master gets.
+
+use super::indexes::Indexes;
+use super::target::Target;
+use super::{Job, Mode, compare};
+use common::approval::Keys;
+use keyspace::Type;
+use keyspace::types::hash::HashValue;
+use keyspace::types::json::JsonValue;
+use persistence::rdb::{Body, RawKey};
+use protocol::Slot;
+use records::{ReadError, SlotSet};
+use search::{Definition, Document, Index, KeyType, Source};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use survey::Error;
+
+/// The memory of all samples.
+const SAMPLES_BYTES_MAX: usize = 64 << 20;
+/// For an index without documents in the files.
+const USUAL_DOCUMENT_BYTES: u64 = 500;
+
+/// The first slot of a master, by which it is also found after a failover.
+type Shard = u16;
+
+/// Returns the memory that the indexes take on each master.
+pub fn measure(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<BTreeMap<Shard, u64>, Error> {
+    let definitions: Vec<Arc<Definition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
+    if definitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let firsts: Vec<_> = target.masters.iter().map(|master| master.slots.iter().next()).collect();
+    let shards: Vec<Shard> = Slot::all()
+        .map(|slot| target.owner_of(slot).ok().and_then(|at| firsts[at]).unwrap_or(slot.get()))
+        .collect();
+    // A new index also gets the documents that stay in the target. All saved ones stand in for these.
+    let new =
+        definitions.iter().filter(|index| job.may_keep_documents(target) && indexes.is_new(index.name()));
+    let mut of_kept: Vec<Sample> = new.map(Sample::new).collect();
+    let mut of_restored = BTreeMap::new();
+    let bytes_max = SAMPLES_BYTES_MAX / (definitions.len() * firsts.len() + of_kept.len());
+    job.for_each_saved_key(|key, is_restored| {
+        let type_name = key.raw.form.value_type().map_or("", |of| of.name());
+        let has_key = |index: &Definition| is_document(index, key.db, &key.raw.key, type_name);
+        for (number, index) in
+            definitions.iter().enumerate().filter(|(_, index)| is_restored && has_key(index))
+        {
+            let sample =
+                of_restored.entry((shards[key.slot.index()], number)).or_insert_with(|| Sample::new(index));
+            sample.add(&key.raw, bytes_max)?;
+        }
+        of_kept
+            .iter_mut()
+            .filter(|sample| has_key(&sample.definition))
+            .try_for_each(|sample| sample.add(&key.raw, bytes_max))
+    })?;
+    let mut sizes = BTreeMap::new();
+    for ((shard, _), sample) in of_restored {
+        *sizes.entry(shard).or_default() += sample.memory_for(sample.bytes);
+    }
+    for ((shard, number), count) in count_kept(target, job, &of_kept, &shards)? {
+        let sample = &of_kept[number];
+        let mean = sample.bytes.checked_div(sample.count).unwrap_or(USUAL_DOCUMENT_BYTES);
+        *sizes.entry(shard).or_default() += sample.memory_for(mean * count.max(0) as u64);
+    }
+    Ok(sizes)
+}
+
+fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool {
+    let of = if index.key_type() == KeyType::Hash { Type::Hash } else { Type::Json };
+    db == 0 && type_name == of.name() && index.covers(key)
+}
+
+/// Counts the documents that stay in the target, by shard and number of the sample. `shards` has the shard of each slot.
+fn count_kept(
+    target: &mut Target,
+    job: &Job,
+    samples: &[Sample],
+    shards: &[Shard],
+) -> Result<BTreeMap<(Shard, usize), i64>, Error> {
+    if samples.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let count = |counts: &mut BTreeMap<_, i64>, db: u64, key: &[u8], type_name: &str, change: i64| {
+        for number in
+            (0..samples.len()).filter(|&at| is_document(&samples[at].definition, db, key, type_name))
+        {
+            *counts.entry((shards[Slot::of(key).index()], number)).or_default() += change;
+        }
+    };
+    let deleted = if job.mode == Mode::Replace { job.scope.slots.clone() } else { SlotSet::default() };
+    let mut counts = target.retry(|target| {
+        let mut counts = BTreeMap::new();
+        for master in &mut target.masters {
+            let keys =
+                Keys { db: Some(0), slots: master.slots.without(&deleted).iter().collect(), pattern: None };
+            master.call_for_keys(&keys, &[b"TYPE"], |db, key, reply| {
+                count(&mut counts, db, key, &reply.text(), 1)
+            })?;
+        }
+        Ok(counts)
+    })?;
+    if job.mode != Mode::Replace {
+        compare::ask_for_keys(target, job, "planning", &[b"TYPE"], |key, reply| {
+            count(&mut counts, key.db, &key.name, &reply.text(), -1);
+        })?;
+    }
+    Ok(counts)
+}
+
+struct Sample {
+    definition: Arc<Definition>,
+    index: Index,
+    /// How the index has grown: the bytes of its documents so far, and its memory. It begins at zero.
+    growth: Vec<(u64, u64)>,
+    /// The number and the bytes of all documents, including those for which it had no room.
+    count: u64,
+    bytes: u64,
+}
+
+impl Sample {
+    fn new(definition: &Arc<Definition>) -> Sample {
+        let index = Index::new(definition.clone(), 0);
+        Sample { definition: definition.clone(), index, growth: vec![(0, 0)], count: 0, bytes: 0 }
+    }
+
+    fn add(&mut self, raw: &RawKey<'_>, bytes_max: usize) -> Result<(), ReadError> {
+        (self.count, self.bytes) = (self.count + 1, self.bytes + raw.bytes);
+        let (sampled, memory) = self.growth[self.growth.len() - 1];
+        let has_room =
+            memory as usize + self.index.shared_bytes() + size_of_val(&self.growth[..]) < bytes_max;
+        let (Body::Small(value), true) = (raw.body, has_room) else { return Ok(()) };
+        let Some(entry) = raw.form.entry(&raw.key, value, &raw.supplement)? else { return Ok(()) };
+        let mut put =
+            |source: Source<'_>| self.index.put(&raw.key, Document::extract(&self.definition, source));
+        if let Some(hash) = entry.collection::<HashValue>() {
+            put(Source::Hash { hash: &hash, now_ms: 0 });
+        } else if let Some(json) = entry.collection::<JsonValue>() {
+            put(Source::Json(json.root()));
+        }
+        self.growth.push((sampled + raw.bytes, self.index.memory_bytes() as u64));
+        Ok(())
+    }
+
+    /// Returns the memory of the index for so many bytes of documents. Beyond the sample, it grows as in the sample's second
+    /// half, because the first documents bring most of the words. Without a sample, it counts as large as its documents.
+    fn memory_for(&self, documents: u64) -> u64 {
+        if let Some((_, memory)) = self.growth.iter().find(|(sampled, _)| *sampled >= documents) {
+            return *memory;
+        }
+        let last = self.growth.len() - 1;
+        if last == 0 {
+            return documents;
+        }
+        let ((half, half_memory), (sampled, memory)) = (self.growth[last / 2], self.growth[last]);
+        let rate = memory.saturating_sub(half_memory) as f64 / (sampled - half).max(1) as f64;
+        memory.saturating_add(((documents - sampled) as f64 * rate) as u64)
+    }
+}

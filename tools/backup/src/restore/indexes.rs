@@ -1,0 +1,302 @@
+//! Restores search indexes, with the commands that stock servers have too. In a cluster, one master tells the others.
+
+use super::target::Target;
+use super::{Job, Mode};
+use crate::index_info;
+use crate::patience::is_passing;
+use client::{Value, field, printable};
+use common::approval::{Approval, Data, Effect, Loss, Plan};
+use common::print_line;
+use persistence::index_catalog::{Catalog, Kind};
+use persistence::rdb::Recipient;
+use search::Definition;
+use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
+
+#[derive(Default)]
+pub struct Indexes {
+    /// The indexes of the target by name, with their definitions as far as FT.INFO shows them.
+    present: BTreeMap<Vec<u8>, Option<Definition>>,
+    /// The indexes that the target has after the restore.
+    pub resulting: Vec<Definition>,
+    /// FLUSHALL could drop indexes or aliases that the plan does not name.
+    pub forbid_flush: bool,
+    /// The target has search, and gets the definitions of the files.
+    are_restored: bool,
+    /// The saved TEMPORARY indexes that are not created.
+    left_out: BTreeSet<Vec<u8>>,
+    notes: Vec<String>,
+    losses: Vec<Loss>,
+}
+
+impl Indexes {
+    pub fn compare(target: &mut Target, job: &Job) -> Result<Indexes, Error> {
+        let (mut indexes, saved) = (Indexes::default(), &job.contents.indexes);
+        let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
+        let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
+        let mut is_listed = true;
+        let names = match call(target, &[b"FT._LIST"])? {
+            Ok(names) => names.items().iter().filter_map(Value::bytes).map(Vec::from).collect(),
+            Err(error) if is_forbidden(&error) => {
+                is_listed = false;
+                saved_names_in_use(target, job)?
+            }
+            Err(refusal) => {
+                indexes.notes = wanted.map(|(name, _)| not_created("search index", name, &refusal)).collect();
+                return Ok(indexes);
+            }
+        };
+        indexes.are_restored = are_wanted;
+        let is_balas = target.masters[0].recipient == Recipient::Balas;
+        let flush_drops = job.replaces_all() && !(target.is_cluster() && is_balas);
+        // Files of stock servers can have the same indexes, in a form that cannot be restored.
+        let drops_others = flush_drops && !job.contents.has_stock_indexes;
+        if flush_drops && !is_listed {
+            indexes.forbid_flush = true;
+            indexes
+                .notes
+                .push("Keeps any index that the files lack, because the user may not run FT._LIST.".into());
+        }
+        let mut missing: BTreeMap<&[u8], Option<Definition>> =
+            wanted.map(|(name, _)| (name, definition_in(saved, name))).collect();
+        for name in names.iter().map(Vec::as_slice) {
+            let info = call(target, &[b"FT.INFO", name])?.ok();
+            let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
+            // FT.INFO does not show TEMPORARY. Where the target does not tell it, only `--replace` assumes a difference.
+            let idle_max_ms =
+                match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
+                    Some(Ok(reply)) => reply.integer(),
+                    // Release 0.1.0 has no such indexes.
+                    Some(Err(error)) if !is_forbidden(&error) => Some(0),
+                    _ => None,
+                };
+            let has_same_idle_time = |saved: &Definition| {
+                idle_max_ms.map_or(job.mode != Mode::Replace || !job.has_all_documents(), |ms| {
+                    ms == saved.idle_max_ms.unwrap_or(0)
+                })
+            };
+            let is_equal = match (missing.get(name), &info) {
+                (Some(Some(saved)), Some(info)) if is_balas => {
+                    Some(index_info::describes(info, saved) && has_same_idle_time(saved))
+                }
+                _ => None,
+            };
+            if let Some(effect) = Indexes::effect_on(name, is_equal, drops_others, job) {
+                let node = target.masters[0].address().clone();
+                indexes.losses.push(Loss { node, effect, data: data(name), keys: None });
+            } else {
+                indexes.forbid_flush |= flush_drops;
+                let saved = missing.remove(name).flatten().filter(|_| is_equal == Some(true));
+                indexes.resulting.extend(saved.or_else(|| outline.clone()));
+                indexes.notes.extend((is_equal == Some(false)).then(|| {
+                    format!(
+                        "Keeps the target's index '{}', which the files define differently.",
+                        printable(name)
+                    )
+                }));
+                indexes.notes.extend((is_balas && idle_max_ms != Some(0) && job.scope.has_db(0)).then(
+                    || {
+                        let verb = if idle_max_ms.is_some() { "is" } else { "may be" };
+                        format!(
+                            "The target's index '{}' {verb} TEMPORARY, and can delete restored keys.",
+                            printable(name)
+                        )
+                    },
+                ));
+            }
+            indexes.present.insert(name.to_vec(), outline);
+        }
+        let keeps_documents = job.may_keep_documents(target);
+        for new in missing.into_values().flatten() {
+            if keeps_documents && new.idle_max_ms.is_some() {
+                let name = printable(new.name());
+                indexes
+                    .notes
+                    .push(format!("Leaves out the TEMPORARY index '{name}', which could delete other keys."));
+                indexes.left_out.insert(new.name().to_vec());
+            } else {
+                indexes.resulting.push(new);
+            }
+        }
+        if job.mode == Mode::Replace && job.has_all_documents() {
+            indexes.losses.extend(replaced_aliases(target, job)?);
+        }
+        Ok(indexes)
+    }
+
+    /// Returns what happens to an index of the target. `is_equal` compares it with the saved one, where possible.
+    fn effect_on(name: &[u8], is_equal: Option<bool>, drops_others: bool, job: &Job) -> Option<Effect> {
+        let is_saved =
+            [Kind::Index, Kind::Alias].iter().any(|kind| job.contents.indexes.get(*kind, name).is_some());
+        match job.mode {
+            _ if !job.has_all_documents() || is_equal == Some(true) => None,
+            Mode::Refuse if is_equal == Some(false) => Some(Effect::Overwrite),
+            Mode::Replace if is_saved => Some(Effect::Overwrite),
+            Mode::Replace if drops_others => Some(Effect::Delete),
+            _ => None,
+        }
+    }
+
+    pub fn is_new(&self, name: &[u8]) -> bool {
+        !self.present.contains_key(name)
+    }
+
+    pub fn lost(&self) -> impl Iterator<Item = Data> {
+        self.losses.iter().map(|loss| loss.data.clone())
+    }
+
+    /// Returns the number of the target's indexes that have the prefix of this key.
+    pub fn present_for(&self, key: &[u8]) -> u64 {
+        self.present.values().flatten().filter(|index| index.covers(key)).count() as u64
+    }
+
+    pub fn declare(&self, plan: &mut Plan) {
+        plan.steps.extend(self.notes.iter().cloned());
+        plan.losses.extend(self.losses.iter().cloned());
+    }
+
+    /// Only reports a definition that the target refuses, because the keys matter more. See [`Indexes::check_created`].
+    pub fn create(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
+        if !self.are_restored {
+            return Ok(());
+        }
+        approval.require(&self.losses)?;
+        let (saved, replaces) = (&job.contents.indexes, job.mode == Mode::Replace && job.has_all_documents());
+        // An alias can have the name of a saved index. FLUSHALL or an earlier attempt may have removed each name.
+        for (name, _) in saved.iter(Kind::Index).filter(|_| replaces) {
+            let _ = call(target, &[b"FT.ALIASDEL", name])?;
+        }
+        let mut kept = BTreeSet::from_iter(self.present.keys().map(Vec::as_slice));
+        for loss in &self.losses {
+            if let Data::Index { name, .. } = &loss.data {
+                kept.remove(name.as_slice());
+                // A TEMPORARY index would take its keys along. Valkey has neither such indexes nor the option.
+                if call(target, &[b"FT.DROPINDEX", name, b"_FORCEKEEPDOCS"])?.is_err() {
+                    let _ = call(target, &[b"FT.DROPINDEX", name])?;
+                }
+            }
+        }
+        let alias = if replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
+        for (kind, what, command) in
+            [(Kind::Index, "search index", "FT.CREATE"), (Kind::Alias, "alias", alias)]
+        {
+            // A kept index is missing if its master has restarted meanwhile.
+            for (name, record) in saved.iter(kind).filter(|(name, _)| !self.left_out.contains(*name)) {
+                if let Err(refusal) = call(target, &with_words(&[command.as_bytes(), name], &record.words))?
+                    && !kept.contains(name)
+                    && (kind == Kind::Index || resolve(target, name)?.as_ref() != record.words.first())
+                {
+                    print_line!("{}", not_created(what, name, &refusal));
+                }
+            }
+        }
+        self.add_word_lists(target, saved)
+    }
+
+    /// Adds the terms of dictionaries, and the synonyms of each index that has its saved definition.
+    fn add_word_lists(&self, target: &mut Target, saved: &Catalog) -> Result<(), Error> {
+        let mut add = |what, command: Vec<&[u8]>| {
+            let reply = call(target, &command)?;
+            reply.err().inspect(|refusal| print_line!("{}", not_created(what, command[1], refusal)));
+            Ok::<_, Error>(())
+        };
+        for name in saved.dictionary_names() {
+            let list = saved.list(Kind::Dictionary, name);
+            add("dictionary", [b"FT.DICTADD", name].into_iter().chain(list.terms()).collect())?;
+        }
+        let is_saved = |index: &&Definition| {
+            saved.get(Kind::Index, index.name()).is_some_and(|record| record.words == index.arguments()[1..])
+        };
+        for name in self.resulting.iter().filter(is_saved).map(Definition::name) {
+            for (group, terms) in saved.list(Kind::Synonyms, name).terms_by_group() {
+                add("group of synonyms of", [&[b"FT.SYNUPDATE", name, group], &terms[..]].concat())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a target with search lacks a saved index, or has kept another one that it should have replaced.
+    pub fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
+        let replaces = job.mode == Mode::Replace && job.has_all_documents();
+        let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);
+        for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {
+            let saved = definition_in(&job.contents.indexes, name);
+            let saved = saved.filter(|_| replaces && target.masters[0].recipient == Recipient::Balas);
+            let is_there = match call(target, &[b"FT.INFO", name])? {
+                Ok(info) => saved.is_none_or(|saved| index_info::describes(&info, &saved)),
+                // For a user who may not search, the target counts as one without search.
+                Err(error) if is_forbidden(&error) => continue,
+                // FT.INFO also fails if the master cannot ask the other ones.
+                Err(_) => call(target, &[b"FT._LIST"])?
+                    .is_ok_and(|names| names.items().iter().any(|own| own.bytes() == Some(name))),
+            };
+            if !is_there {
+                let name = printable(name);
+                return Err(Error::Unhealthy(format!(
+                    "the target has the keys, but not the saved search index '{name}'"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Stands in for FT._LIST, which a user without `@admin` may not run.
+fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Error> {
+    let mut names = Vec::new();
+    for (name, _) in [Kind::Index, Kind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
+        names.extend(resolve(target, name)?.filter(|index| index == name));
+    }
+    Ok(names)
+}
+
+/// Returns the aliases of the target whose names stand for something else in the files.
+fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> {
+    let mut losses = Vec::new();
+    for kind in [Kind::Index, Kind::Alias] {
+        for (name, record) in job.contents.indexes.iter(kind) {
+            let saved = record.words.first().filter(|_| kind == Kind::Alias);
+            if resolve(target, name)?.is_some_and(|index| index != name && Some(&index) != saved) {
+                let (node, data) = (target.masters[0].address().clone(), Data::Alias(name.to_vec()));
+                losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
+            }
+        }
+    }
+    Ok(losses)
+}
+
+/// Returns the name of the index that has this name or alias.
+fn resolve(target: &mut Target, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let info = call(target, &[b"FT.INFO", name])?.ok();
+    Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
+}
+
+fn definition_in(catalog: &Catalog, name: &[u8]) -> Option<Definition> {
+    Definition::parse(&with_words(&[name], &catalog.get(Kind::Index, name)?.words)).ok()
+}
+
+fn is_forbidden(error: &Error) -> bool {
+    matches!(error, Error::Node(error) if error.cause.code() == "NOPERM")
+}
+
+fn data(name: &[u8]) -> Data {
+    Data::Index { db: 0, name: name.to_vec() }
+}
+
+fn with_words<'w>(first: &[&'w [u8]], words: &'w [Vec<u8>]) -> Vec<&'w [u8]> {
+    first.iter().copied().chain(words.iter().map(Vec::as_slice)).collect()
+}
+
+fn not_created(what: &str, name: &[u8], refusal: &Error) -> String {
+    format!("The {what} '{}' is not created: {refusal}", printable(name))
+}
+
+/// Runs a command in database 0, which has all indexes. The inner error is a reply that another attempt would get, too.
+fn call(target: &mut Target, command: &[&[u8]]) -> Result<Result<Value, Error>, Error> {
+    let master = &mut target.masters[0];
+    master.select(0)?;
+    match master.client.request(command).map_err(Error::from) {
+        Err(error) if !error.is_reply() || is_passing(&error) => Err(error),
+        reply => Ok(reply),
+    }
+}

@@ -1,0 +1,108 @@
+//! Restores function libraries. All keys share them, so a restore of only some keys replaces none.
+
+use super::Job;
+use super::headroom::{self, Headroom};
+use super::target::{Master, Target};
+use client::printable;
+use common::approval::{Approval, Data, Effect, Loss, Plan};
+use persistence::rdb::{functions, library};
+use records::SlotSet;
+use std::collections::BTreeMap;
+use survey::Error;
+
+#[derive(Default)]
+pub struct Libraries {
+    /// The code of each library to load.
+    codes: Vec<Vec<u8>>,
+    /// The masters of these slots get them.
+    slots: SlotSet,
+    /// The names of the libraries whose other version in the target stays.
+    kept: Vec<Vec<u8>>,
+    losses: Vec<Loss>,
+}
+
+impl Libraries {
+    pub fn compare(target: &mut Target, job: &Job) -> Result<Libraries, Error> {
+        let mut libraries = Libraries { slots: job.scope.with_doubtful(), ..Libraries::default() };
+        if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
+            return Ok(libraries);
+        }
+        if target.keys() == 0 {
+            libraries.slots = SlotSet::all();
+        }
+        let present: Vec<_> = target.masters.iter_mut().map(list).collect::<Result<_, _>>()?;
+        for (name, mut code) in &job.contents.libraries {
+            for (master, own) in target.masters.iter().zip(&present) {
+                let Some(other) = own.get(name).filter(|own| *own != code) else { continue };
+                if !job.scope.is_whole {
+                    // A master that lacks the library gets the version of the other masters.
+                    code = other;
+                    libraries.kept.push(name.clone());
+                    break;
+                }
+                let (node, data) = (master.address().clone(), Data::Library(name.clone()));
+                libraries.losses.push(Loss { node, effect: Effect::Overwrite, data, keys: None });
+            }
+            libraries.codes.push(code.clone());
+        }
+        Ok(libraries)
+    }
+
+    pub fn declare(&self, plan: &mut Plan, job: &Job) {
+        let reason = if job.scope.may_be_whole {
+            "the files may be of only some shards. To replace it, give --slots 0-16383"
+        } else {
+            "only a part is restored"
+        };
+        plan.losses.extend(self.losses.iter().cloned());
+        plan.steps.extend(self.kept.iter().map(printable).map(|name| {
+            format!("Keeps the target's version of the function library '{name}', because {reason}.")
+        }));
+    }
+
+    /// Returns the number of libraries that the target has as they were saved.
+    pub fn restored(&self) -> u64 {
+        (self.codes.len() - self.kept.len()) as u64
+    }
+
+    pub fn load(
+        &self,
+        target: &mut Target,
+        job: &Job,
+        headrooms: &[Headroom],
+        approval: &Approval,
+    ) -> Result<(), Error> {
+        approval.require(&self.losses)?;
+        let all = functions::dump(self.codes.iter().map(Vec::as_slice));
+        // They are replaced together, because a function can have moved from one to another.
+        let commands: Vec<Vec<&[u8]>> = if job.scope.is_whole && !self.codes.is_empty() {
+            vec![vec![b"FUNCTION", b"RESTORE", &all, b"REPLACE"]]
+        } else {
+            self.codes.iter().map(|code| vec![&b"FUNCTION"[..], b"LOAD", code]).collect()
+        };
+        for command in commands {
+            let load = |target: &mut Target| {
+                for master in
+                    target.masters.iter_mut().filter(|master| !master.slots.and(&self.slots).is_empty())
+                {
+                    match headroom::request(master, headrooms, &command) {
+                        Err(error) if !job.scope.is_whole && error.cause.is_name_taken() => {}
+                        reply => reply?,
+                    }
+                }
+                Ok(())
+            };
+            target
+                .retry(load)
+                .map_err(|error| Error::Unhealthy(format!("a function library cannot be loaded: {error}")))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the code of each library of a master, by its name.
+fn list(master: &mut Master) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+    let reply = master.client.request(&["FUNCTION", "LIST", "WITHCODE"])?;
+    let codes = reply.items().iter().filter_map(|library| client::field(library, "library_code")?.bytes());
+    Ok(codes.map(|code| (library::name(code).to_vec(), code.to_vec())).collect())
+}

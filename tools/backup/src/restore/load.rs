@@ -1,0 +1,103 @@
+//! Sends the keys with RESTORE. The masters work on one batch while the next one is read from the file.
+
+use super::checkpoint::Checkpoint;
+use super::target::{Sent, Target};
+use super::{Job, large};
+use crate::archive::RdbFile;
+use crate::contents::Position;
+use common::progress;
+use indicatif::ProgressBar;
+use persistence::rdb::Body;
+use records::{Batch, Key, ReadError, Record};
+use survey::Error;
+
+/// The replicas get time to catch up after so many bytes.
+pub const UNREPLICATED_BYTES_MAX: usize = 32 << 20;
+
+struct Loader<'l> {
+    target: &'l mut Target,
+    checkpoint: &'l mut Checkpoint,
+    batch: Batch,
+    /// The position of the last key in `batch`.
+    last: Position,
+    running: Option<(Batch, Sent, Position)>,
+    unreplicated_bytes: usize,
+    payload: Vec<u8>,
+}
+
+pub fn run(target: &mut Target, job: &Job, checkpoint: &mut Checkpoint) -> Result<(), Error> {
+    target.patience.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
+    let done = checkpoint.done;
+    let (batch, payload) = (Batch::default(), Vec::new());
+    let mut loader =
+        Loader { target, checkpoint, batch, last: done, running: None, unreplicated_bytes: 0, payload };
+    let result = job.archive.files.iter().enumerate().skip(done.0).try_for_each(|(number, file)| {
+        file.read(&mut file.whole(), |record| match record {
+            Record::Key(key)
+                if (number, key.raw.range.start) > done && job.contents.has(number, &key, &job.selection) =>
+            {
+                loader.add(file, &key, (number, key.raw.range.start))
+            }
+            _ => Ok(()),
+        })?;
+        loader.drain()
+    });
+    target.patience.bar = ProgressBar::hidden();
+    result
+}
+
+impl Loader<'_> {
+    fn add(&mut self, file: &RdbFile, key: &Key<'_>, position: Position) -> Result<(), ReadError> {
+        let (raw, Body::Small(value)) = (&key.raw, key.raw.body) else {
+            self.drain()?;
+            self.target.retry(|target| large::send(target, file, key).map_err(|error| file.error(error)))?;
+            return Ok(self.note_done(position, 1, key.raw.bytes as usize)?);
+        };
+        if self.batch.is_due(key.db) {
+            self.send()?;
+        }
+        let recipient = self.target.masters[self.target.owner_of(key.slot)?].recipient;
+        self.payload.clear();
+        match raw.form.conversion(recipient, value, &raw.supplement) {
+            Some(dialect) => self.payload = raw.form.converted_payload(value, &raw.supplement, dialect)?,
+            None => raw.form.append_payload(&mut self.payload, value, &raw.supplement),
+        }
+        self.batch.push_restore(key, &self.payload);
+        (self.batch.db, self.last) = (key.db, position);
+        Ok(())
+    }
+
+    fn send(&mut self) -> Result<(), Error> {
+        self.complete()?;
+        let batch = std::mem::take(&mut self.batch);
+        if !batch.is_empty() {
+            let sent = self.target.send(&batch);
+            self.running = Some((batch, sent, self.last));
+        }
+        Ok(())
+    }
+
+    fn complete(&mut self) -> Result<(), Error> {
+        let Some((batch, sent, last)) = self.running.take() else { return Ok(()) };
+        let keys = self.target.complete(&batch, sent)?.len();
+        self.note_done(last, keys as u64, batch.bytes())
+    }
+
+    /// Returns when the target has all keys so far.
+    fn drain(&mut self) -> Result<(), Error> {
+        self.send()?;
+        self.complete()
+    }
+
+    fn note_done(&mut self, last: Position, keys: u64, bytes: usize) -> Result<(), Error> {
+        (self.checkpoint.done, self.checkpoint.keys) = (last, self.checkpoint.keys + keys);
+        self.checkpoint.write(self.target)?;
+        self.target.patience.bar.inc(keys);
+        self.unreplicated_bytes += bytes;
+        if self.unreplicated_bytes >= UNREPLICATED_BYTES_MAX {
+            self.unreplicated_bytes = 0;
+            self.target.wait_for_replicas()?;
+        }
+        Ok(())
+    }
+}

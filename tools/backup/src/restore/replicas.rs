@@ -1,0 +1,68 @@
+//! The wait for the replicas at the end of a restore. A master that is cut off from the other nodes accepts keys for a while,
+//! and is then replaced by a replica that lacks them.
+
+use super::target::{Master, Target};
+use crate::deployment::{Deployment, Kind, view_of};
+use client::attribute;
+use common::print_error;
+use std::collections::HashMap;
+use survey::Error;
+
+/// WAIT adds REPLCONF GETACK to the replication stream, and a replica acknowledges the offset before it.
+const GETACK_BYTES: u64 = 37;
+
+/// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--wait`, it only
+/// warns, because a replica can stay behind for other reasons.
+pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
+    let (mut ends, mut patience) = (HashMap::new(), target.patience.clone());
+    while target.has_masters(run_ids) {
+        for Master { info, .. } in &target.masters {
+            ends.entry(info.text("run_id").to_owned())
+                .or_insert(info.number("master_repl_offset").unwrap_or(0));
+        }
+        let check = |master: &mut Master| {
+            check_copies(master, ends[master.info.text("run_id")], &target.deployment, target.replicas_seen)
+        };
+        let outcome = target.masters.iter_mut().try_for_each(check);
+        let continues = outcome.is_err_and(|obstacle| {
+            let waited = patience.wait(obstacle);
+            waited
+                .inspect_err(|error| print_error!("Warning: {error}. After a failover, restore again."))
+                .is_ok()
+        });
+        // A master also passes the check if it has just become a replica.
+        target.reconnect()?;
+        if !continues {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless each replica that could replace the master has acknowledged the offset `end`.
+fn check_copies(
+    master: &mut Master,
+    end: u64,
+    deployment: &Deployment,
+    replicas_seen: usize,
+) -> Result<(), Error> {
+    let needed = match deployment.kind {
+        Kind::Cluster => {
+            // A master that is cut off cannot mark a node as failed.
+            let view = view_of(&mut master.client)?;
+            let replicas = view.myself().into_iter().flat_map(|myself| view.replicas_of(&myself.id));
+            replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()
+        }
+        Kind::Sentinel => deployment.monitored_replicas()?,
+        // A replica that has left may have been promoted. Stock Sentinels tell its master only seconds later.
+        Kind::Server => replicas_seen,
+    };
+    let offsets = master
+        .info
+        .numbered("slave")
+        .filter_map(|(_, line)| attribute(line, ',', "offset")?.parse::<u64>().ok());
+    if offsets.filter(|&offset| offset >= end.saturating_sub(GETACK_BYTES)).count() < needed {
+        return Err(Error::refused(master.address(), "has a replica that lacks the restored keys"));
+    }
+    Ok(())
+}

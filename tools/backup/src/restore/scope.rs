@@ -1,0 +1,87 @@
+//! The part of a target that the files stand for, and that the options select. A restore changes no key outside of it.
+
+use super::target::Target;
+use crate::archive::Archive;
+use crate::args::Restore;
+use crate::contents::Contents;
+use crate::manifest::hex;
+use client::topology::SlotRange;
+use common::approval::Keys;
+use protocol::SLOT_COUNT;
+use records::{Selection, SlotSet};
+use sha2::{Digest, Sha256};
+
+/// A range without keys is no accident if it is so many times as long as the mean distance of the used slots.
+const GAP_FACTOR: usize = 20;
+
+pub struct Scope {
+    /// `None` means all databases.
+    pub db: Option<u64>,
+    pub slots: SlotSet,
+    pub pattern: Option<Vec<u8>>,
+    /// The slots that are left out because the files seem to be of other shards, although they do not say so.
+    pub doubtful: SlotSet,
+    /// The files stand for the whole target, and so for its functions, which all slots and databases share.
+    pub is_whole: bool,
+    /// They do, or they would without the doubtful slots.
+    pub may_be_whole: bool,
+}
+
+impl Scope {
+    pub fn new(
+        archive: &Archive,
+        contents: &Contents,
+        selection: &Selection,
+        args: &Restore,
+        target: &Target,
+    ) -> Scope {
+        let claimed = archive.slots().and(&selection.slots);
+        let doubtful = if !args.slots.is_empty() || !target.is_cluster() {
+            SlotSet::default()
+        } else {
+            let shards = target.masters.iter().map(|master| &master.slots);
+            foreign_slots(&contents.used_slots, shards).and(&claimed).without(&archive.certain_slots())
+        };
+        let has_other_db = |db| target.keys_in(db) < target.keys();
+        let had_only_db_0 = archive.is_of_cluster() && contents.last_db == 0 && !target.is_cluster();
+        let db = selection.db.or((had_only_db_0 && has_other_db(Some(0))).then_some(0));
+        let (slots, pattern) = (claimed.without(&doubtful), selection.pattern.clone());
+        let may_be_whole = claimed.is_all() && pattern.is_none() && !has_other_db(db);
+        // Only a merge goes on if doubtful slots have keys. A file without keys is restored for its functions.
+        let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
+        Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
+    }
+
+    /// Returns a text that is equal for two scopes with the same keys.
+    pub fn id(&self) -> String {
+        hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.iter())))))
+    }
+
+    pub fn with_doubtful(&self) -> SlotSet {
+        self.slots.or(&self.doubtful)
+    }
+
+    pub fn has_all_keys(&self) -> bool {
+        self.db.is_none() && self.pattern.is_none() && self.slots.is_all()
+    }
+
+    pub fn has_db(&self, db: u64) -> bool {
+        self.db.is_none_or(|own| own == db)
+    }
+
+    /// Returns the keys of the scope, as if it had these slots.
+    pub fn keys_in(&self, slots: &SlotSet) -> Keys {
+        Keys { db: self.db, slots: slots.iter().collect(), pattern: self.pattern.clone() }
+    }
+}
+
+/// Returns the slots that files with keys in `used` may never have had: whole shards and long ranges without a key.
+fn foreign_slots<'s>(used: &SlotSet, shards: impl Iterator<Item = &'s SlotSet>) -> SlotSet {
+    let used_count = used.iter().count();
+    let mut ranges = SlotRange::join(SlotSet::all().without(used).iter());
+    ranges.retain(|gap| gap.len() * used_count >= GAP_FACTOR * SLOT_COUNT);
+    for shard in shards.filter(|shard| shard.and(used).is_empty()) {
+        ranges.extend(SlotRange::join(shard.iter()));
+    }
+    SlotSet::of(ranges)
+}

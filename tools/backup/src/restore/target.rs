@@ -1,0 +1,343 @@
+//! The masters into which keys are restored. Commands go to the owners of their slots in batches, and are repeated after a
+//! redirect, a failover or a lost connection.
+
+use crate::deployment::{
+    Deployment, Kind, check_is_master, check_no_open_slot, online_replicas, set_timeout, view_of,
+};
+use crate::patience::{Patience, is_passing, unix_ms};
+use client::topology::SlotRange;
+use client::{Address, Auth, Client, ClientError, Info, Value};
+use common::approval::Keys;
+use common::parallel::in_parallel;
+use persistence::rdb::Recipient;
+use persistence::{Dialect, Fork};
+use protocol::reply::write_command;
+use protocol::{SLOT_COUNT, Slot};
+use records::{Batch, CHECKPOINT_KEY, SlotSet};
+use std::io::Write;
+use std::time::Duration;
+use survey::Error;
+
+/// A server can need long for a large value, or for FLUSHALL.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const REPLICA_WAIT_MS: &str = "5000";
+/// Allows for the error with which the clocks of the masters are known.
+pub const CLOCK_MARGIN_MS: i64 = 1000;
+
+pub struct Master {
+    pub client: Client,
+    /// As of the time of connecting.
+    pub info: Info,
+    pub slots: SlotSet,
+    pub recipient: Recipient,
+    /// How far its clock is ahead of that of the tool.
+    ahead_ms: i64,
+    db: u64,
+}
+
+impl Master {
+    fn connect(address: &Address, slots: &[SlotRange], auth: &Auth) -> Result<Master, Error> {
+        let mut client = Client::open(address, auth)?;
+        let info = client.info()?;
+        check_is_master(address, &info)?;
+        let time = client.request(&["TIME"])?;
+        let part = |at: usize| time.items().get(at).and_then(|part| part.text().parse::<i64>().ok());
+        let ahead_ms =
+            part(0).zip(part(1)).map_or(0, |(s, us)| s.saturating_mul(1000) + us / 1000 - unix_ms());
+        set_timeout(&mut client, TIMEOUT)?;
+        // A large value can exceed `maxmemory-clients`. The user may not be allowed to ask for this.
+        match client.request(&["CLIENT", "NO-EVICT", "ON"]).map_err(Error::from) {
+            Err(error) if !error.is_reply() => return Err(error),
+            _ => {}
+        }
+        Ok(Master {
+            recipient: recipient(address, &info)?,
+            client,
+            info,
+            slots: SlotSet::of(slots.iter().copied()),
+            ahead_ms,
+            db: 0,
+        })
+    }
+
+    pub fn address(&self) -> &Address {
+        self.client.address()
+    }
+
+    /// Returns the Unix time by its clock.
+    pub fn now_ms(&self) -> i64 {
+        unix_ms() + self.ahead_ms
+    }
+
+    /// Waits for the reply, so that no key is written to another database after an error.
+    pub fn select(&mut self, db: u64) -> Result<(), Error> {
+        if db != self.db {
+            self.client.request(&["SELECT", &db.to_string()])?;
+            self.db = db;
+        }
+        Ok(())
+    }
+
+    /// Sends bytes directly. The queue of the connection would keep its largest size, for each master.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        let socket = self.client.connection().socket();
+        let sent = socket.write_all(bytes).and_then(|()| socket.flush());
+        sent.map_err(|error| ClientError::Lost(error).at(self.address()).into())
+    }
+
+    /// Runs `command` with each of these keys as its last argument, except for the checkpoint. `take` gets the database,
+    /// the key and the reply.
+    pub fn call_for_keys(
+        &mut self,
+        keys: &Keys,
+        command: &[&[u8]],
+        mut take: impl FnMut(u64, &[u8], Value),
+    ) -> Result<(), Error> {
+        let (info, pattern) = (self.client.info()?, keys.pattern.as_deref().unwrap_or(b"*"));
+        let has_keys = |db: &u64| keys.db.is_none_or(|own| own == *db) && !keys.slots.is_empty();
+        for db in info.databases().map(|(db, _)| db).filter(has_keys) {
+            self.select(db)?;
+            let mut cursor = Some(b"0".to_vec());
+            while let Some(at) = cursor {
+                let reply =
+                    self.client.request(&[&b"SCAN"[..], &at[..], b"MATCH", pattern, b"COUNT", b"1000"])?;
+                let [next, found] = reply.items() else {
+                    return Err(Error::refused(self.address(), "answers SCAN with something else"));
+                };
+                let mut found: Vec<&[u8]> = found.items().iter().filter_map(Value::bytes).collect();
+                found.retain(|key| {
+                    keys.slots.contains(&Slot::of(key).get()) && (db, *key) != (0, CHECKPOINT_KEY)
+                });
+                let mut commands = Vec::new();
+                found
+                    .iter()
+                    .for_each(|key| write_command(&mut commands, [command, &[key]].concat().into_iter()));
+                self.write(&commands)?;
+                found.iter().try_for_each(|key| self.reply().map(|reply| take(db, key, reply)))?;
+                cursor = Some(next.text().into_bytes()).filter(|next| next != b"0");
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the replicas some time to catch up. One that is too far behind would need a full sync.
+    pub fn wait_for_replicas(&mut self) -> Result<(), Error> {
+        let info = Info::parse(&self.client.request(&["INFO", "replication"])?.text());
+        let count = online_replicas(&info).len().to_string();
+        match self.client.request(&["WAIT", &count, REPLICA_WAIT_MS]).map_err(Error::from) {
+            Err(error) if !error.is_reply() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// An error reply is an `Err`.
+    pub fn reply(&mut self) -> Result<Value, Error> {
+        let reply = self.client.connection().reply();
+        let reply =
+            reply.and_then(|reply| reply.error().map_or(Ok(reply), |text| Err(ClientError::Reply(text))));
+        reply.map_err(|error| error.at(self.address()).into())
+    }
+}
+
+fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
+    if !info.text("balas_version").is_empty() {
+        return Ok(Recipient::Balas);
+    }
+    let (fork, version) = match info.text("valkey_version") {
+        "" => (Fork::Redis, info.text("redis_version")),
+        version => (Fork::Valkey, version),
+    };
+    let is_recent = version.split('.').next().and_then(|major| major.parse::<u32>().ok()) >= Some(7);
+    let dialect = Dialect::of_server(fork, version.as_bytes()).filter(|_| is_recent);
+    dialect
+        .map(Recipient::Stock)
+        .ok_or_else(|| Error::Usage(format!("{address} is not Balas, Valkey or Redis 7 or later")))
+}
+
+/// A batch whose replies are not read yet.
+pub struct Sent {
+    /// For each master, the numbers of its commands.
+    commands: Result<Vec<Vec<usize>>, Error>,
+}
+
+pub struct Target {
+    pub deployment: Deployment,
+    pub masters: Vec<Master>,
+    /// For each slot, the number of its master.
+    owners: Vec<Option<usize>>,
+    pub patience: Patience,
+    /// The most replicas that a master has had since the start of the tool.
+    pub replicas_seen: usize,
+}
+
+impl Target {
+    /// Does not wait for a target that is not ready.
+    pub fn open(deployment: Deployment, wait_s: u32) -> Result<Target, Error> {
+        let mut target = Target {
+            deployment,
+            masters: Vec::new(),
+            owners: Vec::new(),
+            patience: Patience::new(wait_s),
+            replicas_seen: 0,
+        };
+        target.connect()?;
+        Ok(target)
+    }
+
+    fn connect(&mut self) -> Result<(), Error> {
+        self.masters.clear();
+        let shards = self.deployment.layout()?.shards;
+        self.masters = in_parallel(&shards, |shard| {
+            Master::connect(&shard.master, &shard.slots, self.deployment.auth())
+        })?;
+        let replicas = self.masters.iter().map(|master| online_replicas(&master.info).len());
+        self.replicas_seen = replicas.fold(self.replicas_seen, usize::max);
+        self.owners = vec![None; SLOT_COUNT];
+        for (number, shard) in shards.iter().enumerate() {
+            shard
+                .slots
+                .iter()
+                .flat_map(|range| range.slots())
+                .for_each(|slot| self.owners[usize::from(slot)] = Some(number));
+        }
+        Ok(())
+    }
+
+    /// Finds the masters again, and reads their INFO.
+    pub fn reconnect(&mut self) -> Result<(), Error> {
+        self.connect().or_else(|error| self.recover(error))?;
+        self.patience.renew();
+        Ok(())
+    }
+
+    /// Returns the error if it cannot pass, or has lasted too long. Otherwise, waits and connects again.
+    fn recover(&mut self, mut error: Error) -> Result<(), Error> {
+        loop {
+            self.patience.wait(error)?;
+            match self.connect() {
+                Ok(()) => return Ok(()),
+                Err(next) => error = next,
+            }
+        }
+    }
+
+    /// Repeats a step until it succeeds, each time with new connections.
+    pub fn retry<T>(&mut self, mut step: impl FnMut(&mut Target) -> Result<T, Error>) -> Result<T, Error> {
+        loop {
+            match step(self) {
+                Ok(result) => {
+                    self.patience.renew();
+                    return Ok(result);
+                }
+                Err(error) => self.recover(error)?,
+            }
+        }
+    }
+
+    pub fn owner_of(&self, slot: Slot) -> Result<usize, Error> {
+        let unowned = || Error::refused(&self.deployment.seed, format!("knows no master for slot {slot}"));
+        self.owners[slot.index()].ok_or_else(unowned)
+    }
+
+    /// Returns the Unix time of the master whose clock is furthest ahead.
+    pub fn now_ms(&self) -> i64 {
+        self.masters.iter().map(Master::now_ms).max().unwrap_or_else(unix_ms)
+    }
+
+    /// Returns the number of keys at the time of connecting.
+    pub fn keys(&self) -> u64 {
+        self.keys_in(None)
+    }
+
+    /// Like [`Target::keys`], for one database or for all.
+    pub fn keys_in(&self, wanted: Option<u64>) -> u64 {
+        let databases = self.masters.iter().flat_map(|master| master.info.databases());
+        databases.filter(|(db, _)| wanted.is_none_or(|wanted| wanted == *db)).map(|(_, keys)| keys).sum()
+    }
+
+    pub fn auth(&self) -> &Auth {
+        self.deployment.auth()
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.deployment.kind == Kind::Cluster
+    }
+
+    pub fn run_ids(&self) -> Vec<String> {
+        self.masters.iter().map(|master| master.info.text("run_id").to_owned()).collect()
+    }
+
+    pub fn has_masters(&self, run_ids: &[String]) -> bool {
+        let present = self.run_ids();
+        run_ids.iter().all(|id| present.contains(id))
+    }
+
+    pub fn check_no_open_slots(&mut self) -> Result<(), Error> {
+        let mut masters = self.masters.iter_mut().filter(|_| self.deployment.kind == Kind::Cluster);
+        masters.try_for_each(|master| {
+            view_of(&mut master.client).and_then(|view| check_no_open_slot(master.address(), &view))
+        })
+    }
+
+    pub fn wait_for_replicas(&mut self) -> Result<(), Error> {
+        self.retry(|target| in_parallel(&mut target.masters, Master::wait_for_replicas).map(drop))
+    }
+
+    /// Runs the commands, and returns their replies. Fails at an error that cannot pass.
+    pub fn exchange(&mut self, batch: &Batch) -> Result<Vec<Value>, Error> {
+        let sent = self.send(batch);
+        self.complete(batch, sent)
+    }
+
+    /// The first half of [`Target::exchange`]. The next call must be [`Target::complete`].
+    pub fn send(&mut self, batch: &Batch) -> Sent {
+        Sent { commands: self.send_some(batch, 0..batch.len()) }
+    }
+
+    fn send_some(
+        &mut self,
+        batch: &Batch,
+        numbers: impl Iterator<Item = usize>,
+    ) -> Result<Vec<Vec<usize>>, Error> {
+        let mut by_master = vec![Vec::new(); self.masters.len()];
+        for number in numbers {
+            by_master[self.owner_of(batch.slot(number))?].push(number);
+        }
+        for (master, numbers) in
+            self.masters.iter_mut().zip(&by_master).filter(|(_, numbers)| !numbers.is_empty())
+        {
+            master.select(batch.db)?;
+            master.write(&batch.select(numbers))?;
+        }
+        Ok(by_master)
+    }
+
+    pub fn complete(&mut self, batch: &Batch, mut sent: Sent) -> Result<Vec<Value>, Error> {
+        let mut replies = vec![None; batch.len()];
+        while let Err(error) = sent.commands.and_then(|commands| self.receive(&commands, &mut replies)) {
+            self.recover(error)?;
+            let open = (0..replies.len()).filter(|&number| replies[number].is_none());
+            sent = Sent { commands: self.send_some(batch, open) };
+        }
+        self.patience.renew();
+        Ok(replies.into_iter().flatten().collect())
+    }
+
+    /// Reads all replies, unless there is an error that cannot pass or a connection fails.
+    fn receive(&mut self, commands: &[Vec<usize>], replies: &mut [Option<Value>]) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        for (master, numbers) in self.masters.iter_mut().zip(commands) {
+            for &number in numbers {
+                match master.reply() {
+                    Ok(reply) => {
+                        replies[number] = Some(reply);
+                        self.patience.renew();
+                    }
+                    Err(error) if error.is_reply() && is_passing(&error) => outcome = Err(error),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        outcome
+    }
+}

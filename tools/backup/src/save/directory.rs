@@ -1,0 +1,114 @@
+//! The directory of a new backup. Its files get their names only when all are complete, and the manifest is the last.
+
+use crate::manifest::{self, Manifest};
+use crate::storage::{Location, NewFile, UNFINISHED};
+use nix::errno::Errno;
+use nix::fcntl::{Flock, FlockArg};
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use survey::Error;
+
+pub struct Directory {
+    pub location: Location,
+    exclusion: Exclusion,
+}
+
+/// Keeps a second backup from overwriting the files of this one.
+enum Exclusion {
+    /// `None` if the file system has no locks for directories, like NFS.
+    Lock { _lock: Option<Flock<File>> },
+    /// A bucket has no locks, so the names of the files have a random part.
+    Tag(u32),
+}
+
+fn is_of_backup(name: &str) -> bool {
+    name == manifest::NAME || manifest::is_of_shard(name)
+}
+
+fn lock(location: &Location) -> Result<Exclusion, Error> {
+    let path = &location.path;
+    let handle = fs::create_dir_all(path).and_then(|()| File::open(path));
+    match Flock::lock(
+        handle.map_err(|error| location.error("write to", error))?,
+        FlockArg::LockExclusiveNonblock,
+    ) {
+        Err((_, Errno::EWOULDBLOCK)) => {
+            Err(Error::Usage(format!("another backup is writing to {}", path.display())))
+        }
+        lock => Ok(Exclusion::Lock { _lock: lock.ok() }),
+    }
+}
+
+impl Directory {
+    /// Creates the directory if it is missing, and removes the unfinished files of an earlier attempt.
+    pub fn claim(location: &Location) -> Result<Directory, Error> {
+        let exclusion = match location.is_local() {
+            true => lock(location)?,
+            false => Exclusion::Tag(RandomState::new().hash_one(0) as u32),
+        };
+        check_is_free(location)?;
+        let directory = Directory { location: location.clone(), exclusion };
+        directory.remove_unfinished().map_err(|error| location.error("write to", error))?;
+        // Fails before the nodes do any work.
+        directory.create(manifest::NAME, 0)?;
+        Ok(directory)
+    }
+
+    pub fn file_name(&self, number: usize) -> String {
+        match self.exclusion {
+            Exclusion::Lock { .. } => format!("shard-{}.rdb", number + 1),
+            Exclusion::Tag(tag) => format!("shard-{}-{tag:08x}.rdb", number + 1),
+        }
+    }
+
+    pub fn create(&self, name: &str, expected_bytes: u64) -> Result<NewFile, Error> {
+        let file = self.location.join(name);
+        file.create(expected_bytes).map_err(|error| file.error("create", error))
+    }
+
+    /// Requires: the files are those of the manifest, and are finished.
+    pub fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
+        let location = &self.location;
+        check_is_free(location)?;
+        let commit = || {
+            files.into_iter().try_for_each(NewFile::publish)?;
+            location.sync()?;
+            location
+                .join(manifest::NAME)
+                .write((serde_json::to_string_pretty(manifest)? + "\n").as_bytes())?;
+            location.sync()
+        };
+        commit().map_err(|error| location.error("write to", error))?;
+        // The directory may be new. Its parent need not be readable.
+        let _ = location.split().map(|(parent, _)| parent.sync());
+        Ok(())
+    }
+
+    fn remove_unfinished(&self) -> io::Result<()> {
+        if !self.location.is_local() {
+            return Ok(());
+        }
+        let names = self.location.list()?.files.into_keys();
+        let mut unfinished = names.filter(|name| name.strip_suffix(UNFINISHED).is_some_and(is_of_backup));
+        unfinished.try_for_each(|name| self.location.join(&name).remove())
+    }
+}
+
+/// Fails if a backup would overwrite a file.
+fn check_is_free(location: &Location) -> Result<(), Error> {
+    let files = location.list().map_err(|error| location.error("write to", error))?.files;
+    match files.keys().find(|name| *name == manifest::NAME || location.is_local() && is_of_backup(name)) {
+        Some(name) => Err(Error::Usage(format!(
+            "{} already has {name}. Give each backup its own directory",
+            location.path.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        let _ = self.remove_unfinished();
+    }
+}

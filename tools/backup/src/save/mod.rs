@@ -1,0 +1,266 @@
+//! `balas backup`: gets a snapshot of each shard, and tries again if something has changed in a way that could make the backup wrong.
+
+mod directory;
+mod download;
+mod metric;
+mod owners;
+mod pause;
+mod source;
+
+use crate::args::Backup;
+use crate::deployment::{Deployment, Kind, Layout, Shard, impatient};
+use crate::manifest::{self, Listed, Manifest};
+use crate::patience::{self, Patience, is_passing};
+use crate::storage::{Location, NewFile};
+use client::{Address, Client};
+use common::parallel::in_parallel;
+use common::progress::{self, counted};
+use common::{print_error, print_line};
+use directory::Directory;
+use download::{Download, Transfers};
+use owners::Owners;
+use protocol::{SLOT_COUNT, Slot};
+use records::{CHECKPOINT_KEY, SlotSet};
+use source::{Choice, Source};
+use std::path::Path;
+use survey::Error;
+use survey::clock::Stopwatch;
+use survey::table::{self, Align, Table};
+
+/// The most attempts that pause writes or begin snapshots.
+const ATTEMPTS_MAX: usize = 4;
+
+enum Failure {
+    /// A node writes another snapshot, for which that of the backup would have to wait.
+    Busy(Address),
+    /// The attempt has cost the nodes nothing.
+    Early(Error),
+    Late(Error),
+}
+
+struct Saved {
+    files: Vec<(Listed, NewFile)>,
+    /// How long writes were paused, if they were.
+    paused_ms: Option<u64>,
+}
+
+struct Saver<'s> {
+    args: &'s Backup,
+    deployment: Deployment,
+    directory: Directory,
+    choice: Choice,
+    is_cluster: bool,
+}
+
+pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
+    let seed = &args.access.node;
+    let mut deployment = Deployment::find(&args.access)?;
+    if args.only_node && deployment.kind == Kind::Sentinel {
+        return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
+    }
+    if args.access.login.servers.defaults.database.is_some() {
+        print_line!("A backup has all databases. To restore only one, give its URL to 'balas restore'.");
+    }
+    if args.dated {
+        metric::report(&mut deployment, args, metric::EXPECTED);
+    }
+    let choice = Choice::new(&deployment, args);
+    let is_cluster = deployment.kind == Kind::Cluster;
+    let is_of_one_shard = args.only_node || deployment.kind == Kind::Sentinel;
+    let had_checkpoint =
+        (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
+    let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
+    let (mut patience, mut attempts, watch) = (Patience::new(args.access.wait), 0, Stopwatch::start());
+    let (created_unix_ms, saved) = loop {
+        let now_ms = patience::unix_ms();
+        match saver.attempt() {
+            Ok(saved) => break (now_ms, saved),
+            Err(Failure::Busy(node)) => {
+                patience.wait_without_limit(&Error::refused(&node, "is writing another snapshot"));
+            }
+            Err(Failure::Early(error)) => patience.wait(error).inspect_err(|error| {
+                if saver.deployment.kind == Kind::Cluster && !args.only_node && is_passing(error) {
+                    print_error!("With --only-node, each node that answers can be saved on its own.");
+                }
+            })?,
+            Err(Failure::Late(error)) => {
+                attempts += 1;
+                if attempts == ATTEMPTS_MAX || !is_passing(&error) || args.access.wait == 0 {
+                    advise_on_lost_master(&error, args);
+                    return Err(error);
+                }
+                patience.wait_without_limit(&error);
+            }
+        }
+    };
+    let (listed, files): (Vec<Listed>, Vec<NewFile>) = saved.files.into_iter().unzip();
+    let mut manifest = Manifest {
+        format: manifest::FORMAT,
+        created_unix_ms,
+        source: seed.to_string(),
+        machine: manifest::machine_of(seed),
+        master: args.access.master.clone(),
+        one_moment: saved.paused_ms.is_some() || listed.len() == 1,
+        cluster: Some(saver.is_cluster),
+        slot_count: listed.iter().map(slot_count).sum(),
+        files: listed,
+    };
+    let may_lack_checkpoint = !manifest.one_moment || !manifest.slots().contains(Slot::of(CHECKPOINT_KEY));
+    if had_checkpoint || may_lack_checkpoint && has_checkpoint(&mut saver.deployment) == Some(true) {
+        manifest.files.iter_mut().for_each(|file| file.during_restore = true);
+    }
+    saver.directory.commit(&manifest, files)?;
+    report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
+    if manifest.is_during_restore() {
+        print_error!(
+            "Warning: a restore into {seed} is unfinished, so this backup can lack keys. Finish the restore, or delete \
+             the key balas:restore."
+        );
+    } else {
+        metric::report(&mut saver.deployment, args, created_unix_ms);
+    }
+    Ok(())
+}
+
+/// Asks a cluster whether a restore is unfinished. The master of that key can be down, and the user may lack the right.
+fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
+    let (view, slot) = (deployment.layout().ok()?.view?, Slot::of(CHECKPOINT_KEY));
+    let owner = view.nodes.iter().find(|node| SlotSet::of(node.slots.iter().copied()).contains(slot))?;
+    let mut client = Client::open(&owner.address, &impatient(deployment.auth())).ok()?;
+    Some(client.request(&[&b"EXISTS"[..], CHECKPOINT_KEY]).ok()?.integer()? > 0)
+}
+
+fn advise_on_lost_master(error: &Error, args: &Backup) {
+    match error {
+        Error::Node(error) if error.cause.code() == "MASTERDOWN" => {
+            print_error!(
+                "A replica without its master needs 'replica-serve-stale-data yes', and --only-node."
+            );
+        }
+        Error::Node(error) if error.cause.code() == "NOMASTERLINK" && args.only_node => {
+            print_error!("Run SAVE on this node, and copy its dump.rdb, which 'balas restore' reads, too.");
+        }
+        Error::Node(error) if error.cause.code() == "NOMASTERLINK" => {
+            print_error!("With --only-node, a replica is saved also without its master.");
+        }
+        _ => {}
+    }
+}
+
+impl Saver<'_> {
+    fn attempt(&mut self) -> Result<Saved, Failure> {
+        let (layout, owners) = self.survey().map_err(Failure::Early)?;
+        let shards = &layout.shards;
+        let transfers = Transfers::new(&self.directory, progress::of_keys("saving", 0));
+        if self.args.one_by_one {
+            let save = |(number, shard)| {
+                let source = self.choice.source(shard, false)?;
+                transfers.expect(&source);
+                self.save(&transfers, number, shard, source)
+            };
+            let files =
+                shards.iter().enumerate().map(save).collect::<Result<_, _>>().map_err(Failure::Late)?;
+            owners.check_again().map_err(Failure::Late)?;
+            return Ok(Saved { files, paused_ms: None });
+        }
+        let is_paused = shards.len() > 1 && owners.can_pause;
+        let sources =
+            in_parallel(shards, |shard| self.choice.source(shard, is_paused)).map_err(Failure::Early)?;
+        sources.iter().for_each(|source| transfers.expect(source));
+        if !is_paused {
+            let all = shards.iter().zip(sources).enumerate();
+            let files =
+                in_parallel(all, |(number, (shard, source))| self.save(&transfers, number, shard, source));
+            let files =
+                files.and_then(|files| owners.check_again().map(|()| files)).map_err(Failure::Late)?;
+            return Ok(Saved { files, paused_ms: None });
+        }
+        match sources.iter().find(|source| source.is_busy()) {
+            Some(source) => Err(Failure::Busy(source.address().clone())),
+            None => self.save_one_moment(&transfers, shards, sources, &owners).map_err(Failure::Late),
+        }
+    }
+
+    fn survey(&mut self) -> Result<(Layout, Owners), Error> {
+        if self.args.only_node {
+            return Ok((owners::of_one_node(&self.deployment)?, Owners::default()));
+        }
+        let layout = self.deployment.layout()?;
+        self.is_cluster = layout.view.is_some();
+        let owners = Owners::check(&self.deployment, &layout)?;
+        Ok((layout, owners))
+    }
+
+    fn save(
+        &self,
+        transfers: &Transfers<'_>,
+        number: usize,
+        shard: &Shard,
+        source: Source,
+    ) -> Result<(Listed, NewFile), Error> {
+        self.choice.blaming(source.address().clone(), || {
+            transfers.run(|| Download::begin(source, transfers, None)?.save(number, &shard.slots))
+        })
+    }
+
+    fn save_one_moment(
+        &self,
+        transfers: &Transfers<'_>,
+        shards: &[Shard],
+        sources: Vec<Source>,
+        owners: &Owners,
+    ) -> Result<Saved, Error> {
+        let pause = pause::Pause::begin(shards, self.deployment.auth(), self.args.max_pause)?;
+        let deadline = Some(pause.deadline);
+        let downloads = in_parallel(sources.into_iter().zip(&pause.positions), |(mut source, position)| {
+            self.choice.blaming(source.address().clone(), || {
+                source.catch_up(position.clone(), pause.deadline)?;
+                transfers.run(|| Download::begin(source, transfers, deadline))
+            })
+        })?;
+        let paused_ms = pause.end()?;
+        owners.check_again()?;
+        let files = in_parallel(shards.iter().zip(downloads).enumerate(), |(number, (shard, download))| {
+            let address = download.address().clone();
+            self.choice.blaming(address, || transfers.run(|| download.save(number, &shard.slots)))
+        })?;
+        Ok(Saved { files, paused_ms: Some(paused_ms) })
+    }
+}
+
+fn slot_count(file: &Listed) -> usize {
+    file.ranges().map(|range| range.len()).sum()
+}
+
+fn report(manifest: &Manifest, path: &Path, paused_ms: Option<u64>, elapsed_ms: u64) {
+    use Align::{Left, Right};
+    let mut rows =
+        Table::new(&[("file", Left), ("from", Left), ("slots", Right), ("keys", Right), ("size", Right)]);
+    for file in &manifest.files {
+        let keys = file.keys.map_or("?".to_owned(), |keys| keys.to_string());
+        rows.row([
+            file.name.clone(),
+            file.node.clone(),
+            slot_count(file).to_string(),
+            keys,
+            table::bytes(file.bytes),
+        ]);
+    }
+    print_line!("{}", rows.to_string().trim_end());
+    match paused_ms {
+        Some(ms) => print_line!("All shards are of one moment. Writes have waited for {ms} ms."),
+        None if !manifest.one_moment => print_line!("Each shard is of its own moment."),
+        None => {}
+    }
+    if manifest.slot_count < SLOT_COUNT {
+        print_line!("The backup has only {} of the {SLOT_COUNT} slots.", manifest.slot_count);
+    }
+    let keys = manifest.keys();
+    if keys.is_none() {
+        print_line!(
+            "This release of Balas cannot read the files without a number of keys, nor verify or restore them."
+        );
+    }
+    let keys = keys.map_or("the keys".to_owned(), |keys| counted(keys, "key", "keys"));
+    print_line!("Saved {keys} to {} in {:.1} s.", path.display(), elapsed_ms as f64 / 1000.0);
+}

@@ -1,0 +1,112 @@
+//! Makes sure that each slot has the same master before and after the snapshots begin. Otherwise, its keys could be in no file.
+
+use super::source::can_pause;
+use crate::deployment::{
+    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient, view_of,
+};
+use client::topology::{Direction, SlotRange, View};
+use client::{Address, Auth, Client};
+use common::parallel::in_parallel;
+use survey::Error;
+
+/// The default checks nothing.
+#[derive(Default)]
+pub struct Owners {
+    auth: Auth,
+    masters: Vec<Address>,
+    view: Option<View>,
+    /// What each master has said about itself.
+    claims: Vec<Claim>,
+    /// All masters know REPLCONF BACKUP-PAUSE.
+    pub can_pause: bool,
+}
+
+#[derive(PartialEq)]
+struct Claim {
+    run_id: String,
+    /// It shows a slot that has left and come back.
+    config_epoch: u64,
+    can_pause: bool,
+}
+
+impl Owners {
+    pub fn check(deployment: &Deployment, layout: &Layout) -> Result<Owners, Error> {
+        if deployment.kind == Kind::Server {
+            return Ok(Owners::default());
+        }
+        let masters = layout.shards.iter().map(|shard| shard.master.clone()).collect();
+        let mut owners = Owners {
+            auth: deployment.auth().clone(),
+            masters,
+            view: layout.view.clone(),
+            ..Owners::default()
+        };
+        owners.claims = owners.ask()?;
+        owners.can_pause = owners.claims.iter().all(|claim| claim.can_pause);
+        Ok(owners)
+    }
+
+    pub fn check_again(&self) -> Result<(), Error> {
+        match self.ask()?.iter().zip(&self.claims).position(|(now, before)| now != before) {
+            Some(at) => Err(Error::refused(&self.masters[at], "has restarted, or has got other slots")),
+            None => self.check_masters_without_slots(),
+        }
+    }
+
+    fn ask(&self) -> Result<Vec<Claim>, Error> {
+        in_parallel(&self.masters, |address| {
+            let mut client = Client::open(address, &self.auth)?;
+            let info = client.info()?;
+            check_is_master(address, &info)?;
+            let config_epoch = match &self.view {
+                Some(agreed) => {
+                    let view = view_of(&mut client)?;
+                    check_no_open_slot(address, &view)?;
+                    let is_listed = |id| agreed.by_id(id).is_some_and(|node| node.address == *address);
+                    let myself =
+                        view.myself().filter(|node| is_listed(&node.id) && view.owners() == agreed.owners());
+                    myself.ok_or_else(|| disagrees(address))?.config_epoch
+                }
+                None => 0,
+            };
+            Ok(Claim {
+                run_id: info.text("run_id").to_owned(),
+                config_epoch,
+                can_pause: can_pause(&mut client, &info)?,
+            })
+        })
+    }
+
+    /// The target of a migration is the first to know that it has slots.
+    fn check_masters_without_slots(&self) -> Result<(), Error> {
+        let nodes = self.view.iter().flat_map(View::members);
+        let masters = nodes.filter(|node| node.is_master() && node.slots.is_empty() && !node.is_suspected());
+        in_parallel(masters, |node| {
+            let view = Client::open(&node.address, &impatient(&self.auth))
+                .ok()
+                .and_then(|mut client| view_of(&mut client).ok());
+            let has_slots = view.is_some_and(|view| view.myself().is_some_and(|node| !node.slots.is_empty()));
+            if has_slots { Err(disagrees(&node.address)) } else { Ok(()) }
+        })
+        .map(drop)
+    }
+}
+
+fn disagrees(address: &Address) -> Error {
+    Error::refused(address, "names other owners of slots, as it does shortly after a failover or a migration")
+}
+
+/// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.
+pub fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
+    let (master, mut slots) = (deployment.seed.clone(), vec![ALL_SLOTS]);
+    if deployment.kind == Kind::Cluster {
+        let view = view_of(&mut Client::open(&master, deployment.auth())?)?;
+        let myself = view.myself().ok_or_else(|| Error::invalid_view(&master))?;
+        let imported = myself.open_slots.iter().filter(|open| open.direction == Direction::Importing);
+        let owned = view.master_of(myself).unwrap_or(myself).each_slot();
+        slots = SlotRange::join(
+            owned.chain(imported.map(|open| open.slot)).collect::<std::collections::BTreeSet<_>>(),
+        );
+    }
+    Ok(Layout { shards: vec![Shard { master, slots }], view: None })
+}

@@ -1,0 +1,46 @@
+//! Pauses the writes of all masters, so that snapshots that begin meanwhile are of one moment. A pause ends with its connection.
+
+use super::source::{Deadline, Position};
+use crate::deployment::{Shard, set_timeout};
+use client::{Auth, Client, Value};
+use common::parallel::in_parallel;
+use std::time::Duration;
+use survey::Error;
+
+/// Ends the pause of a connection.
+pub const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
+
+pub struct Pause {
+    masters: Vec<Client>,
+    /// Where each master has stopped.
+    pub positions: Vec<Position>,
+    pub deadline: Deadline,
+}
+
+impl Pause {
+    pub fn begin(shards: &[Shard], auth: &Auth, limit_ms: u64) -> Result<Pause, Error> {
+        let mut masters = in_parallel(shards, |shard| Ok(Client::open(&shard.master, auth)?))?;
+        let deadline = Deadline::after(limit_ms);
+        let positions = in_parallel(&mut masters, |master| {
+            set_timeout(master, Duration::from_millis(limit_ms))?;
+            match master.request(&["REPLCONF", "backup-pause", &limit_ms.to_string()]) {
+                Err(_) if deadline.is_over() => Err(deadline.missed_by(master.address())),
+                reply => match reply?.items() {
+                    [id, Value::Integer(offset)] => Ok(Position { id: id.text(), offset: *offset as u64 }),
+                    _ => Err(Error::refused(master.address(), "does not pause its writes")),
+                },
+            }
+        })?;
+        Ok(Pause { masters, positions, deadline })
+    }
+
+    /// Fails unless all pauses have lasted until now. Returns their time.
+    pub fn end(mut self) -> Result<u64, Error> {
+        let deadline = self.deadline;
+        in_parallel(&mut self.masters, |master| match master.request(&END)? {
+            Value::Integer(1) => Ok(()),
+            _ => Err(deadline.missed_by(master.address())),
+        })?;
+        Ok(deadline.elapsed_ms().max(1))
+    }
+}

@@ -1,0 +1,249 @@
+//! Chooses the node from which a shard is read: a replica that follows its master closely, or else the master.
+
+use super::pause;
+use crate::args::Backup;
+use crate::deployment::{Deployment, Kind, Shard, impatient, online_replicas, set_timeout};
+use crate::patience::sleep;
+use client::{Address, Auth, Client, Info};
+use common::print_line;
+use operations::restarted;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::Duration;
+use survey::Error;
+use survey::clock::Stopwatch;
+
+/// A replica is not used if it needs longer to get the writes that its master has.
+const LAG_MS_MAX: u64 = 250;
+
+/// A point in a replication stream.
+#[derive(Clone)]
+pub struct Position {
+    pub id: String,
+    pub offset: u64,
+}
+
+impl Position {
+    fn of(info: &Info) -> Position {
+        Position {
+            id: info.text("master_replid").to_owned(),
+            offset: info.number("master_repl_offset").unwrap_or(0),
+        }
+    }
+
+    fn includes(&self, other: &Position) -> bool {
+        self.id == other.id && self.offset >= other.offset
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Deadline {
+    watch: Stopwatch,
+    limit_ms: u64,
+}
+
+impl Deadline {
+    pub fn after(limit_ms: u64) -> Deadline {
+        Deadline { watch: Stopwatch::start(), limit_ms }
+    }
+
+    pub fn elapsed_ms(&self) -> u64 {
+        self.watch.elapsed_ms()
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.elapsed_ms() >= self.limit_ms
+    }
+
+    pub fn missed_by(&self, node: &Address) -> Error {
+        Error::refused(
+            node,
+            format!(
+                "was not ready for its snapshot within {} ms (--max-pause; --one-by-one needs no pause)",
+                self.limit_ms
+            ),
+        )
+    }
+}
+
+/// A connection that is ready for PSYNC.
+pub struct Source {
+    pub client: Client,
+    info: Info,
+    is_replica: bool,
+    /// The snapshot must have all writes up to here.
+    needed: Position,
+}
+
+pub struct Choice {
+    auth: Auth,
+    uses_replicas: bool,
+    accepts_stale: bool,
+    has_sentinel: bool,
+    /// The nodes whose snapshots have failed.
+    avoided: Mutex<BTreeSet<Address>>,
+}
+
+pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
+    if info.text("balas_version").is_empty() {
+        return Ok(false);
+    }
+    match client.request(&pause::END) {
+        Err(error) if error.cause.code() == "ERR" => Ok(false),
+        reply => Ok(reply.map(|_| true)?),
+    }
+}
+
+impl Choice {
+    pub fn new(deployment: &Deployment, args: &Backup) -> Choice {
+        Choice {
+            auth: deployment.auth().clone(),
+            uses_replicas: !args.from_masters && !args.only_node,
+            accepts_stale: args.only_node,
+            has_sentinel: deployment.kind == Kind::Sentinel,
+            avoided: Mutex::default(),
+        }
+    }
+
+    /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
+    pub fn blaming<T>(&self, node: Address, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        step().inspect_err(|error| {
+            if !matches!(error, Error::Interrupted) {
+                self.avoided.lock().expect("no thread panics").insert(node);
+            }
+        })
+    }
+
+    /// With `is_paused`, the snapshot must be able to begin at once.
+    pub fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
+        let mut master = Client::open(&shard.master, &self.auth)?;
+        let info = master.info()?;
+        match restarted::require_complete(&mut master, &info, &impatient(&self.auth)) {
+            Err(error) if self.accepts_stale => print_line!("Warning: {error}"),
+            result => result?,
+        }
+        let needed = Position::of(&info);
+        let mut replicas = online_replicas(&info);
+        replicas.retain(|_| self.uses_replicas && info.text("role") == "master");
+        let replica =
+            replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
+        let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
+        source.introduce(self)?;
+        Ok(source)
+    }
+
+    fn replica(
+        &self,
+        address: &Address,
+        needed: &Position,
+        is_paused: bool,
+    ) -> Result<Option<Source>, Error> {
+        if self.avoided.lock().expect("no thread panics").contains(address) {
+            return Ok(None);
+        }
+        let mut client = Client::open(address, &impatient(&self.auth))?;
+        let info = client.info()?;
+        // A writable replica can have other keys than its master.
+        let is_copy = info.text("master_link_status") == "up" && info.text("slave_read_only") != "0";
+        let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
+        if !is_copy || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?) {
+            return Ok(None);
+        }
+        source.catch_up(needed.clone(), Deadline::after(LAG_MS_MAX))?;
+        set_timeout(&mut source.client, self.auth.socket.timeouts.io.unwrap_or(Duration::MAX))?;
+        Ok(Some(source))
+    }
+}
+
+impl Source {
+    pub fn address(&self) -> &Address {
+        self.client.address()
+    }
+
+    pub fn keys(&self) -> u64 {
+        self.info.keys()
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.info.number("used_memory").unwrap_or(0)
+    }
+
+    pub fn is_busy(&self) -> bool {
+        ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"]
+            .into_iter()
+            .any(|name| self.info.text(name) == "1")
+    }
+
+    /// Asks for a snapshot without the writes after it.
+    ///
+    /// It is streamed, although other servers first wait for `repl-diskless-sync-delay`. A file would replace their dump.rdb,
+    /// and if it could not be written, they would refuse writes.
+    fn introduce(&mut self, choice: &Choice) -> Result<(), Error> {
+        // A replica without keys may never have reached its master.
+        let is_stale =
+            choice.accepts_stale && self.info.text("master_link_status") == "down" && self.keys() > 0;
+        if is_stale {
+            print_line!("{} has no link to its master, so it can lack recent writes.", self.address());
+        }
+        // A stock master lists this connection as a replica. Sentinels remember it for ever, unless its port is invalid.
+        let is_listed = self.info.text("role") == "master" && self.info.text("balas_version").is_empty();
+        let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
+        // Without its own version, Valkey can choose an older format, which does not hold all keys.
+        let version = Some(self.info.text("valkey_version"));
+        let version =
+            version.filter(|version| !version.is_empty() && self.info.text("balas_version").is_empty());
+        let options = [
+            Some(("rdb-only", "1")),
+            Some(("capa", "eof")),
+            version.map(|v| ("version", v)),
+            is_stale.then_some(("capa", "stale-snapshot")),
+            hides.then_some(("listening-port", "-1")),
+        ];
+        for (name, value) in options.into_iter().flatten() {
+            match self.client.request(&["REPLCONF", name, value]) {
+                // Old servers do not know every option.
+                Err(error) if error.cause.code() != "ERR" => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn may_have_sentinel(&mut self) -> bool {
+        self.info.text("pubsub_channels") != "0"
+            && !self
+                .client
+                .request(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])
+                .is_ok_and(|found| found.items().is_empty())
+    }
+
+    /// Waits until the node has the writes of its master up to a position.
+    pub fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
+        self.needed = position;
+        set_timeout(&mut self.client, Duration::from_millis(deadline.limit_ms))?;
+        while self.is_replica {
+            let reply = self.client.request(&["INFO", "replication"]);
+            if reply
+                .as_ref()
+                .is_ok_and(|text| Position::of(&Info::parse(&text.text())).includes(&self.needed))
+            {
+                break;
+            }
+            if deadline.is_over() {
+                return Err(deadline.missed_by(self.address()));
+            }
+            reply?;
+            sleep(1);
+        }
+        Ok(())
+    }
+
+    /// Fails if a snapshot at this position lacks writes. A stock server can share one that has begun earlier.
+    pub fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
+        // A master gets a new ID with its first replica.
+        match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
+            true => Ok(()),
+            false => Err(Error::refused(self.address(), "offers a snapshot that lacks recent writes")),
+        }
+    }
+}

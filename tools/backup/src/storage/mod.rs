@@ -1,0 +1,255 @@
+//! Files and directories, in the file system or in a bucket of S3. The commands treat both alike.
+
+mod bucket;
+mod reader;
+mod settings;
+mod upload;
+
+use crate::args::Storage;
+use bucket::Object;
+use client::{Uri, UriError, printable};
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use survey::Error;
+use upload::Upload;
+
+/// Ends the name of a local file until it is published.
+pub const UNFINISHED: &str = ".partial";
+
+/// A file or a directory, which need not exist.
+#[derive(Clone)]
+pub struct Location {
+    /// The path or the URL.
+    pub path: PathBuf,
+    object: Option<Object>,
+}
+
+#[derive(Default)]
+pub struct Listing {
+    /// The length of each file, by its name.
+    pub files: BTreeMap<String, u64>,
+    /// Without symbolic links, through which a backup would count twice.
+    pub directories: Vec<String>,
+}
+
+impl Location {
+    /// Sends no request. Refuses other URLs than `s3://`, which the file system would take for a directory such as `gs:`.
+    /// Requests that fail are repeated for `wait_s` seconds.
+    pub fn parse(path: &Path, storage: Storage, wait_s: u32) -> Result<Location, Error> {
+        let text = path.to_string_lossy();
+        let Some((scheme, _)) = text.split_once(":/").filter(|(scheme, _)| !scheme.contains('/')) else {
+            return Ok(Location { path: path.to_owned(), object: None });
+        };
+        if let Some(rest) = text.strip_prefix("s3://") {
+            return Ok(Location {
+                path: path.to_owned(),
+                object: Some(Object::parse(rest, storage, wait_s)?),
+            });
+        }
+        Err(Error::Usage(match text.parse::<Uri>() {
+            Ok(_) | Err(UriError::Scheme) => format!(
+                "a backup is in a directory or in s3://BUCKET/PREFIX, and {}:/ begins a URL of another form",
+                printable(scheme)
+            ),
+            Err(error) => error.to_string(),
+        }))
+    }
+
+    pub fn is_local(&self) -> bool {
+        self.object.is_none()
+    }
+
+    pub fn join(&self, name: &str) -> Location {
+        Location { path: self.path.join(name), object: self.object.as_ref().map(|object| object.join(name)) }
+    }
+
+    /// Returns the directory and the name of a file, after symbolic links.
+    pub fn split(&self) -> Option<(Location, String)> {
+        let (path, object) = match &self.object {
+            Some(object) => (self.path.clone(), Some(object.parent()?)),
+            None => (self.path.canonicalize().ok()?, None),
+        };
+        Some((Location { path: path.parent()?.to_owned(), object }, path.file_name()?.to_str()?.to_owned()))
+    }
+
+    pub fn error(&self, action: &str, error: io::Error) -> Error {
+        Error::file(action, &self.path, error)
+    }
+
+    /// In a bucket, all that is no file is a directory.
+    pub fn is_directory(&self) -> io::Result<bool> {
+        let Some(object) = &self.object else { return Ok(self.path.is_dir()) };
+        Ok(!object.list()?.files.is_empty()
+            || object.parent().is_none()
+            || if_found(object.head())?.is_none())
+    }
+
+    pub fn list(&self) -> io::Result<Listing> {
+        if let Some(object) = &self.object {
+            return object.list();
+        }
+        let mut listing = Listing::default();
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            let Ok(name) = entry.file_name().into_string() else { continue };
+            if entry.file_type()?.is_dir() {
+                listing.directories.push(name);
+            } else if let Some(file) = fs::metadata(entry.path()).ok().filter(|file| file.is_file()) {
+                listing.files.insert(name, file.len());
+            }
+        }
+        Ok(listing)
+    }
+
+    pub fn open(&self) -> io::Result<OpenFile> {
+        if let Some(object) = &self.object {
+            let meta = object.head()?;
+            return Ok(OpenFile { bytes: meta.size, handle: Handle::Object(object.clone(), meta.e_tag) });
+        }
+        // Opening a pipe would wait for its writer.
+        if !fs::metadata(&self.path)?.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        let file = File::open(&self.path)?;
+        Ok(OpenFile { bytes: file.metadata()?.len(), handle: Handle::Local(file) })
+    }
+
+    /// Returns the beginning of a file.
+    pub fn read(&self, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let (file, mut content) = (self.open()?, Vec::new());
+        file.section(0..file.bytes.min(bytes_max)).read_to_end(&mut content)?;
+        Ok(content)
+    }
+
+    /// Begins a file of about this length. Only its owner can read a local one.
+    pub fn create(&self, expected_bytes: u64) -> io::Result<NewFile> {
+        if let Some(object) = &self.object {
+            return Ok(NewFile::Object(Upload::begin(object.clone(), expected_bytes)?));
+        }
+        let unfinished = unfinished(&self.path);
+        let _ = fs::remove_file(&unfinished);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(unfinished)?;
+        Ok(NewFile::Local(file, self.path.clone()))
+    }
+
+    /// Writes a small new file, which appears whole or not at all.
+    pub fn write(&self, content: &[u8]) -> io::Result<()> {
+        if let Some(object) = &self.object {
+            return object.put_new(content);
+        }
+        let mut file = self.create(0)?;
+        file.write(content)?;
+        file.finish()?;
+        file.publish()
+    }
+
+    /// Succeeds also if the file is missing.
+    pub fn remove(&self) -> io::Result<()> {
+        if_found(self.object.as_ref().map_or_else(|| fs::remove_file(&self.path), Object::delete)).map(drop)
+    }
+
+    /// A bucket has no empty directories.
+    pub fn remove_if_empty(&self) {
+        if self.is_local() {
+            let _ = fs::remove_dir(&self.path);
+        }
+    }
+
+    /// Makes the names in a directory durable. In a bucket, they always are.
+    pub fn sync(&self) -> io::Result<()> {
+        if !self.is_local() {
+            return Ok(());
+        }
+        match File::open(&self.path)?.sync_all() {
+            // Some network file systems cannot sync a directory.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+            result => result,
+        }
+    }
+}
+
+pub fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn unfinished(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(UNFINISHED);
+    name.into()
+}
+
+/// One version of a file. Its readers never get the bytes of a file that has replaced it.
+pub struct OpenFile {
+    pub bytes: u64,
+    handle: Handle,
+}
+
+enum Handle {
+    Local(File),
+    /// With its ETag.
+    Object(Object, Option<String>),
+}
+
+/// Reads a part of a file, independently of other readers.
+pub type Section<'f> = Box<dyn Read + Send + 'f>;
+
+impl OpenFile {
+    pub fn section(&self, range: Range<u64>) -> Section<'_> {
+        match &self.handle {
+            Handle::Local(file) => Box::new(LocalReader { file, range }),
+            Handle::Object(object, e_tag) => Box::new(reader::Reader::new(object, e_tag.as_deref(), range)),
+        }
+    }
+}
+
+struct LocalReader<'f> {
+    file: &'f File,
+    range: Range<u64>,
+}
+
+impl Read for LocalReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let most = (self.range.end - self.range.start).min(buffer.len() as u64) as usize;
+        let len = self.file.read_at(&mut buffer[..most], self.range.start)?;
+        self.range.start += len as u64;
+        Ok(len)
+    }
+}
+
+/// A file that does not have its name yet.
+pub enum NewFile {
+    Local(File, PathBuf),
+    Object(Upload),
+}
+
+impl NewFile {
+    pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            NewFile::Local(file, _) => file.write_all(bytes),
+            NewFile::Object(upload) => upload.write(bytes),
+        }
+    }
+
+    /// Returns when all bytes are stored.
+    pub fn finish(&mut self) -> io::Result<()> {
+        match self {
+            NewFile::Local(file, _) => file.sync_all(),
+            NewFile::Object(upload) => upload.finish(),
+        }
+    }
+
+    /// Gives the file its name. Requires: it is finished.
+    pub fn publish(self) -> io::Result<()> {
+        match self {
+            NewFile::Local(_, path) => fs::rename(unfinished(&path), path),
+            NewFile::Object(upload) => upload.publish(),
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The arguments that say where a node is, and how to connect to it.
+
+use clap::Args;
+use client::{Access, Address, Auth, Tls, TlsFlags, Uri};
+use std::path::{Path, PathBuf};
+use survey::{Error, Logins};
+
+const HEADING: &str = "Connection";
+
+/// The first node of a command for a cluster.
+#[derive(Args)]
+pub struct Seed {
+    /// Set from `place` when the arguments are parsed.
+    #[arg(skip)]
+    pub node: Address,
+    #[command(flatten)]
+    pub place: Place,
+    #[command(flatten)]
+    pub login: Login,
+}
+
+#[derive(Args)]
+pub struct Place {
+    /// Any node, also as a URI: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
+    #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri", "nodes_dir"])]
+    seed_address: Option<Access>,
+    #[command(flatten)]
+    pub options: PlaceOptions,
+}
+
+/// The ways to name a node with options.
+#[derive(Args, Clone)]
+pub struct PlaceOptions {
+    /// The host of the node, also as -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
+    #[arg(long, help_heading = HEADING)]
+    host: Option<String>,
+    /// The port of the node [default: BALASCLI_PORT, or 6379]
+    #[arg(short, long, help_heading = HEADING)]
+    port: Option<u16>,
+    /// The node as a URI
+    #[arg(short, long, help_heading = HEADING)]
+    uri: Option<Uri>,
+    /// Use the nodes that 'up' has made in DIR, with their password and certificates
+    #[arg(long = "dir", value_name = "DIR", conflicts_with_all = ["host", "port", "uri"], help_heading = HEADING)]
+    pub nodes_dir: Option<PathBuf>,
+}
+
+impl Place {
+    /// For a command with a list of paths, which may end with an address. Takes that address from the list.
+    pub fn after(paths: &mut Vec<PathBuf>, options: PlaceOptions) -> Result<Place, Error> {
+        let mut place = Place { seed_address: None, options };
+        if let [_, .., last] = &paths[..]
+            && let Some(address) = Place::address_in(last)
+        {
+            if place.is_given() {
+                return Err(Error::Usage("the address is given twice".into()));
+            }
+            place.seed_address = Some(address);
+            paths.pop();
+        }
+        Ok(place)
+    }
+
+    /// For a command that takes either paths or an address. Returns `None` for paths.
+    pub fn instead_of(paths: &[PathBuf], options: PlaceOptions) -> Result<Option<Place>, Error> {
+        let place = Place { seed_address: None, options };
+        match paths {
+            [] => Ok(Some(place)),
+            _ if place.is_given() => Err(Error::Usage("give either one address or files".into())),
+            [only] => {
+                Ok(Place::address_in(only).map(|address| Place { seed_address: Some(address), ..place }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the address that stands in the place of a path. A file that exists is none.
+    pub fn address_in(path: &Path) -> Option<Access> {
+        let text = path.to_str().filter(|text| text.contains("://") || !text.contains('/'))?;
+        address_or_uri(text).ok().filter(|_| !path.exists())
+    }
+
+    /// Returns the address as far as it is given, and the other parts of a URI.
+    pub fn access(&self) -> Access {
+        let mut access = self.seed_address.clone().unwrap_or_default();
+        let PlaceOptions { host, port, uri, .. } = &self.options;
+        if let Some(uri) = uri {
+            access.add_uri(uri.clone());
+        }
+        Access { host: host.clone().or(access.host), port: port.or(access.port), ..access }
+    }
+
+    pub fn is_given(&self) -> bool {
+        let PlaceOptions { host, port, uri, nodes_dir } = &self.options;
+        self.seed_address.is_some()
+            || host.is_some()
+            || port.is_some()
+            || uri.is_some()
+            || nodes_dir.is_some()
+    }
+}
+
+pub fn address_or_uri(text: &str) -> Result<Access, String> {
+    let mut access = Access::default();
+    if text.contains("://") {
+        access.add_uri(text.parse::<Uri>().map_err(|error| error.to_string())?);
+    } else {
+        let Address { host, port } = text.parse()?;
+        (access.host, access.port) = (Some(host), Some(port));
+    }
+    Ok(access)
+}
+
+#[derive(Args)]
+pub struct Password {
+    /// The nodes' password [default: REDISCLI_AUTH]
+    #[arg(short = 'a', long = "pass", value_name = "PASSWORD", help_heading = HEADING)]
+    given: Option<String>,
+}
+
+impl Password {
+    pub fn given(&self) -> Option<&str> {
+        self.given.as_deref()
+    }
+
+    /// Returns the password for connections: the argument, or else `from_config`, or else that of the environment.
+    pub fn or(&self, from_config: Option<String>) -> Option<String> {
+        let from_environment = || String::from_utf8(Access::password_of_environment()?).ok();
+        self.given.clone().or(from_config).or_else(from_environment)
+    }
+}
+
+#[derive(Args)]
+pub struct Login {
+    #[command(flatten)]
+    password: Password,
+    /// The ACL user of the nodes [default: BALASCLI_USER, or default]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    user: Option<String>,
+    /// What a URI or the folder of the nodes says. Options replace it, and it replaces the environment.
+    #[arg(skip)]
+    pub defaults: Access,
+    /// The certificates of the folder, for use without `--tls`.
+    #[arg(skip)]
+    pub folder_tls: Option<Tls>,
+    #[command(flatten)]
+    tls: TlsArgs,
+}
+
+impl Login {
+    pub fn auth(&self) -> Result<Auth, Error> {
+        let defaults = self.defaults.clone();
+        let mut access = Access {
+            user: self.user.clone().map(String::into_bytes).or(defaults.user),
+            password: self.password.given().map(Vec::from).or(defaults.password),
+            has_tls: self.tls.tls.then_some(true).or(defaults.has_tls),
+            tls: self.tls.flags(),
+            ..defaults
+        };
+        let has_tls_options = access.tls != TlsFlags::default();
+        access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
+        let tls = if self.folder_tls.is_some() && !has_tls_options {
+            self.folder_tls.clone()
+        } else if access.uses_tls() {
+            Some(access.tls.load().map_err(|error| Error::Usage(error.to_string()))?)
+        } else if has_tls_options {
+            return Err(Error::Usage("the options for TLS need --tls".into()));
+        } else {
+            None
+        };
+        Ok(Auth { user: access.user, password: access.password, ..Auth::new(None, tls) })
+    }
+}
+
+/// How to connect to Sentinels, and to the servers that they monitor.
+#[derive(Args)]
+pub struct SentinelLogin {
+    /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or that of the nodes]
+    #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
+    sentinel_pass: Option<String>,
+    /// The ACL user of the Sentinels [default: default]
+    #[arg(long, value_name = "NAME", help_heading = "Connection")]
+    sentinel_user: Option<String>,
+    // The last field, because the options that follow it would be under its heading for TLS.
+    #[command(flatten)]
+    pub servers: Login,
+}
+
+impl SentinelLogin {
+    pub fn load(&self) -> Result<Logins, Error> {
+        let servers = self.servers.auth()?;
+        let variable = std::env::var("BALASCLI_SENTINEL_AUTH").ok().filter(|text| !text.is_empty());
+        let password =
+            self.sentinel_pass.clone().or(variable).map(String::into_bytes).or(servers.password.clone());
+        let sentinels = Auth { password, ..servers.clone() }.with_user(self.sentinel_user.clone());
+        Ok(Logins { servers, sentinels })
+    }
+}
+
+/// The options have the names and the meaning of those of `redis-cli`.
+#[derive(Args)]
+#[command(next_help_heading = "TLS")]
+struct TlsArgs {
+    /// Connect with TLS [default: BALASCLI_TLS]
+    #[arg(long)]
+    tls: bool,
+    /// The certificates that may sign those of the nodes [default: BALASCLI_CACERT, or those that this system trusts]
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<String>,
+    /// The same, as a directory that was prepared with 'openssl rehash' [default: BALASCLI_CACERTDIR]
+    #[arg(long, value_name = "DIR")]
+    cacertdir: Option<String>,
+    /// Accept every certificate
+    #[arg(long)]
+    insecure: bool,
+    /// The certificate of this client, for nodes that require one [default: BALASCLI_CERT]
+    #[arg(long, value_name = "FILE", requires = "key")]
+    cert: Option<String>,
+    /// The private key of --cert [default: BALASCLI_KEY]
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<String>,
+    /// The cipher suites for TLS 1.2, as a list of OpenSSL
+    #[arg(long, value_name = "LIST")]
+    tls_ciphers: Option<String>,
+    /// The cipher suites for TLS 1.3
+    #[arg(long, value_name = "LIST")]
+    tls_ciphersuites: Option<String>,
+    /// The host name to ask for (SNI), for nodes behind a proxy
+    #[arg(long, value_name = "HOST")]
+    sni: Option<String>,
+}
+
+impl TlsArgs {
+    fn flags(&self) -> TlsFlags {
+        let text = |option: &Option<String>| option.clone().unwrap_or_default();
+        TlsFlags {
+            cacert: text(&self.cacert),
+            cacertdir: text(&self.cacertdir),
+            cert: text(&self.cert),
+            key: text(&self.key),
+            ciphers: text(&self.tls_ciphers),
+            ciphersuites: text(&self.tls_ciphersuites),
+            sni: self.sni.clone(),
+            insecure: self.insecure,
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! What all commands of the tools share: the options for connections, the approval of plans, and the output.
+
+#![forbid(unsafe_code)]
+
+/// Prints a line to stdout. Unlike `println!`, does not panic if stdout is closed, so that the command can still stop
+/// the nodes that it has started.
+#[macro_export]
+macro_rules! print_line {
+    ($($words:tt)*) => {{
+        use std::io::Write;
+        let _ = writeln!(std::io::stdout(), $($words)*);
+    }};
+}
+
+/// Like [`print_line!`], for stderr.
+#[macro_export]
+macro_rules! print_error {
+    ($($words:tt)*) => {{
+        use std::io::Write;
+        let _ = writeln!(std::io::stderr(), "{}", client::secrets::hide(format_args!($($words)*)));
+    }};
+}
+
+pub mod approval;
+pub mod connection;
+pub mod parallel;
+pub mod problems;
+pub mod progress;

@@ -1,0 +1,332 @@
+//! The folder of a local deployment: a cluster, or a master with replicas and Sentinels. It contains a folder for each
+//! node, whose name is the node's port.
+//!
+//! ```text
+//!  DIR/7000/redis.conf   written by `up`, and later only by CONFIG REWRITE. `sentinel.conf` for a Sentinel
+//!          /node.log     the node's log
+//!          /node.pid     the process ID while the node runs
+//!          /output.log   the output of the process since its last start
+//!          /nodes.conf, dump.rdb, appendonlydir/
+//!     /tls/             certificates, if the deployment was created with `--tls`
+//! ```
+
+use crate::certificates::Certificates;
+use crate::conf;
+use client::topology::BUS_PORT_OFFSET;
+use client::{Address, Auth, Tls};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use survey::Error;
+use transport::TlsOptions;
+
+/// What `up` has created in a folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Deployment {
+    Cluster,
+    /// A master with replicas and Sentinels.
+    Sentinel,
+}
+
+/// The words with which messages name a deployment.
+pub struct Words {
+    /// The subcommand of `balas`.
+    pub tool: &'static str,
+    pub noun: &'static str,
+    pub nodes: &'static str,
+    pub no_node: &'static str,
+    pub subject: &'static str,
+    pub object: &'static str,
+    pub pronoun: &'static str,
+    pub it_keeps: &'static str,
+    /// What a folder holds.
+    pub content: &'static str,
+    pub has_its: &'static str,
+}
+
+impl Deployment {
+    #[rustfmt::skip]
+    pub fn words(self) -> Words {
+        match self {
+            Deployment::Cluster => Words {
+                tool: "cluster", noun: "cluster", nodes: "nodes", no_node: "No node of",
+                subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
+                content: "a cluster", has_its: "has its",
+            },
+            Deployment::Sentinel => Words {
+                tool: "sentinel", noun: "deployment", nodes: "servers and Sentinels", no_node: "Nothing in",
+                subject: "they", object: "them", pronoun: "them", it_keeps: "They keep",
+                content: "servers", has_its: "have their",
+            },
+        }
+    }
+}
+
+/// What a node is. In a deployment, servers come before Sentinels.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Role {
+    ClusterNode,
+    /// A master or a replica outside a cluster.
+    Server,
+    Sentinel,
+}
+
+impl Role {
+    fn conf_name(self) -> &'static str {
+        match self {
+            Role::ClusterNode | Role::Server => "redis.conf",
+            Role::Sentinel => "sentinel.conf",
+        }
+    }
+
+    /// Returns all ports on which a node listens whose port for clients is `port`.
+    pub fn ports(self, port: u16) -> Vec<u16> {
+        if self == Role::ClusterNode { vec![port, port + BUS_PORT_OFFSET] } else { vec![port] }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct NodeFolder {
+    pub role: Role,
+    pub port: u16,
+    /// The absolute path.
+    pub path: PathBuf,
+}
+
+impl NodeFolder {
+    pub fn address(&self) -> Address {
+        Address::local(self.port)
+    }
+
+    pub fn conf_path(&self) -> PathBuf {
+        self.path.join(self.role.conf_name())
+    }
+
+    pub fn pid_path(&self) -> PathBuf {
+        self.path.join("node.pid")
+    }
+
+    pub fn log_path(&self) -> PathBuf {
+        self.path.join("node.log")
+    }
+
+    pub fn output_path(&self) -> PathBuf {
+        self.path.join("output.log")
+    }
+
+    /// Returns the value of a directive in the node's configuration file.
+    pub fn setting(&self, name: &str) -> Option<String> {
+        conf::value(&fs::read_to_string(self.conf_path()).ok()?, name)
+    }
+
+    pub fn http_port(&self) -> Option<u16> {
+        self.setting("http-port")?.parse().ok()
+    }
+
+    /// Returns the files that a client needs for TLS, each with the name of its option.
+    pub fn files_for_clients(&self) -> Vec<(&'static str, String)> {
+        let TlsOptions { cert_file, key_file, ca_file, ca_folder, .. } = self.client_files();
+        let mut files = vec![("cacert", ca_file), ("cacertdir", ca_folder)];
+        if !matches!(self.setting("tls-auth-clients").as_deref(), Some("no" | "optional")) {
+            files.extend([("cert", cert_file), ("key", key_file)]);
+        }
+        files.retain(|(_, path)| !path.is_empty());
+        files
+    }
+
+    /// Returns the files with which clients can connect to this node: its own ones.
+    fn client_files(&self) -> TlsOptions {
+        let file = |name| {
+            self.setting(name).map_or(String::new(), |value| {
+                let path = self.path.join(value);
+                path.canonicalize().unwrap_or(path).display().to_string()
+            })
+        };
+        TlsOptions {
+            cert_file: file("tls-cert-file"),
+            key_file: file("tls-key-file"),
+            key_password: self.setting("tls-key-file-pass").unwrap_or_default(),
+            ca_file: file("tls-ca-cert-file"),
+            ca_folder: file("tls-ca-cert-dir"),
+            ..TlsOptions::default()
+        }
+    }
+}
+
+/// A node to create.
+pub struct NewNode {
+    pub role: Role,
+    pub port: u16,
+    /// The text of its configuration file.
+    pub conf: String,
+}
+
+#[derive(Debug)]
+pub struct DeploymentFolder {
+    /// The absolute path, without symbolic links.
+    pub path: PathBuf,
+    /// The nodes in the order of their roles and ports.
+    pub nodes: Vec<NodeFolder>,
+    /// The folders that this process has created. They are removed if `up` fails.
+    created: Vec<PathBuf>,
+}
+
+impl DeploymentFolder {
+    /// Returns the deployment in `path`, or `None` if there is no folder of a node. A deployment of the other kind is
+    /// an error.
+    pub fn find(path: &Path, wanted: Deployment) -> Result<Option<DeploymentFolder>, Error> {
+        let path = match path.canonicalize() {
+            Ok(path) => path,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(Error::file("open", path, error)),
+        };
+        let entries = fs::read_dir(&path).map_err(|error| Error::file("read the folder", &path, error))?;
+        let mut nodes: Vec<NodeFolder> =
+            entries.filter_map(|entry| node_in(entry.ok()?.path(), wanted)).collect();
+        nodes.sort_by_key(|node| (node.role, node.port));
+        if nodes.is_empty() {
+            return Ok(None);
+        }
+        let folder = DeploymentFolder { path, nodes, created: Vec::new() };
+        if folder.deployment() != wanted {
+            let tool = folder.deployment().words().tool;
+            return Err(Error::Usage(format!("{} was made by 'balas {tool} up'", folder.path.display())));
+        }
+        Ok(Some(folder))
+    }
+
+    pub fn deployment(&self) -> Deployment {
+        if self.with_role(Role::Sentinel).next().is_some() {
+            Deployment::Sentinel
+        } else {
+            Deployment::Cluster
+        }
+    }
+
+    /// Like [`DeploymentFolder::find`], but a folder without nodes is an error.
+    pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentFolder, Error> {
+        DeploymentFolder::find(path, wanted)?.ok_or_else(|| {
+            let Words { noun, tool, .. } = wanted.words();
+            Error::Usage(format!("{} holds no {noun} made by 'balas {tool} up'", path.display()))
+        })
+    }
+
+    /// Creates the folders and configuration files of new nodes. After an error, removes them again.
+    pub fn create(path: &Path, nodes: &[NewNode], has_tls: bool) -> Result<DeploymentFolder, Error> {
+        let mut folder = DeploymentFolder { path: path.to_owned(), nodes: Vec::new(), created: Vec::new() };
+        folder.create_nodes(nodes, has_tls).inspect_err(|_| folder.remove_created())?;
+        Ok(folder)
+    }
+
+    fn create_nodes(&mut self, nodes: &[NewNode], has_tls: bool) -> Result<(), Error> {
+        if !self.path.exists() {
+            let create = fs::create_dir_all(&self.path);
+            create.map_err(|error| Error::file("create", &self.path, error))?;
+            self.created.push(self.path.clone());
+        }
+        self.path = self.path.canonicalize().map_err(|error| Error::file("open", &self.path, error))?;
+        let certificates = Certificates::of(&self.path);
+        // The folder exists if the user has removed those of the nodes. Then clients still trust its certificates.
+        if has_tls && !certificates.path().exists() {
+            self.created.push(certificates.path().to_owned());
+            certificates.create()?;
+        }
+        for &NewNode { role, port, ref conf } in nodes {
+            let node = NodeFolder { role, port, path: self.path.join(port.to_string()) };
+            // This fails if the folder exists, because it may contain data.
+            fs::create_dir(&node.path).map_err(|error| Error::file("create", &node.path, error))?;
+            self.created.push(node.path.clone());
+            write_private(&node.conf_path(), conf)
+                .map_err(|error| Error::file("write", node.conf_path(), error))?;
+            self.nodes.push(node);
+        }
+        Ok(())
+    }
+
+    /// Removes the folders that this process has created.
+    pub fn remove_created(&mut self) {
+        for path in self.created.drain(..).rev() {
+            let is_inside = path != self.path;
+            // Errors are ignored: the command has already failed with another error.
+            let _ = if is_inside { fs::remove_dir_all(&path) } else { fs::remove_dir(&path) };
+        }
+    }
+
+    pub fn is_new(&self) -> bool {
+        !self.created.is_empty()
+    }
+
+    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &NodeFolder> {
+        self.nodes.iter().filter(move |node| node.role == role)
+    }
+
+    pub fn addresses(&self) -> Vec<Address> {
+        self.nodes.iter().map(NodeFolder::address).collect()
+    }
+
+    /// Whether clients can only connect with TLS.
+    pub fn has_tls(&self) -> bool {
+        self.nodes[0].setting("port").as_deref() == Some("0")
+    }
+
+    /// Returns the TLS configuration for connections to the nodes, or `None` if they do not need it.
+    pub fn tls(&self) -> Result<Option<Tls>, Error> {
+        if !self.has_tls() {
+            return Ok(None);
+        }
+        let tls = Tls::load(&self.nodes[0].client_files());
+        tls.map(Some).map_err(|error| Error::Usage(error.to_string()))
+    }
+
+    /// Returns the command with which the user connects to a node.
+    pub fn cli_command(&self, node: &NodeFolder, auth: &Auth) -> String {
+        let cluster = if node.role == Role::ClusterNode { "-c " } else { "" };
+        let mut options = format!("balas cli {cluster}-p {}", node.port);
+        if self.has_tls() {
+            options.push_str(" --tls");
+            for (name, path) in node.files_for_clients() {
+                options.push_str(&format!(" --{name} {}", shell_word(&path)));
+            }
+        }
+        options + if auth.password.is_some() { " -a PASSWORD" } else { "" }
+    }
+
+    /// Returns the URL of a node, with the password.
+    pub fn url(&self, node: &NodeFolder) -> String {
+        let scheme = if self.has_tls() { "rediss" } else { "redis" };
+        let login =
+            self.password().map(|password| format!(":{}@", utf8_percent_encode(&password, NON_ALPHANUMERIC)));
+        format!("{scheme}://{}{}", login.unwrap_or_default(), node.address())
+    }
+
+    pub fn password(&self) -> Option<String> {
+        // After a rotation, the file of a Sentinel still has its first `requirepass`.
+        let mut servers = self.nodes.iter().filter(|node| node.role != Role::Sentinel);
+        servers.find_map(|node| node.setting("requirepass"))
+    }
+}
+
+/// Returns the node whose folder is `path`, or `None` if this is not the folder of a node.
+fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeFolder> {
+    let port = path.file_name()?.to_str()?.parse().ok()?;
+    let server = match deployment {
+        Deployment::Cluster => Role::ClusterNode,
+        Deployment::Sentinel => Role::Server,
+    };
+    let role = [server, Role::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
+    Some(NodeFolder { role, port, path })
+}
+
+/// Returns a word for the command line of a shell, in quotes if necessary.
+fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
+    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+/// Creates a file that only the user can read, because it can contain a password.
+fn write_private(path: &Path, text: &str) -> io::Result<()> {
+    use std::io::Write;
+    use std::os::unix::fs::OpenOptionsExt;
+    fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(text.as_bytes())
+}

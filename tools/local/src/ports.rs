@@ -1,0 +1,39 @@
+//! Chooses free ports for a temporary cluster.
+
+use crate::folder::Role;
+use crate::process;
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
+use survey::Error;
+
+/// These ports and their bus ports do not overlap, and lie below those that Linux gives to outgoing connections.
+const CANDIDATES: Range<u16> = 10_000..20_000;
+
+/// Free ports that no other `balas cluster run` chooses while this value exists.
+pub struct ReservedPorts {
+    pub ports: Vec<u16>,
+    /// An abstract Unix socket for each port. Like ports, they belong to the network namespace, and leave no files.
+    /// `tests/src/ports.rs` takes the same locks.
+    _locks: Vec<UnixListener>,
+}
+
+impl ReservedPorts {
+    pub fn choose(count: u16) -> Result<ReservedPorts, Error> {
+        let mut candidates: Vec<u16> = CANDIDATES.collect();
+        candidates.rotate_left(fastrand::Rng::with_seed(std::process::id().into()).usize(..CANDIDATES.len()));
+        let free = candidates.into_iter().filter_map(|port| Some((port, reserve(port)?)));
+        let (ports, locks): (Vec<u16>, Vec<UnixListener>) = free.take(count.into()).unzip();
+        if ports.len() < count.into() {
+            return Err(Error::Usage(format!("there are free ports for only {} nodes", ports.len())));
+        }
+        Ok(ReservedPorts { ports, _locks: locks })
+    }
+}
+
+fn reserve(port: u16) -> Option<UnixListener> {
+    let name = SocketAddr::from_abstract_name(format!("balas-port-{port}")).ok()?;
+    let lock = UnixListener::bind_addr(&name).ok()?;
+    let is_free = |port| process::check_port_free(port).is_ok();
+    Role::ClusterNode.ports(port).into_iter().all(is_free).then_some(lock)
+}

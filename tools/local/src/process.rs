@@ -1,0 +1,297 @@
+//! Starts and stops the processes of nodes.
+
+use crate::folder::{NodeFolder, Role};
+use client::{Auth, Client, ClientError};
+use common::print_error;
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::{Signal, kill as send_signal};
+use nix::unistd::Pid;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{Read, Seek, SeekFrom};
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use survey::clock::{Stopwatch, pause_since, wait_for};
+use survey::{Error, Interrupt};
+
+/// The maximum time from the start of a node to its first reply, not including the time to load its data.
+const START_TIMEOUT_MS: u64 = 30_000;
+
+/// The maximum time for a node to save its data and stop. Then it is killed.
+const STOP_TIMEOUT_MS: u64 = 60_000;
+
+/// The log line of a node that could not stop after SIGTERM.
+const SHUTDOWN_ERROR: &str = "Errors trying to shut down the server";
+
+/// The maximum number of lines of a node's output in an error.
+const OUTPUT_LINES_MAX: usize = 15;
+
+/// The command that starts a node: `balas server <conf> …` or `balas sentinel <conf> …` with this binary, or
+/// `<path> <conf> …` with another one.
+pub struct Launcher {
+    program: PathBuf,
+    role: Option<&'static str>,
+    /// This binary, if nodes are started through [`exec_tied_to`].
+    tie: Option<PathBuf>,
+}
+
+/// A node that this process has started.
+pub struct Started {
+    pub node: NodeFolder,
+    child: Child,
+    /// The size of the node's log before the start.
+    log_start: u64,
+}
+
+impl Launcher {
+    /// Returns the command for nodes with this role. `program` is the other binary.
+    pub fn new(role: Role, program: Option<&Path>) -> Result<Launcher, Error> {
+        let Some(path) = program else {
+            let word = if role == Role::Sentinel { "sentinel" } else { "server" };
+            return Ok(Launcher { program: this_program()?, role: Some(word), tie: None });
+        };
+        // The path must be absolute, because each node is started in its own folder. Symbolic links are not
+        // resolved, because a server can depend on the name with which it is called.
+        let program = std::path::absolute(path).and_then(|program| program.metadata().map(|_| program));
+        Ok(Launcher {
+            program: program.map_err(|error| Error::file("start", path, error))?,
+            role: None,
+            tie: None,
+        })
+    }
+
+    /// Lets the kernel kill each node when the thread that has started it ends, however that happens.
+    pub fn tied_to_this_thread(self) -> Result<Launcher, Error> {
+        Ok(Launcher { tie: Some(this_program()?), ..self })
+    }
+
+    fn command(&self) -> Command {
+        let Some(tie) = &self.tie else { return Command::new(&self.program) };
+        let mut command = Command::new(tie);
+        command.args(["cluster", "tied-node", &std::process::id().to_string(), "--"]).arg(&self.program);
+        command
+    }
+
+    /// Starts a node in its folder. The node gets its own process group, so that Ctrl-C does not send it a signal.
+    pub fn start(&self, node: &NodeFolder) -> Result<Started, Error> {
+        let output = File::create(node.output_path())
+            .map_err(|error| Error::file("write", node.output_path(), error))?;
+        let errors = output.try_clone().map_err(|error| Error::file("open", node.output_path(), error))?;
+        let log_start = log_len(node);
+        // `cluster::dashboard` opens this port later, so that the node starts even if it is taken.
+        let closes_http_port = node.role == Role::ClusterNode && node.http_port().is_some();
+        let child = self
+            .command()
+            .args(self.role)
+            .arg(node.conf_path())
+            // Override the paths in redis.conf. They can be wrong if the folder was moved or copied.
+            .arg("--dir")
+            .arg(&node.path)
+            .arg("--pidfile")
+            .arg(node.pid_path())
+            .args(if closes_http_port { &["--http-port", "0"][..] } else { &[] })
+            .current_dir(&node.path)
+            .stdin(Stdio::null())
+            .stdout(output)
+            .stderr(errors)
+            .process_group(0)
+            .spawn()
+            .map_err(|error| Error::file("start", &self.program, error))?;
+        // Some servers write this file themselves, but only when they are ready.
+        fs::write(node.pid_path(), format!("{}\n", child.id()))
+            .map_err(|error| Error::file("write", node.pid_path(), error))
+            .map(|()| Started { node: node.clone(), child, log_start })
+    }
+}
+
+pub fn this_program() -> Result<PathBuf, Error> {
+    std::env::current_exe().map_err(|error| Error::file("find", "this program", error))
+}
+
+/// Replaces this process with `command`, which is killed when the process `parent` ends. Returns only after an error.
+pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
+    let (program, args) = command.split_first().expect("the command is required");
+    if let Err(error) = set_pdeathsig(Signal::SIGKILL) {
+        return Error::file("start", program, error.into());
+    }
+    // No signal comes if the parent has ended already.
+    if Pid::parent().as_raw() != parent {
+        return Error::Usage(format!("process {parent} is not the parent"));
+    }
+    Error::file("start", program, Command::new(program).args(args).exec())
+}
+
+impl Started {
+    /// Waits until the node replies to PING. The time to load its data is not limited.
+    pub fn wait_ready(&mut self, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
+        let address = self.node.address();
+        let start = Stopwatch::start();
+        let mut watch = start;
+        loop {
+            if !self.is_running() {
+                return Err(Error::DidNotStart { port: self.node.port, output: self.output() });
+            }
+            match Client::connect(&address, auth).and_then(|mut client| client.call(&["PING"])) {
+                Ok(_) => return Ok(()),
+                Err(error) if error.code() == "LOADING" => watch = Stopwatch::start(),
+                Err(error @ ClientError::Reply(_)) => return Err(error.at(&address).into()),
+                Err(_) if watch.elapsed_ms() < START_TIMEOUT_MS => {}
+                Err(error) => return Err(error.at(&address).into()),
+            }
+            pause_since(start, interrupt)?;
+        }
+    }
+
+    /// Whether the process still runs. If it has ended, this also removes the zombie process.
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Kills the process, and waits until it has ended.
+    pub fn kill(&mut self) {
+        // This fails only if it has ended already.
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+
+    /// Returns the last lines of the process' output and log since its start.
+    fn output(&self) -> String {
+        let output = read_from(&self.node.output_path(), 0);
+        let log = read_from(&self.node.log_path(), self.log_start);
+        let all = format!("{output}\n{log}");
+        let lines: Vec<&str> = all.lines().filter(|line| !line.trim().is_empty()).collect();
+        lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..].join("\n")
+    }
+}
+
+pub fn read_from(path: &Path, offset: u64) -> String {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|mut file| {
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_to_end(&mut bytes)
+    });
+    // A missing file counts as empty.
+    read.map_or(String::new(), |_| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the process ID of a node, if it runs.
+///
+/// After a crash, the PID file remains, and another process can get the same ID. So the ID is valid only if the working
+/// directory of the process is the node's folder.
+pub fn pid_of(node: &NodeFolder) -> Option<Pid> {
+    let pid: i32 = fs::read_to_string(node.pid_path()).ok()?.trim().parse().ok()?;
+    // 0 and negative numbers stand for groups of processes.
+    let pid = Some(pid).filter(|&pid| pid > 0).map(Pid::from_raw)?;
+    let proc = PathBuf::from(format!("/proc/{pid}"));
+    let is_running = if Path::new("/proc/self").exists() {
+        // This fails for a zombie process.
+        fs::read_link(proc.join("cwd")).is_ok_and(|dir| dir == node.path)
+    } else {
+        send_signal(pid, None).is_ok()
+    };
+    is_running.then_some(pid)
+}
+
+/// Kills a node with SIGKILL, so that it cannot save its data.
+pub fn kill(node: &NodeFolder) -> Result<(), Error> {
+    signal(node, Signal::SIGKILL)
+}
+
+pub fn signal(node: &NodeFolder, signal: Signal) -> Result<(), Error> {
+    let pid = pid_of(node).ok_or_else(|| Error::refused(&node.address(), "is not running"))?;
+    send_signal(pid, signal)
+        .map_err(|error| Error::file(&format!("send {signal} to the process in"), &node.path, error.into()))
+}
+
+/// Whether SIGSTOP has stopped all threads of a process.
+pub fn is_paused(pid: Pid) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    threads.flatten().all(|thread| read_from(&thread.path().join("status"), 0).contains("\nState:\tT"))
+}
+
+/// Sends SIGTERM to all nodes and waits until they have stopped. Kills them if the user interrupts the command again,
+/// or after a timeout. Returns the number of nodes that were running.
+///
+/// Sentinels are stopped before the other nodes, because they would replace a stopped master.
+pub fn stop_all(nodes: &[NodeFolder], interrupt: &Interrupt) -> Result<usize, Error> {
+    let (sentinels, servers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.role == Role::Sentinel);
+    Ok(stop_together(&sentinels, interrupt)? + stop_together(&servers, interrupt)?)
+}
+
+fn stop_together(nodes: &[&NodeFolder], interrupt: &Interrupt) -> Result<usize, Error> {
+    let running = |&folder| Some(StoppingNode { folder, pid: pid_of(folder)?, log_start: 0 });
+    let mut stopping: Vec<StoppingNode<'_>> = nodes.iter().filter_map(running).collect();
+    for node in &mut stopping {
+        node.send_sigterm()?;
+    }
+    let earlier_interrupts = interrupt.count();
+    let waited = wait_for("the nodes to stop", STOP_TIMEOUT_MS, &Interrupt::default(), || {
+        let mut running = 0;
+        for node in stopping.iter_mut().filter(|node| !node.has_stopped()) {
+            running += 1;
+            if node.has_failed_to_stop() {
+                node.send_sigterm()?;
+            }
+        }
+        Ok((running == 0 || interrupt.count() > earlier_interrupts).then_some(()))
+    });
+    for node in stopping.iter().filter(|node| !node.has_stopped()) {
+        print_error!("balas: the node on port {} has not stopped: killing it", node.folder.port);
+        // This fails only if the node has stopped in the meantime.
+        let _ = send_signal(node.pid, Signal::SIGKILL);
+    }
+    for node in &stopping {
+        // Most servers have already removed this file.
+        let _ = fs::remove_file(node.folder.pid_path());
+    }
+    match waited {
+        Ok(()) | Err(Error::TimedOut { .. }) => Ok(stopping.len()),
+        Err(error) => Err(error),
+    }
+}
+
+/// A running node that [`stop_all`] stops.
+struct StoppingNode<'a> {
+    folder: &'a NodeFolder,
+    pid: Pid,
+    /// The size of the node's log before the last SIGTERM.
+    log_start: u64,
+}
+
+impl StoppingNode<'_> {
+    fn send_sigterm(&mut self) -> Result<(), Error> {
+        self.log_start = log_len(self.folder);
+        match send_signal(self.pid, Signal::SIGTERM) {
+            // An error is expected if the node has stopped in the meantime.
+            Err(error) if !self.has_stopped() => {
+                Err(Error::file("stop the process in", &self.folder.path, error.into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A server removes its PID file before it exits, and has its ports until its last thread has ended.
+    fn has_stopped(&self) -> bool {
+        let proc = PathBuf::from(format!("/proc/{}", self.pid));
+        let Ok(status) = fs::read_to_string(proc.join("status")) else {
+            return pid_of(self.folder) != Some(self.pid);
+        };
+        let is_another = fs::read_link(proc.join("cwd")).is_ok_and(|dir| dir != self.folder.path);
+        is_another || status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+    }
+
+    /// Whether the node has ignored the last SIGTERM. Redis does this while it writes its first AOF, and logs an error.
+    fn has_failed_to_stop(&self) -> bool {
+        read_from(&self.folder.log_path(), self.log_start).contains(SHUTDOWN_ERROR)
+    }
+}
+
+pub fn log_len(node: &NodeFolder) -> u64 {
+    fs::metadata(node.log_path()).map_or(0, |log| log.len())
+}
+
+/// Returns an error if another process listens on this port.
+pub fn check_port_free(port: u16) -> Result<(), Error> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop).map_err(|_| Error::PortTaken(port))
+}

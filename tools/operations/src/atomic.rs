@@ -1,0 +1,469 @@
+//! Moves slots with CLUSTER MIGRATESLOTS: one migration for each pair of nodes, and several at once.
+//!
+//! The nodes do the work, and leave nothing to repair if it fails. This module starts the migrations, and finds out how
+//! each has ended:
+//!
+//! | after the source has ended it | outcome |
+//! |---|---|
+//! | the target owns the slots | they have moved |
+//! | a node is gone, or has been replaced | an error after which [`super::job`] tries again |
+//! | the target has not accepted the source, or its commands | the slots move key by key, with the user's login |
+//! | anything else | [`Error::Migration`] |
+
+use crate::cluster::{Cluster, Member};
+use crate::event::{Event, Observer};
+use crate::mover::{GOSSIP_TIMEOUT_MS, Move, Mover};
+use crate::{keys, steady};
+use client::topology::{Node, SlotRange};
+use client::{Address, Info};
+use survey::clock::{Stopwatch, pause, wait_until_solved};
+use survey::migration::{Entry, Progress};
+use survey::{Error, Interrupt};
+
+/// The most migrations in which a node takes part at once.
+const PER_NODE_MAX: usize = 4;
+/// The pause between two polls is this part of the time since a migration has begun, within [`PAUSE_MS`].
+const PAUSE_DIVISOR: u64 = 25;
+const PAUSE_MS: (u64, u64) = (2, 100);
+/// The time between two looks at the progress.
+const PROGRESS_MS: u64 = 250;
+/// The time for a target to notice that its source has ended a migration.
+const TARGET_TIMEOUT_MS: u64 = 5000;
+const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not pass on to the target. It does not redirect \
+                              MSETEX either, so clients must load the new owners of the slots by themselves";
+
+/// Whether both nodes have atomic migration, it is safe, and the user may watch it.
+pub fn is_available(cluster: &mut Cluster, step: &Move, observer: Observer<'_>) -> Result<bool, Error> {
+    for member in [step.source, step.target] {
+        match cluster.members[member].migrations() {
+            Ok(_) => {}
+            Err(Error::Node(error)) if error.cause.code() == "ERR" => return Ok(false),
+            Err(Error::Node(error)) if error.cause.code() == "NOPERM" => {
+                observer(key_by_key(cluster, step, &error.to_string()));
+                return Ok(false);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if has_valkey_and_databases(cluster, step)? {
+        observer(key_by_key(cluster, step, "Valkey can lose writes if other databases than 0 have keys"));
+        return Ok(false);
+    }
+    if loses_msetex(&mut cluster.members[step.source])? {
+        observer(key_by_key(cluster, step, MSETEX_WARNING));
+        return Ok(false);
+    }
+    Ok(true)
+}
+
+/// Whether a source is Valkey, and has run MSETEX. Valkey 9.1.0 takes that for a command without a slot.
+fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
+    let info = Info::parse(&source.request(&["INFO", "server", "commandstats"])?.text());
+    Ok(info.text("balas_version").is_empty() && !info.text("cmdstat_msetex").is_empty())
+}
+
+/// With several databases, an atomic migration makes Valkey 9.1 and its replicas lose writes, also to slots that stay.
+fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, Error> {
+    let (mut has_valkey, mut has_databases) = (false, false);
+    for member in cluster.pair(step.source, step.target) {
+        let info = Info::parse(&member.request(&["INFO", "server"])?.text());
+        has_valkey |= info.text("balas_version").is_empty();
+        has_databases |= keys::databases(member)?.iter().any(|&db| db != 0);
+    }
+    Ok(has_valkey && has_databases)
+}
+
+fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
+    let (from, to) = (&cluster.node(step.source).address, &cluster.node(step.target).address);
+    Event::Notice(format!(
+        "The slots of {from} move to {to} key by key, because they cannot move atomically: {reason}"
+    ))
+}
+
+/// Carries out the moves, and returns those that must be done key by key. After an error, no further migration begins.
+/// The first signal cancels the migrations and waits for their end, and the second one does not wait.
+pub fn run(cluster: &mut Cluster, mut waiting: Vec<Move>, mover: &mut Mover<'_>) -> Result<Vec<Move>, Error> {
+    let mut running: Vec<Migration> = Vec::new();
+    let (mut refused, mut errors) = (Vec::new(), Errors::default());
+    loop {
+        while errors.first.is_none()
+            && mover.interrupt.count() == 0
+            && let Some(next) = waiting.iter().position(|step| may_begin(step, &running))
+        {
+            let step = waiting.remove(next);
+            match begin(cluster, &step, mover) {
+                Ok(Ok(name)) => running.push(Migration::new(step, name)),
+                Ok(Err(reason)) => {
+                    (mover.observer)(key_by_key(cluster, &step, &reason));
+                    refused.push(step);
+                }
+                Err(error) => errors.add(error),
+            }
+        }
+        let Some(newest) = running.last() else { break };
+        let pause_ms = (newest.watch.elapsed_ms() / PAUSE_DIVISOR).clamp(PAUSE_MS.0, PAUSE_MS.1);
+        pause(pause_ms, &Interrupt::default())?;
+        let signals = mover.interrupt.count();
+        for mut migration in std::mem::take(&mut running) {
+            match migration.poll_unless_lost(cluster, &mut errors, mover) {
+                Some(Outcome::Running) => running.push(migration),
+                Some(Outcome::Refused(reason)) => {
+                    (mover.observer)(key_by_key(cluster, &migration.step, &reason));
+                    refused.push(migration.step);
+                }
+                Some(Outcome::Moved) | None => {}
+            }
+        }
+        if signals > 1 {
+            break;
+        }
+    }
+    mover.interrupt.check()?;
+    errors.first.map_or(Ok(refused), Err)
+}
+
+/// A target raises its config epoch. If it is a source at the same time, it claims the slots that it is giving away with
+/// that epoch. So a node is never both.
+fn may_begin(step: &Move, running: &[Migration]) -> bool {
+    let exports = |member| running.iter().filter(|other| other.step.source == member).count();
+    let imports = |member| running.iter().filter(|other| other.step.target == member).count();
+    imports(step.source) + exports(step.target) == 0
+        && exports(step.source).max(imports(step.target)) < PER_NODE_MAX
+}
+
+#[derive(Default)]
+struct Errors {
+    first: Option<Error>,
+    /// The nodes whose connections cannot be used any more.
+    lost: Vec<Address>,
+}
+
+impl Errors {
+    fn add(&mut self, error: Error) {
+        if let Error::Node(failure) = &error
+            && !error.is_reply()
+        {
+            self.lost.push(failure.address.clone());
+        }
+        self.first.get_or_insert(error);
+    }
+
+    fn has_lost(&self, node: &Node) -> bool {
+        self.lost.contains(&node.address)
+    }
+}
+
+/// A migration that the source has accepted.
+struct Accepted {
+    name: String,
+    /// The [`denials`] of the target before it.
+    denials: u64,
+}
+
+/// Starts a migration. The inner error is the reason why the slots must move key by key.
+fn begin(cluster: &mut Cluster, step: &Move, mover: &Mover<'_>) -> Result<Result<Accepted, String>, Error> {
+    mover.wait_acquainted(cluster, step.source, step.target)?;
+    let [source, target] = cluster.pair(step.source, step.target);
+    wait_ready(source, target, &step.slots, mover.interrupt)?;
+    // Only MIGRATE notices that a key exists on both nodes.
+    if keys::count(target, &step.slots)?.iter().any(|&keys| keys > 0) {
+        return Ok(Err(format!("{} has keys of these slots", target.node.address)));
+    }
+    let (earlier, denials) = (source.migrations()?, denials(target)?);
+    let ranges = SlotRange::join(step.slots.iter().copied());
+    let mut command = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(String::from).to_vec();
+    command.extend(ranges.iter().flat_map(|range| [range.first.to_string(), range.last.to_string()]));
+    command.extend(["NODE".to_owned(), target.node.id.clone()]);
+    match source.client.request(&command) {
+        Err(error) if matches!(error.cause.code(), "ERR" | "NOPERM") => return Ok(Err(error.to_string())),
+        reply => drop(reply?),
+    }
+    let is_new = |entry: &Entry| {
+        entry.is_export && entry.slots == ranges && earlier.iter().all(|old| old.name != entry.name)
+    };
+    // If the source does not list it, it has ended already, and the target knows the outcome.
+    let name = migrations_of_source(source)?.into_iter().find(is_new).map(|entry| entry.name);
+    Ok(Ok(Accepted { name: name.unwrap_or_default(), denials }))
+}
+
+/// Waits until the target knows the owner of the slots, and no earlier migration has any of them.
+fn wait_ready(
+    source: &mut Member,
+    target: &mut Member,
+    slots: &[u16],
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    let overlaps = |entry: &Entry| {
+        entry.is_running()
+            && entry
+                .slots
+                .iter()
+                .flat_map(|range| range.slots())
+                .any(|slot| slots.binary_search(&slot).is_ok())
+    };
+    let mut obstacle = || {
+        for member in [&mut *source, &mut *target] {
+            if member.migrations()?.iter().any(overlaps) {
+                return Ok(Some(format!("{} has another migration of these slots", member.node.address)));
+            }
+            member.refresh()?;
+        }
+        if !owns_all(&source.node, slots) {
+            return Err(Error::refused(&source.node.address, "has lost slots that it was to give away"));
+        }
+        let is_known = target.view.by_id(&source.node.id).is_some_and(|line| owns_all(line, slots));
+        Ok((!is_known).then(|| format!("{} does not know the owner of the slots", target.node.address)))
+    };
+    wait_until_solved(
+        "the start of a migration",
+        GOSSIP_TIMEOUT_MS,
+        PAUSE_MS.1,
+        interrupt,
+        || match obstacle() {
+            Ok(Some(obstacle)) => Err(obstacle),
+            other => Ok(other.map(drop)),
+        },
+    )?
+}
+
+fn owns_all(node: &Node, slots: &[u16]) -> bool {
+    node.is_master() && slots.iter().all(|&slot| node.owns(slot))
+}
+
+/// Returns how many commands the ACL rules of a node have refused.
+fn denials(member: &mut Member) -> Result<u64, Error> {
+    let info = Info::parse(&member.request(&["INFO", "stats"])?.text());
+    let counters = ["acl_access_denied_cmd", "acl_access_denied_key", "acl_access_denied_db"];
+    Ok(counters.into_iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add))
+}
+
+/// A source that has given away its last slot can become a replica. It then loads a dataset, and forgets its migrations.
+fn migrations_of_source(source: &mut Member) -> Result<Vec<Entry>, Error> {
+    match source.migrations() {
+        Err(Error::Node(error)) if matches!(error.cause.code(), "LOADING" | "MASTERDOWN") => Ok(Vec::new()),
+        entries => entries,
+    }
+}
+
+enum Outcome {
+    Running,
+    Moved,
+    /// The slots must move key by key, for this reason.
+    Refused(String),
+}
+
+struct Migration {
+    step: Move,
+    accepted: Accepted,
+    watch: Stopwatch,
+    /// The keys that the observer has heard of.
+    reported_keys: u64,
+    progress_due_ms: u64,
+    hand_over_began_ms: Option<u64>,
+    ended_on_source_ms: Option<u64>,
+}
+
+impl Migration {
+    fn new(step: Move, accepted: Accepted) -> Migration {
+        Migration {
+            step,
+            accepted,
+            watch: Stopwatch::start(),
+            reported_keys: 0,
+            progress_due_ms: PROGRESS_MS,
+            hand_over_began_ms: None,
+            ended_on_source_ms: None,
+        }
+    }
+
+    /// Returns `None` after an error, also one that another migration has had with the same node. The migration is then
+    /// cancelled, if that is possible.
+    fn poll_unless_lost(
+        &mut self,
+        cluster: &mut Cluster,
+        errors: &mut Errors,
+        mover: &mut Mover<'_>,
+    ) -> Option<Outcome> {
+        let [source, target] = cluster.pair(self.step.source, self.step.target);
+        if !errors.has_lost(&source.node) && !errors.has_lost(&target.node) {
+            match self.poll(source, target, mover) {
+                Ok(outcome) => return Some(outcome),
+                Err(error) => errors.add(error),
+            }
+        }
+        if !errors.has_lost(&source.node) {
+            self.cancel(source).unwrap_or_else(|error| errors.add(error));
+        }
+        None
+    }
+
+    fn poll(
+        &mut self,
+        source: &mut Member,
+        target: &mut Member,
+        mover: &mut Mover<'_>,
+    ) -> Result<Outcome, Error> {
+        if mover.interrupt.count() > 0 {
+            self.cancel(source)?;
+        }
+        let export = self.own(migrations_of_source(source)?);
+        let Some(export) = export.as_ref().filter(|export| export.is_running()) else {
+            return self.conclude(source, target, export, mover.observer);
+        };
+        let now_ms = self.watch.elapsed_ms();
+        if export.is_handing_over()
+            && now_ms - *self.hand_over_began_ms.get_or_insert(now_ms) >= steady::PATIENCE_MS
+        {
+            let waited_for =
+                format!("{} to hand its slots over to {}", source.node.address, target.node.address);
+            return Err(Error::TimedOut { waited_for, waited_s: steady::PATIENCE_MS / 1000 });
+        }
+        if now_ms >= self.progress_due_ms {
+            match self.sent_keys(source, target) {
+                Ok(keys) => self.report_keys(keys, mover.observer),
+                // The next poll tells whether this matters.
+                Err(error) if error.is_reply() => {}
+                Err(error) => return Err(error),
+            }
+            self.progress_due_ms = self.watch.elapsed_ms() + PROGRESS_MS;
+        }
+        Ok(Outcome::Running)
+    }
+
+    fn own(&self, entries: Vec<Entry>) -> Option<Entry> {
+        entries.into_iter().find(|entry| entry.name == self.accepted.name)
+    }
+
+    /// Cancels all exports of the source, if this one is running. Does nothing during a hand-over: Valkey would accept
+    /// writes again, and lose them when the target takes the slots.
+    fn cancel(&self, source: &mut Member) -> Result<(), Error> {
+        let entries = migrations_of_source(source)?;
+        if !entries.iter().any(Entry::is_handing_over)
+            && self.own(entries).is_some_and(|own| own.is_running())
+        {
+            // An error reply means that it has just ended, or that the user may only wait for its end.
+            source.pipeline([["CLUSTER", "CANCELSLOTMIGRATIONS"]])?;
+        }
+        Ok(())
+    }
+
+    /// Returns the progress. Fails if the cluster has given up the target, for which the source could wait a minute.
+    fn sent_keys(&self, source: &mut Member, target: &mut Member) -> Result<u64, Error> {
+        source.refresh()?;
+        require_master(source, target)?;
+        // The source also counts the keys that are still on their way.
+        for member in [&mut *target, &mut *source] {
+            let info = Info::parse(&member.request(&["INFO", "migration"])?.text());
+            if info.number("slot_migrations_running").is_some() {
+                let own = Progress::parse_all(&info).into_iter().find(|line| line.name == self.accepted.name);
+                return Ok(own.map_or(0, |line| line.keys));
+            }
+        }
+        // Valkey shows the keys that it imports only in COUNTKEYSINSLOT.
+        let counts = keys::count_in_databases(target, &keys::databases(source)?, &self.step.slots)?;
+        Ok(counts.into_iter().fold(0, u64::saturating_add))
+    }
+
+    fn report_keys(&mut self, keys: u64, observer: Observer<'_>) {
+        let keys = keys.clamp(self.reported_keys, self.step.key_count());
+        observer(Event::KeysMoved((keys - self.reported_keys) as usize));
+        self.reported_keys = keys;
+    }
+
+    /// Finds out how the migration has ended. `export` is what the source says about it.
+    fn conclude(
+        &mut self,
+        source: &mut Member,
+        target: &mut Member,
+        export: Option<Entry>,
+        observer: Observer<'_>,
+    ) -> Result<Outcome, Error> {
+        let import = self.own(target.migrations()?);
+        target.refresh()?;
+        if owns_all(&target.node, &self.step.slots) {
+            self.report_success(source, target, export, observer)?;
+            return Ok(Outcome::Moved);
+        }
+        let now_ms = self.watch.elapsed_ms();
+        source.refresh()?;
+        require_master(source, target)?;
+        require_master(target, source)?;
+        if import.as_ref().is_some_and(Entry::is_running)
+            && now_ms - *self.ended_on_source_ms.get_or_insert(now_ms) < TARGET_TIMEOUT_MS
+        {
+            return Ok(Outcome::Running);
+        }
+        let is_owner =
+            target.view.by_id(&source.node.id).is_some_and(|line| owns_all(line, &self.step.slots));
+        let Some(export) = export.filter(|export| is_owner && export.state != "success") else {
+            return Err(Error::refused(&source.node.address, "has lost its migration or its slots"));
+        };
+        self.explain_failure(source, target, export, import)
+    }
+
+    fn report_success(
+        &mut self,
+        source: &mut Member,
+        target: &Member,
+        export: Option<Entry>,
+        observer: Observer<'_>,
+    ) -> Result<(), Error> {
+        self.report_keys(self.step.key_count(), observer);
+        let (from, to) = (&source.node.address, &target.node.address);
+        for (&slot, &keys) in self.step.slots.iter().zip(&self.step.keys) {
+            observer(Event::SlotMoved { slot, keys, source: from, target: to });
+        }
+        if let Some(Entry { state, message, .. }) = export.filter(|export| export.state != "success") {
+            observer(Event::Notice(format!(
+                "{to} has taken the slots after {from} had ended the migration, so their last writes may be lost: {state} {message}"
+            )));
+        }
+        if loses_msetex(source)? {
+            observer(Event::Notice(format!(
+                "Writes to {} may be lost: {MSETEX_WARNING}",
+                source.node.address
+            )));
+        }
+        source.refresh().or_else(|error| if error.is_reply() { Ok(()) } else { Err(error) })
+    }
+
+    /// Requires: both nodes have their roles and slots as before the migration.
+    fn explain_failure(
+        &self,
+        source: &Member,
+        target: &mut Member,
+        export: Entry,
+        import: Option<Entry>,
+    ) -> Result<Outcome, Error> {
+        let (from, to) = (source.node.address.clone(), target.node.address.clone());
+        let (witness, reason) = match import {
+            _ if export.state == "cancelled" => {
+                (from.clone(), "CLUSTER CANCELSLOTMIGRATIONS has ended it".to_owned())
+            }
+            None => return Ok(Outcome::Refused(export.message)),
+            // Other clients can have been denied meanwhile, and MIGRATE would make a full target evict its keys.
+            Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
+                return Ok(Outcome::Refused(format!(
+                    "the ACL rules of {to} refuse the commands of masteruser"
+                )));
+            }
+            // The node that has not caused the failure sees only that the connection has ended.
+            Some(import) if import.message.is_empty() || import.message.starts_with("Connection lost") => {
+                (from.clone(), export.message)
+            }
+            Some(import) => (to.clone(), import.message),
+        };
+        Err(Error::Migration { from, to, witness, reason })
+    }
+}
+
+/// Fails if `subject` has failed or is no master, according to itself or to `observer`.
+fn require_master(observer: &Member, subject: &Member) -> Result<(), Error> {
+    let reason = match observer.view.by_id(&subject.node.id) {
+        None => "has been forgotten",
+        Some(line) if line.is("fail") => "has failed",
+        Some(line) if !line.is_master() || !subject.node.is_master() => "has become a replica",
+        Some(_) => return Ok(()),
+    };
+    Err(Error::refused(&subject.node.address, format!("{reason} during the migration")))
+}

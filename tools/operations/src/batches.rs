@@ -1,0 +1,156 @@
+//! Moves slots from one master to another key by key, in batches.
+//!
+//! ```text
+//!  IMPORTING ──▶ MIGRATING ──▶ keys ──▶ NODE ──▶ the target's replicas know ──▶ NODE ──▶ NODE
+//!  target        source                 target                                  source   other masters
+//! ```
+//!
+//! Each step is done for all slots of a batch before the next one begins. So each slot goes through the same states as
+//! with `redis-cli`, but nodes save nodes.conf once per step instead of once per slot.
+
+use crate::cluster::{Cluster, Member};
+use crate::event::Event;
+use crate::keys::{self, KeyMover};
+use crate::mover::Mover;
+use crate::restarted;
+use client::topology::Direction;
+use survey::clock::{Stopwatch, pause};
+use survey::{Error, Interrupt};
+
+const BATCH_SLOTS_MAX: usize = 128;
+/// Commands with several keys can fail while their slot is open, so a batch must end soon. A larger slot is a batch.
+const BATCH_KEYS_MAX: u64 = 5000;
+/// A replica that needs longer to hear of new slots is not waited for again.
+const REPLICA_TIMEOUT_MS: u64 = 1000;
+
+impl Mover<'_> {
+    /// The first signal stops it after the batch, and the second one after the round of keys.
+    pub fn move_key_by_key(
+        &mut self,
+        cluster: &mut Cluster,
+        source: usize,
+        target: usize,
+        mut slots: &[u16],
+    ) -> Result<(), Error> {
+        restarted::require_complete_members(cluster, &[source, target])?;
+        self.wait_acquainted(cluster, source, target)?;
+        let (source_id, target_id) = (cluster.node(source).id.clone(), cluster.node(target).id.clone());
+        let mut key_mover = KeyMover::new(cluster, source, target, self.options);
+        let mut replicas = cluster.replicas_of(&target_id);
+        if slots.len() > 1 {
+            [source, target].into_iter().for_each(|member| cluster.members[member].open_lanes(&cluster.auth));
+        }
+        while !slots.is_empty() {
+            self.interrupt.check()?;
+            let batch;
+            (batch, slots) = slots.split_at(batch_len(&mut cluster.members[source], slots)?);
+            cluster.members[target].set_slots(batch, &["IMPORTING", &source_id])?;
+            cluster.members[source].set_slots(batch, &["MIGRATING", &target_id])?;
+            let mut moved = vec![0; batch.len()];
+            let drained = key_mover.drain(cluster, batch, &mut moved, self);
+            if !matches!(drained, Ok(()) | Err(Error::Conflict { .. })) {
+                return drained;
+            }
+            // After a conflict, the slots that are empty still move.
+            let left = keys_left(&mut cluster.members[source], batch, &target_id)?;
+            let empty = batch.iter().zip(moved).zip(left).filter(|(_, left)| *left == 0);
+            let (empty, moved): (Vec<u16>, Vec<u64>) = empty.map(|((&slot, keys), _)| (slot, keys)).unzip();
+            self.hand_over(cluster, source, target, &empty, &mut replicas)?;
+            let (from, to) = (&cluster.node(source).address, &cluster.node(target).address);
+            for (&slot, keys) in empty.iter().zip(moved) {
+                (self.observer)(Event::SlotMoved { slot, keys, source: from, target: to });
+            }
+            drained?;
+            if empty.len() < batch.len() {
+                return Err(Error::refused(from, "has new keys in a migrating slot"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the target the owner of slots that have no keys on the source.
+    fn hand_over(
+        &self,
+        cluster: &mut Cluster,
+        source: usize,
+        target: usize,
+        slots: &[u16],
+        replicas: &mut Vec<usize>,
+    ) -> Result<(), Error> {
+        let Some(&last) = slots.last() else { return Ok(()) };
+        let id = cluster.node(target).id.clone();
+        cluster.members[target].set_slots(slots, &["NODE", &id])?;
+        // If the target fails before a replica knows of its new slots, only the source can still give them an owner.
+        replicas.retain(|&replica| learns_of_owner(&mut cluster.members[replica], last, &id));
+        cluster.members[target].request(&["PING"])?;
+        let member = &mut cluster.members[source];
+        if let Err(error) = member.set_slots(slots, &["NODE", &id]) {
+            // A master that has lost its last slot becomes a replica, and refuses the command in one of several ways.
+            let is_replica =
+                |member: &mut Member| member.client.info().is_ok_and(|info| info.text("role") != "master");
+            if !is_replica(member) && member.set_slots(slots, &["NODE", &id]).is_err() && !is_replica(member)
+            {
+                return Err(error);
+            }
+        }
+        for other in cluster.masters().into_iter().filter(|&other| other != source && other != target) {
+            let member = &mut cluster.members[other];
+            // This only saves clients a redirect: gossip tells the node, too.
+            match member.refresh() {
+                Ok(()) if member.node.is_master() => {
+                    let owners = member.view.owners();
+                    let is_unknown = |slot: &u16| owners[usize::from(*slot)] != Some(id.as_str());
+                    let unknown: Vec<u16> = slots.iter().copied().filter(is_unknown).collect();
+                    drop(member.set_slots(&unknown, &["NODE", &id]));
+                }
+                Ok(()) => {}
+                Err(error) if error.is_reply() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns how many of the slots form the next batch.
+fn batch_len(source: &mut Member, slots: &[u16]) -> Result<usize, Error> {
+    let mut sum = 0u64;
+    let fits = |count: &u64| {
+        sum = sum.saturating_add(*count);
+        sum <= BATCH_KEYS_MAX
+    };
+    Ok(keys::count(source, &slots[..slots.len().min(BATCH_SLOTS_MAX)])?
+        .into_iter()
+        .take_while(fits)
+        .count()
+        .max(1))
+}
+
+/// Counts the keys in each slot, and then checks that the source still migrates the slots. If it has become a replica,
+/// its keys say nothing about those of its master.
+fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<u64>, Error> {
+    let counts = keys::count(source, slots)?;
+    source.refresh()?;
+    let node = &source.node;
+    let migrates = |slot: &u16| {
+        let mut open = node.open_slots.iter().filter(|open| open.direction == Direction::Migrating);
+        node.owns(*slot) && open.any(|open| open.slot == *slot && open.peer == target_id)
+    };
+    if node.is_master() && slots.iter().all(migrates) {
+        Ok(counts)
+    } else {
+        Err(Error::refused(&node.address, "has stopped migrating its slots"))
+    }
+}
+
+/// Waits until a node knows the owner of a slot. Returns false if that takes too long.
+fn learns_of_owner(member: &mut Member, slot: u16, id: &str) -> bool {
+    let watch = Stopwatch::start();
+    while member.refresh().is_ok() && watch.elapsed_ms() < REPLICA_TIMEOUT_MS {
+        if member.view.by_id(id).is_some_and(|owner| owner.owns(slot)) {
+            return true;
+        }
+        drop(pause(1, &Interrupt::default()));
+    }
+    false
+}

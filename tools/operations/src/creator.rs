@@ -1,0 +1,90 @@
+//! Makes a cluster of empty nodes.
+//!
+//! ```text
+//!  assign slots and epochs ──▶ MEET ──▶ wait until all nodes know each other ──▶ REPLICATE
+//! ```
+
+use crate::cluster::{Cluster, Member};
+use crate::membership;
+use crate::plan::Plan;
+use client::{Address, Auth, Client};
+use common::approval::Approval;
+use common::print_error;
+use survey::{Error, Interrupt};
+
+/// Connects to a node that must run in cluster mode.
+pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
+    let mut client = Client::open(address, auth)?;
+    if client.info()?.text("cluster_enabled") != "1" {
+        return Err(Error::refused(
+            address,
+            "is no cluster node: its redis.conf lacks 'cluster-enabled yes'",
+        ));
+    }
+    Member::of(client)
+}
+
+pub fn require_empty(member: &mut Member) -> Result<(), Error> {
+    let content = membership::content(member)?;
+    content.map_or(Ok(()), |what| {
+        Err(Error::refused(&member.node.address, format!("is not empty: it {what} already")))
+    })
+}
+
+/// Adds a node to those of a new cluster, unless it is among them with another address.
+pub fn enlist(members: &mut Vec<Member>, member: Member) -> Result<(), Error> {
+    if let Some(other) = members.iter().find(|other| other.node.id == member.node.id) {
+        return Err(Error::refused(
+            &member.node.address,
+            format!("is the same node as {}", other.node.address),
+        ));
+    }
+    members.push(member);
+    Ok(())
+}
+
+/// Gives the masters their slots, and each node a config epoch of its own, so that they need not resolve collisions.
+pub fn assign(cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
+    for master in &plan.masters {
+        // Redis 6 has no ADDSLOTSRANGE.
+        let slots = master.slots.slots().map(|slot| slot.to_string());
+        let command: Vec<String> = ["CLUSTER".into(), "ADDSLOTS".into()].into_iter().chain(slots).collect();
+        cluster.members[master.node].request(&command)?;
+    }
+    for (epoch, member) in (1..).zip(&mut cluster.members) {
+        // The command fails if the node has an epoch from an earlier cluster, which does no harm.
+        if let Err(error) = member.request(&["CLUSTER", "SET-CONFIG-EPOCH", &format!("{epoch}")])
+            && !error.is_reply()
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Connects the nodes, and gives the replicas their masters. `on_second` is called once per second of waiting.
+pub fn join(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    approval: &Approval,
+    interrupt: &Interrupt,
+    on_second: &mut dyn FnMut(&Cluster, u64),
+) -> Result<(), Error> {
+    let all: Vec<usize> = (0..cluster.members.len()).collect();
+    membership::introduce(cluster, &all, interrupt, on_second)?;
+    for master in &plan.masters {
+        for &replica in &master.replicas {
+            membership::replicate(cluster, replica, master.node, approval)?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes the nodes empty again, after an error.
+pub fn undo(cluster: &mut Cluster, _: &Approval) {
+    for member in &mut cluster.members {
+        if let Err(error) = member.request(&["CLUSTER", "RESET", "HARD"]) {
+            print_error!("balas: could not reset {error}");
+        }
+    }
+}

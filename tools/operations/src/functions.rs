@@ -1,0 +1,57 @@
+//! Gives the target of slots the function libraries of their source, which the clients of these slots may call.
+
+use crate::cluster::{Cluster, Member};
+use crate::event::{Event, Observer};
+use client::{Value, printable};
+use std::collections::BTreeMap;
+use survey::Error;
+
+/// Loads the libraries that the target lacks, and names those for which it has other code. A refusal is only reported.
+pub fn copy_missing(
+    cluster: &mut Cluster,
+    source: usize,
+    target: usize,
+    observer: Observer<'_>,
+) -> Result<(), Error> {
+    let [source, target] = cluster.pair(source, target);
+    let (from, to) = (source.node.address.clone(), target.node.address.clone());
+    let mut notice = |text| observer(Event::Notice(text));
+    let (wanted, present) = match libraries(source).and_then(|wanted| Ok((wanted, libraries(target)?))) {
+        Ok(both) => both,
+        Err(error) if error.is_reply() => {
+            notice(format!("The function libraries of {from} and {to} cannot be compared: {error}"));
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    };
+    for (name, code) in wanted {
+        let library = format!("function library '{}'", printable(&name));
+        match present.get(&name) {
+            Some(other) if *other == code => {}
+            Some(_) => notice(format!("The {library} differs between {from} and {to}. Each keeps its own.")),
+            None => match target.request(&[&b"FUNCTION"[..], b"LOAD", &code]) {
+                Ok(_) => notice(format!("Copied the {library} from {from} to {to}.")),
+                Err(error) if error.is_reply() => {
+                    notice(format!("The {library} cannot be copied from {from}: {error}"))
+                }
+                Err(error) => return Err(error),
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Returns the code of each library by its name.
+pub fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+    let reply = match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
+        // The node has no functions at all.
+        Err(error) if error.cause.code() == "ERR" => return Ok(BTreeMap::new()),
+        reply => reply?,
+    };
+    let field = |library: &Value, name: &str| {
+        let pair = library.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes()))?;
+        pair[1].bytes().map(<[u8]>::to_vec)
+    };
+    let parse = |library: &Value| field(library, "library_name").zip(field(library, "library_code"));
+    Ok(reply.items().iter().filter_map(parse).collect())
+}

@@ -1,0 +1,108 @@
+//! Replaces a running master by one of its replicas. The master pauses writes until that has all of them.
+
+use crate::cluster::{Cluster, Member};
+use crate::{replicas, steady};
+use client::Info;
+use survey::clock::{POLL_MS, wait_until_solved};
+use survey::{Error, InSync, InSyncStatus, Interrupt};
+
+/// A manual failover ends after 5 s.
+const FAILOVER_MS: u64 = 6000;
+
+/// Returns the reason why a handover could fail, or why the cluster could not do without one of its nodes.
+pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
+    obstacle_without(cluster, None)
+}
+
+/// Like [`obstacle`], but the replica with the ID `leaving` need not have its data. It may run an older version that
+/// cannot copy its master.
+pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<String> {
+    if let Some(absent) = cluster.absent.first() {
+        return Some(absent.error.to_string());
+    }
+    if let Some(text) = steady::disagreement(cluster) {
+        return Some(text);
+    }
+    if let Some(slot) = cluster.open_slots().first() {
+        return Some(format!("slot {slot} is being moved, or was left open: 'balas cluster fix' closes it"));
+    }
+    let signature = cluster.members[0].view.signature();
+    let mut infos = Vec::new();
+    for member in &mut cluster.members {
+        if leaving == Some(&member.node.id) {
+            infos.push(Info::default());
+            continue;
+        }
+        match ready(member, &signature) {
+            Ok(info) => infos.push(info),
+            Err(error) => return Some(error.to_string()),
+        }
+    }
+    outsider(cluster, &infos)
+}
+
+/// Returns the INFO of a node that serves, and has all its links.
+fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
+    let info = member.client.info()?;
+    let unreached = member.view.members().find(|node| node.is_suspected() || !node.is_connected);
+    let reason = if info.text("loading") == "1" {
+        "is loading its data".to_owned()
+    } else if let Some(node) = unreached.filter(|node| !node.is("myself")) {
+        format!("does not reach {}", node.address)
+    } else if member.view.signature() != signature {
+        "has another view of nodes, roles or slots".to_owned()
+    } else if !member.node.is_master() && info.text("master_link_status") != "up" {
+        "has no link to its master".to_owned()
+    } else if !member.is_state_ok()? {
+        "says that the cluster is down".to_owned()
+    } else {
+        return Ok(info);
+    };
+    Err(Error::refused(&member.node.address, reason))
+}
+
+/// Describes a replica of a synchronous master that can join the in-sync set, and has not. `infos` are those of the
+/// members, and empty for one that does not count.
+fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
+    if !cluster.masters().into_iter().all(|master| InSync::is_supported(&infos[master])) {
+        return None;
+    }
+    cluster.members.iter().zip(infos).find_map(|(Member { node, .. }, info)| {
+        let master = cluster.find(node.master.as_ref()?)?;
+        let of_master = InSync::of(&infos[master]);
+        let can_join =
+            of_master.status != InSyncStatus::Off && InSync::is_supported(info) && !node.is("nofailover");
+        let is_member = InSync::of(info).status == InSyncStatus::Member && of_master.set.contains(&node.id);
+        (can_join && !is_member).then(|| {
+            format!("{} is outside the in-sync set of {}", node.address, cluster.node(master).address)
+        })
+    })
+}
+
+/// Makes a replica the master, and waits until all nodes know that. Its replicas may have no link to it yet.
+///
+/// Requires: there is no [`obstacle`].
+pub fn promote(
+    cluster: &mut Cluster,
+    replica: usize,
+    timeout_ms: u64,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    let node = cluster.node(replica).clone();
+    let master = node.master.as_ref().and_then(|id| cluster.find_master(id));
+    let master =
+        master.ok_or_else(|| Error::refused(&node.address, "is no replica of a master that answers"))?;
+    // Writes are paused for as long as the replica lags.
+    let (client, address) = (&mut cluster.members[master].client, std::slice::from_ref(&node.address));
+    replicas::wait_caught_up(client, address, &cluster.auth, timeout_ms, interrupt)?;
+    let member = &mut cluster.members[replica];
+    member.request(&["CLUSTER", "FAILOVER"])?;
+    // Not interrupted, so that the caller knows the roles afterwards.
+    let promoted = wait_until_solved("the failover", FAILOVER_MS, POLL_MS, &Interrupt::default(), || {
+        member.refresh().map_err(|error| error.to_string())?;
+        if member.node.is_master() { Ok(()) } else { Err(String::new()) }
+    });
+    let reason = "has not taken over within 5 s. Its log, or that of its master, says why";
+    promoted.map_err(|_| Error::refused(&node.address, reason))?;
+    steady::wait_until(cluster, timeout_ms, interrupt, steady::disagreement)
+}

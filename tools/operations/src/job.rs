@@ -1,0 +1,147 @@
+//! Runs transfers and repairs to their end, although nodes restart or fail over.
+
+use crate::cluster::Cluster;
+use crate::event::Event;
+use crate::keys::{self, OnConflict};
+use crate::mover::{Move, Mover};
+use crate::plan::transfers::Transfer;
+use crate::{repairer, steady};
+use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
+use survey::clock::pause;
+
+/// The number of attempts in a row that may fail. After a restart, a master refuses keys for up to 5 s.
+const ATTEMPTS_MAX: u64 = 8;
+/// The pause before an attempt, times the number of failures.
+const BACKOFF_MS: u64 = 250;
+
+/// Slots, and the ID of the master that gets them. Their source is whoever owns them.
+pub struct Goal {
+    pub target: String,
+    pub slots: Vec<u16>,
+}
+
+impl Goal {
+    /// `masters` are the members for which the transfer was planned.
+    pub fn of(cluster: &Cluster, masters: &[usize], transfer: &Transfer) -> Goal {
+        Goal { target: cluster.node(masters[transfer.target]).id.clone(), slots: transfer.slots.clone() }
+    }
+}
+
+/// Runs `attempt` until it succeeds. After an error, waits until the cluster is steady. `attempt` gets the number of
+/// failures, which it resets when it makes progress.
+pub fn persist(
+    cluster: &mut Cluster,
+    mover: &mut Mover<'_>,
+    mut attempt: impl FnMut(&mut Cluster, &mut Mover<'_>, &mut u64) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut failures = 0;
+    loop {
+        let error = match attempt(cluster, mover, &mut failures) {
+            Err(error @ (Error::Node(_) | Error::Refused { .. })) if failures + 1 < ATTEMPTS_MAX => error,
+            Err(error) if error.is_reply() => {
+                // The first error is the one that the user must correct.
+                drop(repairer::close_unused(cluster));
+                return Err(error);
+            }
+            result => return result,
+        };
+        if failures == 0 {
+            (mover.observer)(Event::Recovering(&error));
+        }
+        failures += 1;
+        pause(failures * BACKOFF_MS, mover.interrupt)?;
+        steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)?;
+    }
+}
+
+/// Moves the slots of the goals, and reports each of them once.
+pub fn reach(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Result<(), Error> {
+    let slots: Vec<u16> = goals.iter().flat_map(|goal| &goal.slots).copied().collect();
+    let mut left: BTreeSet<u16> = slots.iter().copied().collect();
+    let mut is_first = true;
+    persist(cluster, mover, |cluster, mover, failures| {
+        if !std::mem::take(&mut is_first) {
+            repair(cluster, &slots, mover)?;
+        }
+        let mut observer = |event: Event<'_>| {
+            if let Event::SlotMoved { slot, .. } = event {
+                *failures = 0;
+                if !left.remove(&slot) {
+                    return;
+                }
+            }
+            (mover.observer)(event);
+        };
+        advance(
+            cluster,
+            goals,
+            &mut Mover {
+                approval: mover.approval,
+                options: mover.options,
+                interrupt: mover.interrupt,
+                observer: &mut observer,
+            },
+        )
+    })
+}
+
+/// Repairs what a failed attempt has left.
+fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut Mover<'_>) -> Result<(), Error> {
+    let mut options = mover.options;
+    // A repair can move keys against the direction of the transfer.
+    if options.on_conflict == OnConflict::Replace {
+        options.on_conflict = OnConflict::KeepOwners;
+    }
+    let mut observer = |event: Event<'_>| {
+        if !matches!(event, Event::SlotMoved { .. }) {
+            (mover.observer)(event);
+        }
+    };
+    let plans = repairer::plan(cluster, slots)?;
+    repairer::run_all(
+        cluster,
+        &plans,
+        &mut Mover { approval: mover.approval, options, interrupt: mover.interrupt, observer: &mut observer },
+    )?;
+    steady::wait_until(cluster, steady::PATIENCE_MS, mover.interrupt, steady::obstacle)
+}
+
+/// Moves the slots that their targets do not own.
+fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Result<(), Error> {
+    let claims = cluster.claims();
+    let mut pairs: BTreeMap<(usize, usize), Vec<u16>> = BTreeMap::new();
+    for goal in goals {
+        let target = target_of(cluster, goal)?;
+        let address = &cluster.node(target).address;
+        for &slot in &goal.slots {
+            match claims[usize::from(slot)] {
+                Some(source) if source != target => pairs.entry((source, target)).or_default().push(slot),
+                Some(_) => {
+                    (mover.observer)(Event::SlotMoved { slot, keys: 0, source: address, target: address })
+                }
+                None => {
+                    return Err(Error::refused(
+                        address,
+                        format!("cannot get slot {slot}, which has no owner"),
+                    ));
+                }
+            }
+        }
+    }
+    let mut moves = Vec::new();
+    for ((source, target), mut slots) in pairs {
+        slots.sort_unstable();
+        moves.push(Move { source, target, keys: keys::count(&mut cluster.members[source], &slots)?, slots });
+    }
+    mover.move_all(cluster, moves)
+}
+
+fn target_of(cluster: &Cluster, goal: &Goal) -> Result<usize, Error> {
+    cluster.successor(&goal.target).ok_or_else(|| match cluster.nodes().find(|node| node.id == goal.target) {
+        Some(node) => Error::refused(&node.address, "does not answer as the target of the slots"),
+        None => {
+            Error::Unhealthy(format!("the cluster has forgotten node {}, which may have keys", goal.target))
+        }
+    })
+}

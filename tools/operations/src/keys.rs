@@ -1,0 +1,347 @@
+//! Moves the keys of open slots with MIGRATE.
+//!
+//! A node serves no client during MIGRATE, and keeps the keys of one command in a buffer. So the keys move in rounds,
+//! whose size follows their duration, and a round has a limit in bytes.
+
+use crate::cluster::{Cluster, Member};
+use crate::event::{Event, Observer};
+use crate::mover::Mover;
+use client::{Address, Auth, Info, Value};
+use std::time::Duration;
+use survey::Error;
+use survey::clock::Stopwatch;
+
+const ROUND_KEYS_MIN: usize = 10;
+const ROUND_KEYS_MAX: usize = 2560;
+/// A larger key moves in a round of its own.
+const ROUND_BYTES_MAX: u64 = 8 << 20;
+/// A round that takes longer halves the size of the next one.
+const ROUND_MS: u64 = 20;
+/// The time that a reply may take beyond the timeout of MIGRATE.
+const REPLY_MARGIN: Duration = Duration::from_secs(60);
+
+/// What happens to a key that exists on both nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnConflict {
+    /// Fail unless the values are equal.
+    Compare,
+    /// Keep the value of the node that sends the key.
+    Replace,
+    /// Keep the value of the slot's owner, which clients see.
+    KeepOwners,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct KeyOptions {
+    /// The timeout of MIGRATE.
+    pub timeout_ms: u64,
+    /// The maximum number of keys in one MIGRATE.
+    pub keys_per_command: usize,
+    pub on_conflict: OnConflict,
+    /// Slots move key by key even between nodes that have atomic migration.
+    pub is_forced: bool,
+}
+
+impl Default for KeyOptions {
+    fn default() -> KeyOptions {
+        KeyOptions {
+            timeout_ms: 60_000,
+            keys_per_command: 500,
+            on_conflict: OnConflict::KeepOwners,
+            is_forced: false,
+        }
+    }
+}
+
+/// Returns MIGRATE without its keys, which follow the word `KEYS`.
+pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &Auth) -> Vec<Vec<u8>> {
+    let (port, db, timeout) = (target.port.to_string(), db.to_string(), timeout_ms.to_string());
+    let mut words: Vec<Vec<u8>> = ["MIGRATE", &target.host, &port, "", &db, &timeout].map(Vec::from).into();
+    match (&auth.user, &auth.password) {
+        (Some(user), password) => {
+            words.extend([b"AUTH2".into(), user.clone(), password.clone().unwrap_or_default()])
+        }
+        (None, Some(password)) => words.extend([b"AUTH".into(), password.clone()]),
+        (None, None) => {}
+    }
+    words
+}
+
+/// Returns the login for MIGRATE. A node without a password refuses one.
+pub fn login_for(target: &mut Member, auth: &Auth) -> Auth {
+    let is_refused =
+        |command: Vec<&[u8]>| target.client.call(&command).is_err_and(|error| error.code() == "ERR");
+    if auth.command().is_some_and(is_refused) { Auth::default() } else { auth.clone() }
+}
+
+/// Returns the number of keys in all databases.
+pub fn total(member: &mut Member) -> Result<i64, Error> {
+    let mut keys = 0i64;
+    for db in databases(member)? {
+        let size = in_database(member, db, |member| member.request(&["DBSIZE"]))?;
+        keys = keys.saturating_add(size.integer().unwrap_or(0));
+    }
+    Ok(keys)
+}
+
+/// Returns the databases that have keys. With `cluster-databases`, a cluster can have several.
+pub fn databases(member: &mut Member) -> Result<Vec<u32>, Error> {
+    let info = Info::parse(&member.request(&["INFO", "keyspace"])?.text());
+    Ok(info.numbered("db").map(|(db, _)| db).collect())
+}
+
+/// Runs `work` with a database selected.
+pub fn in_database<T>(
+    member: &mut Member,
+    db: u32,
+    work: impl FnOnce(&mut Member) -> Result<T, Error>,
+) -> Result<T, Error> {
+    if db == 0 {
+        return work(member);
+    }
+    member.request(&["SELECT", &db.to_string()])?;
+    let result = work(member);
+    member.request(&["SELECT", "0"])?;
+    result
+}
+
+pub fn count_in(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+    let replies = member.for_slots("COUNTKEYSINSLOT", slots, &[])?;
+    let counts: Option<Vec<u64>> = replies.iter().map(|reply| reply.integer()?.try_into().ok()).collect();
+    counts.ok_or_else(|| Error::refused(&member.node.address, "does not count its keys"))
+}
+
+/// Returns the number of keys in each slot, in all databases.
+pub fn count(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+    let databases = databases(member)?;
+    count_in_databases(member, &databases, slots)
+}
+
+/// Returns the number of keys in each slot, in some databases.
+pub fn count_in_databases(member: &mut Member, databases: &[u32], slots: &[u16]) -> Result<Vec<u64>, Error> {
+    let mut counts = vec![0u64; slots.len()];
+    for &db in databases {
+        let more = in_database(member, db, |member| count_in(member, slots))?;
+        counts.iter_mut().zip(more).for_each(|(count, more)| *count = count.saturating_add(more));
+    }
+    Ok(counts)
+}
+
+/// Moves keys from one master to another.
+pub struct KeyMover {
+    source: usize,
+    target: usize,
+    /// The address of the target for the source.
+    address: Address,
+    login: Auth,
+    options: KeyOptions,
+    round_keys: usize,
+}
+
+/// The two nodes of a [`KeyMover`], and the database of the keys.
+struct Sides<'a> {
+    source: &'a mut Member,
+    target: &'a mut Member,
+    db: u32,
+}
+
+/// The keys of one MIGRATE, with the position of their slot in the list of slots.
+type Group = (usize, Vec<Vec<u8>>);
+
+impl KeyMover {
+    pub fn new(cluster: &mut Cluster, source: usize, target: usize, options: KeyOptions) -> KeyMover {
+        let known = cluster.members[source].view.by_id(&cluster.node(target).id);
+        let address = known.unwrap_or(cluster.as_known(target)).address.clone();
+        let login = login_for(&mut cluster.members[target], &cluster.auth);
+        KeyMover { source, target, address, login, options, round_keys: ROUND_KEYS_MIN }
+    }
+
+    /// Moves all keys of the slots, and adds their numbers to `moved`. Fails after the second signal.
+    ///
+    /// Requires: the slots are open on the source.
+    pub fn drain(
+        &mut self,
+        cluster: &mut Cluster,
+        slots: &[u16],
+        moved: &mut [u64],
+        Mover { interrupt, observer, .. }: &mut Mover<'_>,
+    ) -> Result<(), Error> {
+        let [source, target] = cluster.pair(self.source, self.target);
+        for db in databases(source)? {
+            in_database(source, db, |source| {
+                if db != 0 && count_in(source, slots)?.iter().any(|count| *count > 0) {
+                    // If the target lacks the database, MIGRATE fails only after it has stored the keys in another one.
+                    in_database(target, db, |_| Ok(()))?;
+                }
+                let mut sides = Sides { source, target, db };
+                loop {
+                    let groups = self.next_round(sides.source, slots)?;
+                    if groups.is_empty() {
+                        return Ok(());
+                    }
+                    if interrupt.count() > 1 {
+                        return Err(Error::Interrupted);
+                    }
+                    self.run_round(&mut sides, &groups, observer)?;
+                    groups.iter().for_each(|(at, keys)| moved[*at] += keys.len() as u64);
+                    observer(Event::KeysMoved(groups.iter().map(|(_, keys)| keys.len()).sum()));
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Chooses the keys of a round. Returns none if the slots are empty.
+    fn next_round(&self, source: &mut Member, slots: &[u16]) -> Result<Vec<Group>, Error> {
+        let mut room = self.round_keys as u64;
+        let mut wanted = Vec::new();
+        for (at, count) in count_in(source, slots)?.into_iter().enumerate() {
+            if count.min(room) > 0 {
+                let (slot, count) = (slots[at].to_string(), count.min(room));
+                wanted.push((at, ["CLUSTER".into(), "GETKEYSINSLOT".into(), slot, count.to_string()]));
+                room -= count;
+            }
+        }
+        let mut keys: Vec<(usize, Vec<u8>)> = Vec::new();
+        for ((at, _), reply) in
+            wanted.iter().zip(source.request_all(wanted.iter().map(|(_, command)| command))?)
+        {
+            keys.extend(reply.items().iter().filter_map(Value::bytes).map(|key| (*at, key.to_vec())));
+        }
+        keys.truncate(fitting(source, &keys)?);
+        // If the listed slots have become empty since they were counted, later slots can still have keys.
+        let mut groups: Vec<Group> = wanted.first().map(|(at, _)| (*at, Vec::new())).into_iter().collect();
+        for (at, key) in keys {
+            match groups.last_mut() {
+                Some((last, group)) if *last == at && group.len() < self.options.keys_per_command => {
+                    group.push(key)
+                }
+                _ => groups.push((at, vec![key])),
+            }
+        }
+        Ok(groups)
+    }
+
+    fn run_round(
+        &mut self,
+        sides: &mut Sides<'_>,
+        groups: &[Group],
+        observer: Observer<'_>,
+    ) -> Result<(), Error> {
+        let groups: Vec<&[Vec<u8>]> =
+            groups.iter().map(|(_, keys)| &keys[..]).filter(|keys| !keys.is_empty()).collect();
+        let watch = Stopwatch::start();
+        let errors = self.migrate(sides, &groups, false)?;
+        let size = if watch.elapsed_ms() > ROUND_MS { self.round_keys / 2 } else { self.round_keys * 2 };
+        self.round_keys = size.clamp(ROUND_KEYS_MIN, ROUND_KEYS_MAX);
+        for (keys, error) in groups.into_iter().zip(errors) {
+            match error {
+                // The source puts its own code before the error of the target.
+                Some(text) if text.contains("BUSYKEY") => self.resolve(sides, keys, observer)?,
+                Some(text) => return Err(sides.source.refusal(text)),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends one MIGRATE for each group of keys, and returns their error replies.
+    fn migrate(
+        &self,
+        sides: &mut Sides<'_>,
+        groups: &[&[Vec<u8>]],
+        replaces: bool,
+    ) -> Result<Vec<Option<String>>, Error> {
+        let mut head = migrate_command(&self.address, sides.db, self.options.timeout_ms, &self.login);
+        head.extend(replaces.then(|| b"REPLACE".to_vec()));
+        head.push(b"KEYS".to_vec());
+        let usual = sides.source.client.connection().socket().timeout();
+        sides.source.set_timeout(Some(Duration::from_millis(self.options.timeout_ms) + REPLY_MARGIN))?;
+        let replies =
+            sides.source.pipeline(groups.iter().map(|keys| head.iter().chain(*keys).collect::<Vec<_>>()))?;
+        sides.source.set_timeout(usual)?;
+        Ok(replies.iter().map(Value::error).collect())
+    }
+
+    /// Handles a MIGRATE of `keys` that has left on the source those keys that the target has, too.
+    fn resolve(&self, sides: &mut Sides<'_>, keys: &[Vec<u8>], observer: Observer<'_>) -> Result<(), Error> {
+        let policy = self.options.on_conflict;
+        observer(Event::KeysExist { compares: policy == OnConflict::Compare });
+        let differing = if policy == OnConflict::Replace { Vec::new() } else { differing(sides, keys)? };
+        if policy == OnConflict::Compare && !differing.is_empty() {
+            let (from, to) = (sides.source.node.address.clone(), sides.target.node.address.clone());
+            return Err(Error::Conflict { from, to, keys: differing });
+        }
+        let target_owns = sides.target.node.owns(protocol::slot_of(&keys[0]).get());
+        let keeps_target = policy == OnConflict::KeepOwners && target_owns;
+        let loser = if keeps_target { &sides.source.node.address } else { &sides.target.node.address };
+        differing.iter().for_each(|key| observer(Event::Discarded { key, node: loser }));
+        let error = if keeps_target {
+            delete_duplicates(sides, keys)?
+        } else {
+            observer(Event::Replacing);
+            self.migrate(sides, &[keys], true)?.pop().flatten()
+        };
+        error.map_or(Ok(()), |text| Err(sides.source.refusal(text)))
+    }
+}
+
+/// Returns how many of the keys fit into a round.
+fn fitting(source: &mut Member, keys: &[(usize, Vec<u8>)]) -> Result<usize, Error> {
+    let sizes = source.pipeline(keys.iter().map(|(_, key)| [&b"MEMORY"[..], b"USAGE", key]))?;
+    let mut bytes = 0u64;
+    let fits = |size: &&Value| {
+        // If the user may not ask, or the key is gone, the size is unknown.
+        let size = size.integer().map_or(ROUND_BYTES_MAX / ROUND_KEYS_MIN as u64, i64::unsigned_abs);
+        bytes = bytes.saturating_add(size);
+        bytes <= ROUND_BYTES_MAX
+    };
+    Ok(sizes.iter().take_while(fits).count().max(1))
+}
+
+/// Runs `ASKING` and `command key`, and returns the reply to the second.
+fn ask(member: &mut Member, command: &str, key: &[u8]) -> Result<Value, Error> {
+    let replies = member.pipeline([&[&b"ASKING"[..]][..], &[command.as_bytes(), key]])?;
+    Ok(replies.into_iter().next_back().unwrap_or(Value::Null))
+}
+
+/// Returns the keys that have different values on the two nodes.
+fn differing(sides: &mut Sides<'_>, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Error> {
+    let source = &mut *sides.source;
+    in_database(sides.target, sides.db, |target| {
+        let mut differing = Vec::new();
+        for key in keys {
+            // A source that migrates the slot redirects for the keys that it has moved.
+            let Value::Bulk(ours) = ask(source, "DUMP", key)? else { continue };
+            match ask(target, "DUMP", key)? {
+                Value::Error(text) => return Err(target.refusal(String::from_utf8_lossy(&text).into_owned())),
+                Value::Bulk(theirs) if theirs != ours && !have_same_digest(source, target, key) => {
+                    differing.push(key.clone());
+                }
+                _ => {}
+            }
+        }
+        Ok(differing)
+    })
+}
+
+/// Equal sets and hashes can have different dumps. Their digests are equal, but few nodes allow DEBUG.
+fn have_same_digest(source: &mut Member, target: &mut Member, key: &[u8]) -> bool {
+    let digest = |member: &mut Member| member.request(&[&b"DEBUG"[..], b"DIGEST-VALUE", key]).ok();
+    digest(source).is_some_and(|ours| digest(target) == Some(ours))
+}
+
+/// Deletes from the source the keys that the target has. Returns the first error reply of the source.
+fn delete_duplicates(sides: &mut Sides<'_>, keys: &[Vec<u8>]) -> Result<Option<String>, Error> {
+    let source = &mut *sides.source;
+    in_database(sides.target, sides.db, |target| {
+        for key in keys {
+            if target.request(&[&b"EXISTS"[..], key])? == Value::Integer(1)
+                && let Some(text) = ask(source, "DEL", key)?.error()
+            {
+                return Ok(Some(text));
+            }
+        }
+        Ok(None)
+    })
+}

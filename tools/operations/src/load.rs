@@ -1,0 +1,163 @@
+//! Measures the load of each slot, on its master. The results have one figure for each slot of the cluster.
+
+use crate::cluster::{Cluster, Member};
+use crate::keys;
+use client::{Address, Info, Value, attribute};
+use protocol::SLOT_COUNT;
+use std::collections::BTreeMap;
+use survey::clock::{Stopwatch, pause};
+use survey::{Error, Interrupt};
+
+/// The number of keys in each slot and database whose memory is measured, if a node does not report that of the slot.
+pub const SAMPLES_PER_SLOT: usize = 16;
+const SLOTS_PER_ROUND: usize = 256;
+const RANDOM_SAMPLES: usize = 1000;
+
+/// Calls `measure` with each master and its slots. It returns a figure for each of these.
+fn by_slot(
+    cluster: &mut Cluster,
+    mut measure: impl FnMut(&mut Member, &[u16]) -> Result<Vec<u64>, Error>,
+) -> Result<Vec<u64>, Error> {
+    let mut loads = vec![0; SLOT_COUNT];
+    for master in cluster.members.iter_mut().filter(|member| !member.node.slots.is_empty()) {
+        let slots: Vec<u16> = master.node.each_slot().collect();
+        for (&slot, load) in slots.iter().zip(measure(master, &slots)?) {
+            loads[usize::from(slot)] = load;
+        }
+    }
+    Ok(loads)
+}
+
+pub fn keys(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
+    by_slot(cluster, keys::count)
+}
+
+/// `on_estimate` gets each master that does not report the memory of its slots.
+pub fn memory_bytes(
+    cluster: &mut Cluster,
+    interrupt: &Interrupt,
+    on_estimate: impl Fn(&Address),
+) -> Result<Vec<u64>, Error> {
+    by_slot(cluster, |master, slots| memory_of_slots(master, slots, interrupt, &on_estimate))
+}
+
+/// Like [`memory_bytes`], with a figure for each of some slots of one master.
+pub fn memory_of_slots(
+    master: &mut Member,
+    slots: &[u16],
+    interrupt: &Interrupt,
+    on_estimate: impl Fn(&Address),
+) -> Result<Vec<u64>, Error> {
+    if let Some(bytes) = slot_stats(master, slots, "memory-bytes")? {
+        return Ok(bytes);
+    }
+    on_estimate(&master.node.address);
+    let mut bytes = vec![0u64; slots.len()];
+    for db in keys::databases(master)? {
+        for (slots, bytes) in slots.chunks(SLOTS_PER_ROUND).zip(bytes.chunks_mut(SLOTS_PER_ROUND)) {
+            interrupt.check()?;
+            let more = keys::in_database(master, db, |master| estimate_memory(master, slots))?;
+            bytes.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(more));
+        }
+    }
+    Ok(bytes)
+}
+
+/// Returns for each slot its number of keys in the selected database, times the mean size of some of them.
+fn estimate_memory(master: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+    let counts = keys::count_in(master, slots)?;
+    let samples = master.for_slots("GETKEYSINSLOT", slots, &[&SAMPLES_PER_SLOT.to_string()])?;
+    let names = samples.iter().flat_map(Value::items).map(|key| key.bytes().unwrap_or_default());
+    let mut sizes = master.request_all(names.map(|key| [&b"MEMORY"[..], b"USAGE", key]))?.into_iter();
+    let estimate = |(count, sample): (u64, &Value)| {
+        // A key that is gone has no size.
+        let sizes: Vec<i64> =
+            sizes.by_ref().take(sample.items().len()).filter_map(|size| size.integer()).collect();
+        let mean = sizes.iter().map(|&size| size as f64).sum::<f64>() / sizes.len().max(1) as f64;
+        (mean * count as f64) as u64
+    };
+    Ok(counts.into_iter().zip(&samples).map(estimate).collect())
+}
+
+/// Estimates the memory of the keys that have an expiry time, from random ones. `info` has the section `keyspace`.
+pub fn volatile_bytes(master: &mut Member, info: &Info) -> Result<u64, Error> {
+    let mut sum = 0.0;
+    for db in keys::databases(master)? {
+        let count =
+            attribute(info.text(&format!("db{db}")), ',', "expires").and_then(|text| text.parse().ok());
+        sum += count.unwrap_or(0.0) * keys::in_database(master, db, mean_volatile_bytes)?;
+    }
+    Ok(sum as u64)
+}
+
+fn mean_volatile_bytes(master: &mut Member) -> Result<f64, Error> {
+    let samples = master.request_all(std::iter::repeat_n(["RANDOMKEY"], RANDOM_SAMPLES))?;
+    let keys = || samples.iter().filter_map(Value::bytes);
+    let lifetimes = master.pipeline(keys().map(|key| [&b"PTTL"[..], key]))?;
+    let volatile = keys().zip(&lifetimes).filter(|(_, ms)| ms.integer() >= Some(0));
+    let sizes = master.pipeline(volatile.map(|(key, _)| [&b"MEMORY"[..], b"USAGE", key]))?;
+    Ok(sizes.iter().filter_map(Value::integer).map(|size| size as f64).sum::<f64>()
+        / sizes.len().max(1) as f64)
+}
+
+/// Measures CPU time between two moments. The counters of a node begin when it gets a slot, so they cannot be compared.
+pub struct CpuMeter {
+    micros: Vec<u64>,
+    watch: Stopwatch,
+}
+
+impl CpuMeter {
+    pub fn start(cluster: &mut Cluster) -> Result<CpuMeter, Error> {
+        Ok(CpuMeter { watch: Stopwatch::start(), micros: cpu_micros(cluster)? })
+    }
+
+    /// Waits, and returns the nanoseconds that the commands of each slot have taken per second.
+    pub fn nanos_per_s(
+        self,
+        cluster: &mut Cluster,
+        wait_ms: u64,
+        interrupt: &Interrupt,
+    ) -> Result<Vec<u64>, Error> {
+        pause(wait_ms, interrupt)?;
+        let elapsed_ms = self.watch.elapsed_ms().max(1);
+        let mut rates = Vec::with_capacity(SLOT_COUNT);
+        for (after, before) in cpu_micros(cluster)?.into_iter().zip(self.micros) {
+            let micros = after.checked_sub(before);
+            let micros = micros
+                .ok_or_else(|| Error::Unhealthy("the statistics were reset during the measurement".into()))?;
+            rates.push(micros.saturating_mul(1_000_000) / elapsed_ms);
+        }
+        if rates.iter().all(|&rate| rate == 0) {
+            return Err(Error::Unhealthy("no command has used a slot during the measurement".into()));
+        }
+        Ok(rates)
+    }
+}
+
+fn cpu_micros(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
+    by_slot(cluster, |master, slots| {
+        let reason = "does not report the CPU time of its slots. That needs Balas, Valkey 8 or Redis 8.2, and \
+                      CONFIG SET cluster-slot-stats-enabled yes (for Redis: cpu) on all masters";
+        slot_stats(master, slots, "cpu-usec")?.ok_or_else(|| Error::refused(&master.node.address, reason))
+    })
+}
+
+/// Returns a metric of CLUSTER SLOT-STATS for each of the slots, or `None` if the node lacks the command or the metric.
+fn slot_stats(master: &mut Member, slots: &[u16], metric: &str) -> Result<Option<Vec<u64>>, Error> {
+    let reply = match master.client.request(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"]) {
+        Err(error) if error.cause.code() == "ERR" => return Ok(None),
+        reply => reply?,
+    };
+    let parse = |entry: &Value| {
+        let [slot, metrics] = entry.items() else { return None };
+        Some((slot.integer()?, Info::from_pairs(metrics).number(metric)?))
+    };
+    let Some(figures) = reply.items().iter().map(parse).collect::<Option<BTreeMap<i64, u64>>>() else {
+        return Ok(None);
+    };
+    let figures: Option<Vec<u64>> =
+        slots.iter().map(|&slot| figures.get(&i64::from(slot)).copied()).collect();
+    figures
+        .map(Some)
+        .ok_or_else(|| Error::refused(&master.node.address, "has lost slots during the measurement"))
+}

@@ -1,0 +1,167 @@
+//! What a step would destroy. A plan declares these losses, and the step asks again just before it acts.
+//!
+//! **Invariant:** a slot has no owner only if every master that any member knows has answered. Each view can be old, and
+//! so can all of them: a master can get slots, and stop before another node has stored that.
+
+use crate::cluster::{Cluster, Member};
+use crate::{functions, keys};
+use client::topology::{Direction, Node};
+use common::approval::{Data, Effect, Keys, Loss};
+use std::collections::BTreeSet;
+use survey::{Error, InSyncStatus};
+
+/// Slots of which a node that does not answer may have the only keys.
+pub struct Stake {
+    /// The position in [`Cluster::absent`].
+    pub absent: usize,
+    pub slots: BTreeSet<u16>,
+    pub reason: &'static str,
+}
+
+impl Stake {
+    fn loss(self, cluster: &Cluster) -> Loss {
+        Loss::deletion(
+            &cluster.absent[self.absent].node.address,
+            Data::Keys(Keys::of_slots(self.slots)),
+            None,
+        )
+    }
+}
+
+pub fn stakes(cluster: &mut Cluster) -> Vec<Stake> {
+    let ids: Vec<String> = cluster.absent.iter().map(|absent| absent.node.id.clone()).collect();
+    let owned: Vec<BTreeSet<u16>> = ids.iter().map(|id| last_owned(cluster, id)).collect();
+    let mut unexplained = BTreeSet::from_iter(cluster.uncovered());
+    unexplained.retain(|slot| !owned.iter().any(|slots| slots.contains(slot)));
+    let mut stakes = Vec::new();
+    for (absent, (id, slots)) in ids.iter().zip(owned).enumerate() {
+        stakes.push(Stake { absent, slots, reason: "no replica has taken its slots" });
+        stakes.push(Stake {
+            absent,
+            slots: migrating_to(cluster, id),
+            reason: "it is the target of a migration",
+        });
+        if cluster.lines_of(id).any(Node::is_master) {
+            let reason = "it may own the slots that no other master claims";
+            stakes.push(Stake { absent, slots: unexplained.clone(), reason });
+        }
+    }
+    stakes.retain(|stake| !stake.slots.is_empty());
+    stakes
+}
+
+/// Returns the slots that a node has in any view, unless a member claims them with at least its config epoch.
+fn last_owned(cluster: &Cluster, id: &str) -> BTreeSet<u16> {
+    let (claims, mut slots) = (cluster.claims(), BTreeSet::new());
+    for line in cluster.lines_of(id) {
+        let is_older = |member| cluster.node(member).config_epoch < line.config_epoch;
+        slots.extend(line.each_slot().filter(|&slot| claims[usize::from(slot)].is_none_or(is_older)));
+    }
+    slots
+}
+
+/// Returns the slots that migrate to an absent node which no master has replaced.
+fn migrating_to(cluster: &mut Cluster, id: &str) -> BTreeSet<u16> {
+    let open = cluster.members.iter().flat_map(|member| &member.node.open_slots);
+    let open = open.filter(|open| open.direction == Direction::Migrating && open.peer == id);
+    let slots: Vec<u16> = open.map(|open| open.slot).collect();
+    if slots.is_empty() || cluster.successor(id).is_some() || has_other_receiver(cluster, &slots) {
+        return BTreeSet::new();
+    }
+    slots.into_iter().collect()
+}
+
+/// Whether a master imports one of the slots, or has its keys without owning it. It has then replaced their target.
+fn has_other_receiver(cluster: &mut Cluster, slots: &[u16]) -> bool {
+    cluster.members.iter_mut().filter(|member| member.node.is_master()).any(|master| {
+        let foreign: Vec<u16> = slots.iter().copied().filter(|&slot| !master.node.owns(slot)).collect();
+        let mut open = master.node.open_slots.iter();
+        open.any(|open| open.direction == Direction::Importing && foreign.contains(&open.slot))
+            || keys::count(master, &foreign).is_ok_and(|counts| counts.iter().any(|&keys| keys > 0))
+    })
+}
+
+/// Returns what is lost if slots are repaired without the absent nodes.
+pub fn of_repair(cluster: &mut Cluster, slots: &[u16]) -> Vec<Loss> {
+    let mut losses = Vec::new();
+    for mut stake in stakes(cluster) {
+        stake.slots = slots.iter().copied().filter(|slot| stake.slots.contains(slot)).collect();
+        if !stake.slots.is_empty() {
+            losses.push(stake.loss(cluster));
+        }
+    }
+    losses
+}
+
+/// Fails if a replica has the keys of slots without an owner. It would follow their new owner, and delete them.
+pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
+    let (uncovered, mut copies) = (cluster.uncovered(), Vec::new());
+    for replica in 0..cluster.members.len() {
+        let master = cluster.node(replica).master.clone();
+        let Some(master) = master.filter(|id| cluster.find_master(id).is_none()) else { continue };
+        let follows_owner =
+            last_owned(cluster, &master).iter().any(|slot| uncovered.binary_search(slot).is_ok());
+        let member = &mut cluster.members[replica];
+        if follows_owner || keys::count(member, &uncovered)?.iter().any(|&keys| keys > 0) {
+            copies.push((replica, master, member.in_sync().status));
+        }
+    }
+    let best = copies.into_iter().min_by_key(|(_, _, status)| *status != InSyncStatus::Member);
+    let Some((replica, master, status)) = best else { return Ok(()) };
+    let mut reason = format!(
+        "has the keys of {}: promote it first, with 'balas cluster recover' or CLUSTER FAILOVER TAKEOVER",
+        cluster.nodes().find(|node| node.id == master).map_or(master, |node| node.address.to_string())
+    );
+    if status == InSyncStatus::Outside {
+        reason += ". It is outside the in-sync set, so this can lose acknowledged writes";
+    }
+    Err(Error::refused(&cluster.node(replica).address, reason))
+}
+
+/// Returns what is lost if a member drops its dataset, because it is reset or gets another master.
+pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, Error> {
+    let (info, node) = (cluster.members[member].client.info()?, cluster.node(member).clone());
+    if info.keys() == 0 {
+        return Ok(None);
+    }
+    let is_copy = match node.master.as_deref().map(|id| cluster.successor(id)) {
+        None => false,
+        // A master that has restarted without its files needs the keys of its replica.
+        Some(Some(master)) => {
+            info.text("master_link_status") == "up"
+                || cluster.node(master).slots.is_empty()
+                || cluster.members[master].client.info()?.keys() > 0
+        }
+        Some(None) => cluster.uncovered().is_empty(),
+    };
+    let data = if is_copy { Data::Copy } else { Data::Keys(Keys::all()) };
+    Ok(Some(Loss::deletion(&node.address, data, Some(info.keys()))))
+}
+
+/// Returns what is lost if a node leaves the cluster in its present state, and its replicas get other masters.
+pub fn of_removal(cluster: &mut Cluster, id: &str) -> Result<Vec<Loss>, Error> {
+    let own = stakes(cluster).into_iter().filter(|stake| cluster.absent[stake.absent].node.id == id);
+    let mut losses: Vec<Loss> = own.map(|stake| stake.loss(cluster)).collect();
+    for member in cluster.find(id).into_iter().chain(cluster.replicas_of(id)) {
+        losses.extend(of_dataset(cluster, member)?);
+    }
+    Ok(losses)
+}
+
+/// Returns the function libraries that a node loses if it gets those of `source`. A replica keeps none of its own.
+pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) -> Result<Vec<Loss>, Error> {
+    let (own, new) = match functions::libraries(node).and_then(|own| Ok((own, functions::libraries(source)?)))
+    {
+        // The user may not ask.
+        Err(error) if error.is_reply() => return Ok(Vec::new()),
+        both => both?,
+    };
+    let loss = |(name, code): (Vec<u8>, Vec<u8>)| {
+        let effect = match new.get(&name) {
+            Some(other) => (*other != code).then_some(Effect::Overwrite),
+            None => as_replica.then_some(Effect::Delete),
+        };
+        Some(Loss { node: node.node.address.clone(), effect: effect?, data: Data::Library(name), keys: None })
+    };
+    Ok(own.into_iter().filter_map(loss).collect())
+}

@@ -1,0 +1,131 @@
+//! `--cluster backup`: saves an RDB file of each master, and the nodes as `nodes.json`.
+
+use super::check;
+use super::console::{At, Style, flags_text, ranges_text};
+use super::session::{Failure, Outcome, Session};
+use crate::cluster::{Cluster, Member};
+use client::topology::{Direction, Node};
+use client::{ClientError, Connection, printable};
+use common::print_error;
+use std::ffi::OsStr;
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::time::Duration;
+use survey::Error;
+
+/// A master sends a line feed every second until its snapshot is ready.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+const HEADER_BYTES_MAX: usize = 4096;
+
+pub fn run(session: &Session) -> Outcome {
+    let (console, folder) = (session.console, Path::new(OsStr::from_bytes(&session.args[1])));
+    let cluster = &mut session.load(&session.address(0)?)?;
+    let problems = check::count_problems(session, cluster, true)?;
+    save(session, cluster, folder, problems).map_err(|failure| {
+        console.report(&failure);
+        console.fail("[ERR] Failed to back cluster!")
+    })?;
+    if problems > 0 {
+        console.warn("*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup.");
+    }
+    console.ok(format_args!("Backup created into: {}", session.arg(1)));
+    Ok(())
+}
+
+fn save(session: &Session, cluster: &mut Cluster, folder: &Path, problems: usize) -> Outcome {
+    for member in cluster.members.iter_mut().filter(|member| member.node.is_master()) {
+        let Node { address, id, .. } = &member.node;
+        session.console.step(format_args!("Node {} -> Saving RDB...", At(address)));
+        // The host and the ID come from a node.
+        let path =
+            folder.join(format!("redis-node-{}-{}-{id}.rdb", address.host, address.port).replace('/', "_"));
+        write_file(&path, |file| download(member, file, &path))?;
+    }
+    let path = folder.join("nodes.json");
+    session
+        .console
+        .write_styled(Style::Step, format_args!("Saving cluster configuration to: {}\n", path.display()));
+    let nodes: Vec<String> = cluster.members.iter().map(|member| node_json(&member.node, problems)).collect();
+    write_file(&path, |file| {
+        Ok(write!(file, "[\n{}\n]", nodes.join(",\n")).map_err(|error| Error::file("write", &path, error))?)
+    })
+}
+
+/// Replaces a file only when its new content is complete.
+fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Outcome {
+    use std::os::unix::fs::PermissionsExt;
+    let failed = |error| Error::file("write", path, error);
+    let folder = path.parent().unwrap_or(path);
+    std::fs::metadata(folder).map_err(failed)?;
+    let mut file = tempfile::Builder::new()
+        .permissions(PermissionsExt::from_mode(0o644))
+        .tempfile_in(folder)
+        .map_err(failed)?;
+    write(&mut file)?;
+    file.as_file().sync_all().map_err(failed)?;
+    file.persist(path).map_err(|error| failed(error.error))?;
+    Ok(())
+}
+
+/// Gets a snapshot with SYNC. The connection cannot be used afterwards.
+fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
+    member.set_timeout(Some(SILENCE_MAX))?;
+    let (connection, address) = (member.client.connection(), &member.node.address);
+    // Without this, the node buffers its writes for this connection. Old nodes refuse it.
+    connection.call(&["REPLCONF", "rdb-only", "1"]).map_err(|error| error.at(address))?;
+    connection.queue(&["SYNC"]);
+    let header =
+        connection.flush().and_then(|()| read_header(connection)).map_err(|error| error.at(address))?;
+    let size = header.strip_prefix('$').and_then(|size| size.parse::<usize>().ok());
+    let mut left = size.ok_or_else(|| Failure::usage(format!("SYNC with master failed: {header}")))?;
+    print_error!("SYNC sent to master, writing {left} bytes to '{}'", path.display());
+    loop {
+        let len = left.min(connection.received().len());
+        file.write_all(&connection.received().split_to(len))
+            .map_err(|error| Error::file("write", path, error))?;
+        left -= len;
+        if left == 0 {
+            print_error!("Transfer finished with success.");
+            return Ok(());
+        }
+        connection.read().map_err(|error| error.at(address))?;
+    }
+}
+
+/// Returns the first line that is not empty.
+fn read_header(connection: &mut Connection) -> Result<String, ClientError> {
+    loop {
+        let received = connection.received();
+        match received.iter().position(|&byte| byte == b'\n') {
+            Some(0) => drop(received.split_to(1)),
+            Some(end) => return Ok(printable(received.split_to(end + 1).trim_ascii())),
+            None if received.len() > HEADER_BYTES_MAX => return Ok(printable(&received[..HEADER_BYTES_MAX])),
+            None => connection.read()?,
+        }
+    }
+}
+
+/// Returns an element of `nodes.json` in the layout of `redis-cli`.
+fn node_json(node: &Node, problems: usize) -> String {
+    let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    let mut fields = vec![
+        ("name", quoted(&node.id)),
+        ("host", quoted(&node.address.host)),
+        ("port", node.address.port.to_string()),
+        ("replicate", node.master.as_deref().map_or("null".into(), quoted)),
+        ("slots", format!("[{}]", ranges_text(&node.slots).replace('-', ","))),
+        ("slots_count", node.slot_count().to_string()),
+        ("flags", quoted(&flags_text(node))),
+        ("current_epoch", node.config_epoch.to_string()),
+    ];
+    fields.extend((problems > 0).then(|| ("cluster_errors", problems.to_string())));
+    for (name, direction) in [("migrating", Direction::Migrating), ("importing", Direction::Importing)] {
+        let open = node.open_slots.iter().filter(|open| open.direction == direction);
+        let pairs: Vec<String> =
+            open.map(|open| format!("\"{}\": {}", open.slot, quoted(&open.peer))).collect();
+        fields.extend((!pairs.is_empty()).then(|| (name, format!("{{{}}}", pairs.join(",")))));
+    }
+    let lines: Vec<String> = fields.iter().map(|(name, value)| format!("    \"{name}\": {value}")).collect();
+    format!("  {{\n{}\n  }}", lines.join(",\n"))
+}

@@ -1,0 +1,136 @@
+//! `--cluster check` and `info`, and the check with which most other subcommands begin.
+
+use super::console::{At, Console};
+use super::session::{Failure, Outcome, Session, at, print_member};
+use crate::cluster::{Cluster, Member};
+use crate::keys;
+use crate::plan::repair::Holder;
+use crate::repairer;
+use client::topology::Direction;
+use common::print_line;
+use protocol::SLOT_COUNT;
+
+pub fn info(session: &Session) -> Outcome {
+    print_masters(session.console, &mut session.load(&session.seed()?)?)
+}
+
+pub fn run(session: &Session) -> Outcome {
+    let mut cluster = session.load(&session.seed()?)?;
+    print_masters(session.console, &mut cluster)?;
+    require_no_problems(session, &mut cluster)
+}
+
+pub fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome {
+    let masters = cluster.masters();
+    let mut total = 0i64;
+    for &master in &masters {
+        let keys = keys::total(&mut cluster.members[master])?;
+        total = total.saturating_add(keys);
+        let node = cluster.node(master);
+        let (slots, replicas) = (node.slot_count(), cluster.replicas_of(&node.id).len());
+        print_line!(
+            "{} ({:.8}...) -> {keys} keys | {slots} slots | {replicas} slaves.",
+            At(&node.address),
+            node.id
+        );
+    }
+    console.ok(format_args!("{total} keys in {} masters.", masters.len()));
+    print_line!("{:.2} keys per slot on average.", total as f32 / SLOT_COUNT as f32);
+    Ok(())
+}
+
+pub fn require_no_problems(session: &Session, cluster: &mut Cluster) -> Outcome {
+    if count_problems(session, cluster, true)? == 0 { Ok(()) } else { Err(Failure::Printed) }
+}
+
+/// Prints the check, and returns the number of problems.
+pub fn count_problems(session: &Session, cluster: &mut Cluster, lists_nodes: bool) -> Result<usize, Failure> {
+    let console = session.console;
+    let mut problems = usize::from(!agreement(console, cluster, lists_nodes));
+    problems += open_slots(console, cluster);
+    problems += usize::from(!coverage(console, cluster).is_empty());
+    if session.options.search_multiple_owners {
+        let shared = shared_slots(console, cluster)?;
+        shared.iter().for_each(|(slot, holders)| print_owners(console, cluster, *slot, holders));
+        if shared.is_empty() {
+            console.ok("No multiple owners found.");
+        }
+        problems += shared.len();
+    }
+    Ok(problems)
+}
+
+/// Returns whether the nodes agree about the slots.
+pub fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) -> bool {
+    console.step(format_args!("Performing Cluster Check (using node {})", at(cluster, 0)));
+    if lists_nodes {
+        (0..cluster.members.len()).for_each(|member| print_member(cluster, member, ""));
+    }
+    let agrees = cluster.agrees_about_slots();
+    if agrees {
+        console.ok("All nodes agree about slots configuration.");
+    } else {
+        console.error("[ERR] Nodes don't agree about configuration!");
+    }
+    agrees
+}
+
+/// Returns the number of warnings about single nodes.
+pub fn open_slots(console: Console, cluster: &Cluster) -> usize {
+    console.step("Check for open slots...");
+    let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
+    let mut warnings = 0;
+    for Member { node, .. } in &cluster.members {
+        for (direction, state) in [(Direction::Migrating, "migrating"), (Direction::Importing, "importing")] {
+            let open = node.open_slots.iter().filter(|open| open.direction == direction);
+            let slots = list(&open.map(|open| open.slot).collect::<Vec<_>>());
+            if !slots.is_empty() {
+                console.error(format_args!(
+                    "[WARNING] Node {} has slots in {state} state {slots}.",
+                    At(&node.address)
+                ));
+                warnings += 1;
+            }
+        }
+    }
+    if warnings > 0 {
+        console
+            .error(format_args!("[WARNING] The following slots are open: {}.", list(&cluster.open_slots())));
+    }
+    warnings
+}
+
+/// Returns the slots without an owner.
+pub fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
+    console.step("Check slots coverage...");
+    let uncovered = cluster.uncovered();
+    if uncovered.is_empty() {
+        console.ok(format_args!("All {SLOT_COUNT} slots covered."));
+    } else {
+        console.error(format_args!("[ERR] Not all {SLOT_COUNT} slots are covered by nodes.\n"));
+    }
+    uncovered
+}
+
+/// Whether `redis-cli` counts a master as an owner of the slot.
+pub fn is_owner(holder: &&Holder) -> bool {
+    holder.claims || holder.keys > 0
+}
+
+/// Returns the slots that several masters claim or have keys of.
+pub fn shared_slots(console: Console, cluster: &mut Cluster) -> Result<Vec<(u16, Vec<Holder>)>, Failure> {
+    console.step("Check for multiple slot owners...");
+    let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
+    let holders = repairer::holders(cluster, &slots)?;
+    Ok(slots
+        .into_iter()
+        .zip(holders)
+        .filter(|(_, holders)| holders.iter().filter(is_owner).count() > 1)
+        .collect())
+}
+
+pub fn print_owners(console: Console, cluster: &Cluster, slot: u16, holders: &[Holder]) {
+    let owners = || holders.iter().filter(is_owner);
+    console.error(format_args!("[WARNING] Slot {slot} has {} owners:", owners().count()));
+    owners().for_each(|owner| console.error(format_args!("    {}", at(cluster, owner.node))));
+}

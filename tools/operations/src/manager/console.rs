@@ -1,0 +1,178 @@
+//! Prints in the colours and forms of `redis-cli`.
+
+use super::session::Failure;
+use crate::event::Event;
+use client::topology::{Node, SlotRange};
+use client::{Address, ClientError, NodeError, printable, printable_lines};
+use common::{print_error, print_line};
+use std::fmt::{self, Display};
+use std::io::{self, IsTerminal, Write};
+use survey::Error;
+
+#[derive(Clone, Copy)]
+pub enum Style {
+    Step = 29,
+    Error = 31,
+    Success = 32,
+    Warning = 33,
+}
+
+#[derive(Clone, Copy)]
+pub struct Console {
+    has_colours: bool,
+    is_terminal: bool,
+}
+
+impl Console {
+    /// As in `redis-cli`, `TERM` alone decides about colours.
+    pub fn from_environment() -> Console {
+        let has_colours = std::env::var("TERM").is_ok_and(|term| term.contains("xterm"));
+        Console { has_colours, is_terminal: io::stdout().is_terminal() }
+    }
+
+    /// Prints text without ending the line.
+    pub fn write(self, text: impl AsRef<[u8]>) {
+        let mut stdout = io::stdout();
+        // A closed output must not interrupt a change of the cluster.
+        let _ = stdout.write_all(text.as_ref()).and_then(|()| stdout.flush());
+    }
+
+    /// Prints keys or values: as they are for a program, and without control sequences for a terminal.
+    pub fn write_data(self, data: &[u8]) {
+        if self.is_terminal { self.write(printable_lines(data)) } else { self.write(data) }
+    }
+
+    pub fn write_styled(self, style: Style, text: impl Display) {
+        if self.has_colours {
+            self.write(format!("\x1b[{};1m{text}\x1b[0m", style as u8))
+        } else {
+            self.write(text.to_string())
+        }
+    }
+
+    pub fn step(self, text: impl Display) {
+        self.write_styled(Style::Step, format_args!(">>> {text}\n"));
+    }
+
+    pub fn ok(self, text: impl Display) {
+        self.write_styled(Style::Success, format_args!("[OK] {text}\n"));
+    }
+
+    pub fn warn(self, text: impl Display) {
+        self.write_styled(Style::Warning, format_args!("{text}\n"));
+    }
+
+    pub fn error(self, text: impl Display) {
+        self.write_styled(Style::Error, format_args!("{text}\n"));
+    }
+
+    /// Prints an error, and returns the failure of the command.
+    pub fn fail(self, text: impl Display) -> Failure {
+        self.error(text);
+        Failure::Printed
+    }
+
+    pub fn report(self, failure: &Failure) {
+        match failure {
+            Failure::Printed => {}
+            Failure::Usage(text) => print_error!("{text}"),
+            Failure::Error(error) => self.report_error(error),
+        }
+    }
+
+    pub fn report_error(self, error: &Error) {
+        match error {
+            Error::Node(NodeError { address, cause: ClientError::Reply(text) }) => {
+                self.error(format_args!("Node {} replied with error:\n{}", At(address), printable(text)));
+            }
+            Error::Node(NodeError { address, cause }) => print_error!("{}", connection_error(address, cause)),
+            Error::Conflict { from, to, keys } => {
+                self.error(format_args!(
+                    "*** Found {} key(s) in both source node and target node having different values.\n    Source \
+                     node: {}\n    Target node: {}\n    Keys(s):",
+                    keys.len(),
+                    At(from),
+                    At(to)
+                ));
+                keys.iter().for_each(|key| self.error(format_args!("    - {}", printable(key))));
+                self.error(
+                    "Please fix the above key(s) manually and try again or relaunch the command \nwith \
+                     --cluster-replace option to force key overriding.",
+                );
+            }
+            other => self.error(format_args!("[ERR] {other}")),
+        }
+    }
+
+    /// Prints the events that look the same in all subcommands.
+    pub fn notice(self, event: &Event<'_>) {
+        match event {
+            Event::Begins { .. } | Event::SlotMoved { .. } | Event::KeysMoved(_) => {}
+            // `redis-cli` has no such lines, so they stay out of the output that scripts parse.
+            Event::Notice(text) => print_error!("*** {text}"),
+            Event::KeysExist { compares } => {
+                self.warn("\n*** Target key exists");
+                if *compares {
+                    self.warn("*** Checking key values on both nodes...");
+                }
+            }
+            Event::Replacing => self.warn("*** Replacing target keys..."),
+            Event::Discarded { key, node } => {
+                self.warn(format_args!("*** Dropping the copy of {} on {}", printable(key), At(node)))
+            }
+            Event::Recovering(error) => {
+                self.warn(format_args!("\n*** {error}. Waiting for the cluster to recover..."))
+            }
+        }
+    }
+}
+
+pub fn connection_error(address: &Address, cause: &ClientError) -> String {
+    let ClientError::Unreachable(_) = cause else { return format!("Error: {}: {cause}", At(address)) };
+    let text = cause.to_string();
+    let reason = text
+        .trim_start_matches("cannot connect: ")
+        .trim_start_matches("failed to lookup address information: ");
+    format!(
+        "Could not connect to Redis at {}: {}",
+        At(address),
+        reason.split(" (os error").next().unwrap_or(reason)
+    )
+}
+
+/// Shows an address as `redis-cli` does: without brackets around an IPv6 address.
+pub struct At<'a>(pub &'a Address);
+
+impl Display for At<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", printable(&self.0.host), self.0.port)
+    }
+}
+
+pub fn print_move(slot: u16, source: &Address, target: &Address, keys: u64) {
+    print_line!("Moving slot {slot} from {} to {}: {}", At(source), At(target), ".".repeat(keys as usize));
+}
+
+pub fn ranges_text(ranges: &[SlotRange]) -> String {
+    ranges.iter().map(|range| format!("[{range}]")).collect::<Vec<_>>().join(",")
+}
+
+pub fn flags_text(node: &Node) -> String {
+    node.flags.iter().map(String::as_str).filter(|&flag| flag != "myself").collect::<Vec<_>>().join(",")
+}
+
+/// Describes a node in two or three lines.
+pub fn describe(node: &Node, replicas: usize, indent: &str) -> String {
+    let role = if node.is_master() { 'M' } else { 'S' };
+    let (slots, count, flags) = (ranges_text(&node.slots), node.slot_count(), flags_text(node));
+    let head = format!(
+        "{indent}{role}: {} {}\n{indent}   slots:{slots} ({count} slots) {flags}",
+        node.id,
+        At(&node.address)
+    );
+    match &node.master {
+        Some(master) => format!("{head}\n{indent}   replicates {master}"),
+        None if replicas > 0 => format!("{head}\n{indent}   {replicas} additional replica(s)"),
+        None => head,
+    }
+}

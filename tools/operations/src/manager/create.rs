@@ -1,0 +1,174 @@
+//! `--cluster create`.
+
+use super::check;
+use super::console::{At, Console, describe};
+use super::session::{Failure, Outcome, Session, at, parse_address};
+use crate::cluster::{Cluster, Member};
+use crate::creator;
+use crate::plan::{self, Plan, SharedHost};
+use client::Address;
+use client::topology::Node;
+use common::approval::Approval;
+use common::print_line;
+use std::collections::BTreeMap;
+use survey::clock::wait_for;
+use survey::machines::MASTERS_MIN;
+use survey::{Error, Interrupt, prompt};
+
+/// The time to wait for all nodes to agree and to accept commands. The subcommand succeeds without that, too.
+const READY_TIMEOUT_MS: u64 = 10_000;
+/// The interval of the hint that a bus port may be closed.
+const HINT_SECONDS: u64 = 20;
+
+pub fn run(session: &Session) -> Outcome {
+    let console = session.console;
+    let cluster = &mut connect(session)?;
+    let plan = make_plan(session, cluster)?;
+    print_planned_nodes(cluster, &plan);
+    if !session.options.yes && !prompt::confirm("Can I set the above configuration?") {
+        return Ok(());
+    }
+    let approval = &Approval::without_losses();
+    form(console, cluster, &plan, approval).inspect_err(|_| creator::undo(cluster, approval))?;
+    wait_ready(cluster)?;
+    check::count_problems(session, &mut session.load(&cluster.node(0).address)?, true).map(drop)
+}
+
+fn connect(session: &Session) -> Result<Cluster, Failure> {
+    let mut members: Vec<Member> = Vec::new();
+    for text in (0..session.args.len()).map(|at| session.arg(at)) {
+        let address =
+            parse_address(&text).ok_or_else(|| Failure::usage(format!("Invalid address format: {text}")))?;
+        creator::enlist(&mut members, session.empty_node(session.connect(&address)?)?)?;
+    }
+    Ok(Cluster::of_strangers(members, &session.auth))
+}
+
+fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
+    let (console, replicas) = (session.console, usize::from(session.options.replicas));
+    let addresses: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
+    let Ok(mut plan) = plan::draft_like_redis_cli(&addresses, replicas) else {
+        return Err(console.fail(format_args!(
+            "*** ERROR: Invalid configuration for cluster creation.\n*** Redis Cluster requires at least {MASTERS_MIN} \
+             master nodes.\n*** This is not possible with {} nodes and {replicas} replicas per node.\n*** At least {} \
+             nodes are required.",
+            addresses.len(),
+            MASTERS_MIN * (replicas + 1)
+        )));
+    };
+    console.step(format_args!("Performing hash slots allocation on {} nodes...", addresses.len()));
+    print_draft(cluster, &plan, replicas);
+    if plan.shared_host(&addresses).is_some() {
+        console.step("Trying to optimize slaves allocation for anti-affinity");
+        plan.improve_hosts(&addresses);
+        match plan.shared_host(&addresses) {
+            None => console.ok("Perfect anti-affinity obtained!"),
+            Some(SharedHost::MasterAndReplica) => {
+                console.warn("[WARNING] Some slaves are in the same host as their master")
+            }
+            Some(SharedHost::Replicas) => {
+                console.warn("[WARNING] Some slaves of the same master are in the same host")
+            }
+        }
+    }
+    Ok(plan)
+}
+
+fn print_draft(cluster: &Cluster, plan: &Plan, replicas: usize) {
+    for (i, master) in plan.masters.iter().enumerate() {
+        print_line!("Master[{i}] -> Slots {} - {}", master.slots.first, master.slots.last);
+    }
+    let print_replicas = |skipped, count| {
+        for master in &plan.masters {
+            for &replica in master.replicas.iter().skip(skipped).take(count) {
+                print_line!("Adding replica {} to {}", at(cluster, replica), at(cluster, master.node));
+            }
+        }
+    };
+    print_replicas(0, replicas);
+    if plan.masters.iter().any(|master| master.replicas.len() > replicas) {
+        print_line!("Adding extra replicas...");
+        print_replicas(replicas, usize::MAX);
+    }
+}
+
+fn print_planned_nodes(cluster: &Cluster, plan: &Plan) {
+    for (i, node) in cluster.nodes().enumerate() {
+        for master in &plan.masters {
+            if master.node == i {
+                print_line!("{}", describe(&Node { slots: vec![master.slots], ..node.clone() }, 0, ""));
+            } else if master.replicas.contains(&i) {
+                print_line!(
+                    "S: {} {}\n   replicates {}",
+                    node.id,
+                    At(&node.address),
+                    cluster.node(master.node).id
+                );
+            }
+        }
+    }
+}
+
+fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approval) -> Result<(), Error> {
+    let interrupt = Interrupt::catch_signals()?;
+    creator::assign(cluster, plan)?;
+    console.step("Nodes configuration updated");
+    console.step("Assign a different config epoch to each node");
+    console.step("Sending CLUSTER MEET messages to join the cluster");
+    print_line!("Waiting for the cluster to join");
+    let joined = creator::join(cluster, plan, approval, &interrupt, &mut |cluster, seconds| {
+        print_waiting(console, cluster, seconds)
+    });
+    print_line!("");
+    joined
+}
+
+/// Prints a dot, and from time to time the nodes to which others have no link.
+pub fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
+    console.write(".");
+    let mut unreachable: BTreeMap<(&str, u16), Vec<At<'_>>> = BTreeMap::new();
+    for member in cluster.members.iter().filter(|_| seconds.is_multiple_of(HINT_SECONDS)) {
+        for node in member.view.nodes.iter().filter(|node| !node.is_connected || node.is("handshake")) {
+            let bus = (node.address.host.as_str(), node.bus_port.unwrap_or(0));
+            unreachable.entry(bus).or_default().push(At(&member.node.address));
+        }
+    }
+    if !unreachable.is_empty() {
+        console.error(format_args!("\nWarning: {} node(s) may be unreachable", unreachable.len()));
+    }
+    for ((host, port), observers) in unreachable {
+        console.error(format_args!(" - The port {port} of node {host} may be unreachable from:"));
+        observers.iter().for_each(|observer| console.error(format_args!("   {observer}")));
+        console.error(
+            "Cluster bus ports must be reachable by every node.\nRemember that cluster bus ports are different from \
+             standard instance ports.",
+        );
+    }
+}
+
+/// Waits until all nodes know all roles and slots, have their links, and accept commands. Scripts use the cluster at once.
+pub fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
+    let is_ready = |cluster: &mut Cluster| -> Result<bool, Error> {
+        cluster.refresh()?;
+        for member in &mut cluster.members {
+            // With a short node timeout, the state can change all the time.
+            let is_suspicious = member.view.nodes.iter().any(Node::is_suspected);
+            if !is_suspicious && (member.view.connecting().is_some() || !member.is_state_ok()?) {
+                return Ok(false);
+            }
+        }
+        let knows_all = |member: &Member| {
+            cluster.members.iter().all(|other| {
+                member.view.by_id(&other.node.id).is_some_and(|line| line.master == other.node.master)
+            })
+        };
+        Ok(cluster.agrees_about_slots() && cluster.members.iter().all(knows_all))
+    };
+    let ready =
+        wait_for("the cluster", READY_TIMEOUT_MS, &Interrupt::default(), || match is_ready(cluster) {
+            // A new replica refuses CLUSTER commands while it loads the dataset.
+            Err(error) if error.is_reply() => Ok(None),
+            other => Ok(other?.then_some(())),
+        });
+    ready.or_else(|error| if matches!(error, Error::TimedOut { .. }) { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,238 @@
+//! `--cluster fix`.
+
+use super::check;
+use super::console::{Console, print_move, ranges_text};
+use super::session::{Failure, Outcome, Session, at};
+use crate::cluster::Cluster;
+use crate::event::Event;
+use crate::mover::Mover;
+use crate::plan::repair::{Holder, Repair, repair};
+use crate::{losses, repairer, steady};
+use client::topology::SlotRange;
+use common::approval::{Data, Keys, Permit, Plan};
+use common::print_line;
+use std::collections::BTreeMap;
+use survey::{Error, Interrupt, prompt};
+
+/// The time to wait for all nodes to hear of the repairs, so that a check that follows succeeds.
+const GOSSIP_TIMEOUT_MS: u64 = 10_000;
+
+pub fn run(session: &Session) -> Outcome {
+    let console = session.console;
+    let cluster = &mut session.load(&session.seed()?)?;
+    check::print_masters(console, cluster)?;
+    let agrees = check::agreement(console, cluster, true);
+    let mut has_repaired = false;
+    if check::open_slots(console, cluster) > 0 {
+        require_all_masters(session, cluster, "open slots")?;
+        repairer::update_importers(cluster)?;
+        cluster.open_slots().into_iter().try_for_each(|slot| fix_open_slot(session, cluster, slot))?;
+        has_repaired = true;
+    }
+    let uncovered = check::coverage(console, cluster);
+    if !uncovered.is_empty() {
+        require_all_masters(session, cluster, "slots coverage")?;
+        cover(session, cluster, &uncovered)?;
+        has_repaired = true;
+    }
+    if session.options.search_multiple_owners {
+        has_repaired |= fix_shared_slots(session, cluster)?;
+    }
+    if has_repaired {
+        let disagrees = |cluster: &mut Cluster| (!cluster.agrees_about_slots()).then(String::new);
+        drop(steady::wait_until(cluster, GOSSIP_TIMEOUT_MS, &Interrupt::default(), disagrees));
+    }
+    if agrees || has_repaired { Ok(()) } else { Err(Failure::Printed) }
+}
+
+fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) -> Outcome {
+    let count = cluster.absent.iter().filter(|absent| absent.node.master.is_none()).count();
+    if count == 0 || session.options.fix_with_unreachable_masters {
+        return steady::running_absent(cluster).map_or(Ok(()), |text| Err(Error::Unhealthy(text).into()));
+    }
+    session.console.warn(format_args!(
+        "*** Fixing {subject} with {count} unreachable masters is dangerous: redis-cli will assume that slots about \
+         masters that are not reachable are not covered, and will try to reassign them to the reachable nodes. This \
+         can cause data loss and is rarely what you want to do. If you really want to proceed use the \
+         --cluster-fix-with-unreachable-masters option."
+    ));
+    Err(Failure::Printed)
+}
+
+/// Carries out a plan, and returns the number of keys that have moved.
+fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<usize, Error> {
+    let permit = Permit {
+        advice: "--cluster-fix-with-unreachable-masters gives these keys up",
+        ..Permit::to_delete(session.options.fix_with_unreachable_masters.then(|| Data::Keys(Keys::all())))
+    };
+    let approval =
+        &Plan { losses: losses::of_repair(cluster, slots), ..Plan::default() }.approve_silently(&permit)?;
+    let mut keys = 0;
+    let mut observer = |event: Event<'_>| match event {
+        Event::KeysMoved(count) => keys += count,
+        other => session.console.notice(&other),
+    };
+    let interrupt = &Interrupt::default();
+    repairer::run(
+        cluster,
+        plan,
+        slots,
+        &mut Mover { approval, options: session.options.keys, interrupt, observer: &mut observer },
+    )?;
+    for member in &mut cluster.members {
+        match member.refresh() {
+            // A master that has lost its last slot can be loading the dataset of its new master.
+            Err(error) if error.is_reply() => member.node.flags.retain(|flag| flag != "master"),
+            other => other?,
+        }
+    }
+    Ok(keys)
+}
+
+/// Prints the moves of a plan that has been carried out. No move has had more than `moved` keys.
+fn print_moves(
+    cluster: &Cluster,
+    slot: u16,
+    plan: &Repair,
+    holders: &[Holder],
+    moved: usize,
+    on_gathered: impl Fn(usize),
+) {
+    let keys = |node| {
+        holders.iter().find(|holder| holder.node == node).map_or(0, |holder| holder.keys.min(moved as u64))
+    };
+    let print =
+        |from, to| print_move(slot, &cluster.node(from).address, &cluster.node(to).address, keys(from));
+    if let Some(target) = plan.finish_to {
+        print(plan.owner, target);
+    }
+    for &node in &plan.gather_from {
+        if plan.finish_to.is_none() || keys(node) > 0 {
+            print(node, plan.last_owner());
+            on_gathered(node);
+        }
+    }
+}
+
+fn fix_open_slot(session: &Session, cluster: &mut Cluster, slot: u16) -> Outcome {
+    let console = session.console;
+    console.step(format_args!("Fixing open slot {slot}"));
+    let holders = repairer::holders(cluster, &[slot])?.concat();
+    let Some(plan) = repair(&holders) else {
+        return Err(console.fail("[ERR] Can't select a slot owner. Impossible to fix."));
+    };
+    print_holders(console, cluster, slot, &holders);
+    print_case(console, cluster, slot, &plan);
+    let moved = carry_out(session, cluster, &plan, &[slot])?;
+    print_moves(cluster, slot, &plan, &holders, moved, |node| {
+        console.step(format_args!("Setting {slot} as STABLE in {}", at(cluster, node)));
+    });
+    Ok(())
+}
+
+fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[Holder]) {
+    for holder in holders.iter().filter(|holder| !holder.claims && holder.keys > 0) {
+        console.warn(format_args!(
+            "*** Found keys about slot {slot} in non-owner node {}!",
+            at(cluster, holder.node)
+        ));
+    }
+    let print = |state: &str, has_state: fn(&&Holder) -> bool| {
+        let nodes: Vec<String> =
+            holders.iter().filter(has_state).map(|holder| at(cluster, holder.node).to_string()).collect();
+        if !nodes.is_empty() {
+            print_line!("Set as {state} in: {}", nodes.join(","));
+        }
+    };
+    print("migrating", |holder| holder.is_migrating());
+    print("importing", |holder| !holder.claims && !holder.is_migrating() && holder.receives());
+}
+
+/// Describes a plan with the numbers that `redis-cli` has for its cases.
+fn print_case(console: Console, cluster: &Cluster, slot: u16, plan: &Repair) {
+    let owner = at(cluster, plan.owner);
+    if plan.is_new_owner {
+        console.step("No single clear owner for the slot, selecting an owner by # of keys...");
+        console.warn(format_args!("*** Configuring {owner} as the slot owner"));
+    }
+    console.step(match (plan.finish_to.map(|target| at(cluster, target)), plan.gather_from.is_empty()) {
+        (Some(target), true) => format!("Case 1: Moving slot {slot} from {owner} to {target}"),
+        (Some(target), false) => {
+            format!("Case 3: Moving slot {slot} from {owner} to {target} and closing it on all the other importing nodes.")
+        }
+        (None, false) => format!("Case 2: Moving all the {slot} slot keys to its owner {owner}"),
+        (None, true) => {
+            format!("Case 4: Closing slot {slot} on {}", at(cluster, plan.close_on.first().copied().unwrap_or(plan.owner)))
+        }
+    });
+}
+
+/// The messages and prompts for uncovered slots whose keys are on no master, on one, and on several.
+const COVERAGE_TEXTS: [(&str, &str, &str); 3] = [
+    ("no keys across the cluster", "covering with a random node", "with"),
+    ("keys in just one node", "covering with those nodes", "with"),
+    ("keys in multiple nodes", "moving keys into a single node", "moving keys to"),
+];
+
+/// Gives slots an owner. Fails if the user agrees to no repair. `--cluster-yes` does not answer these questions.
+fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome {
+    let console = session.console;
+    console.step("Fixing slots coverage...");
+    let holders: BTreeMap<u16, Vec<Holder>> =
+        uncovered.iter().copied().zip(repairer::holders(cluster, uncovered)?).collect();
+    let mut outcome = Err(Failure::Printed);
+    for (kind, (state, remedy, preposition)) in COVERAGE_TEXTS.into_iter().enumerate() {
+        let is_of_kind = |slot: &u16| holders[slot].iter().filter(check::is_owner).count().min(2) == kind;
+        let slots: Vec<u16> = uncovered.iter().copied().filter(is_of_kind).collect();
+        if slots.is_empty() {
+            continue;
+        }
+        print_line!(
+            "The following uncovered slots have {state}:\n{}",
+            ranges_text(&SlotRange::join(slots.clone()))
+        );
+        if !prompt::confirm(&format!("Fix these slots by {remedy}?")) {
+            continue;
+        }
+        require_still_uncovered(cluster, &slots)?;
+        for (plan, slots) in repairer::plan(cluster, &slots)? {
+            let moved = carry_out(session, cluster, &plan, &slots)?;
+            for slot in slots {
+                console.step(format_args!("Covering slot {slot} {preposition} {}", at(cluster, plan.owner)));
+                print_moves(cluster, slot, &plan, &holders[&slot], moved, |_| ());
+            }
+            outcome = Ok(());
+        }
+    }
+    outcome
+}
+
+/// Fails if a node with keys of the slots has returned while the user was asked.
+fn require_still_uncovered(cluster: &Cluster, slots: &[u16]) -> Result<(), Error> {
+    let current = &mut Cluster::load(&cluster.node(0).address, &cluster.auth)?;
+    let claims = current.claims();
+    if let Some(owner) = slots.iter().find_map(|&slot| claims[usize::from(slot)]) {
+        return Err(Error::refused(&current.node(owner).address, "owns some of these slots by now"));
+    }
+    losses::require_no_copy(current)?;
+    steady::running_absent(current).map_or(Ok(()), |text| Err(Error::Unhealthy(text)))
+}
+
+/// Returns whether a slot had several owners.
+fn fix_shared_slots(session: &Session, cluster: &mut Cluster) -> Result<bool, Failure> {
+    let console = session.console;
+    let shared = check::shared_slots(console, cluster)?;
+    for (slot, holders) in &shared {
+        check::print_owners(console, cluster, *slot, holders);
+        let Some(plan) = repair(holders) else { continue };
+        console.step(format_args!("Fixing multiple owners for slot {slot}..."));
+        console.step(format_args!("Setting slot {slot} owner: {}", at(cluster, plan.last_owner())));
+        let moved = carry_out(session, cluster, &plan, &[*slot]).map_err(|error| {
+            console.report_error(&error);
+            console.fail(format_args!("Failed to fix multiple owners for slot {slot}"))
+        })?;
+        print_moves(cluster, *slot, &plan, holders, moved, |_| ());
+    }
+    console.ok("No multiple owners found.");
+    Ok(!shared.is_empty())
+}

@@ -1,0 +1,107 @@
+//! `--cluster import`: moves or copies the keys of a standalone server into a cluster.
+
+use super::check;
+use super::console::{At, Style, connection_error};
+use super::session::{Failure, Outcome, Session, at, parse_address};
+use crate::cluster::Cluster;
+use crate::keys::{self, OnConflict};
+use client::{Address, Auth, Client, ClientError, Info, Value, printable};
+use std::collections::HashMap;
+use survey::prompt;
+
+pub fn run(session: &Session) -> Outcome {
+    let (console, seed) = (session.console, session.seed()?);
+    let from = session.options.from.as_ref();
+    let from = from.ok_or_else(|| {
+        Failure::usage("[ERR] Option '--cluster-from' is required for subcommand 'import'.")
+    })?;
+    let from = parse_address(from).ok_or_else(|| {
+        Failure::usage(
+            "[ERR] Invalid --cluster-from host. You need to pass a valid address (ie. 120.0.0.1:7000).",
+        )
+    })?;
+    console.step(format_args!("Importing data from {} to cluster {}", At(&from), At(&seed)));
+    let cluster = &mut session.load(&seed)?;
+    check::require_no_problems(session, cluster)?;
+    let source = &mut connect(session, &from)?;
+    if Info::parse(&call(session, source, &["INFO"])?.text()).text("cluster_enabled") == "1" {
+        return Err(console.fail("[ERR] The source node should not be a cluster node."));
+    }
+    let count = call(session, source, &["DBSIZE"])?.integer().unwrap_or(0);
+    console.warn(format_args!("*** Importing {count} keys from DB 0"));
+    migrate_all(session, source, cluster)
+}
+
+/// Connects to the source. With `--tls`, it may or may not use TLS for clients.
+fn connect(session: &Session, address: &Address) -> Result<Client, Failure> {
+    let options = &session.options;
+    let asked =
+        options.from_askpass.then(|| prompt::ask_password("Please input import source node password: "));
+    let auth = session.auth.clone().with_user(options.from_user.clone());
+    let mut auth: Auth = auth.with_password(asked.unwrap_or_else(|| options.from_pass.clone()));
+    let tls = auth.socket.tls.take();
+    let greet = |auth: &Auth| {
+        let mut client = Client::connect(address, auth)?;
+        client.connection().call(&["PING"])?;
+        // A MIGRATE has its own timeout.
+        client.connection().socket().set_timeout(None).map_err(ClientError::Lost)?;
+        Ok(client)
+    };
+    let client = match greet(&auth) {
+        Err(ClientError::NoReply(_) | ClientError::Protocol(_)) if tls.is_some() => {
+            auth.socket.tls = tls;
+            greet(&auth)
+        }
+        other => other,
+    };
+    client.map_err(|error| match error {
+        ClientError::Reply(text) => Failure::usage(format!("AUTH failed: {}", printable(text))),
+        other => Failure::usage(format!("{}.", connection_error(address, &other))),
+    })
+}
+
+fn call<A: AsRef<[u8]>>(session: &Session, source: &mut Client, command: &[A]) -> Result<Value, Failure> {
+    source.call(command).map_err(|error| match error {
+        ClientError::Reply(text) => session.console.fail(format_args!(
+            "Source {} replied with error:\n{}",
+            At(source.address()),
+            printable(text)
+        )),
+        other => other.at(source.address()).into(),
+    })
+}
+
+fn migrate_all(session: &Session, source: &mut Client, cluster: &mut Cluster) -> Outcome {
+    let (console, options, owners) = (session.console, &session.options, cluster.claims());
+    let mut commands = HashMap::new();
+    for master in cluster.masters() {
+        let login = keys::login_for(&mut cluster.members[master], &session.auth);
+        let mut command =
+            keys::migrate_command(&cluster.as_known(master).address, 0, options.keys.timeout_ms, &login);
+        command.extend(options.copy.then(|| b"COPY".to_vec()));
+        command.extend((options.keys.on_conflict == OnConflict::Replace).then(|| b"REPLACE".to_vec()));
+        command.push(b"KEYS".to_vec());
+        commands.insert(master, command);
+    }
+    let mut cursor = "0".to_owned();
+    loop {
+        let page = call(session, source, &["SCAN", &cursor, "COUNT", "1000"])?;
+        let [next, keys] = page.items() else {
+            return Err(console.fail("[ERR] The source node has an invalid reply to SCAN."));
+        };
+        for key in keys.items().iter().filter_map(Value::bytes) {
+            let owner = owners[protocol::slot_of(key).index()]
+                .expect("the check has found that all slots are covered");
+            console.write_data(
+                &[b"Migrating ", key, format!(" to {}: ", at(cluster, owner)).as_bytes()].concat(),
+            );
+            let command: Vec<&[u8]> = commands[&owner].iter().map(Vec::as_slice).chain([key]).collect();
+            call(session, source, &command)?;
+            console.write_styled(Style::Success, "OK\n");
+        }
+        cursor = next.text();
+        if cursor == "0" {
+            return Ok(());
+        }
+    }
+}

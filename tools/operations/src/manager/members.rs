@@ -1,0 +1,141 @@
+//! `--cluster add-node` and `del-node`.
+
+use super::console::{At, Console};
+use super::session::{Failure, Outcome, Session, at};
+use super::{check, create};
+use crate::cluster::{Cluster, Member};
+use crate::{losses, membership};
+use client::printable;
+use common::approval::{Approval, Plan};
+use common::print_line;
+use survey::{Error, Interrupt};
+
+pub fn add(session: &Session) -> Outcome {
+    let console = session.console;
+    let (seed, address) = (session.address(1)?, session.address(0)?);
+    console.step(format_args!("Adding node {} to cluster {}", At(&address), At(&seed)));
+    let cluster = &mut session.load(&seed)?;
+    check::require_no_problems(session, cluster)?;
+    let master = session.options.as_replica.then(|| choose_master(session, cluster)).transpose()?;
+    let client = session.connect(&address).map_err(|error| {
+        console.report_error(&error);
+        console.fail(format_args!("[ERR] Sorry, can't connect to node {}", At(&address)))
+    })?;
+    let mut member = session.empty_node(client)?;
+    let approval = &Approval::without_losses();
+    if membership::renew_id(&mut member, approval)? {
+        console.step(format_args!("The node has been in a cluster before. Its new ID is {}", member.node.id));
+    }
+    if master.is_none() {
+        copy_functions(console, &mut cluster.members[0], &mut member, approval)?;
+    }
+    console.step(format_args!("Send CLUSTER MEET to node {} to make it join the cluster.", At(&address)));
+    let new = cluster.members.len();
+    cluster.members.push(member);
+    if let Some(master) = master {
+        print_line!("Waiting for the cluster to join");
+        let mut on_second = |cluster: &Cluster, seconds| create::print_waiting(console, cluster, seconds);
+        membership::introduce(cluster, &[new], &Interrupt::default(), &mut on_second)?;
+        print_line!("");
+        console.step(format_args!("Configure node as replica of {}.", at(cluster, master)));
+        membership::replicate(cluster, new, master, approval)?;
+    } else {
+        membership::introduce(cluster, &[new], &Interrupt::default(), &mut |_, _| ())?;
+    }
+    create::wait_ready(cluster)?;
+    console.ok("New node added correctly.");
+    Ok(())
+}
+
+fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure> {
+    if let Some(id) = &session.options.master_id {
+        let master = cluster.find_master(id);
+        return master
+            .ok_or_else(|| session.console.fail(format_args!("[ERR] No such master ID {}", printable(id))));
+    }
+    // A new master without slots is about to get some.
+    let master = cluster
+        .masters()
+        .into_iter()
+        .min_by_key(|&master| cluster.replicas_of(&cluster.node(master).id).len());
+    let master = master.ok_or_else(|| session.console.fail("[ERR] The cluster has no master."))?;
+    print_line!("Automatically selected master {}", at(cluster, master));
+    Ok(master)
+}
+
+fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval: &Approval) -> Outcome {
+    let reason = |error: Error| error.reply().map_or_else(|| error.to_string(), printable);
+    console.step("Getting functions from cluster");
+    let dump = match membership::dump_functions(from) {
+        Ok(dump) => dump,
+        Err(error) => {
+            console.step(format_args!(
+                "Failed retrieving Functions from the cluster, skip this step as Redis version do not support function \
+                 command (error = '{}')",
+                reason(error)
+            ));
+            return Ok(());
+        }
+    };
+    let address = At(&to.node.address).to_string();
+    console.step(format_args!("Send FUNCTION LIST to {address} to verify there is no functions in it"));
+    let present = membership::list_functions(to).map_err(|error| {
+        console.fail(format_args!(">>> Failed on CLUSTER LIST (error = '{}')\r", reason(error)))
+    })?;
+    if !present.is_empty() {
+        return Err(console.fail(
+            ">>> New node already contains functions and can not be added to the cluster. Use FUNCTION FLUSH and try again.\r",
+        ));
+    }
+    console.step(format_args!("Send FUNCTION RESTORE to {address}"));
+    // An older node refuses the dump of a newer one, even if it is empty.
+    if membership::list_functions(from)?.is_empty() {
+        return Ok(());
+    }
+    membership::restore_functions(to, &dump, approval).map_err(|error| {
+        console.fail(format_args!(
+            ">>> Failed loading functions to the new node (error = '{}')\r",
+            reason(error)
+        ))
+    })
+}
+
+/// Removes a node without slots, even one that does not answer.
+pub fn delete(session: &Session) -> Outcome {
+    let (console, interrupt) = (session.console, &Interrupt::default());
+    let (seed, given) = (session.address(0)?, session.arg(1));
+    console.step(format_args!("Removing node {given} from cluster {}", At(&seed)));
+    let cluster = &mut session.load(&seed)?;
+    membership::wait_loaded(cluster, interrupt)?;
+    let id = given.to_ascii_lowercase();
+    let Some(node) = cluster.nodes().find(|node| node.id == id) else {
+        return Err(console.fail(format_args!("[ERR] No such node ID {given}")));
+    };
+    if node.slot_count() > 0 {
+        return Err(console.fail(format_args!(
+            "[ERR] Node {} is not empty! Reshard data away and try again.",
+            At(&node.address)
+        )));
+    }
+    if let Some(member) = cluster.find(&id).map(|member| &mut cluster.members[member])
+        && member.node.is_master()
+        && member.client.info()?.keys() > 0
+    {
+        let address = At(&member.node.address);
+        return Err(
+            console.fail(format_args!("[ERR] Node {address} is not empty! Run --cluster fix and try again."))
+        );
+    }
+    let plan = Plan { losses: losses::of_removal(cluster, &id)?, ..Plan::default() };
+    let approval = &plan.approve_silently(&membership::KEEP_ALL_KEYS)?;
+    console.step("Sending CLUSTER FORGET messages to the cluster...");
+    membership::forget(cluster, &id, approval, interrupt, &mut |replica, master| {
+        console.step(format_args!("{} as replica of {}", At(replica), At(master)));
+    })?;
+    let Some(removed) = cluster.find(&id) else { return Ok(()) };
+    console.step(format_args!(
+        "Sending CLUSTER RESET {} to the deleted node.",
+        membership::reset_option(cluster)
+    ));
+    Ok(membership::reset(cluster, removed, approval, interrupt)?)
+}

@@ -1,0 +1,138 @@
+//! What all subcommands need: their arguments, and connections to nodes.
+
+use super::console::{At, Console, describe};
+use super::options::Options;
+use crate::cluster::{Cluster, Member};
+use crate::membership;
+use client::{Address, Auth, Client, ClientError, NodeError, printable};
+use common::print_line;
+use std::time::Duration;
+use survey::Error;
+
+/// The time for a node to accept a connection or to reply, unless the user has set one.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+pub enum Failure {
+    /// The reason has been printed.
+    Printed,
+    /// A text for stderr.
+    Usage(String),
+    Error(Error),
+}
+
+pub type Outcome = Result<(), Failure>;
+
+impl Failure {
+    pub fn usage(text: impl Into<String>) -> Failure {
+        Failure::Usage(text.into())
+    }
+}
+
+impl<E: Into<Error>> From<E> for Failure {
+    fn from(error: E) -> Failure {
+        Failure::Error(error.into())
+    }
+}
+
+pub struct Session {
+    pub args: Vec<Vec<u8>>,
+    pub options: Options,
+    pub auth: Auth,
+    pub console: Console,
+}
+
+/// Parses `host:port`, and ignores a bus port after `@`.
+pub fn parse_address(text: &str) -> Option<Address> {
+    text.split('@').next()?.parse().ok()
+}
+
+fn invalid_address() -> Failure {
+    Failure::usage(
+        "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space separated IP \
+         and port (ie. 120.0.0.1 7000)",
+    )
+}
+
+impl Session {
+    pub fn new(args: Vec<Vec<u8>>, options: Options, mut auth: Auth, console: Console) -> Session {
+        auth.socket.timeouts.connect.get_or_insert(TIMEOUT);
+        auth.socket.timeouts.io.get_or_insert(TIMEOUT);
+        Session { args, options, auth, console }
+    }
+
+    pub fn arg(&self, at: usize) -> String {
+        printable(&self.args[at])
+    }
+
+    pub fn address(&self, at: usize) -> Result<Address, Failure> {
+        parse_address(&self.arg(at)).ok_or_else(invalid_address)
+    }
+
+    /// Returns the address in the arguments `host:port` or `host port`.
+    pub fn seed(&self) -> Result<Address, Failure> {
+        if self.args.len() == 1 {
+            return self.address(0);
+        }
+        parse_address(&format!("{}:{}", self.arg(0), self.arg(1))).ok_or_else(invalid_address)
+    }
+
+    pub fn connect(&self, address: &Address) -> Result<Client, Error> {
+        Ok(Client::open(address, &self.auth)?)
+    }
+
+    /// Checks that a node runs in cluster mode.
+    fn require_cluster_node(&self, client: &mut Client) -> Outcome {
+        let problem = match client.info() {
+            Ok(info) if info.text("cluster_enabled") == "1" => return Ok(()),
+            Ok(_) => "is not configured as a cluster node.".to_owned(),
+            Err(NodeError { cause: ClientError::Reply(text), .. }) => printable(text),
+            Err(error) => return Err(error.into()),
+        };
+        Err(self.console.fail(format_args!("[ERR] Node {} {problem}", At(client.address()))))
+    }
+
+    pub fn empty_node(&self, mut client: Client) -> Result<Member, Failure> {
+        self.require_cluster_node(&mut client)?;
+        let mut member = Member::of(client)?;
+        if membership::content(&mut member)?.is_none() {
+            return Ok(member);
+        }
+        Err(self.console.fail(format_args!(
+            "[ERR] Node {} is not empty. Either the node already knows other nodes (check with CLUSTER NODES) or \
+             contains some key in database 0.",
+            At(&member.node.address)
+        )))
+    }
+
+    /// Connects to all nodes, and prints those that do not answer.
+    pub fn load(&self, seed: &Address) -> Result<Cluster, Failure> {
+        self.require_cluster_node(&mut self.connect(seed)?)?;
+        let cluster = Cluster::load(seed, &self.auth)?;
+        for absent in cluster.absent.iter().filter(|absent| !absent.node.is("noaddr")) {
+            match &absent.error {
+                Error::Node(_) if !absent.is_loading() => self.console.report_error(&absent.error),
+                _ => self
+                    .console
+                    .error(format_args!("[ERR] Unable to load info for node {}", At(&absent.node.address))),
+            }
+        }
+        for Member { node, .. } in &cluster.members {
+            if let Some(id) = node.master.as_ref().filter(|id| cluster.find(id).is_none()) {
+                self.console.warn(format_args!(
+                    "*** WARNING: {} claims to be slave of unknown node ID {id}.",
+                    At(&node.address)
+                ));
+            }
+        }
+        Ok(cluster)
+    }
+}
+
+pub fn at(cluster: &Cluster, member: usize) -> At<'_> {
+    At(&cluster.node(member).address)
+}
+
+pub fn print_member(cluster: &Cluster, member: usize, indent: &str) {
+    let node = cluster.node(member);
+    print_line!("{}", describe(node, cluster.replicas_of(&node.id).len(), indent));
+}

@@ -1,0 +1,284 @@
+//! Adds nodes to a cluster and removes them.
+
+use crate::cluster::{Cluster, Member};
+use crate::{losses, restarted, steady};
+use client::topology::BUS_PORT_OFFSET;
+use client::topology::Node;
+use client::{Address, Value};
+use common::approval::{Approval, Permit};
+use common::print_error;
+use std::net::IpAddr;
+use survey::clock::{Stopwatch, pause, wait_for};
+use survey::{Error, InSyncStatus, Interrupt};
+
+pub const JOIN_TIMEOUT_MS: u64 = 60_000;
+/// A node gives up a handshake after `cluster-node-timeout`, and after one second at the earliest.
+const MEET_AGAIN_MS: u64 = 2000;
+const POLL_MS: u64 = 10;
+/// The time for a replica to load the dataset of its new master, during which it refuses CLUSTER commands.
+const LOADING_TIMEOUT_MS: u64 = 600_000;
+/// A node that has redirected no client for this time has no busy clients left.
+const QUIET_MS: u64 = 500;
+const LEAVE_TIMEOUT_MS: u64 = 10_000;
+/// The time for a node to write an empty dataset, after it has finished a snapshot that was running.
+const SAVE_TIMEOUT_MS: u64 = 60_000;
+
+/// No key may be lost when a node leaves its shard.
+pub const KEEP_ALL_KEYS: Permit = Permit {
+    allowed: Vec::new(),
+    advice: "No master that answers has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
+};
+
+/// Returns what a node has that a new node must not have.
+pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
+    Ok(if member.view.nodes.len() > 1 {
+        Some("knows other nodes")
+    } else if member.node.slot_count() > 0 {
+        Some("owns slots")
+    } else {
+        (member.client.info()?.keys() > 0).then_some("holds keys")
+    })
+}
+
+/// Gives an empty node a new ID if it has belonged to a cluster, and returns whether it did. For a minute after CLUSTER
+/// FORGET, gossip makes all nodes forget the old ID again, even if the node has joined and got keys meanwhile.
+pub fn renew_id(member: &mut Member, _: &Approval) -> Result<bool, Error> {
+    let has_past =
+        member.client.cluster_info()?.number("cluster_current_epoch").is_some_and(|epoch| epoch > 0);
+    if !has_past || !member.node.is_master() || member.node.slot_count() > 0 {
+        return Ok(false);
+    }
+    member.request(&["CLUSTER", "RESET", "HARD"])?;
+    member.refresh()?;
+    Ok(true)
+}
+
+/// Returns CLUSTER MEET for a node. The command needs an IP address: of those of a host name, `reached` has answered.
+fn meet_command(node: &Node, reached: Option<IpAddr>) -> Vec<String> {
+    let Address { host, port } = &node.address;
+    let ip = host.parse().ok().or(reached).map_or(host.clone(), |ip: IpAddr| ip.to_string());
+    let bus_port = node.bus_port.filter(|&port| port != 0).unwrap_or(port.saturating_add(BUS_PORT_OFFSET));
+    vec!["CLUSTER".into(), "MEET".into(), ip, port.to_string(), bus_port.to_string()]
+}
+
+/// Makes the members `new` meet all other members, which is faster than gossip, and waits until they know each other.
+/// `on_second` is called once per second.
+pub fn introduce(
+    cluster: &mut Cluster,
+    new: &[usize],
+    interrupt: &Interrupt,
+    on_second: &mut dyn FnMut(&Cluster, u64),
+) -> Result<(), Error> {
+    let mut commands = Vec::new();
+    for member in 0..cluster.members.len() {
+        let reached = cluster.members[member].client.connection().socket().peer_ip();
+        commands.push(meet_command(cluster.as_known(member), reached));
+    }
+    let watch = Stopwatch::start();
+    let (mut meet_at_ms, mut seconds) = (0, 0);
+    loop {
+        let knows = |a: usize, b: usize| cluster.members[a].view.by_id(&cluster.node(b).id).is_some();
+        let pairs = new.iter().flat_map(|&a| (0..cluster.members.len()).map(move |b| (a, b)));
+        let pairs = pairs.filter(|(a, b)| b < a || new.binary_search(b).is_err());
+        let strangers: Vec<(usize, usize)> =
+            pairs.filter(|&(new, old)| !knows(new, old) || !knows(old, new)).collect();
+        let Some(&(a, b)) = strangers.first() else { return Ok(()) };
+        if watch.elapsed_ms() >= JOIN_TIMEOUT_MS {
+            let (new, old) = (&cluster.node(a).address, &cluster.node(b).address);
+            let waited_for = format!(
+                "{new} and {old} to meet: each must reach the bus port of the other, and both need the same cluster-secret and tls-cluster"
+            );
+            return Err(Error::TimedOut { waited_for, waited_s: JOIN_TIMEOUT_MS / 1000 });
+        }
+        if watch.elapsed_ms() >= meet_at_ms {
+            meet_at_ms += MEET_AGAIN_MS;
+            for (new, old) in strangers {
+                cluster.members[new].request(&commands[old])?;
+            }
+        }
+        if watch.elapsed_ms() / 1000 > seconds {
+            seconds += 1;
+            on_second(cluster, seconds);
+        }
+        pause(POLL_MS, interrupt)?;
+        cluster.refresh()?;
+    }
+}
+
+/// Returns the functions of a node as the argument of FUNCTION RESTORE.
+pub fn dump_functions(member: &mut Member) -> Result<Vec<u8>, Error> {
+    Ok(member.request(&["FUNCTION", "DUMP"])?.bytes().unwrap_or_default().to_vec())
+}
+
+pub fn list_functions(member: &mut Member) -> Result<Vec<Value>, Error> {
+    Ok(member.request(&["FUNCTION", "LIST"])?.into_items())
+}
+
+/// Loads functions, and replaces libraries of the same names.
+pub fn restore_functions(member: &mut Member, dump: &[u8], _: &Approval) -> Result<(), Error> {
+    member.request(&[&b"FUNCTION"[..], b"RESTORE", dump, b"REPLACE"]).map(drop)
+}
+
+/// Returns the first master with the fewest running replicas, and then the fewest that may come back. If possible, it has slots.
+pub fn least_replicated(cluster: &Cluster, except: &str) -> Option<usize> {
+    let masters = cluster.masters().into_iter().filter(|&master| cluster.node(master).id != except);
+    masters.min_by_key(|&master| {
+        let node = cluster.node(master);
+        let known = cluster.nodes().filter(|other| other.master.as_ref() == Some(&node.id)).count();
+        (node.slots.is_empty(), cluster.replicas_of(&node.id).len(), known)
+    })
+}
+
+pub fn replicate(
+    cluster: &mut Cluster,
+    replica: usize,
+    master: usize,
+    approval: &Approval,
+) -> Result<(), Error> {
+    let id = cluster.node(master).id.clone();
+    approval.require(losses::of_dataset(cluster, replica)?.as_slice())?;
+    cluster.members[replica].request(&["CLUSTER", "REPLICATE", &id])?;
+    cluster.members[replica].node.master = Some(id);
+    Ok(())
+}
+
+/// Waits until no node is loading. Such a node would miss CLUSTER FORGET, and tell the others of the node again.
+pub fn wait_loaded(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<(), Error> {
+    let loading = |cluster: &mut Cluster| {
+        cluster.absent.iter().find(|absent| absent.is_loading()).map(|absent| absent.error.to_string())
+    };
+    if loading(cluster).is_none() {
+        Ok(())
+    } else {
+        steady::wait_until(cluster, LOADING_TIMEOUT_MS, interrupt, loading)
+    }
+}
+
+/// Gives the replicas of a node other masters, and makes all members forget the node. `on_replica` gets each replica and
+/// its new master.
+pub fn forget(
+    cluster: &mut Cluster,
+    id: &str,
+    approval: &Approval,
+    interrupt: &Interrupt,
+    on_replica: &mut dyn FnMut(&Address, &Address),
+) -> Result<(), Error> {
+    require_not_awaited(cluster, id)?;
+    approval.require(&losses::of_removal(cluster, id)?)?;
+    for replica in cluster.replicas_of(id) {
+        let master =
+            least_replicated(cluster, id).ok_or_else(|| Error::Usage("there is no other master".into()))?;
+        on_replica(&cluster.node(replica).address, &cluster.node(master).address);
+        replicate(cluster, replica, master, approval)?;
+    }
+    // The first member is last: as long as it knows the node, the same command can be run again.
+    for member in cluster.members.iter_mut().rev().filter(|member| member.node.id != id) {
+        // The node is unknown if gossip has been faster.
+        if let Err(error) = request_when_loaded(member, &["CLUSTER", "FORGET", id], interrupt)
+            && (member.refresh().is_err() || member.view.by_id(id).is_some())
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a master may be waiting for the node. To forget it would accept the loss of acknowledged writes.
+pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
+    for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
+        let in_sync = master.in_sync();
+        // A restarted master lists no set until it has stored one.
+        let is_replica = master.view.replicas_of(&master.node.id).any(|replica| replica.id == id);
+        let may_be_member = is_replica || in_sync.set.iter().any(|member| member == id);
+        if in_sync.status == InSyncStatus::Waiting && may_be_member {
+            let reason = format!(
+                "serves no keys, and may lack acknowledged writes that only this node has. To accept their loss, send \
+                 it CLUSTER FORGET {id}"
+            );
+            return Err(Error::refused(&master.node.address, reason));
+        }
+        let info = master.info_if_allowed()?;
+        let awaited = restarted::awaited(&mut master.client, &info, &cluster.auth)?;
+        if let Some(node) = awaited.iter().find(|node| node.id == id) {
+            return Err(Error::refused(&master.node.address, restarted::advice(node)));
+        }
+    }
+    Ok(())
+}
+
+/// Waits for a moment while a node that has given its slots away still redirects clients. After its reset, they would
+/// get CLUSTERDOWN instead.
+pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
+    let (watch, mut quiet, mut redirects) = (Stopwatch::start(), Stopwatch::start(), String::new());
+    while quiet.elapsed_ms() < QUIET_MS && watch.elapsed_ms() < LEAVE_TIMEOUT_MS {
+        let info = member.client.info()?;
+        // This connection counts as a client, and so does that of a replica's master.
+        let own = 1 + u64::from(info.text("master_link_status") == "up");
+        if info.number("connected_clients").is_none_or(|clients| clients <= own) {
+            break;
+        }
+        if info.text("errorstat_MOVED") != redirects {
+            (quiet, redirects) = (Stopwatch::start(), info.text("errorstat_MOVED").to_owned());
+        }
+        pause(QUIET_MS / 10, interrupt)?;
+    }
+    Ok(())
+}
+
+/// Returns the option of CLUSTER RESET for a removed node. An absent node misses the removal, and can tell the others of the
+/// old ID again. If the removed node then got slots under that ID, their owners would delete their keys.
+pub fn reset_option(cluster: &Cluster) -> &'static str {
+    if cluster.absent.is_empty() { "SOFT" } else { "HARD" }
+}
+
+/// Makes a removed member forget the cluster and its keys.
+pub fn reset(
+    cluster: &mut Cluster,
+    member: usize,
+    approval: &Approval,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    approval.require(losses::of_dataset(cluster, member)?.as_slice())?;
+    let (option, member) = (reset_option(cluster), &mut cluster.members[member]);
+    request_when_loaded(member, &["CLUSTER", "RESET", option], interrupt)?;
+    if let Err(error) = rewrite_files(member, interrupt) {
+        print_error!("Warning: delete the data files of the removed node before it starts again ({error})");
+    }
+    Ok(())
+}
+
+/// CLUSTER RESET can leave the keys in the files. After a restart, the node would load them and claim their slots.
+fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
+    let wait_until_idle = |member: &mut Member| {
+        wait_for("its files to be written", SAVE_TIMEOUT_MS, interrupt, || {
+            let info = member.client.info()?;
+            let jobs = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
+            Ok(jobs.iter().all(|job| info.text(job) != "1").then_some(info))
+        })
+    };
+    if wait_until_idle(member)?.text("aof_enabled") != "1" {
+        // A full sync can leave an RDB file even without save points.
+        return wait_for("its snapshot to end", SAVE_TIMEOUT_MS, interrupt, || {
+            match member.request(&["SAVE"]) {
+                // The node can begin a snapshot by itself at any time.
+                Err(error) if error.is_reply() && error.to_string().contains("already in progress") => {
+                    Ok(None)
+                }
+                reply => reply.map(|_| Some(())),
+            }
+        });
+    }
+    member.request(&["BGREWRITEAOF"])?;
+    if wait_until_idle(member)?.text("aof_last_bgrewrite_status") == "err" {
+        return Err(Error::refused(&member.node.address, "cannot rewrite its AOF"));
+    }
+    Ok(())
+}
+
+fn request_when_loaded(member: &mut Member, command: &[&str], interrupt: &Interrupt) -> Result<(), Error> {
+    let condition = format!("{} to load its dataset", member.node.address);
+    wait_for(&condition, LOADING_TIMEOUT_MS, interrupt, || match member.client.request(command) {
+        Err(error) if error.cause.code() == "LOADING" => Ok(None),
+        reply => Ok(reply.map(|_| Some(()))?),
+    })
+}

@@ -1,0 +1,95 @@
+//! Moves slots between masters: [atomically](super::atomic) where both nodes can, and otherwise
+//! [key by key](super::batches).
+
+use crate::cluster::Cluster;
+use crate::event::{Event, Observer};
+use crate::keys::KeyOptions;
+use crate::{atomic, functions, restarted, room};
+use common::approval::Approval;
+use survey::clock::wait_for;
+use survey::{Error, Interrupt};
+
+pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
+
+/// The slots that go from one member to another.
+pub struct Move {
+    pub source: usize,
+    pub target: usize,
+    /// In ascending order.
+    pub slots: Vec<u16>,
+    /// The number of keys in each slot, before the move.
+    pub keys: Vec<u64>,
+}
+
+impl Move {
+    pub fn key_count(&self) -> u64 {
+        self.keys.iter().copied().fold(0, u64::saturating_add)
+    }
+}
+
+pub struct Mover<'a> {
+    pub approval: &'a Approval,
+    pub options: KeyOptions,
+    pub interrupt: &'a Interrupt,
+    pub observer: Observer<'a>,
+}
+
+impl Mover<'_> {
+    pub fn move_all(&mut self, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
+        for step in &moves {
+            restarted::require_complete_members(cluster, &[step.source, step.target])?;
+            if cluster.members[step.target].lacks_replicas() {
+                let reason = "cannot get slots, because it has fewer replicas than min-sync-replicas or min-replicas-to-write";
+                return Err(Error::refused(&cluster.node(step.target).address, reason));
+            }
+        }
+        let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
+        for step in moves {
+            functions::copy_missing(cluster, step.source, step.target, self.observer)?;
+            if !self.options.is_forced && atomic::is_available(cluster, &step, self.observer)? {
+                at_once.push(step);
+            } else {
+                by_key.push(step);
+            }
+        }
+        let keys = |moves: &[Move]| moves.iter().map(Move::key_count).fold(0, u64::saturating_add);
+        if !at_once.is_empty() {
+            (self.observer)(Event::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
+            for round in room::in_rounds(cluster, &at_once, self.interrupt)? {
+                by_key.extend(atomic::run(cluster, round, self)?);
+            }
+        }
+        if !by_key.is_empty() {
+            (self.observer)(Event::Begins { keys: keys(&by_key), later_keys: 0 });
+        }
+        by_key
+            .iter()
+            .try_for_each(|step| self.move_key_by_key(cluster, step.source, step.target, &step.slots))
+    }
+
+    /// Waits until the nodes know each other as masters, and the target knows the config epoch of the source. Otherwise
+    /// the target could claim the slots with too low an epoch, lose them again, and delete their keys.
+    pub(super) fn wait_acquainted(
+        &self,
+        cluster: &mut Cluster,
+        source: usize,
+        target: usize,
+    ) -> Result<(), Error> {
+        let [source, target] = cluster.pair(source, target);
+        let condition =
+            format!("{} and {} to be ready for a migration", source.node.address, target.node.address);
+        wait_for(&condition, GOSSIP_TIMEOUT_MS, self.interrupt, || {
+            for member in [&mut *source, &mut *target] {
+                member.refresh()?;
+                if !member.node.is_master() {
+                    return Err(Error::refused(&member.node.address, "has become a replica"));
+                }
+            }
+            let known = target.view.by_id(&source.node.id).filter(|line| line.is_master());
+            let knows_epoch = known.is_some_and(|line| line.config_epoch >= source.node.config_epoch);
+            // A master that has just joined refuses clients for some seconds, also those that the source sends to it.
+            let is_ready = target.is_state_ok()? || !source.is_state_ok()?;
+            Ok((is_ready && knows_epoch && source.knows_master(&target.node.id)).then_some(()))
+        })
+    }
+}

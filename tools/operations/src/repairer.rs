@@ -1,0 +1,204 @@
+//! Finds the slots that need a repair, and carries out the plans of [`crate::plan::repair`].
+
+use crate::cluster::Cluster;
+use crate::keys::{self, KeyMover};
+use crate::losses;
+use crate::mover::Mover;
+use crate::plan::repair::{Holder, Repair, State, repair};
+use crate::plan::transfers::spread;
+use crate::restarted;
+use client::topology::Direction;
+use std::collections::BTreeMap;
+use survey::Error;
+
+/// Returns for each of the slots the masters that claim it, have it open or have its keys.
+pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<Holder>>, Error> {
+    let mut holders = vec![Vec::new(); slots.len()];
+    for node in cluster.masters() {
+        let counts = keys::count(&mut cluster.members[node], slots)?;
+        let line = cluster.node(node);
+        let states = line.open_slots.iter().map(|open| match open.direction {
+            Direction::Importing => (open.slot, State::Importing),
+            Direction::Migrating => (open.slot, State::Migrating { to: cluster.successor(&open.peer) }),
+        });
+        let states: BTreeMap<u16, State> = states.collect();
+        for ((&slot, keys), holders) in slots.iter().zip(counts).zip(&mut holders) {
+            let state = states.get(&slot).copied().unwrap_or_default();
+            if line.owns(slot) || keys > 0 || state != State::Stable {
+                holders.push(Holder { node, claims: line.owns(slot), keys, state });
+            }
+        }
+    }
+    Ok(holders)
+}
+
+/// Plans the repairs of those of the slots that need one. Slots with equal plans are repaired together.
+pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec<u16>>, Error> {
+    let open = cluster.open_slots();
+    let mut plans: BTreeMap<Repair, Vec<u16>> = BTreeMap::new();
+    let mut unused = Vec::new();
+    for (&slot, holders) in slots.iter().zip(holders(cluster, slots)?) {
+        match repair(&holders) {
+            None => unused.push(slot),
+            Some(plan) if holders.len() == 1 && !plan.is_new_owner && open.binary_search(&slot).is_err() => {}
+            Some(plan) => plans.entry(plan).or_default().push(slot),
+        }
+    }
+    let masters = cluster.masters();
+    for (&owner, slots) in masters.iter().zip(spread(&cluster.slots_of(&masters), &unused)) {
+        if !slots.is_empty() {
+            plans.entry(Repair { owner, is_new_owner: true, ..Repair::default() }).or_default().extend(slots);
+        }
+    }
+    Ok(plans)
+}
+
+/// Tells each master the owners of the slots that it imports. Gossip does not change them, so after a failover of the
+/// source, the master believes that the cluster is down.
+pub fn update_importers(cluster: &mut Cluster) -> Result<(), Error> {
+    let claims = cluster.claims();
+    for master in cluster.masters() {
+        let member = &cluster.members[master];
+        let believed = member.view.owners();
+        let mut outdated: BTreeMap<String, Vec<u16>> = BTreeMap::new();
+        for slot in
+            member.node.open_slots.iter().map(|open| open.slot).filter(|&slot| !member.node.owns(slot))
+        {
+            if let Some(owner) = claims[usize::from(slot)].map(|owner| &cluster.node(owner).id)
+                && believed[usize::from(slot)] != Some(owner)
+            {
+                outdated.entry(owner.clone()).or_default().push(slot);
+            }
+        }
+        for (owner, slots) in outdated {
+            cluster.members[master].set_slots(&slots, &["NODE", &owner])?;
+        }
+    }
+    Ok(())
+}
+
+/// Carries out all plans.
+pub fn run_all(
+    cluster: &mut Cluster,
+    plans: &BTreeMap<Repair, Vec<u16>>,
+    mover: &mut Mover<'_>,
+) -> Result<(), Error> {
+    update_importers(cluster)?;
+    // A finished migration can make its source a replica, which would end its part in other repairs.
+    let (migrations, others): (Vec<_>, Vec<_>) = plans.iter().partition(|(plan, _)| plan.finish_to.is_some());
+    others.into_iter().chain(migrations).try_for_each(|(plan, slots)| run(cluster, plan, slots, mover))
+}
+
+pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Mover<'_>) -> Result<(), Error> {
+    if plan.is_new_owner {
+        require_no_other_owner(cluster, plan, slots)?;
+    }
+    mover.approval.require(&losses::of_repair(cluster, slots))?;
+    restarted::require_complete_members(cluster, &plan.disown)?;
+    let id = cluster.node(plan.owner).id.clone();
+    for &node in &plan.disown {
+        // A master deletes the keys of a slot that it loses through gossip, but not of one that it imports. DELSLOTS
+        // fails if gossip has been faster.
+        let member = &mut cluster.members[node];
+        drop(member.for_slots("DELSLOTS", slots, &[]));
+        member.set_slots(slots, &["NODE", &id])?;
+        member.set_slots(slots, &["IMPORTING", &id])?;
+    }
+    if plan.is_new_owner {
+        adopt(cluster, plan.owner, slots)?;
+    }
+    match plan.finish_to {
+        Some(target) => mover.move_key_by_key(cluster, plan.owner, target, slots)?,
+        // This also closes the slots on replicas of Valkey.
+        None => cluster.members[plan.owner].set_slots(slots, &["STABLE"])?,
+    }
+    for &node in &plan.gather_from {
+        gather(cluster, node, plan.last_owner(), slots, mover)?;
+    }
+    plan.close_on.iter().try_for_each(|&node| cluster.members[node].set_slots(slots, &["STABLE"]))
+}
+
+/// Asks the members again. They have answered at different moments, so slots that were changing their owner can seem to
+/// have none.
+fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<(), Error> {
+    for (at, member) in cluster.members.iter_mut().enumerate() {
+        match member.refresh() {
+            // A replica can be loading the dataset of its master.
+            Err(error) if error.is_reply() && !member.node.is_master() => continue,
+            other => other?,
+        }
+        let is_planned = at == plan.owner || plan.disown.contains(&at);
+        if let Some(slot) = slots.iter().find(|&&slot| !is_planned && member.node.owns(slot)) {
+            return Err(Error::refused(&member.node.address, format!("has become the owner of slot {slot}")));
+        }
+    }
+    losses::require_no_copy(cluster)
+}
+
+/// Closes the migrations that have not moved a key, so that a target which refuses keys gets no more clients.
+pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
+    cluster.reload()?;
+    let open = cluster.open_slots();
+    for (plan, slots) in plan(cluster, &open)? {
+        let Some(target) = plan.finish_to else { continue };
+        let (_, unused) = split_by_keys(cluster, target, slots)?;
+        cluster.members[plan.owner].set_slots(&unused, &["STABLE"])?;
+        cluster.members[target].set_slots(&unused, &["STABLE"])?;
+        // A redirected client can have created a key in the meantime.
+        let (used, _) = split_by_keys(cluster, target, unused)?;
+        let (source_id, target_id) = (cluster.node(plan.owner).id.clone(), cluster.node(target).id.clone());
+        cluster.members[target].set_slots(&used, &["IMPORTING", &source_id])?;
+        cluster.members[plan.owner].set_slots(&used, &["MIGRATING", &target_id])?;
+    }
+    Ok(())
+}
+
+/// Returns the slots of which a master has keys, and the others.
+fn split_by_keys(
+    cluster: &mut Cluster,
+    master: usize,
+    slots: Vec<u16>,
+) -> Result<(Vec<u16>, Vec<u16>), Error> {
+    let mut counts = keys::count(&mut cluster.members[master], &slots)?.into_iter();
+    Ok(slots.into_iter().partition(|_| counts.next() != Some(0)))
+}
+
+/// Makes a master the owner of slots, whoever has been.
+fn adopt(cluster: &mut Cluster, owner: usize, slots: &[u16]) -> Result<(), Error> {
+    let id = cluster.node(owner).id.clone();
+    let member = &mut cluster.members[owner];
+    member.set_slots(slots, &["NODE", &id])?;
+    member.request(&["CLUSTER", "BUMPEPOCH"])?;
+    for other in cluster.masters().into_iter().filter(|&other| other != owner) {
+        // If the node refuses, gossip tells it.
+        if let Err(error) = cluster.members[other].set_slots(slots, &["NODE", &id])
+            && !error.is_reply()
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Moves the keys of slots from a master that does not own them to their owner.
+fn gather(
+    cluster: &mut Cluster,
+    node: usize,
+    owner: usize,
+    slots: &[u16],
+    mover: &mut Mover<'_>,
+) -> Result<(), Error> {
+    cluster.members[owner].refresh()?;
+    restarted::require_complete_members(cluster, &[owner])?;
+    let id = cluster.node(owner).id.clone();
+    // A node redirects MIGRATE unless the slot is open.
+    cluster.members[node].set_slots(slots, &["NODE", &id])?;
+    cluster.members[node].set_slots(slots, &["IMPORTING", &id])?;
+    KeyMover::new(cluster, node, owner, mover.options).drain(
+        cluster,
+        slots,
+        &mut vec![0; slots.len()],
+        mover,
+    )?;
+    cluster.members[node].set_slots(slots, &["STABLE"])
+}

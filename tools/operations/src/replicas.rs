@@ -1,0 +1,42 @@
+//! What a master needs of its replicas: that they have its writes before a failover, and that there are enough of them.
+
+use crate::cluster::Cluster;
+use client::{Address, Auth, Client};
+use survey::clock::wait_for;
+use survey::{Error, InSyncStatus, Interrupt};
+
+/// Waits until the replicas have all writes that the master has now. The timeout is for each of them.
+pub fn wait_caught_up(
+    master: &mut Client,
+    replicas: &[Address],
+    auth: &Auth,
+    timeout_ms: u64,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    let written = master.info()?.number("master_repl_offset");
+    for address in replicas {
+        let mut replica = Client::open(address, auth)?;
+        wait_for("the replicas to catch up", timeout_ms, interrupt, || {
+            Ok((replica.info()?.number("slave_repl_offset") >= written).then_some(()))
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the directive that needs more than remains of `replicas` when `leaving` is away.
+pub fn lacking(
+    cluster: &mut Cluster,
+    master: usize,
+    leaving: usize,
+    replicas: usize,
+) -> Option<&'static str> {
+    let in_sync = cluster.members[master].in_sync();
+    let is_counted = leaving == master || in_sync.set.contains(&cluster.node(leaving).id);
+    let master = &mut cluster.members[master];
+    if master.replicas_to_write() >= replicas.max(1) {
+        return Some("min-replicas-to-write");
+    }
+    let members = in_sync.set.len().saturating_sub(usize::from(is_counted));
+    (in_sync.status != InSyncStatus::Off && master.setting("min-sync-replicas") > members)
+        .then_some("min-sync-replicas")
+}

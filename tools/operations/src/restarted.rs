@@ -1,0 +1,82 @@
+//! Recognizes a master that may lack keys which another node of its shard has, as after a restart without its files.
+//!
+//! An asynchronous master serves again after the node timeout, but until its first write, a replica that returns still
+//! takes over. So it is not enough to wait until it serves.
+
+use crate::cluster::{Cluster, view_of};
+use client::topology::{Node, View};
+use client::{Auth, Client, Info};
+use protocol::SLOT_COUNT;
+use survey::{Error, InSync, InSyncStatus};
+
+/// Fails if one of these members may lack keys. They would be lost if it gave slots away, or got other keys.
+pub fn require_complete_members(cluster: &mut Cluster, members: &[usize]) -> Result<(), Error> {
+    for &member in members {
+        let member = &mut cluster.members[member];
+        if !cluster.is_disposable && !member.node.slots.is_empty() {
+            let info = member.info_if_allowed()?;
+            require_complete(&mut member.client, &info, &cluster.auth)?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a master may lack keys.
+pub fn require_complete(master: &mut Client, info: &Info, auth: &Auth) -> Result<(), Error> {
+    let reason = match waiting(InSync::of(info)) {
+        None => awaited(master, info, auth)?.first().map(advice),
+        reason => reason,
+    };
+    reason.map_or(Ok(()), |reason| Err(Error::refused(master.address(), reason)))
+}
+
+/// Describes a synchronous master that serves no keys.
+pub fn waiting(in_sync: InSync) -> Option<String> {
+    let reason = in_sync.warning.map(|warning| format!(": {warning}")).unwrap_or_default();
+    (in_sync.status == InSyncStatus::Waiting).then(|| format!("serves no keys{reason}"))
+}
+
+pub fn advice(Node { address, id, .. }: &Node) -> String {
+    format!(
+        "may have restarted without keys that {address} has. Let that node take over. To accept their loss, send the \
+         master CLUSTER FORGET {id}"
+    )
+}
+
+/// Returns the nodes that may have keys which a Balas master of a cluster lacks.
+pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node>, Error> {
+    if info.text("balas_version").is_empty() || info.text("cluster_enabled") != "1" {
+        return Ok(Vec::new());
+    }
+    let view = view_of(master)?;
+    let Some(myself) = view.myself().filter(|node| !node.slots.is_empty()) else { return Ok(Vec::new()) };
+    let is_down = |node: &Node| node.is_suspected() || !node.is_connected;
+    // The master that this one has replaced is listed as a master until it is back.
+    let may_be_former = |node: &Node| node.is_master() && node.slots.is_empty() && is_down(node);
+    let lacks_replica = info.number("connected_slaves") < Some(view.replicas_of(&myself.id).count() as u64);
+    let holds_back = (lacks_replica || view.members().any(may_be_former)) && holds_back(master, &view);
+    // A replica first asks to continue. `sync_full` also counts backups.
+    let has_had_replica = ["sync_partial_ok", "sync_partial_err"].iter().any(|name| info.text(name) != "0");
+    let is_empty_or_old = info.keys() == 0 || info.text("may_lack_data") == "1";
+    let is_doubtful = holds_back || is_empty_or_old && !has_had_replica;
+    let may_have_more = |replica: &&Node| {
+        let ask = || Client::open(&replica.address, auth).and_then(|mut client| client.info()).ok();
+        match (!is_down(replica)).then(ask).flatten() {
+            Some(own) if own.text("master_lost_data") == "1" => true,
+            Some(own) if own.text("master_link_status") == "up" => false,
+            Some(own) => is_doubtful && (own.keys() > 0 || own.text("loading") == "1"),
+            None => is_doubtful,
+        }
+    };
+    let replicas = view.replicas_of(&myself.id).filter(|_| lacks_replica).filter(may_have_more);
+    let former = view.members().filter(|node| holds_back && may_be_former(node));
+    Ok(replicas.chain(former).cloned().collect())
+}
+
+/// Whether a master says that the cluster is down, although it reaches an owner of each slot.
+fn holds_back(master: &mut Client, view: &View) -> bool {
+    view.covered() == SLOT_COUNT
+        && view.members().all(|node| node.slots.is_empty() || !node.is_suspected())
+        // The user of a backup may not be allowed to ask.
+        && master.cluster_info().is_ok_and(|info| info.text("cluster_state") != "ok")
+}

@@ -1,0 +1,177 @@
+//! Estimates what the targets of moves must evict, and divides large moves into rounds.
+//!
+//! A target cannot evict the keys of a running atomic migration. So one large migration would replace even its hottest keys, or
+//! not fit at all. After each round, the keys that have arrived compete with the others.
+
+use crate::cluster::{Cluster, Member};
+use crate::load;
+use crate::mover::Move;
+use client::{Address, Info, attribute};
+use std::collections::BTreeMap;
+use survey::{Error, Interrupt, table};
+
+/// A round replaces at most this part of the keys that a target can evict, unless that takes more than [`ROUNDS_MAX`].
+const ROUND_DIVISOR: u64 = 4;
+const ROUNDS_MAX: u64 = 16;
+
+/// The slots that go from one member to another.
+pub type Flow<'s> = (usize, usize, &'s [u16]);
+
+/// A target that may have less free memory than its new keys need.
+pub struct Shortage {
+    memory: Memory,
+    /// The memory of each slot that it gets.
+    slots: BTreeMap<u16, u64>,
+    /// The part of these that its policy cannot evict.
+    lasting_bytes: u64,
+}
+
+/// What INFO says about the memory of a node.
+struct Memory {
+    policy: String,
+    /// `u64::MAX` without a limit.
+    free_bytes: u64,
+    dataset_bytes: u64,
+    /// The part of it that belongs to keys with an expiry time. 1 is all.
+    volatile_share: f64,
+}
+
+impl Memory {
+    /// `evicted_by` is the policy that will apply to the keys, unless it is the node's own.
+    fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<Memory, Error> {
+        let info = Info::parse(&member.request(&["INFO"])?.text());
+        let number = |name| info.number(name).unwrap_or(0);
+        let used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+        let limits = ["maxmemory", "container_maxmemory"].map(number).into_iter().filter(|limit| *limit > 0);
+        let volatile =
+            info.numbered("db").filter_map(|(_, line)| attribute(line, ',', "expires")?.parse::<f64>().ok());
+        let (volatile_keys, dataset_bytes) = (volatile.sum::<f64>(), number("used_memory_dataset"));
+        let policy = client::printable(info.text("maxmemory_policy"));
+        let is_mixed = (1.0..info.keys() as f64).contains(&volatile_keys);
+        let volatile_share = match is_mixed && evicted_by.unwrap_or(&policy).starts_with("volatile") {
+            true => load::volatile_bytes(member, &info)? as f64 / dataset_bytes.max(1) as f64,
+            false => volatile_keys.min(1.0),
+        };
+        Ok(Memory {
+            policy,
+            free_bytes: limits.min().map_or(u64::MAX, |limit| limit.saturating_sub(used)),
+            dataset_bytes,
+            volatile_share,
+        })
+    }
+
+    /// Returns how many of some bytes of this node's keys a policy can evict.
+    fn evictable(&self, bytes: u64, policy: &str) -> u64 {
+        match policy.split('-').next() {
+            Some("allkeys") => bytes,
+            Some("volatile") => bytes.min((bytes as f64 * self.volatile_share) as u64),
+            _ => 0,
+        }
+    }
+}
+
+impl Shortage {
+    fn missing_bytes(&self) -> u64 {
+        sum(self.slots.values()).saturating_sub(self.memory.free_bytes)
+    }
+
+    /// Returns how much fits without evictions, although sizes are estimates, and the keys also fill the backlog.
+    fn sure_bytes(&self) -> u64 {
+        self.memory.free_bytes / 2
+    }
+
+    /// Returns the memory that is left for keys that can be evicted, after the moves. `None` if the others do not fit.
+    fn cache_bytes(&self) -> Option<u64> {
+        let memory = &self.memory;
+        let evictable_bytes = memory.evictable(memory.dataset_bytes, &memory.policy);
+        evictable_bytes.saturating_add(memory.free_bytes).checked_sub(self.lasting_bytes)
+    }
+
+    /// Returns the line of a plan, unless the keys are expected to fit.
+    pub fn describe(&self, target: &Address) -> Option<String> {
+        let (bytes, policy) = (table::bytes(self.missing_bytes()), &self.memory.policy);
+        (self.missing_bytes() > 0).then(|| match self.cache_bytes() {
+            Some(_) => format!("{target} will evict about {bytes} of keys to make room ({policy})."),
+            None => format!(
+                "Warning: {target} lacks about {bytes} of memory, and cannot evict that much ({policy})."
+            ),
+        })
+    }
+
+    /// Returns the round of each slot. Slots that will not fit stay together, so that the target refuses them before it evicts.
+    fn rounds(&self) -> impl Iterator<Item = (u16, u64)> {
+        let total_bytes = sum(self.slots.values());
+        let least_bytes = (total_bytes - self.sure_bytes()).div_ceil(ROUNDS_MAX);
+        let rounds_help = self.missing_bytes() > 0 || self.lasting_bytes < total_bytes;
+        let round_bytes =
+            self.cache_bytes().filter(|_| rounds_help).map(|bytes| least_bytes.max(bytes / ROUND_DIVISOR));
+        self.slots.iter().scan(0_u64, move |sum, (&slot, &bytes)| {
+            *sum = sum.saturating_add(bytes);
+            Some((slot, round_bytes.map_or(0, |bytes| sum.saturating_sub(self.sure_bytes()).div_ceil(bytes))))
+        })
+    }
+}
+
+fn sum<'b>(bytes: impl IntoIterator<Item = &'b u64>) -> u64 {
+    bytes.into_iter().copied().fold(0, u64::saturating_add)
+}
+
+/// Returns the shortages by their targets. Leaves out those whose nodes refuse to be measured.
+pub fn shortages(
+    cluster: &mut Cluster,
+    flows: &[Flow<'_>],
+    interrupt: &Interrupt,
+) -> Result<BTreeMap<usize, Shortage>, Error> {
+    let mut found = BTreeMap::new();
+    for target in (0..cluster.members.len()).filter(|member| flows.iter().any(|(_, to, _)| to == member)) {
+        match shortage(cluster, target, flows, interrupt) {
+            Err(error) if error.is_reply() || matches!(error, Error::Refused { .. }) => {}
+            result => found.extend(result?.map(|shortage| (target, shortage))),
+        }
+    }
+    Ok(found)
+}
+
+fn shortage(
+    cluster: &mut Cluster,
+    target: usize,
+    flows: &[Flow<'_>],
+    interrupt: &Interrupt,
+) -> Result<Option<Shortage>, Error> {
+    let memory = Memory::of(&mut cluster.members[target], None)?;
+    if memory.free_bytes == u64::MAX {
+        return Ok(None);
+    }
+    let mut shortage = Shortage { memory, slots: BTreeMap::new(), lasting_bytes: 0 };
+    for &(source, _, slots) in flows.iter().filter(|(_, to, _)| *to == target) {
+        let source = &mut cluster.members[source];
+        let bytes = load::memory_of_slots(source, slots, interrupt, |_| {})?;
+        let policy = &shortage.memory.policy;
+        let lasting_bytes = sum(&bytes) - Memory::of(source, Some(policy))?.evictable(sum(&bytes), policy);
+        shortage.lasting_bytes = shortage.lasting_bytes.saturating_add(lasting_bytes);
+        shortage.slots.extend(slots.iter().copied().zip(bytes));
+    }
+    Ok(Some(shortage).filter(|shortage| sum(shortage.slots.values()) > shortage.sure_bytes()))
+}
+
+/// Divides moves into rounds, each of which must end before the next one begins.
+pub fn in_rounds(
+    cluster: &mut Cluster,
+    moves: &[Move],
+    interrupt: &Interrupt,
+) -> Result<Vec<Vec<Move>>, Error> {
+    let flows = Vec::from_iter(moves.iter().map(|step| (step.source, step.target, &step.slots[..])));
+    let round_of =
+        BTreeMap::from_iter(shortages(cluster, &flows, interrupt)?.values().flat_map(Shortage::rounds));
+    let round = |slot: &u16| round_of.get(slot).copied().unwrap_or(0);
+    let mut rounds: BTreeMap<u64, Vec<Move>> = BTreeMap::new();
+    for step in moves {
+        let mut keys = step.keys.iter().copied();
+        for slots in step.slots.chunk_by(|one, next| round(one) == round(next)) {
+            let part =
+                Move { slots: slots.to_vec(), keys: keys.by_ref().take(slots.len()).collect(), ..*step };
+            rounds.entry(round(&slots[0])).or_default().push(part);
+        }
+    }
+    Ok(rounds.into_values().collect())
+}

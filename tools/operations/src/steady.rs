@@ -1,0 +1,130 @@
+//! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
+
+use crate::cluster::{Cluster, Member};
+use crate::{creator, losses, restarted};
+use client::topology::Node;
+use client::{Address, Auth};
+use survey::clock::wait_until_solved;
+use survey::migration::Entry;
+use survey::{Error, Interrupt};
+
+/// Enough for a failover with the default `cluster-node-timeout`, and a second election.
+pub const PATIENCE_MS: u64 = 60_000;
+const PAUSE_MAX_MS: u64 = 500;
+
+/// Reloads the cluster until `obstacle` returns nothing. After the timeout, the error contains its last text.
+pub fn wait_until(
+    cluster: &mut Cluster,
+    timeout_ms: u64,
+    interrupt: &Interrupt,
+    mut obstacle: impl FnMut(&mut Cluster) -> Option<String>,
+) -> Result<(), Error> {
+    wait_until_solved("the cluster", timeout_ms, PAUSE_MAX_MS, interrupt, || {
+        cluster.reload().map_err(|error| error.to_string())?;
+        obstacle(cluster).map_or(Ok(()), Err)
+    })
+}
+
+/// Returns the reason why slots cannot be moved or repaired at the moment. Open slots are no reason.
+pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
+    missing_master(cluster)
+        .or_else(|| role_in_dispute(cluster))
+        .or_else(|| slot_in_dispute(cluster))
+        .or_else(|| waiting_master(cluster))
+        .or_else(|| atomic_migration(cluster))
+}
+
+/// Like [`obstacle`], if the user gives up the masters that are gone.
+pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
+    running_absent(cluster)
+        .or_else(|| reached_absent(cluster))
+        .or_else(|| role_in_dispute(cluster))
+        .or_else(|| slot_in_dispute(cluster))
+}
+
+/// Like [`obstacle`], but all members must also agree about all slots.
+pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
+    let slots =
+        |cluster: &Cluster| (!cluster.agrees_about_slots()).then(|| "the nodes disagree about slots".into());
+    obstacle(cluster).or_else(|| slots(cluster))
+}
+
+/// Returns an obstacle that lasts until it is certain whether an interrupted run has made a node a member. Meanwhile, the
+/// node must not get a new ID: the cluster could learn the present one, and would keep it as a failed node.
+pub fn handshake_of(
+    address: &Address,
+    auth: &Auth,
+) -> Result<impl FnMut(&mut Cluster) -> Option<String> + use<>, Error> {
+    let mut new = creator::connect(address, auth)?;
+    Ok(move |cluster: &mut Cluster| {
+        let is_meeting = |member: &Member| member.view.nodes.iter().any(|line| line.is("handshake"));
+        let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();
+        // The view of the node must be older than those of the members, because its handshake causes theirs.
+        let must_wait = is_in_doubt && (is_meeting(&new) || cluster.members.iter().any(is_meeting));
+        (must_wait && new.refresh().is_ok()).then(|| format!("{} is meeting the cluster", new.node.address))
+    })
+}
+
+/// Describes an absent node that may have keys which no member has.
+pub fn missing_master(cluster: &mut Cluster) -> Option<String> {
+    let stake = losses::stakes(cluster).into_iter().next()?;
+    Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
+}
+
+/// Describes a missing master, or a replica of one, that is loading, is busy, or does not accept the login.
+pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
+    losses::stakes(cluster).iter().find_map(|stake| {
+        let id = &cluster.absent[stake.absent].node.id;
+        let in_shard = |node: &Node| node.id == *id || node.master.as_ref() == Some(id);
+        let running =
+            cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())?;
+        Some(format!("a node runs, but cannot be asked: {}", running.error))
+    })
+}
+
+/// Describes a missing master that a member still reaches.
+fn reached_absent(cluster: &mut Cluster) -> Option<String> {
+    losses::stakes(cluster).iter().find_map(|stake| {
+        let Node { id, address, .. } = &cluster.absent[stake.absent].node;
+        let is_reached = cluster.lines_of(id).any(|line| line.is_connected && !line.is_suspected());
+        is_reached.then(|| format!("{address} does not answer, but other nodes still reach it"))
+    })
+}
+
+/// Describes a synchronous master that serves no keys. After a restart, it can lack keys that a replica has.
+fn waiting_master(cluster: &mut Cluster) -> Option<String> {
+    cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0).find_map(|master| {
+        let reason = restarted::waiting(master.in_sync())?;
+        Some(format!("{} {reason}", master.node.address))
+    })
+}
+
+/// Describes a running atomic migration. Its slots are about to change their owner, and its target counts their keys.
+fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
+    cluster.members.iter_mut().filter(|member| member.node.is_master()).find_map(|master| {
+        let entry = master.migrations().ok()?.into_iter().find(Entry::is_running)?;
+        let verb = if entry.is_export { "exports" } else { "imports" };
+        Some(format!("{} {verb} {} slots ({})", master.node.address, entry.slot_count(), entry.state))
+    })
+}
+
+fn role_in_dispute(cluster: &Cluster) -> Option<String> {
+    cluster.members.iter().find_map(|Member { node, .. }| {
+        let has_other_role = |observer: &&Member| match observer.view.by_id(&node.id) {
+            Some(line) => line.is_master() != node.is_master(),
+            None => node.slot_count() > 0,
+        };
+        let observer = cluster.members.iter().find(has_other_role)?;
+        Some(format!("{} does not know the role of {}", observer.node.address, node.address))
+    })
+}
+
+/// Describes a slot that two masters claim. Their config epochs decide between them.
+fn slot_in_dispute(cluster: &Cluster) -> Option<String> {
+    let claims = cluster.claims();
+    cluster.masters().into_iter().find_map(|master| {
+        let slot =
+            cluster.node(master).each_slot().find(|&slot| claims[usize::from(slot)] != Some(master))?;
+        Some(format!("two masters claim slot {slot}"))
+    })
+}

@@ -1,0 +1,193 @@
+//! Finds the shards whose master is lost, and promotes their replicas without it.
+
+use crate::cluster::{Cluster, Member};
+use crate::plan::recovery::{self, Candidate, KnownSet, Link};
+use client::topology::Node;
+use client::{Info, Value};
+use common::approval::Approval;
+use std::collections::HashMap;
+use survey::clock::{POLL_MS, wait_until_solved};
+use survey::{Error, InSync, InSyncStatus, Interrupt};
+
+/// A replica that has heard its master within this time still reaches it.
+const HEARD_S: u64 = 2;
+
+/// A manual failover ends after 5 s.
+const ELECTION_MS: u64 = 6000;
+
+/// A shard whose master does not answer.
+pub struct LostShard {
+    pub master: Node,
+    /// The last offset that the master has announced to a node that answers, or 0.
+    pub master_offset: u64,
+    pub candidates: Vec<Candidate>,
+    pub absent_replicas: Vec<Node>,
+}
+
+pub struct Outage {
+    /// The number of masters with slots, including the lost ones.
+    pub masters: usize,
+    pub shards: Vec<LostShard>,
+}
+
+impl Outage {
+    pub fn of(cluster: &mut Cluster) -> Result<Outage, Error> {
+        let (masters, lost) = (owners(cluster).len(), lost_masters(cluster));
+        let offsets = if lost.is_empty() { HashMap::new() } else { announced_offsets(cluster) };
+        let mut shards = Vec::new();
+        for master in lost {
+            let replicas = cluster.replicas_of(&master.id).into_iter();
+            let candidates = replicas.map(|replica| candidate(&mut cluster.members[replica]));
+            let candidates = candidates.collect::<Result<_, _>>()?;
+            let absent = cluster.absent.iter().map(|absent| &absent.node);
+            shards.push(LostShard {
+                master_offset: offsets.get(&master.id).copied().unwrap_or(0),
+                candidates,
+                absent_replicas: absent
+                    .filter(|node| node.master.as_ref() == Some(&master.id))
+                    .cloned()
+                    .collect(),
+                master,
+            });
+        }
+        Ok(Outage { masters, shards })
+    }
+
+    pub fn can_elect(&self) -> bool {
+        survey::machines::is_majority(self.masters - self.shards.len(), self.masters)
+    }
+}
+
+fn owners(cluster: &Cluster) -> Vec<&Node> {
+    recovery::owners(cluster.members.iter().map(|member| &member.view))
+}
+
+fn lost_masters(cluster: &Cluster) -> Vec<Node> {
+    owners(cluster).into_iter().filter(|owner| cluster.find(&owner.id).is_none()).cloned().collect()
+}
+
+fn candidate(replica: &mut Member) -> Result<Candidate, Error> {
+    let info = replica.client.info()?;
+    let InSync { status, set: ids, .. } = InSync::of(&info);
+    let set =
+        (status != InSyncStatus::Off).then_some(KnownSet { is_member: status == InSyncStatus::Member, ids });
+    Ok(Candidate::of(&replica.node, &info, set))
+}
+
+/// Returns the greatest offset of each node in the CLUSTER SHARDS of the members that tell it.
+fn announced_offsets(cluster: &mut Cluster) -> HashMap<String, u64> {
+    let mut offsets: HashMap<String, u64> = HashMap::new();
+    for member in &mut cluster.members {
+        let Ok(reply) = member.request(&["CLUSTER", "SHARDS"]) else { continue };
+        let fields = reply.items().iter().flat_map(|shard| shard.items().chunks_exact(2));
+        let nodes = fields.filter(|field| field[0].bytes() == Some(b"nodes")).map(|field| &field[1]);
+        for node in nodes.flat_map(Value::items).map(Info::from_pairs) {
+            let known = offsets.entry(node.text("id").to_owned()).or_default();
+            *known = node.number("replication-offset").unwrap_or(0).max(*known);
+        }
+    }
+    offsets
+}
+
+/// Returns a reason to believe that a master which does not answer still runs, or that a replica has not told all its data.
+pub fn doubt(cluster: &mut Cluster) -> Option<String> {
+    let is_replica =
+        |owner: &&Node| cluster.find(&owner.id).is_some_and(|member| !cluster.node(member).is_master());
+    if let Some(owner) = owners(cluster).into_iter().find(is_replica) {
+        return Some(format!("not all nodes know that {} is a replica", owner.address));
+    }
+    lost_masters(cluster).iter().find_map(|master| sign_of_life(cluster, master))
+}
+
+fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
+    let in_shard = |node: &Node| node.id == master.id || node.master.as_ref() == Some(&master.id);
+    // Such a node is loading, is busy, or does not accept the login.
+    if let Some(absent) =
+        cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())
+    {
+        return Some(format!("a node runs, but cannot be asked: {}", absent.error));
+    }
+    for member in &mut cluster.members {
+        let address = member.node.address.clone();
+        if member.view.by_id(&master.id).is_some_and(|line| !line.is_suspected() && !line.is("noaddr")) {
+            return Some(format!("{address} does not say that {} has failed", master.address));
+        }
+        if !in_shard(&member.node) {
+            continue;
+        }
+        match member.client.info() {
+            Err(error) => return Some(error.to_string()),
+            Ok(info) if info.text("loading") == "1" => return Some(format!("{address} is loading its data")),
+            Ok(info) if matches!(Link::of(&info), Link::Silent { for_s } if for_s <= HEARD_S) => {
+                return Some(format!("{address} still gets data from {}", master.address));
+            }
+            Ok(_) => {}
+        }
+    }
+    None
+}
+
+/// A replica, and the lost master that it replaces. Both are IDs.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Promotion {
+    pub replica: String,
+    pub master: String,
+}
+
+/// Promotes replicas with the votes of the masters if that is possible, because then no other replica can win as well.
+pub fn promote(
+    cluster: &mut Cluster,
+    promotions: &[Promotion],
+    can_elect: bool,
+    _: &Approval,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    if can_elect {
+        fail_over(cluster, promotions, "FORCE")?;
+        let elected = wait_until_solved("the elections", ELECTION_MS, POLL_MS, interrupt, || {
+            let is_done = pending(cluster, promotions).is_ok_and(|pending| pending.is_empty());
+            if is_done { Ok(()) } else { Err(String::new()) }
+        });
+        // Votes can be withheld for long, after those for a replica that is gone.
+        if !matches!(elected, Err(Error::TimedOut { .. })) {
+            return elected;
+        }
+    }
+    fail_over(cluster, promotions, "TAKEOVER")
+}
+
+/// Returns the replicas whose shards have no new master.
+fn pending(cluster: &mut Cluster, promotions: &[Promotion]) -> Result<Vec<usize>, Error> {
+    cluster.refresh()?;
+    let lost = lost_masters(cluster);
+    let open = promotions.iter().filter(|promotion| lost.iter().any(|master| master.id == promotion.master));
+    let follows = |promotion: &Promotion| {
+        cluster
+            .find(&promotion.replica)
+            .filter(|&replica| cluster.node(replica).master.as_ref() == Some(&promotion.master))
+    };
+    Ok(open.filter_map(follows).collect())
+}
+
+/// Sends all commands before it reads a reply. The first promotions can restore the majority, which would then elect
+/// other replicas than the chosen ones.
+fn fail_over(cluster: &mut Cluster, promotions: &[Promotion], option: &str) -> Result<(), Error> {
+    let replicas = pending(cluster, promotions)?;
+    for &replica in &replicas {
+        let Member { client, node, .. } = &mut cluster.members[replica];
+        client.connection().queue(&["CLUSTER", "FAILOVER", option]);
+        client.connection().flush().map_err(|error| error.at(&node.address))?;
+    }
+    let mut result = Ok(());
+    for &replica in &replicas {
+        let member = &mut cluster.members[replica];
+        let reply = member.client.connection().reply().map_err(|error| error.at(&member.node.address))?;
+        // It may have been elected a moment before.
+        if let Some(text) = reply.error()
+            && !member.refresh().is_ok_and(|()| member.node.is_master())
+        {
+            result = result.and(Err(member.refusal(text)));
+        }
+    }
+    result
+}
