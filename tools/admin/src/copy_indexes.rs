@@ -33,7 +33,7 @@ pub fn run(args: CopyIndexes) -> Result<(), Error> {
         failures: Vec::new(),
     };
     copy.plan(&args.alias, &args.dictionary)?;
-    if !copy.steps.is_empty() && copy.target.info()?.text("role") != "master" {
+    if !copy.steps.is_empty() && !copy.target.info()?.is_master() {
         let reason =
             "is no master. Copy the indexes before it follows the source, or after its promotion".into();
         return Err(Error::Refused { address: copy.target.address().clone(), reason });

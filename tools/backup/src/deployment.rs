@@ -2,7 +2,7 @@
 
 use crate::args::Access;
 use client::topology::{SlotRange, View};
-use client::{Address, Auth, Client, ClientError, Info, attribute, printable};
+use client::{Address, Auth, Client, ClientError, Info, printable};
 use protocol::Slot;
 use std::time::Duration;
 use survey::sentinel::address_of;
@@ -109,13 +109,13 @@ impl Deployment {
         let master = address_of(&self.monitored_master()?);
         let mut client = Client::open(&master, self.auth())?;
         let info = client.info()?;
-        if info.text("cluster_enabled") != "1" {
+        if !info.is_in_cluster() {
             return Ok(Layout::of_server(master));
         }
         check_is_master(&master, &info)?;
         let view = view_of(&mut client)?;
         let myself = view.myself().filter(|node| !node.slots.is_empty());
-        let slots = myself.ok_or_else(|| Error::refused(&master, "has no slots"))?.slots.clone();
+        let slots = myself.ok_or_else(|| Error::not_ready(&master, "has no slots"))?.slots.clone();
         Ok(Layout { shards: vec![Shard { master, slots }], view: Some(view) })
     }
 
@@ -123,7 +123,7 @@ impl Deployment {
     pub fn monitored_replicas(&self) -> Result<usize, Error> {
         let master = self.monitored_master()?;
         if master.text("flags").contains("failover_in_progress") {
-            return Err(Error::refused(&self.seed, "is replacing the master"));
+            return Err(Error::not_ready(&self.seed, "is replacing the master"));
         }
         let question = ["SENTINEL", "REPLICAS", master.text("name")];
         let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&question)?;
@@ -191,7 +191,7 @@ pub fn view_of(client: &mut Client) -> Result<View, Error> {
 /// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
 pub fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
     match view.myself().and_then(|node| node.open_slots.first()) {
-        Some(_) => Err(Error::refused(
+        Some(_) => Err(Error::not_ready(
             address,
             "moves slots key by key. If no tool is at work, run 'balas cluster fix'",
         )),
@@ -200,17 +200,11 @@ pub fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
 }
 
 pub fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
-    if info.text("role") == "master" { Ok(()) } else { Err(Error::refused(address, "is a replica")) }
+    if info.is_master() { Ok(()) } else { Err(Error::not_ready(address, "is a replica")) }
 }
 
-/// Returns the replicas in the INFO of a master. Leaves out tools, which have no valid port.
 pub fn online_replicas(info: &Info) -> Vec<Address> {
-    let replicas = info.numbered("slave").filter_map(|(_, line)| {
-        let value = |name| attribute(line, ',', name);
-        let address = Address::new(value("ip")?, value("port")?.parse().ok()?);
-        (address.port != 0 && value("state")? == "online").then_some(address)
-    });
-    replicas.collect()
+    info.replicas().filter(|replica| replica.is_online).map(|replica| replica.address).collect()
 }
 
 pub fn set_timeout(client: &mut Client, timeout: Duration) -> Result<(), Error> {

@@ -1,6 +1,5 @@
-//! Which errors can end by themselves, and how long the commands wait for that.
+//! How long the commands wait for the end of a temporary error.
 
-use client::ClientError;
 use common::print_line;
 use indicatif::ProgressBar;
 use std::time::UNIX_EPOCH;
@@ -9,33 +8,6 @@ use survey::{Error, Interrupt};
 
 /// The user hears of a problem that lasts this long. It is also the longest time between two attempts.
 const NOTICE_MS: u64 = 1000;
-
-/// The codes of the errors during a failover, a migration, a restart or a slow script.
-const PASSING: [&str; 12] = [
-    "ASK",
-    "BUSY",
-    "CLUSTERDOWN",
-    "LOADING",
-    "MASTERDOWN",
-    "MOVED",
-    "NOMASTERLINK",
-    "NOREPLICAS",
-    "READONLY",
-    "TRYAGAIN",
-    "UNBLOCKED",
-    "UNCOMMITTED",
-];
-
-pub fn is_passing(error: &Error) -> bool {
-    match error {
-        Error::Refused { .. } => true,
-        Error::Node(error) => match &error.cause {
-            cause @ ClientError::Reply(_) => PASSING.contains(&cause.code()) || cause.is_too_many_clients(),
-            cause => !matches!(cause, ClientError::Protocol(_)),
-        },
-        _ => false,
-    }
-}
 
 pub fn unix_ms() -> i64 {
     clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
@@ -71,7 +43,7 @@ impl Patience {
     /// Returns the error if it cannot pass, or if the time is over. Otherwise, waits until the next attempt is due.
     pub fn wait(&mut self, error: Error) -> Result<(), Error> {
         let waited_ms = self.waited.get_or_insert_with(Stopwatch::start).elapsed_ms();
-        if !is_passing(&error) || waited_ms >= self.limit_ms {
+        if !error.is_temporary() || waited_ms >= self.limit_ms {
             return Err(error);
         }
         if waited_ms >= NOTICE_MS {

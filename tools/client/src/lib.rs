@@ -24,6 +24,7 @@ mod socket;
 mod connection;
 mod node;
 mod router;
+mod server_info;
 
 pub use access::{Access, InvalidVariable};
 pub use address::{Address, Endpoint, IpFamily};
@@ -33,6 +34,7 @@ pub use info::{Info, attribute, field};
 pub use node::{Auth, Client};
 pub use protocol::Value;
 pub use router::{Redirect, Router};
+pub use server_info::{ConnectedReplica, MasterLink, ServerRole};
 pub use socket::{ReplyLimit, Socket, SocketOptions, Timeouts};
 pub use text::{printable, printable_lines};
 pub use tls::{Tls, TlsFlags, TlsFlagsError, describe};

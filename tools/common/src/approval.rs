@@ -176,7 +176,7 @@ impl Permit {
         }
         let text =
             format!("this would destroy more than is allowed:\n  {}\n{}", excess.join("\n  "), self.advice);
-        Err(Error::Usage(text.trim_end().to_owned()))
+        Err(Error::NotApproved(text.trim_end().to_owned()))
     }
 }
 
@@ -242,7 +242,7 @@ impl Plan {
             return Ok(None);
         }
         if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
-            return Err(Error::Usage("nothing has changed. Answer 'yes', or give --yes".into()));
+            return Err(Error::NotApproved("nothing has changed. Answer 'yes', or give --yes".into()));
         }
         Ok(Some(Approval { losses: self.losses }))
     }

@@ -158,7 +158,7 @@ impl<'a> LocalDeployment<'a> {
             infos.extend((node.role != Role::Sentinel).then_some(info));
         }
         let sum = |name| infos.iter().filter_map(|info| info.number(name)).sum::<u64>();
-        let keys: u64 = infos.iter().filter(|info| info.text("role") == "master").map(Info::keys).sum();
+        let keys: u64 = infos.iter().filter(|info| info.is_master()).map(Info::keys).sum();
         let (memory, commands) = (table::bytes(sum("used_memory")), sum("instantaneous_ops_per_sec"));
         (clients, format!("{keys} keys, {memory}, {commands} commands/s"))
     }
@@ -220,7 +220,7 @@ impl Nodes<'_> {
 
 /// Returns the loss of its `keys` if a master stops that has neither an AOF nor save points.
 pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
-    let info = client.info().ok().filter(|info| info.text("role") == "master" && info.keys() > 0)?;
+    let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
     let mut setting =
         |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
     let on_sigterm = setting("shutdown-on-sigterm")?;

@@ -59,7 +59,7 @@ pub fn is_available(cluster: &mut Cluster, step: &Move, observer: Observer<'_>) 
 /// Whether a source is Valkey, and has run MSETEX. Valkey 9.1.0 takes that for a command without a slot.
 fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
     let info = Info::parse(&source.request(&["INFO", "server", "commandstats"])?.text());
-    Ok(info.text("balas_version").is_empty() && !info.text("cmdstat_msetex").is_empty())
+    Ok(!info.is_balas() && !info.text("cmdstat_msetex").is_empty())
 }
 
 /// With several databases, an atomic migration makes Valkey 9.1 and its replicas lose writes, also to slots that stay.
@@ -67,7 +67,7 @@ fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, 
     let (mut has_valkey, mut has_databases) = (false, false);
     for member in cluster.pair(step.source, step.target) {
         let info = Info::parse(&member.request(&["INFO", "server"])?.text());
-        has_valkey |= info.text("balas_version").is_empty();
+        has_valkey |= !info.is_balas();
         has_databases |= keys::databases(member)?.iter().any(|&db| db != 0);
     }
     Ok(has_valkey && has_databases)
@@ -209,7 +209,7 @@ fn wait_ready(
             member.refresh()?;
         }
         if !owns_all(&source.node, slots) {
-            return Err(Error::refused(&source.node.address, "has lost slots that it was to give away"));
+            return Err(Error::not_ready(&source.node.address, "has lost slots that it was to give away"));
         }
         let is_known = target.view.by_id(&source.node.id).is_some_and(|line| owns_all(line, slots));
         Ok((!is_known).then(|| format!("{} does not know the owner of the slots", target.node.address)))
@@ -396,7 +396,7 @@ impl Migration {
         let is_owner =
             target.view.by_id(&source.node.id).is_some_and(|line| owns_all(line, &self.step.slots));
         let Some(export) = export.filter(|export| is_owner && export.state != "success") else {
-            return Err(Error::refused(&source.node.address, "has lost its migration or its slots"));
+            return Err(Error::not_ready(&source.node.address, "has lost its migration or its slots"));
         };
         self.explain_failure(source, target, export, import)
     }
@@ -465,5 +465,5 @@ fn require_master(observer: &Member, subject: &Member) -> Result<(), Error> {
         Some(line) if !line.is_master() || !subject.node.is_master() => "has become a replica",
         Some(_) => return Ok(()),
     };
-    Err(Error::refused(&subject.node.address, format!("{reason} during the migration")))
+    Err(Error::not_ready(&subject.node.address, format!("{reason} during the migration")))
 }

@@ -62,7 +62,7 @@ impl Mover<'_> {
             }
             drained?;
             if empty.len() < batch.len() {
-                return Err(Error::refused(from, "has new keys in a migrating slot"));
+                return Err(Error::not_ready(from, "has new keys in a migrating slot"));
             }
         }
         Ok(())
@@ -86,8 +86,7 @@ impl Mover<'_> {
         let member = &mut cluster.members[source];
         if let Err(error) = member.set_slots(slots, &["NODE", &id]) {
             // A master that has lost its last slot becomes a replica, and refuses the command in one of several ways.
-            let is_replica =
-                |member: &mut Member| member.client.info().is_ok_and(|info| info.text("role") != "master");
+            let is_replica = |member: &mut Member| member.client.info().is_ok_and(|info| !info.is_master());
             if !is_replica(member) && member.set_slots(slots, &["NODE", &id]).is_err() && !is_replica(member)
             {
                 return Err(error);
@@ -139,7 +138,7 @@ fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<
     if node.is_master() && slots.iter().all(migrates) {
         Ok(counts)
     } else {
-        Err(Error::refused(&node.address, "has stopped migrating its slots"))
+        Err(Error::not_ready(&node.address, "has stopped migrating its slots"))
     }
 }
 

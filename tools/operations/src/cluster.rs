@@ -83,7 +83,7 @@ impl Member {
     pub fn lacks_replicas(&mut self) -> bool {
         let Ok(reply) = self.client.call(&["INFO", "replication"]) else { return false };
         let info = Info::parse(&reply.text());
-        let good = info.number("min_slaves_good_slaves").filter(|_| info.text("role") == "master");
+        let good = info.number("min_slaves_good_slaves").filter(|_| info.is_master());
         InSync::of(&info).status == InSyncStatus::TooFew
             || good.is_some_and(|good| good < self.replicas_to_write() as u64)
     }
@@ -187,7 +187,8 @@ pub fn view_of(client: &mut Client) -> Result<View, Error> {
 }
 
 fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
-    let node = view.myself().ok_or_else(|| Error::refused(address, "is missing in its own CLUSTER NODES"))?;
+    let node =
+        view.myself().ok_or_else(|| Error::not_ready(address, "is missing in its own CLUSTER NODES"))?;
     Ok(Node { address: address.clone(), ..node.clone() })
 }
 
@@ -239,7 +240,7 @@ impl Cluster {
                         // The observer has missed the removal of this node.
                         continue;
                     }
-                    reached = Err(Error::refused(&node.address, "does not know this cluster"));
+                    reached = Err(Error::not_ready(&node.address, "does not know this cluster"));
                 }
                 match reached {
                     Ok(member) => {
@@ -391,7 +392,7 @@ fn reach(node: &Node, mut member_at: impl FnMut(&Address) -> Result<Member, Erro
     }
     let mut at = |address: &Address| match member_at(address)? {
         member if member.node.id == node.id => Ok(member),
-        _ => Err(Error::refused(address, format!("is another node than {}", node.id))),
+        _ => Err(Error::not_ready(address, format!("is another node than {}", node.id))),
     };
     at(&node.address).or_else(|error| match &node.hostname {
         Some(name) => at(&Address::new(name, node.address.port)).map_err(|_| error),

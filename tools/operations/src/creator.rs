@@ -15,7 +15,7 @@ use survey::{Error, Interrupt};
 /// Connects to a node that must run in cluster mode.
 pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
     let mut client = Client::open(address, auth)?;
-    if client.info()?.text("cluster_enabled") != "1" {
+    if !client.info()?.is_in_cluster() {
         return Err(Error::refused(
             address,
             "is no cluster node: its redis.conf lacks 'cluster-enabled yes'",

@@ -45,20 +45,20 @@ pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<
 fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
     let info = member.client.info()?;
     let unreached = member.view.members().find(|node| node.is_suspected() || !node.is_connected);
-    let reason = if info.text("loading") == "1" {
+    let reason = if info.is_loading() {
         "is loading its data".to_owned()
     } else if let Some(node) = unreached.filter(|node| !node.is("myself")) {
         format!("does not reach {}", node.address)
     } else if member.view.signature() != signature {
         "has another view of nodes, roles or slots".to_owned()
-    } else if !member.node.is_master() && info.text("master_link_status") != "up" {
+    } else if !member.node.is_master() && !info.is_linked() {
         "has no link to its master".to_owned()
     } else if !member.is_state_ok()? {
         "says that the cluster is down".to_owned()
     } else {
         return Ok(info);
     };
-    Err(Error::refused(&member.node.address, reason))
+    Err(Error::not_ready(&member.node.address, reason))
 }
 
 /// Describes a replica of a synchronous master that can join the in-sync set, and has not. `infos` are those of the
@@ -91,7 +91,7 @@ pub fn promote(
     let node = cluster.node(replica).clone();
     let master = node.master.as_ref().and_then(|id| cluster.find_master(id));
     let master =
-        master.ok_or_else(|| Error::refused(&node.address, "is no replica of a master that answers"))?;
+        master.ok_or_else(|| Error::not_ready(&node.address, "is no replica of a master that answers"))?;
     // Writes are paused for as long as the replica lags.
     let (client, address) = (&mut cluster.members[master].client, std::slice::from_ref(&node.address));
     replicas::wait_caught_up(client, address, &cluster.auth, timeout_ms, interrupt)?;
@@ -103,6 +103,6 @@ pub fn promote(
         if member.node.is_master() { Ok(()) } else { Err(String::new()) }
     });
     let reason = "has not taken over within 5 s. Its log, or that of its master, says why";
-    promoted.map_err(|_| Error::refused(&node.address, reason))?;
+    promoted.map_err(|_| Error::not_ready(&node.address, reason))?;
     steady::wait_until(cluster, timeout_ms, interrupt, steady::disagreement)
 }

@@ -38,7 +38,7 @@ pub fn persist(
     let mut failures = 0;
     loop {
         let error = match attempt(cluster, mover, &mut failures) {
-            Err(error @ (Error::Node(_) | Error::Refused { .. })) if failures + 1 < ATTEMPTS_MAX => error,
+            Err(error) if !error.is_permanent() && failures + 1 < ATTEMPTS_MAX => error,
             Err(error) if error.is_reply() => {
                 // The first error is the one that the user must correct.
                 drop(repairer::close_unused(cluster));
@@ -121,7 +121,7 @@ fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Resu
                     (mover.observer)(Event::SlotMoved { slot, keys: 0, source: address, target: address })
                 }
                 None => {
-                    return Err(Error::refused(
+                    return Err(Error::not_ready(
                         address,
                         format!("cannot get slot {slot}, which has no owner"),
                     ));
@@ -139,7 +139,7 @@ fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Resu
 
 fn target_of(cluster: &Cluster, goal: &Goal) -> Result<usize, Error> {
     cluster.successor(&goal.target).ok_or_else(|| match cluster.nodes().find(|node| node.id == goal.target) {
-        Some(node) => Error::refused(&node.address, "does not answer as the target of the slots"),
+        Some(node) => Error::not_ready(&node.address, "does not answer as the target of the slots"),
         None => {
             Error::Unhealthy(format!("the cluster has forgotten node {}, which may have keys", goal.target))
         }

@@ -138,7 +138,7 @@ fn cpu_micros(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
     by_slot(cluster, |master, slots| {
         let reason = "does not report the CPU time of its slots. That needs Balas, Valkey 8 or Redis 8.2, and \
                       CONFIG SET cluster-slot-stats-enabled yes (for Redis: cpu) on all masters";
-        slot_stats(master, slots, "cpu-usec")?.ok_or_else(|| Error::refused(&master.node.address, reason))
+        slot_stats(master, slots, "cpu-usec")?.ok_or_else(|| Error::not_ready(&master.node.address, reason))
     })
 }
 
@@ -159,5 +159,5 @@ fn slot_stats(master: &mut Member, slots: &[u16], metric: &str) -> Result<Option
         slots.iter().map(|&slot| figures.get(&i64::from(slot)).copied()).collect();
     figures
         .map(Some)
-        .ok_or_else(|| Error::refused(&master.node.address, "has lost slots during the measurement"))
+        .ok_or_else(|| Error::not_ready(&master.node.address, "has lost slots during the measurement"))
 }

@@ -115,7 +115,7 @@ pub fn require_no_copy(cluster: &mut Cluster) -> Result<(), Error> {
     if status == InSyncStatus::Outside {
         reason += ". It is outside the in-sync set, so this can lose acknowledged writes";
     }
-    Err(Error::refused(&cluster.node(replica).address, reason))
+    Err(Error::not_ready(&cluster.node(replica).address, reason))
 }
 
 /// Returns what is lost if a member drops its dataset, because it is reset or gets another master.
@@ -128,7 +128,7 @@ pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, 
         None => false,
         // A master that has restarted without its files needs the keys of its replica.
         Some(Some(master)) => {
-            info.text("master_link_status") == "up"
+            info.is_linked()
                 || cluster.node(master).slots.is_empty()
                 || cluster.members[master].client.info()?.keys() > 0
         }

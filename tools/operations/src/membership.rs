@@ -195,12 +195,12 @@ pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error>
                 "serves no keys, and may lack acknowledged writes that only this node has. To accept their loss, send \
                  it CLUSTER FORGET {id}"
             );
-            return Err(Error::refused(&master.node.address, reason));
+            return Err(Error::not_ready(&master.node.address, reason));
         }
         let info = master.info_if_allowed()?;
         let awaited = restarted::awaited(&mut master.client, &info, &cluster.auth)?;
         if let Some(node) = awaited.iter().find(|node| node.id == id) {
-            return Err(Error::refused(&master.node.address, restarted::advice(node)));
+            return Err(Error::not_ready(&master.node.address, restarted::advice(node)));
         }
     }
     Ok(())
@@ -213,7 +213,7 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
     while quiet.elapsed_ms() < QUIET_MS && watch.elapsed_ms() < LEAVE_TIMEOUT_MS {
         let info = member.client.info()?;
         // This connection counts as a client, and so does that of a replica's master.
-        let own = 1 + u64::from(info.text("master_link_status") == "up");
+        let own = 1 + u64::from(info.is_linked());
         if info.number("connected_clients").is_none_or(|clients| clients <= own) {
             break;
         }

@@ -40,7 +40,7 @@ impl Mover<'_> {
             restarted::require_complete_members(cluster, &[step.source, step.target])?;
             if cluster.members[step.target].lacks_replicas() {
                 let reason = "cannot get slots, because it has fewer replicas than min-sync-replicas or min-replicas-to-write";
-                return Err(Error::refused(&cluster.node(step.target).address, reason));
+                return Err(Error::not_ready(&cluster.node(step.target).address, reason));
             }
         }
         let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
@@ -82,7 +82,7 @@ impl Mover<'_> {
             for member in [&mut *source, &mut *target] {
                 member.refresh()?;
                 if !member.node.is_master() {
-                    return Err(Error::refused(&member.node.address, "has become a replica"));
+                    return Err(Error::not_ready(&member.node.address, "has become a replica"));
                 }
             }
             let known = target.view.by_id(&source.node.id).filter(|line| line.is_master());

@@ -129,7 +129,10 @@ fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -
         }
         let is_planned = at == plan.owner || plan.disown.contains(&at);
         if let Some(slot) = slots.iter().find(|&&slot| !is_planned && member.node.owns(slot)) {
-            return Err(Error::refused(&member.node.address, format!("has become the owner of slot {slot}")));
+            return Err(Error::not_ready(
+                &member.node.address,
+                format!("has become the owner of slot {slot}"),
+            ));
         }
     }
     losses::require_no_copy(cluster)

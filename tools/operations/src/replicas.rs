@@ -13,11 +13,11 @@ pub fn wait_caught_up(
     timeout_ms: u64,
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
-    let written = master.info()?.number("master_repl_offset");
+    let written = master.info()?.offset();
     for address in replicas {
         let mut replica = Client::open(address, auth)?;
         wait_for("the replicas to catch up", timeout_ms, interrupt, || {
-            Ok((replica.info()?.number("slave_repl_offset") >= written).then_some(()))
+            Ok((replica.info()?.replica_offset() >= written).then_some(()))
         })?;
     }
     Ok(())

@@ -27,7 +27,7 @@ pub fn require_complete(master: &mut Client, info: &Info, auth: &Auth) -> Result
         None => awaited(master, info, auth)?.first().map(advice),
         reason => reason,
     };
-    reason.map_or(Ok(()), |reason| Err(Error::refused(master.address(), reason)))
+    reason.map_or(Ok(()), |reason| Err(Error::not_ready(master.address(), reason)))
 }
 
 /// Describes a synchronous master that serves no keys.
@@ -45,7 +45,7 @@ pub fn advice(Node { address, id, .. }: &Node) -> String {
 
 /// Returns the nodes that may have keys which a Balas master of a cluster lacks.
 pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node>, Error> {
-    if info.text("balas_version").is_empty() || info.text("cluster_enabled") != "1" {
+    if !info.is_balas() || !info.is_in_cluster() {
         return Ok(Vec::new());
     }
     let view = view_of(master)?;
@@ -63,8 +63,8 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
         let ask = || Client::open(&replica.address, auth).and_then(|mut client| client.info()).ok();
         match (!is_down(replica)).then(ask).flatten() {
             Some(own) if own.text("master_lost_data") == "1" => true,
-            Some(own) if own.text("master_link_status") == "up" => false,
-            Some(own) => is_doubtful && (own.keys() > 0 || own.text("loading") == "1"),
+            Some(own) if own.is_linked() => false,
+            Some(own) => is_doubtful && (own.keys() > 0 || own.is_loading()),
             None => is_doubtful,
         }
     };

@@ -125,7 +125,8 @@ pub fn shortages(
     let mut found = BTreeMap::new();
     for target in (0..cluster.members.len()).filter(|member| flows.iter().any(|(_, to, _)| to == member)) {
         match shortage(cluster, target, flows, interrupt) {
-            Err(error) if error.is_reply() || matches!(error, Error::Refused { .. }) => {}
+            Err(error)
+                if error.is_reply() || matches!(error, Error::Refused { .. } | Error::NotReady { .. }) => {}
             result => found.extend(result?.map(|shortage| (target, shortage))),
         }
     }

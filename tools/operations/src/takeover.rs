@@ -117,7 +117,7 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
         }
         match member.client.info() {
             Err(error) => return Some(error.to_string()),
-            Ok(info) if info.text("loading") == "1" => return Some(format!("{address} is loading its data")),
+            Ok(info) if info.is_loading() => return Some(format!("{address} is loading its data")),
             Ok(info) if matches!(Link::of(&info), Link::Silent { for_s } if for_s <= HEARD_S) => {
                 return Some(format!("{address} still gets data from {}", master.address));
             }

@@ -51,7 +51,7 @@ impl ClusterView {
 
     /// Asks for the links of the bus, the endpoints and the shards. `info` is that of the node.
     pub fn complete(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
-        if !info.text("balas_version").is_empty()
+        if info.is_balas()
             && let Ok(reply) = link.optional(&["INFO", "bus"])?
         {
             self.bus = Info::parse(&reply.text());

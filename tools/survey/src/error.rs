@@ -4,6 +4,13 @@ use client::{Address, ClientError, NodeError};
 use std::io;
 use std::path::PathBuf;
 
+/// The codes of the errors during a failover, a migration, a restart or a slow script.
+#[rustfmt::skip]
+const TEMPORARY_CODES: [&str; 13] = [
+    "ASK", "BUSY", "CLUSTERDOWN", "IOERR", "LOADING", "MASTERDOWN", "MOVED", "NOMASTERLINK", "NOREPLICAS", "READONLY",
+    "TRYAGAIN", "UNBLOCKED", "UNCOMMITTED",
+];
+
 /// The reason why a command has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -12,7 +19,13 @@ pub enum Error {
     Usage(String),
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// A node has replied, but is in the wrong state for the command.
+    /// The user has declined the plan, or its options forbid a loss.
+    #[error("{0}")]
+    NotApproved(String),
+    /// A node is in a state that can end by itself, as during a failover.
+    #[error("{address} {reason}")]
+    NotReady { address: Address, reason: String },
+    /// A node is in a state that the user must change.
     #[error("{address} {reason}")]
     Refused { address: Address, reason: String },
     /// Keys exist on both sides of a migration, with different values.
@@ -56,6 +69,28 @@ impl Error {
     /// Whether this is an error reply, after which the connection can still be used.
     pub fn is_reply(&self) -> bool {
         self.reply().is_some()
+    }
+
+    /// Whether the cause is known to end by itself.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Error::NotReady { .. } => true,
+            Error::Node(NodeError { cause: cause @ ClientError::Reply(_), .. }) => {
+                TEMPORARY_CODES.contains(&cause.code()) || cause.is_too_many_clients()
+            }
+            Error::Node(NodeError { cause, .. }) => !matches!(cause, ClientError::Protocol(_)),
+            _ => false,
+        }
+    }
+
+    /// Whether another attempt is known to fail, too. A reply with the code `ERR` is neither this nor temporary: CLUSTER
+    /// SETSLOT and MIGRATE use that code also during a failover.
+    pub fn is_permanent(&self) -> bool {
+        !self.is_temporary() && !matches!(self, Error::Node(error) if error.cause.code() == "ERR")
+    }
+
+    pub fn not_ready(address: &Address, reason: impl Into<String>) -> Error {
+        Error::NotReady { address: address.clone(), reason: reason.into() }
     }
 
     pub fn refused(address: &Address, reason: impl Into<String>) -> Error {

@@ -9,7 +9,7 @@ use super::rates::hit_rate;
 use super::target::Targets;
 use super::{migrations, rules};
 use crate::table;
-use client::{Address, Info, printable};
+use client::{Address, Info, MasterLink, printable};
 
 /// Returns the overview without the time, the events, and the parts that are collected on request.
 pub fn overview(
@@ -98,7 +98,7 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
         state,
         reason,
         is_up_for_others: member.is_up_for_others(targets),
-        version: target.and_then(|target| version(&target.last()?.info)),
+        version: target.and_then(|target| target.last()?.info.program()),
         dashboard: sample.and_then(|sample| dashboard_url(&member.address, &sample.dashboard)),
         figures: sample.map_or(reported, |sample| sample.figures.clone()),
         in_sync: sample.map(|sample| InSync::of(&sample.info)).filter(InSync::is_used),
@@ -109,12 +109,12 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
 fn state_of(info: &Info, has_failed: bool) -> (State, Option<String>) {
     let progress =
         |name| Some(format!("{:.0}% done", info.text(name).parse::<f64>().ok()?.clamp(0.0, 100.0)));
-    if info.text("loading") == "1" {
+    if info.is_loading() {
         (State::Loading, progress("loading_loaded_perc"))
     } else if info.text("master_sync_in_progress") == "1" {
         let bytes = info.number("master_sync_read_bytes");
         (State::Syncing, bytes.map(|bytes| format!("{} received", table::bytes(bytes))))
-    } else if info.text("master_link_status") == "down" {
+    } else if info.link() == Some(MasterLink::Down) {
         let lost_data = (info.text("master_lost_data") == "1").then_some("the master has lost its data");
         let reason = Some(info.text("master_link_down_reason")).filter(|reason| !reason.is_empty());
         (State::NoLink, lost_data.or(reason).map(printable))
@@ -133,12 +133,6 @@ fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
     let authority = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let is_plain = host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:".contains(c));
     is_plain.then(|| format!("{scheme}://{authority}/"))
-}
-
-fn version(info: &Info) -> Option<String> {
-    let fields = [("Balas", "balas_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
-    let (program, field) = fields.into_iter().find(|(_, field)| !info.text(field).is_empty())?;
-    Some(format!("{program} {}", printable(info.text(field))))
 }
 
 fn totals(overview: &Overview) -> Totals {

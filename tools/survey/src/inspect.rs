@@ -59,7 +59,7 @@ impl Inspector {
             self.read_clients(link, info.number("connected_clients").unwrap_or(0))?;
         }
         let is_unwanted = !request.hot_slots && now_ms >= self.slots_due_ms + UNREQUESTED_MS;
-        if is_unwanted || info.text("role") != "master" {
+        if is_unwanted || !info.is_master() {
             (self.hot_slots, self.slots) = (Part::default(), None);
         } else if request.hot_slots && (self.slots.is_none() || now_ms >= self.slots_due_ms) {
             self.hot_slots = self.read_slots(link)?;

@@ -16,7 +16,7 @@ pub fn running(layout: &Layout, targets: &Targets) -> Vec<Migration> {
         |id: &str| layout.view.view.by_id(id).map_or(id.to_owned(), |node| node.address.to_string());
     let masters = layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
     let mut by_name: BTreeMap<String, Migration> = BTreeMap::new();
-    for (member, sample) in masters.filter(|(_, sample)| sample.info.text("role") == "master") {
+    for (member, sample) in masters.filter(|(_, sample)| sample.info.is_master()) {
         add_reports(&mut by_name, &member.address.to_string(), sample, address);
     }
     let mut migrations: Vec<Migration> = by_name.into_values().collect();

@@ -296,7 +296,7 @@ impl Probe {
 
     fn dashboard(&mut self, info: &Info) -> Result<Info, ClientError> {
         let now_ms = self.link.now_ms();
-        if !info.text("balas_version").is_empty() && now_ms >= self.dashboard.1 {
+        if info.is_balas() && now_ms >= self.dashboard.1 {
             let reply = self.link.optional(&["INFO", "dashboard"])?;
             let section = reply.map(|reply| Info::parse(&reply.text())).unwrap_or_default();
             self.dashboard = (section, now_ms + DASHBOARD_PAUSE_MS);

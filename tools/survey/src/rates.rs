@@ -318,9 +318,9 @@ fn last_save_age_s(info: &Info) -> Option<u64> {
 }
 
 fn replica_lag_bytes(info: &Info) -> Option<u64> {
-    let online = info.numbered("slave").filter(|(_, line)| attribute(line, ',', "state") == Some("online"));
-    let lowest = online.filter_map(|(_, line)| attribute(line, ',', "offset")?.parse::<u64>().ok()).min()?;
-    Some(info.number("master_repl_offset")?.saturating_sub(lowest))
+    let lowest =
+        info.replicas().filter(|replica| replica.is_online).filter_map(|replica| replica.offset).min()?;
+    Some(info.offset()?.saturating_sub(lowest))
 }
 
 fn decimal(info: &Info, name: &str) -> Option<f64> {

@@ -70,7 +70,7 @@ pub fn bytes(n: u64) -> String {
 /// Returns how many bytes of the replication stream a replica has not applied yet. `master` is the INFO of its
 /// master, if that is known.
 pub fn lag(replica: &Info, master: Option<&Info>) -> String {
-    if replica.text("master_link_status") != "up" {
+    if !replica.is_linked() {
         return "link down".to_owned();
     }
     master.and_then(|master| lag_bytes(replica, master)).map_or(String::new(), bytes)
@@ -78,8 +78,8 @@ pub fn lag(replica: &Info, master: Option<&Info>) -> String {
 
 /// Like [`lag`], as a number. Returns `None` if the replica has no link to its master.
 pub fn lag_bytes(replica: &Info, master: &Info) -> Option<u64> {
-    let lag = master.number("master_repl_offset")?.saturating_sub(replica.number("slave_repl_offset")?);
-    (replica.text("master_link_status") == "up").then_some(lag)
+    let lag = master.offset()?.saturating_sub(replica.replica_offset()?);
+    (replica.is_linked()).then_some(lag)
 }
 
 /// Returns `a`, `a and b`, `a, b and c`, or `a, b and 2 more nodes`.

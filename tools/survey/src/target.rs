@@ -19,7 +19,7 @@ pub fn answer<'a>(targets: &'a Targets, address: &Address) -> Result<&'a Arc<Sam
     match targets.get(address).map(|target| (&target.failure, &target.last)) {
         Some((Some(Failure::Error(error)), _)) => Err(error.clone().at(address).into()),
         Some((None, Some(sample))) => Ok(sample),
-        _ => Err(Error::refused(address, "has not answered")),
+        _ => Err(Error::not_ready(address, "has not answered")),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The nodes that a change concerns, with a connection to each.
 
 use crate::args::change::Target;
-use client::{Address, Auth, Client, attribute};
+use client::{Address, Auth, Client, ServerRole, attribute};
 use common::parallel::in_parallel;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::setup::rules::DEFAULT_USER;
@@ -36,12 +36,12 @@ impl Node {
             _ => open(logins.servers.clone())?,
         };
         let (info, setup) = (client.info()?, Setup::of(&mut client)?);
-        let role = match info.text("role") {
-            "master" => Role::Master,
-            "slave" => Role::Replica,
-            _ => found.role,
+        let role = match info.role() {
+            Some(ServerRole::Master) => Role::Master,
+            Some(ServerRole::Replica) => Role::Replica,
+            None => found.role,
         };
-        let (run_id, is_in_cluster) = (info.text("run_id").to_owned(), info.text("cluster_enabled") == "1");
+        let (run_id, is_in_cluster) = (info.text("run_id").to_owned(), info.is_in_cluster());
         Ok(Node { address, role, auth, client, run_id, is_in_cluster, setup })
     }
 

@@ -134,10 +134,10 @@ impl Inspector<'_> {
 
     fn server(&mut self, role: Role) -> Checked {
         let info = Info::parse(&self.ask(&["INFO", "all"])?.text());
-        self.report.is_in_cluster = info.text("cluster_enabled") == "1";
+        self.report.is_in_cluster = info.is_in_cluster();
         self.report.has_sentinels =
             !self.optional_list(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?.is_empty();
-        if !info.text("balas_version").is_empty() {
+        if info.is_balas() {
             return Ok(());
         }
         self.commands(&info);

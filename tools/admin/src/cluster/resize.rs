@@ -4,7 +4,7 @@
 use super::change::Changer;
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
 use client::topology::Node;
-use client::{Address, Client};
+use client::{Address, Client, MasterLink};
 use common::approval::{Approval, Data, Keys, Permit};
 use common::print_line;
 use operations::cluster::{Cluster, Member};
@@ -116,7 +116,7 @@ fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Err
             match info {
                 Err(error) => Some(error.to_string()),
                 Ok(_) if is_syncing => Some(format!("{replica} copies the data of its master")),
-                Ok(info) => (info.text("master_link_status") == "down")
+                Ok(info) => (info.link() == Some(MasterLink::Down))
                     .then(|| format!("{replica} has no link to its master")),
             }
         });

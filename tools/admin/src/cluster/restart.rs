@@ -232,13 +232,8 @@ fn infos(cluster: &mut Cluster) -> BTreeMap<String, Info> {
         .collect()
 }
 
-/// Returns a text such as `Valkey 9.1.0`.
 fn version(info: &Info) -> String {
-    let fields = [("Balas", "balas_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
-    let known = fields.into_iter().find(|(_, field)| !info.text(field).is_empty());
-    known.map_or("an unknown version".into(), |(name, field)| {
-        format!("{name} {}", client::printable(info.text(field)))
-    })
+    info.program().unwrap_or("an unknown version".into())
 }
 
 /// Returns the environment of the command. The names come from the nodes, and may reach a shell without quotes, so they

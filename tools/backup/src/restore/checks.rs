@@ -65,7 +65,7 @@ pub fn accepts_writes(target: &mut Target, job: &Job, lost: &Census) -> Result<(
     };
     for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
         if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
-            return Err(Error::refused(
+            return Err(Error::not_ready(
                 master.address(),
                 "refuses writes, because it finds the cluster down",
             ));

@@ -5,7 +5,6 @@
 use super::memory::{BUFFER_BYTES, usable_bytes, used_bytes};
 use super::target::{Master, Target};
 use crate::deployment::{Kind, online_replicas};
-use crate::patience::is_passing;
 use client::{Address, Client, ClientError, Info, NodeError};
 use common::print_error;
 use protocol::reply::write_command;
@@ -92,7 +91,7 @@ impl Headroom {
         client.request(&["CONFIG", "SET", "maxmemory", &self.normal_value(&info)])?;
         // The Sentinel that has made it a replica has saved the raised limit, with the same command.
         if target.deployment.kind == Kind::Sentinel
-            && info.text("role") != "master"
+            && !info.is_master()
             && !info.text("config_file").is_empty()
         {
             client.request(&["CONFIG", "REWRITE"])?;
@@ -109,7 +108,7 @@ impl Headroom {
                 "needs {} more than its maxmemory, so it evicts keys or refuses writes",
                 bytes(excess)
             );
-            return Err(Error::refused(&self.address, reason));
+            return Err(Error::not_ready(&self.address, reason));
         }
         Ok(())
     }
@@ -188,7 +187,7 @@ pub fn raise(target: &mut Target, headrooms: &[Headroom]) -> Result<(), Error> {
             .request(&["CONFIG", "SET", "maxmemory", &one.raised_bytes.to_string()])
             .map_err(Error::from)
         {
-            Err(error) if is_passing(&error) => return Err(error),
+            Err(error) if error.is_temporary() => return Err(error),
             _ => {}
         }
     }

@@ -3,7 +3,6 @@
 use super::target::Target;
 use super::{Job, Mode};
 use crate::index_info;
-use crate::patience::is_passing;
 use client::{Value, field, printable};
 use common::approval::{Approval, Data, Effect, Loss, Plan};
 use common::print_line;
@@ -296,7 +295,7 @@ fn call(target: &mut Target, command: &[&[u8]]) -> Result<Result<Value, Error>, 
     let master = &mut target.masters[0];
     master.select(0)?;
     match master.client.request(command).map_err(Error::from) {
-        Err(error) if !error.is_reply() || is_passing(&error) => Err(error),
+        Err(error) if !error.is_reply() || error.is_temporary() => Err(error),
         reply => Ok(reply),
     }
 }

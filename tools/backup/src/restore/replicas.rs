@@ -3,7 +3,6 @@
 
 use super::target::{Master, Target};
 use crate::deployment::{Deployment, Kind, view_of};
-use client::attribute;
 use common::print_error;
 use std::collections::HashMap;
 use survey::Error;
@@ -17,8 +16,7 @@ pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Er
     let (mut ends, mut patience) = (HashMap::new(), target.patience.clone());
     while target.has_masters(run_ids) {
         for Master { info, .. } in &target.masters {
-            ends.entry(info.text("run_id").to_owned())
-                .or_insert(info.number("master_repl_offset").unwrap_or(0));
+            ends.entry(info.text("run_id").to_owned()).or_insert(info.offset().unwrap_or(0));
         }
         let check = |master: &mut Master| {
             check_copies(master, ends[master.info.text("run_id")], &target.deployment, target.replicas_seen)
@@ -57,12 +55,9 @@ fn check_copies(
         // A replica that has left may have been promoted. Stock Sentinels tell its master only seconds later.
         Kind::Server => replicas_seen,
     };
-    let offsets = master
-        .info
-        .numbered("slave")
-        .filter_map(|(_, line)| attribute(line, ',', "offset")?.parse::<u64>().ok());
+    let offsets = master.info.replicas().filter_map(|replica| replica.offset);
     if offsets.filter(|&offset| offset >= end.saturating_sub(GETACK_BYTES)).count() < needed {
-        return Err(Error::refused(master.address(), "has a replica that lacks the restored keys"));
+        return Err(Error::not_ready(master.address(), "has a replica that lacks the restored keys"));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 use crate::deployment::{
     Deployment, Kind, check_is_master, check_no_open_slot, online_replicas, set_timeout, view_of,
 };
-use crate::patience::{Patience, is_passing, unix_ms};
+use crate::patience::{Patience, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use common::approval::Keys;
@@ -140,7 +140,7 @@ impl Master {
 }
 
 fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
-    if !info.text("balas_version").is_empty() {
+    if info.is_balas() {
         return Ok(Recipient::Balas);
     }
     let (fork, version) = match info.text("valkey_version") {
@@ -235,7 +235,7 @@ impl Target {
     }
 
     pub fn owner_of(&self, slot: Slot) -> Result<usize, Error> {
-        let unowned = || Error::refused(&self.deployment.seed, format!("knows no master for slot {slot}"));
+        let unowned = || Error::not_ready(&self.deployment.seed, format!("knows no master for slot {slot}"));
         self.owners[slot.index()].ok_or_else(unowned)
     }
 
@@ -333,7 +333,7 @@ impl Target {
                         replies[number] = Some(reply);
                         self.patience.renew();
                     }
-                    Err(error) if error.is_reply() && is_passing(&error) => outcome = Err(error),
+                    Err(error) if error.is_reply() && error.is_temporary() => outcome = Err(error),
                     Err(error) => return Err(error),
                 }
             }

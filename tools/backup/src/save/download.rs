@@ -128,7 +128,7 @@ impl Link<'_> {
     fn unexpected(&self, line: &str) -> Error {
         match line.strip_prefix('-') {
             Some(error) => ClientError::Reply(error.to_owned()).at(self.source.address()).into(),
-            None => Error::refused(self.source.address(), format!("answers PSYNC with '{line}'")),
+            None => Error::not_ready(self.source.address(), format!("answers PSYNC with '{line}'")),
         }
     }
 
@@ -204,7 +204,7 @@ impl Copying<'_> {
                 RdbError::Version(_) | RdbError::UnknownType { .. } | RdbError::Unsupported { .. },
             )) => None,
             Err(ReadError::File(error)) => {
-                return Err(Error::refused(
+                return Err(Error::not_ready(
                     self.link.source.address(),
                     format!("has sent a damaged snapshot: {error}"),
                 ));

@@ -26,7 +26,7 @@ pub fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
 fn tell(node: &Address, auth: &Auth, unix_ms: i64) -> Result<Vec<Address>, Error> {
     let mut client = Client::open(node, auth)?;
     let info = client.info()?;
-    if !info.text("balas_version").is_empty() {
+    if info.is_balas() {
         // Earlier releases do not know the option.
         let _ = client.request(&["REPLCONF", "backup-time", &unix_ms.to_string()]);
     }

@@ -10,7 +10,7 @@ mod source;
 use crate::args::Backup;
 use crate::deployment::{Deployment, Kind, Layout, Shard, impatient};
 use crate::manifest::{self, Listed, Manifest};
-use crate::patience::{self, Patience, is_passing};
+use crate::patience::{self, Patience};
 use crate::storage::{Location, NewFile};
 use client::{Address, Client};
 use common::parallel::in_parallel;
@@ -76,16 +76,16 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         match saver.attempt() {
             Ok(saved) => break (now_ms, saved),
             Err(Failure::Busy(node)) => {
-                patience.wait_without_limit(&Error::refused(&node, "is writing another snapshot"));
+                patience.wait_without_limit(&Error::not_ready(&node, "is writing another snapshot"));
             }
             Err(Failure::Early(error)) => patience.wait(error).inspect_err(|error| {
-                if saver.deployment.kind == Kind::Cluster && !args.only_node && is_passing(error) {
+                if saver.deployment.kind == Kind::Cluster && !args.only_node && error.is_temporary() {
                     print_error!("With --only-node, each node that answers can be saved on its own.");
                 }
             })?,
             Err(Failure::Late(error)) => {
                 attempts += 1;
-                if attempts == ATTEMPTS_MAX || !is_passing(&error) || args.access.wait == 0 {
+                if attempts == ATTEMPTS_MAX || !error.is_temporary() || args.access.wait == 0 {
                     advise_on_lost_master(&error, args);
                     return Err(error);
                 }

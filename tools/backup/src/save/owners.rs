@@ -48,7 +48,7 @@ impl Owners {
 
     pub fn check_again(&self) -> Result<(), Error> {
         match self.ask()?.iter().zip(&self.claims).position(|(now, before)| now != before) {
-            Some(at) => Err(Error::refused(&self.masters[at], "has restarted, or has got other slots")),
+            Some(at) => Err(Error::not_ready(&self.masters[at], "has restarted, or has got other slots")),
             None => self.check_masters_without_slots(),
         }
     }
@@ -93,7 +93,10 @@ impl Owners {
 }
 
 fn disagrees(address: &Address) -> Error {
-    Error::refused(address, "names other owners of slots, as it does shortly after a failover or a migration")
+    Error::not_ready(
+        address,
+        "names other owners of slots, as it does shortly after a failover or a migration",
+    )
 }
 
 /// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.

@@ -4,7 +4,7 @@ use super::pause;
 use crate::args::Backup;
 use crate::deployment::{Deployment, Kind, Shard, impatient, online_replicas, set_timeout};
 use crate::patience::sleep;
-use client::{Address, Auth, Client, Info};
+use client::{Address, Auth, Client, Info, MasterLink};
 use common::print_line;
 use operations::restarted;
 use std::collections::BTreeSet;
@@ -25,10 +25,7 @@ pub struct Position {
 
 impl Position {
     fn of(info: &Info) -> Position {
-        Position {
-            id: info.text("master_replid").to_owned(),
-            offset: info.number("master_repl_offset").unwrap_or(0),
-        }
+        Position { id: info.text("master_replid").to_owned(), offset: info.offset().unwrap_or(0) }
     }
 
     fn includes(&self, other: &Position) -> bool {
@@ -56,7 +53,7 @@ impl Deadline {
     }
 
     pub fn missed_by(&self, node: &Address) -> Error {
-        Error::refused(
+        Error::not_ready(
             node,
             format!(
                 "was not ready for its snapshot within {} ms (--max-pause; --one-by-one needs no pause)",
@@ -85,7 +82,7 @@ pub struct Choice {
 }
 
 pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
-    if info.text("balas_version").is_empty() {
+    if !info.is_balas() {
         return Ok(false);
     }
     match client.request(&pause::END) {
@@ -124,7 +121,7 @@ impl Choice {
         }
         let needed = Position::of(&info);
         let mut replicas = online_replicas(&info);
-        replicas.retain(|_| self.uses_replicas && info.text("role") == "master");
+        replicas.retain(|_| self.uses_replicas && info.is_master());
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
         let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
@@ -144,7 +141,7 @@ impl Choice {
         let mut client = Client::open(address, &impatient(&self.auth))?;
         let info = client.info()?;
         // A writable replica can have other keys than its master.
-        let is_copy = info.text("master_link_status") == "up" && info.text("slave_read_only") != "0";
+        let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
         let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
         if !is_copy || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?) {
             return Ok(None);
@@ -180,18 +177,16 @@ impl Source {
     /// and if it could not be written, they would refuse writes.
     fn introduce(&mut self, choice: &Choice) -> Result<(), Error> {
         // A replica without keys may never have reached its master.
-        let is_stale =
-            choice.accepts_stale && self.info.text("master_link_status") == "down" && self.keys() > 0;
+        let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
         if is_stale {
             print_line!("{} has no link to its master, so it can lack recent writes.", self.address());
         }
         // A stock master lists this connection as a replica. Sentinels remember it for ever, unless its port is invalid.
-        let is_listed = self.info.text("role") == "master" && self.info.text("balas_version").is_empty();
+        let is_listed = self.info.is_master() && !self.info.is_balas();
         let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
         // Without its own version, Valkey can choose an older format, which does not hold all keys.
         let version = Some(self.info.text("valkey_version"));
-        let version =
-            version.filter(|version| !version.is_empty() && self.info.text("balas_version").is_empty());
+        let version = version.filter(|version| !version.is_empty() && !self.info.is_balas());
         let options = [
             Some(("rdb-only", "1")),
             Some(("capa", "eof")),
@@ -243,7 +238,7 @@ impl Source {
         // A master gets a new ID with its first replica.
         match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
             true => Ok(()),
-            false => Err(Error::refused(self.address(), "offers a snapshot that lacks recent writes")),
+            false => Err(Error::not_ready(self.address(), "offers a snapshot that lacks recent writes")),
         }
     }
 }

@@ -24,7 +24,7 @@ pub fn run(session: &Session) -> Outcome {
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;
     let source = &mut connect(session, &from)?;
-    if Info::parse(&call(session, source, &["INFO"])?.text()).text("cluster_enabled") == "1" {
+    if Info::parse(&call(session, source, &["INFO"])?.text()).is_in_cluster() {
         return Err(console.fail("[ERR] The source node should not be a cluster node."));
     }
     let count = call(session, source, &["DBSIZE"])?.integer().unwrap_or(0);

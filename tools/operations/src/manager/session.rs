@@ -83,7 +83,7 @@ impl Session {
     /// Checks that a node runs in cluster mode.
     fn require_cluster_node(&self, client: &mut Client) -> Outcome {
         let problem = match client.info() {
-            Ok(info) if info.text("cluster_enabled") == "1" => return Ok(()),
+            Ok(info) if info.is_in_cluster() => return Ok(()),
             Ok(_) => "is not configured as a cluster node.".to_owned(),
             Err(NodeError { cause: ClientError::Reply(text), .. }) => printable(text),
             Err(error) => return Err(error.into()),

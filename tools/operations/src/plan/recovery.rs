@@ -58,7 +58,7 @@ pub enum Link {
 
 impl Link {
     pub fn of(info: &Info) -> Link {
-        if info.text("master_link_status") == "up" {
+        if info.is_linked() {
             return Link::Silent { for_s: info.number("master_last_io_seconds_ago").unwrap_or(0) };
         }
         info.number("master_link_down_since_seconds").map_or(Link::NeverUp, |for_s| Link::Down { for_s })
@@ -97,7 +97,7 @@ pub struct Candidate {
 
 impl Candidate {
     pub fn of(node: &Node, info: &Info, set: Option<KnownSet>) -> Candidate {
-        let offset = info.number("slave_repl_offset").unwrap_or(0);
+        let offset = info.replica_offset().unwrap_or(0);
         let earlier = info.number("second_repl_offset");
         let earlier = earlier.map(|next| Term::new(info.text("master_replid2"), next.saturating_sub(1)));
         // Redis keeps its IDs when a full sync has deleted the data, but not its offset.

@@ -3,7 +3,7 @@
 use super::{Layout, Member, NODES_MAX, ReplicaReport};
 use crate::overview::{Role, Shard};
 use crate::target::Targets;
-use client::{Address, Info, attribute};
+use client::{Address, ConnectedReplica, Info, ServerRole};
 use std::collections::BTreeMap;
 
 /// How long a node is shown that does not answer, and that no other node names.
@@ -66,7 +66,8 @@ impl Replication {
                 chain.take(self.nodes.len()).last().filter(|head| self.parent(head, targets).is_none());
             let head = head.unwrap_or_else(|| address.clone());
             let info = targets.get(address).and_then(|target| Some(&target.last()?.info));
-            let is_replica = head != *address || info.is_some_and(|info| info.text("role") == "slave");
+            let is_replica =
+                head != *address || info.is_some_and(|info| info.role() == Some(ServerRole::Replica));
             let members = &mut shards.entry(head.clone()).or_default().nodes;
             let at = if head == *address { 0 } else { members.len() };
             let mut member = Member::at(address, if is_replica { Role::Replica } else { Role::Master });
@@ -102,14 +103,14 @@ impl Replication {
             let Some(known) = self.note(address, now_ms) else { continue };
             (known.named_by, known.report) = (Some(master.clone()), Some(report));
             if let Some(own) = own.filter(|own| follows(own, info)) {
-                known.master = configured_master(own).map(|configured| (configured, master.clone()));
+                known.master = Info::master(own).map(|configured| (configured, master.clone()));
             }
         }
     }
 
     /// Returns the master of a node with this INFO.
     fn master_of(&self, address: &Address, info: &Info) -> Option<Address> {
-        let configured = configured_master(info)?;
+        let configured = Info::master(info)?;
         let known = self.nodes.get(address)?.master.as_ref().filter(|(then, _)| *then == configured);
         Some(known.map_or(configured, |(_, asked)| asked.clone()))
     }
@@ -146,23 +147,16 @@ impl Replication {
 }
 
 fn follows(replica: &Info, master: &Info) -> bool {
-    replica.text("master_link_status") == "up"
-        && replica.text("master_replid") == master.text("master_replid")
+    replica.is_linked() && replica.text("master_replid") == master.text("master_replid")
 }
 
-fn configured_master(info: &Info) -> Option<Address> {
-    Some(Address::new(info.text("master_host"), info.text("master_port").parse().ok()?))
-}
-
-/// Leaves out tools such as `redis-cli --rdb`, which have the port 0.
 fn replicas_of(info: &Info) -> impl Iterator<Item = (Address, ReplicaReport)> {
-    info.numbered("slave").filter_map(|(_, line)| {
-        let value = |name| attribute(line, ',', name);
-        let address = Address::new(value("ip")?, value("port")?.parse().ok().filter(|port| *port != 0)?);
-        let is_online = value("state") == Some("online");
-        let offsets = info.number("master_repl_offset").zip(value("offset").and_then(|n| n.parse().ok()));
-        let lag_bytes = offsets.filter(|_| is_online).map(|(own, replica)| own.saturating_sub(replica));
-        Some((address, ReplicaReport { is_online, lag_bytes }))
+    info.replicas().map(|ConnectedReplica { address, is_online, offset }| {
+        let offsets = info.offset().zip(offset).filter(|_| is_online);
+        (
+            address,
+            ReplicaReport { is_online, lag_bytes: offsets.map(|(own, replica)| own.saturating_sub(replica)) },
+        )
     })
 }
 

@@ -67,7 +67,7 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
             joining.push(address());
             continue;
         }
-        let is_explained = has_lost_shard || !uncovered.is_empty() || sample.info.text("loading") == "1";
+        let is_explained = has_lost_shard || !uncovered.is_empty() || sample.info.is_loading();
         down.extend((is_down(sample) && !is_explained).then(address));
         suspects.extend(node.is("fail?").then(address));
         // Views of different times are compared when the next poll has renewed them.

@@ -38,7 +38,7 @@ impl<'a> Answer<'a> {
     }
 
     fn is_linked(&self) -> bool {
-        self.info.text("master_link_status") == "up"
+        self.info.is_linked()
     }
 }
 
@@ -188,7 +188,7 @@ fn way_out(answers: &Answers<'_>) -> Option<String> {
     if answers.master.is_some() || has(InSyncStatus::Member) || !has(InSyncStatus::Outside) {
         return None;
     }
-    let newest = answers.replicas.iter().max_by_key(|replica| replica.info.number("slave_repl_offset"))?;
+    let newest = answers.replicas.iter().max_by_key(|replica| replica.info.replica_offset())?;
     Some(format!(
         "No replica that answers is in the in-sync set, so the shard waits for its master. To accept the loss of \
          acknowledged writes, send CLUSTER FAILOVER FORCE to {}",

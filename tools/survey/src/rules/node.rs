@@ -130,7 +130,7 @@ impl Sample {
     }
 
     fn is_master(&self) -> bool {
-        self.info.text("role") == "master"
+        self.info.is_master()
     }
 
     fn memory(&self) -> Option<Rated> {

@@ -6,7 +6,7 @@ use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{Problem, Severity};
 use crate::probe::Sample;
 use crate::sentinel::{View, address_of, has_flag, is_down};
-use client::{Address, Info, printable};
+use client::{Address, Info, MasterLink, printable};
 
 /// With fewer Sentinels, the failure of one can prevent a failover.
 pub const SENTINELS_MIN: usize = 3;
@@ -158,7 +158,7 @@ impl Findings {
             self.problem(format!("{name}: Sentinel {} says that the master {address} is down", group.seed));
         }
         let Some(answer) = self.answer(name, &address, group) else { return };
-        if answer.info.text("role") != "master" {
+        if !answer.info.is_master() {
             self.problem(format!("{name}: {address} should be the master, but is a replica"));
         }
         self.check_password(name, &address, answer);
@@ -195,8 +195,7 @@ impl Findings {
                 ));
             }
             let Some(answer) = self.answer(name, &address, group) else { continue };
-            let lacks_master =
-                group.info(&master).is_none() && answer.info.text("master_link_status") == "down";
+            let lacks_master = group.info(&master).is_none() && answer.info.link() == Some(MasterLink::Down);
             if let Some(problem) = replication_problem(&answer.info, &master).filter(|_| !lacks_master) {
                 self.problem(format!("{name}: the replica {address} {problem}"));
             }
@@ -262,10 +261,7 @@ fn has_setting(server: &Sample, name: &str, value: &str) -> bool {
 
 /// Returns why a server is not a working replica of `master`, as the end of a sentence.
 fn replication_problem(info: &Info, master: &Address) -> Option<String> {
-    if info.text("role") != "slave" {
-        return Some("says that it is a master".to_owned());
-    }
-    let followed = Address::new(info.text("master_host"), info.number("master_port").unwrap_or(0) as u16);
+    let Some(followed) = info.master() else { return Some("says that it is a master".to_owned()) };
     if !is_same(&followed, master) {
         return Some(format!("follows {followed} instead of {master}"));
     }
@@ -275,7 +271,7 @@ fn replication_problem(info: &Info, master: &Address) -> Option<String> {
             followed.host, followed.port
         ));
     }
-    (info.text("master_link_status") != "up").then(|| "has no link to the master".to_owned())
+    (!info.is_linked()).then(|| "has no link to the master".to_owned())
 }
 
 /// Whether two addresses are equal. One can be a host name and the other an IP address.

@@ -5,7 +5,7 @@ pub mod differences;
 pub mod alignment;
 
 use crate::error::Error;
-use client::{Client, ClientError, Info, Value, field, printable};
+use client::{Client, ClientError, Info, MasterLink, Value, field, printable};
 use rules::Credentials;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -95,7 +95,7 @@ impl Setup {
 
     pub fn read(info: &Info, ask: Ask<'_>) -> Result<Setup, ClientError> {
         let mut setup = Setup::default();
-        if !info.text("balas_version").is_empty() {
+        if info.is_balas() {
             setup.report =
                 Info::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
         }
@@ -111,7 +111,7 @@ impl Setup {
             return Ok(setup);
         }
         setup.read_directives(info, ask)?;
-        if info.text("loading") == "0" && info.text("master_link_status") != "down" {
+        if info.text("loading") == "0" && info.link() != Some(MasterLink::Down) {
             setup.read_dataset(info, ask)?;
         }
         Ok(setup)
@@ -153,7 +153,7 @@ impl Setup {
             |one: &Value| (bytes_of(one, "library_name").to_vec(), digest(bytes_of(one, "library_code")));
         self.topics.extend(libraries.map(|all| (Topic::Library, all.iter().map(library).collect())));
 
-        let has_stock_module = info.text("balas_version").is_empty() && !info.text("module").is_empty();
+        let has_stock_module = !info.is_balas() && !info.text("module").is_empty();
         let search = if has_stock_module { ask(&["INFO", "search"])? } else { None };
         let search = search.map(|reply| Info::parse(&reply.text()));
         let indexes = match search.as_ref().unwrap_or(info).number("search_number_of_indexes") {

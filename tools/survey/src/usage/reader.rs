@@ -69,7 +69,7 @@ impl Reader {
         let mut client = Client::connect(address, auth)?;
         let info = client.info().map_err(|error| error.cause)?;
         let method = method_for(&mut client, &info)?;
-        if method != Method::Usage && info.text("cluster_enabled") == "1" && info.text("role") != "master" {
+        if method != Method::Usage && info.is_in_cluster() && !info.is_master() {
             client.call(&["READONLY"])?;
         }
         let databases = info.databases().filter(|(db, _)| database.is_none_or(|only| only == *db));
@@ -222,7 +222,7 @@ fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut Tally) {
 }
 
 fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
-    if !info.text("balas_version").is_empty() {
+    if info.is_balas() {
         return match client.call(&["SCAN", "0", "USAGE", "1", "1"]) {
             // Earlier releases lack the option. They keep keys by slot also outside a cluster.
             Err(error) if error.code() == "ERR" => Ok(Method::Random),
@@ -232,7 +232,7 @@ fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
     }
     let version = ["valkey_version", "redis_version"].map(|name| info.text(name)).concat();
     let is_old = ["5.", "6.", "7.0.", "7.2."].iter().any(|old| version.starts_with(old));
-    Ok(if is_old || info.text("cluster_enabled") != "1" { Method::Scan } else { Method::Random })
+    Ok(if is_old || !info.is_in_cluster() { Method::Scan } else { Method::Random })
 }
 
 /// Whether the user lacks the right to a key or a database, and not to a command. These replies have the same code.

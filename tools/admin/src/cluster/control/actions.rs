@@ -4,7 +4,7 @@ use super::baseline::{PATIENCE_MS, impatient};
 use super::ready;
 use super::status::{self, State, running};
 use crate::cluster::temporary::{Shape, Temporary};
-use client::{Address, Client, Info, attribute};
+use client::{Address, Client, Info};
 use common::approval::Approval;
 use local::conf::MASTER_NAME;
 use local::folder::{NodeFolder, Role};
@@ -42,10 +42,7 @@ fn let_replicas_catch_up(node: &NodeFolder, deployment: &Temporary<'_>) {
         && let Ok(mut master) = Client::open(&node.address(), &auth)
         && let Ok(info) = master.info()
     {
-        let ports: Vec<u16> = info
-            .numbered("slave")
-            .filter_map(|(_, line)| attribute(line, ',', "port")?.parse().ok())
-            .collect();
+        let ports: Vec<u16> = info.replicas().map(|replica| replica.address.port).collect();
         let replicas: Vec<Address> = running(&deployment.local)
             .filter(|other| ports.contains(&other.port))
             .map(NodeFolder::address)

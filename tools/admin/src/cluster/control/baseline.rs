@@ -112,7 +112,7 @@ impl Baseline {
         in_parallel(self.0.iter_mut().filter(|link| link.node.role != Role::Sentinel), |link| {
             if let Some(&offset) = link.master.and_then(|master| offsets.get(&master)) {
                 wait_for("the replica to be empty", PATIENCE_MS, &Interrupt::default(), || {
-                    Ok((link.info("replication")?.number("slave_repl_offset") >= offset).then_some(()))
+                    Ok((link.info("replication")?.replica_offset() >= offset).then_some(()))
                 })?;
             }
             if link.info("keyspace")?.prefixed("db").next().is_some() {
@@ -239,6 +239,6 @@ impl Link {
         }
         // With save points, FLUSHALL writes an RDB file, which must not contain the functions.
         let info = self.run(&["FUNCTION FLUSH SYNC", "FLUSHALL SYNC", "INFO replication"])?;
-        Ok(Info::parse(&info.text()).number("master_repl_offset"))
+        Ok(Info::parse(&info.text()).offset())
     }
 }

@@ -61,8 +61,8 @@ fn check_group(local: &LocalDeployment<'_>) -> Result<(), Error> {
             continue;
         }
         let info = client.info()?;
-        if info.number("master_port") != Some(master.port.into()) || info.text("master_link_status") != "up" {
-            return Err(Error::refused(client.address(), format!("has no link to the master {master}")));
+        if info.number("master_port") != Some(master.port.into()) || !info.is_linked() {
+            return Err(Error::not_ready(client.address(), format!("has no link to the master {master}")));
         }
     }
     Ok(())
@@ -72,14 +72,14 @@ fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) 
     let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
     if address_of(&entry) != *master || entry.text("flags") != "master" {
         let reason = format!("names {} with the flags {}", address_of(&entry), entry.text("flags"));
-        return Err(Error::refused(sentinel.address(), reason));
+        return Err(Error::not_ready(sentinel.address(), reason));
     }
     for list in ["REPLICAS", "SENTINELS"] {
         let entries = sentinel.request(&["SENTINEL", list, MASTER_NAME])?;
         let mut down =
             entries.items().iter().map(Info::from_pairs).filter(is_down).map(|entry| address_of(&entry));
         if let Some(address) = down.find(|address| running.contains(address)) {
-            return Err(Error::refused(sentinel.address(), format!("does not reach {address}")));
+            return Err(Error::not_ready(sentinel.address(), format!("does not reach {address}")));
         }
     }
     Ok(())

@@ -1,0 +1,119 @@
+//! What the fields of INFO say about a server. A missing field, as in a reply without its section, is `None`.
+
+use crate::address::Address;
+use crate::info::{Info, attribute};
+use crate::text::printable;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ServerRole {
+    Master,
+    Replica,
+}
+
+/// The state of a replica's connection to its master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MasterLink {
+    Up,
+    Down,
+}
+
+/// A replica as its master sees it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ConnectedReplica {
+    pub address: Address,
+    /// It has finished its sync.
+    pub is_online: bool,
+    /// The offset that it has confirmed.
+    pub offset: Option<u64>,
+}
+
+impl Info {
+    pub fn role(&self) -> Option<ServerRole> {
+        match self.text("role") {
+            "master" => Some(ServerRole::Master),
+            "slave" => Some(ServerRole::Replica),
+            _ => None,
+        }
+    }
+
+    pub fn is_master(&self) -> bool {
+        self.role() == Some(ServerRole::Master)
+    }
+
+    pub fn link(&self) -> Option<MasterLink> {
+        match self.text("master_link_status") {
+            "up" => Some(MasterLink::Up),
+            "down" => Some(MasterLink::Down),
+            _ => None,
+        }
+    }
+
+    pub fn is_linked(&self) -> bool {
+        self.link() == Some(MasterLink::Up)
+    }
+
+    /// Returns the master that a replica follows, or tries to.
+    pub fn master(&self) -> Option<Address> {
+        Some(Address::new(self.text("master_host"), self.text("master_port").parse().ok()?))
+    }
+
+    /// Returns the end of this server's replication stream.
+    pub fn offset(&self) -> Option<u64> {
+        self.number("master_repl_offset")
+    }
+
+    /// Returns the offset up to which a replica has applied its master's stream.
+    pub fn replica_offset(&self) -> Option<u64> {
+        self.number("slave_repl_offset")
+    }
+
+    /// Leaves out tools such as `redis-cli --rdb`, which have no valid port.
+    pub fn replicas(&self) -> impl Iterator<Item = ConnectedReplica> {
+        self.numbered("slave").filter_map(|(_, line)| {
+            let value = |name| attribute(line, ',', name);
+            Some(ConnectedReplica {
+                address: Address::new(value("ip")?, value("port")?.parse().ok().filter(|port| *port != 0)?),
+                is_online: value("state") == Some("online"),
+                offset: value("offset").and_then(|offset| offset.parse().ok()),
+            })
+        })
+    }
+
+    pub fn is_balas(&self) -> bool {
+        !self.text("balas_version").is_empty()
+    }
+
+    /// Returns a text such as `Valkey 9.1.0`.
+    pub fn program(&self) -> Option<String> {
+        let fields = [("Balas", "balas_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
+        let (name, field) = fields.into_iter().find(|(_, field)| !self.text(field).is_empty())?;
+        Some(format!("{name} {}", printable(self.text(field))))
+    }
+
+    pub fn is_in_cluster(&self) -> bool {
+        self.text("cluster_enabled") == "1"
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.text("loading") == "1"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_field_is_unknown() {
+        let info = Info::default();
+        assert_eq!((info.role(), info.link(), info.master(), info.offset()), (None, None, None, None));
+    }
+
+    #[test]
+    fn a_tool_is_no_replica() {
+        let info =
+            Info::parse("slave0:ip=::1,port=0,state=online\nslave1:ip=::1,port=7,state=online,offset=9");
+        let replica = ConnectedReplica { address: Address::new("::1", 7), is_online: true, offset: Some(9) };
+        assert_eq!(info.replicas().collect::<Vec<_>>(), [replica]);
+    }
+}
