@@ -55,6 +55,7 @@ pub struct Baseline(Vec<Link>);
 /// A connection to a node, and the state of that node at its start.
 struct Link {
     node: NodeFolder,
+    auth: Auth,
     client: Client,
     first_fingerprint: String,
     /// The port of its master, if it is a replica.
@@ -64,14 +65,11 @@ struct Link {
 }
 
 /// A connection of the test, as CLIENT LIST shows it.
-#[derive(PartialEq)]
 struct TestClient {
     id: String,
     /// It is blocked, subscribed, monitoring, or in a transaction.
     is_waiting: bool,
     has_input: bool,
-    /// The numbers of its bytes and commands so far.
-    progress: [String; 2],
 }
 
 impl TestClient {
@@ -83,7 +81,6 @@ impl TestClient {
             id: field("id").to_owned(),
             is_waiting: field("flags").contains(['b', 'P', 'O', 'x']),
             has_input: field("qbuf") != "0",
-            progress: ["tot-net-in", "tot-cmds"].map(|name| field(name).to_owned()),
         })
     }
 }
@@ -127,8 +124,14 @@ impl Baseline {
 impl Link {
     fn open(node: &NodeFolder, auth: &Auth) -> Result<Link, Error> {
         let (node, client) = (node.clone(), Client::open(&node.address(), auth)?);
-        let mut link =
-            Link { node, client, first_fingerprint: String::new(), master: None, lasting: BTreeSet::new() };
+        let mut link = Link {
+            node,
+            auth: auth.clone(),
+            client,
+            first_fingerprint: String::new(),
+            master: None,
+            lasting: BTreeSet::new(),
+        };
         link.run(&[&format!("CLIENT SETNAME {CONNECTION_NAME}")])?;
         link.first_fingerprint = link.fingerprint()?;
         if link.node.role != Role::Sentinel {
@@ -203,6 +206,9 @@ impl Link {
         if State::of(&self.node) != State::Running {
             return Err(Error::refused(&self.node.address(), "is not running"));
         }
+        // CLIENT LIST omits a connection that the node has not accepted. Connections are accepted in order, so after a
+        // reply on a new one, all those of the test are listed.
+        Client::open(&self.node.address(), &self.auth)?.request(&["PING"])?;
         let waiting = self.waiting_clients()?;
         if waiting.is_empty() {
             return Ok(());
@@ -220,12 +226,19 @@ impl Link {
     /// awaited. Then returns the IDs of the waiting clients.
     fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
         let clients = wait_for("the last commands of the test", PATIENCE_MS, &Interrupt::default(), || {
-            let (before, after) = (self.test_clients()?, self.test_clients()?);
+            let (before, clients, after) = (self.test_calls()?, self.test_clients()?, self.test_calls()?);
             let is_quiet =
-                before == after && after.iter().all(|client| client.is_waiting || !client.has_input);
-            Ok(is_quiet.then_some(after))
+                before == after && clients.iter().all(|client| client.is_waiting || !client.has_input);
+            Ok(is_quiet.then_some(clients))
         })?;
         Ok(clients.into_iter().filter(|client| client.is_waiting).map(|client| client.id).collect())
+    }
+
+    /// Returns the statistics of all commands, except those with which this process looks at the node.
+    fn test_calls(&mut self) -> Result<BTreeMap<String, String>, Error> {
+        let calls = self.info("commandstats")?;
+        let others = calls.prefixed("cmdstat_").filter(|(name, _)| !["info", "client|list"].contains(name));
+        Ok(others.map(|(name, counts)| (name.to_owned(), counts.to_owned())).collect())
     }
 
     fn test_clients(&mut self) -> Result<Vec<TestClient>, Error> {
