@@ -3,7 +3,7 @@
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::Trusted;
 use crate::error::TlsError;
-use crate::expected::ExpectedName;
+use crate::expected::{ExpectedName, ServerCheck};
 use crate::files::{self, FileStamp};
 use crate::peers::{CertificateSummary, PeerVerifier};
 use crate::resumption::Tickets;
@@ -135,9 +135,9 @@ impl TlsContext {
     }
 
     /// Creates the configuration of a program that only connects to others. A certificate of its own is optional.
-    /// Without `ca_file` and `ca_folder`, the program trusts the certificates of the system. If `is_insecure` is set, it
-    /// accepts every certificate.
-    pub fn for_client(options: &TlsOptions, is_insecure: bool) -> Result<Arc<ClientConfig>, TlsError> {
+    /// Without `ca_file` and `ca_folder`, the program trusts the certificates of the system.
+    pub fn for_client(options: &TlsOptions, check: ServerCheck) -> Result<Arc<ClientConfig>, TlsError> {
+        let is_insecure = check == ServerCheck::Nothing;
         let mut warnings = Vec::new();
         let trusted = if is_insecure {
             Vec::new()
@@ -153,7 +153,8 @@ impl TlsContext {
         let load =
             || base.identity(&SERVER_FILES, &options.cert_file, &options.key_file, &options.key_password);
         let identity = (!options.cert_file.is_empty()).then(load).transpose()?;
-        Ok(Arc::new(base.client(identity, !is_insecure, None)?))
+        let expected = (check == ServerCheck::IssuerAndHost).then_some(ExpectedName::Dialed);
+        Ok(Arc::new(base.client(identity, !is_insecure, expected)?))
     }
 }
 

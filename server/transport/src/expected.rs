@@ -5,6 +5,14 @@ use rustls::pki_types::ServerName;
 use std::net::IpAddr;
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
+/// What a tool checks in the certificate of a server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ServerCheck {
+    Nothing,
+    Issuer,
+    IssuerAndHost,
+}
+
 #[derive(Clone, Debug)]
 pub enum ExpectedName {
     /// `tls-expected-peer-name`. A name that begins with a dot stands for all names that end with it.

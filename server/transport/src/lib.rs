@@ -33,6 +33,7 @@ pub use certificate::{Certificate, Purpose};
 pub use chain::Trusted;
 pub use context::{ClientAuth, TlsContext, TlsOptions};
 pub use error::TlsError;
+pub use expected::ServerCheck;
 pub use failure::{Failure, explained};
 pub use files::FileStamp;
 pub use peers::{CertificateName, CertificateSummary};

@@ -192,7 +192,7 @@ fn clients_without_a_certificate_are_refused_if_one_is_required() {
         let options = TlsOptions { client_auth, ..files.options() };
         let context = Arc::new(TlsContext::load(&options, false).expect("valid files"));
         let anonymous = TlsOptions { ca_file: files.path("ca.crt"), ..Default::default() };
-        let anonymous = TlsContext::for_client(&anonymous, false).expect("a valid file");
+        let anonymous = TlsContext::for_client(&anonymous, crate::ServerCheck::Issuer).expect("a valid file");
         let (client, server) = sockets();
         let serving = std::thread::spawn(move || echo(&context, server));
         let answer = Stream::connect(client, Some(&anonymous), "127.0.0.1").and_then(|mut client| {
@@ -220,9 +220,9 @@ fn a_server_of_another_authority_is_refused() {
 #[test]
 fn a_client_that_checks_nothing_accepts_every_server() {
     let files = Files::create();
-    for is_insecure in [false, true] {
+    for (check, is_insecure) in [(crate::ServerCheck::Issuer, false), (crate::ServerCheck::Nothing, true)] {
         // The certificates of the system have not signed this one.
-        let config = match TlsContext::for_client(&TlsOptions::default(), is_insecure) {
+        let config = match TlsContext::for_client(&TlsOptions::default(), check) {
             Err(TlsError::Missing("tls-ca-cert-file")) if !is_insecure => continue,
             config => config.expect("no files are needed"),
         };

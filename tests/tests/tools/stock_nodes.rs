@@ -255,6 +255,10 @@ fn the_commands_work_with_tls() {
     test.run(&["check", &seed]).fails(&["if the node uses TLS, give --tls"]);
     test.run(&["check", &seed, "--tls", "--cacert", "a cluster/tls/ca.crt"]).ok(&["healthy"]);
     test.run(&["check", &seed, "--tls", "--insecure"]).ok(&["healthy"]);
+    let verifying = ["check", &seed, "--tls", "--cacert", "a cluster/tls/ca.crt", "--verify-hostname"];
+    test.run(&verifying).ok(&["healthy"]);
+    test.run(&[&verifying[..], &["--sni", "localhost"]].concat()).ok(&["healthy"]);
+    test.run(&[&verifying[..], &["--sni", "other.example"]].concat()).fails(&["is for another host"]);
     test.run(&["check", &seed, "--tls", "--cacert", "no.crt"]).fails(&["--cacert 'no.crt': "]);
     let failover = ["failover-test", "--dir", "a cluster", "--server", &test.server];
     test.run(&failover).ok(&["The failover test passed"]);

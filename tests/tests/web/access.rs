@@ -82,8 +82,10 @@ fn protected_mode_refuses_other_addresses_than_loopback() {
 fn get_securely(port: u16, path: &str, trusted: &Authority, own: Option<&Authority>) -> Option<Response> {
     let file = |name| own.map(|own| own.folder.file(name)).unwrap_or_default();
     let (cert_file, key_file, ca_file) = (file("node.crt"), file("node.key"), trusted.folder.file("ca.crt"));
-    let config =
-        TlsContext::for_client(&TlsOptions { cert_file, key_file, ca_file, ..Default::default() }, false);
+    let config = TlsContext::for_client(
+        &TlsOptions { cert_file, key_file, ca_file, ..Default::default() },
+        transport::ServerCheck::Issuer,
+    );
     Some(get_with(Stream::connect(connect(port), Some(&config.unwrap()), "localhost").ok()?, path, &[]))
 }
 

@@ -217,6 +217,7 @@ impl ServerOptions {
             "--cacert" => self.access.tls.cacert = args.text()?,
             "--cacertdir" => self.access.tls.cacertdir = args.text()?,
             "--insecure" => self.access.tls.insecure = true,
+            "--verify-hostname" => self.access.tls.verify_hostname = true,
             "--cert" => self.access.tls.cert = args.text()?,
             "--key" => self.access.tls.key = args.text()?,
             "--tls-ciphers" => self.access.tls.ciphers = args.text()?,

@@ -54,13 +54,16 @@ impl Access {
         }
         self.user = self.user.take().or_else(|| bytes("BALASCLI_USER"));
         self.password = self.password.take().or_else(|| password(&read));
-        if let (None, Some(value)) = (self.has_tls, text("BALASCLI_TLS")) {
-            self.has_tls = match value.as_str() {
-                "yes" | "1" => Some(true),
-                "no" | "0" => Some(false),
-                _ => return Err(InvalidVariable { name: "BALASCLI_TLS", value }),
-            };
+        let switch = |name: &'static str| match text(name).as_deref() {
+            None => Ok(None),
+            Some("yes" | "1") => Ok(Some(true)),
+            Some("no" | "0") => Ok(Some(false)),
+            Some(value) => Err(InvalidVariable { name, value: value.to_owned() }),
+        };
+        if self.has_tls.is_none() {
+            self.has_tls = switch("BALASCLI_TLS")?;
         }
+        self.tls.verify_hostname |= !self.tls.insecure && switch("BALASCLI_VERIFY_HOSTNAME")? == Some(true);
         // An option replaces both variables of its pair, so that no CA is trusted besides the one that is given.
         let (tls, file) = (&mut self.tls, |name| text(name).unwrap_or_default());
         if tls.cacert.is_empty() && tls.cacertdir.is_empty() {

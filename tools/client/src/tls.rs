@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use transport::rustls::{AlertDescription, CertificateError, ClientConfig, Error as Fault};
-use transport::{Failure, TlsContext, TlsError, TlsOptions, TlsSession};
+use transport::{Failure, ServerCheck, TlsContext, TlsError, TlsOptions, TlsSession};
 
 /// How to encrypt the connections to the nodes of a cluster, and which nodes to trust.
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ pub struct Tls {
 impl Tls {
     /// Loads the files. Errors name the directives of redis.conf that correspond to `options`.
     pub fn load(options: &TlsOptions) -> Result<Tls, TlsError> {
-        Ok(Tls { config: TlsContext::for_client(options, false)?, server_name: None })
+        Ok(Tls { config: TlsContext::for_client(options, ServerCheck::Issuer)?, server_name: None })
     }
 
     /// Begins a connection to `host`.
@@ -44,6 +44,8 @@ pub struct TlsFlags {
     pub sni: Option<String>,
     /// Accept every certificate.
     pub insecure: bool,
+    /// Require that a certificate has the name in `sni`, or else the host of its node.
+    pub verify_hostname: bool,
 }
 
 impl TlsFlags {
@@ -57,7 +59,12 @@ impl TlsFlags {
             ciphersuites: self.ciphersuites,
             ..TlsOptions::default()
         };
-        let mut config = TlsContext::for_client(&options, self.insecure).map_err(TlsFlagsError)?;
+        let check = match (self.insecure, self.verify_hostname) {
+            (_, true) => ServerCheck::IssuerAndHost,
+            (true, false) => ServerCheck::Nothing,
+            (false, false) => ServerCheck::Issuer,
+        };
+        let mut config = TlsContext::for_client(&options, check).map_err(TlsFlagsError)?;
         Arc::make_mut(&mut config).enable_sni = self.sni.is_some();
         Ok(Tls { config, server_name: self.sni })
     }
@@ -100,6 +107,9 @@ pub fn describe(error: &io::Error) -> String {
         }
         Fault::InvalidCertificate(CertificateError::Expired) => "the node's certificate has expired",
         Fault::InvalidCertificate(CertificateError::NotValidYet) => "the node's certificate is not valid yet",
+        Fault::InvalidCertificate(CertificateError::NotValidForName) => {
+            "the node's certificate is for another host. If all nodes share one name, give it with --sni"
+        }
         Fault::InvalidMessage(_) => "the node does not use TLS on this port",
         Fault::AlertReceived(AlertDescription::CertificateRequired) => {
             "the node wants a certificate: give --cert and --key"

@@ -213,6 +213,9 @@ struct TlsArgs {
     /// Accept every certificate
     #[arg(long)]
     insecure: bool,
+    /// Require that a certificate names the host of its node, or that of --sni [default: BALASCLI_VERIFY_HOSTNAME]
+    #[arg(long, conflicts_with = "insecure")]
+    verify_hostname: bool,
     /// The certificate of this client, for nodes that require one [default: BALASCLI_CERT]
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<String>,
@@ -242,6 +245,7 @@ impl TlsArgs {
             ciphersuites: text(&self.tls_ciphersuites),
             sni: self.sni.clone(),
             insecure: self.insecure,
+            verify_hostname: self.verify_hostname,
         }
     }
 }

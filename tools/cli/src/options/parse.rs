@@ -204,6 +204,7 @@ impl Parser {
             "--tls-ciphers" => tls.ciphers = args.text()?,
             "--tls-ciphersuites" => tls.ciphersuites = args.text()?,
             "--insecure" => tls.insecure = true,
+            "--verify-hostname" => tls.verify_hostname = true,
             _ => return Ok(false),
         }
         Ok(true)
