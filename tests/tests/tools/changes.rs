@@ -288,3 +288,12 @@ fn another_definition_of_an_index_is_a_difference() {
     let warning = "the index 'films': another definition";
     wait_until("top names it", SOON, || run(master, "top --once", "").1.contains(warning));
 }
+
+#[test]
+fn the_plan_warns_that_stock_may_repeat_an_included_user() {
+    let group = Group::start(&[Kind::Balas, Kind::Stock], &[], &[]);
+    let plan = |options| run(&group.servers[0], &format!("change set timeout 9 --dry-run {options}"), "").1;
+    let warning = format!("main file of {}. If a file under 'include'", group.servers[1].address());
+    assert!(plan("").contains(&warning), "{}", plan(""));
+    assert!(!plan("--no-save").contains("include"));
+}

@@ -60,6 +60,16 @@ pub fn field<'a>(pairs: &'a Value, name: &str) -> Option<&'a Value> {
     pairs.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes())).map(|pair| &pair[1])
 }
 
+/// Parses the reply of FUNCTION LIST WITHCODE. Returns the code of each library by its name.
+pub fn libraries(reply: &Value) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    let bytes = |library, name| field(library, name)?.bytes().map(Vec::from);
+    reply
+        .items()
+        .iter()
+        .filter_map(|one| bytes(one, "library_name").zip(bytes(one, "library_code")))
+        .collect()
+}
+
 /// Returns a value of a text such as `calls=1,usec=2`.
 pub fn attribute<'a>(text: &'a str, separator: char, name: &str) -> Option<&'a str> {
     text.split(separator).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))

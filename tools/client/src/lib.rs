@@ -30,7 +30,7 @@ pub use access::{Access, InvalidVariable};
 pub use address::{Address, Endpoint, IpFamily};
 pub use connection::Connection;
 pub use error::{ClientError, NodeError};
-pub use info::{Info, attribute, field};
+pub use info::{Info, attribute, field, libraries};
 pub use node::{Auth, Client};
 pub use protocol::Value;
 pub use router::{Redirect, Router};

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
-use client::{Value, printable};
+use client::printable;
 use std::collections::BTreeMap;
 use survey::Error;
 
@@ -43,15 +43,9 @@ pub fn copy_missing(
 
 /// Returns the code of each library by its name.
 pub fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
-    let reply = match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
+    match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
         // The node has no functions at all.
-        Err(error) if error.cause.code() == "ERR" => return Ok(BTreeMap::new()),
-        reply => reply?,
-    };
-    let field = |library: &Value, name: &str| {
-        let pair = library.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes()))?;
-        pair[1].bytes().map(<[u8]>::to_vec)
-    };
-    let parse = |library: &Value| field(library, "library_name").zip(field(library, "library_code"));
-    Ok(reply.items().iter().filter_map(parse).collect())
+        Err(error) if error.cause.code() == "ERR" => Ok(BTreeMap::new()),
+        reply => Ok(client::libraries(&reply?)),
+    }
 }

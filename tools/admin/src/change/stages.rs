@@ -5,9 +5,10 @@ use crate::args::change::Target;
 use client::Client;
 use common::approval::{Loss, Permit, Plan};
 use common::print_line;
+use std::collections::BTreeSet;
 use survey::clock::wait_for;
 use survey::setup::differences::grouped;
-use survey::setup::{Command, Setup, Topic, command, without_arguments};
+use survey::setup::{Command, Setup, Topic, command, include_warning, without_arguments};
 use survey::{Error, Interrupt, prompt};
 
 /// The time in which a change must take effect, such as a library on a replica.
@@ -92,6 +93,13 @@ pub fn run(nodes: &mut Nodes, stages: &[Stage], target: &Target) -> Result<(), E
         );
         plan.steps.extend(stage.absent(nodes).iter().map(|error| format!("  not on {error}")));
         plan.losses.extend(stage.losses.clone());
+    }
+    let saved =
+        stages.iter().flat_map(|stage| stage.steps.iter().map(|step| (&nodes.all[step.node], stage.saves)));
+    let at_risk = saved.filter(|(node, topics)| !node.is_sentinel() && node.setup.may_repeat_users(topics));
+    let at_risk = BTreeSet::from_iter(at_risk.map(|(node, _)| node.address.to_string()));
+    if !at_risk.is_empty() && !target.no_save {
+        plan.steps.push(include_warning(&Vec::from_iter(at_risk).join(" ")));
     }
     let (permit, question) = (Permit::of(&plan.losses), prompt::is_interactive().then_some("Continue?"));
     if plan.approve_asking(question, &permit, target.consent)?.is_none() {

@@ -6,7 +6,9 @@ use common::print_line;
 use operations::cluster::{Cluster, Member};
 use survey::Error;
 use survey::setup::alignment::{self, Gap};
-use survey::setup::{Command, Setup, Topic, bytes_of, command, differences, rules, without_arguments};
+use survey::setup::{
+    Command, Setup, Topic, bytes_of, command, differences, include_warning, rules, without_arguments,
+};
 
 fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
     let read = |member: &mut Member| Ok((member.node.address.clone(), Setup::of(&mut member.client)?));
@@ -47,11 +49,14 @@ pub fn new_member(changer: &mut Changer<'_>, new: usize, keeps_own: bool) -> Res
     if steps.is_empty() {
         return Ok(());
     }
+    let (topics, commands): (Vec<_>, Vec<_>) = steps.into_iter().map(|(topic, _, set)| (topic, set)).unzip();
+    if own.may_repeat_users(&topics) {
+        print_line!("{}", include_warning(&address.to_string()));
+    }
     if changer.consent.dry_run {
         print_line!("The rest of this plan is based on its present directives.");
         return Ok(());
     }
-    let (topics, commands): (Vec<_>, Vec<_>) = steps.into_iter().map(|(topic, _, set)| (topic, set)).unzip();
     set_and_save(&mut changer.cluster.members[new], &commands, &own.save_commands(&topics))
 }
 

@@ -78,6 +78,7 @@ pub struct Setup {
     /// The user of `link` may not run PSYNC on this node.
     pub forbids_replication: bool,
     pub has_acl_file: bool,
+    is_balas: bool,
     /// `INFO setup`, which only Balas has.
     pub report: Info,
 }
@@ -94,8 +95,8 @@ impl Setup {
     }
 
     pub fn read(info: &Info, ask: Ask<'_>) -> Result<Setup, ClientError> {
-        let mut setup = Setup::default();
-        if info.is_balas() {
+        let mut setup = Setup { is_balas: info.is_balas(), ..Setup::default() };
+        if setup.is_balas {
             setup.report =
                 Info::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
         }
@@ -146,12 +147,11 @@ impl Setup {
     /// Asks only for what INFO shows, because a node counts an unknown command as an error.
     fn read_dataset(&mut self, info: &Info, ask: Ask<'_>) -> Result<(), ClientError> {
         let libraries = match info.number("number_of_libraries") {
-            Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.map(Value::into_items),
-            _ => Some(Vec::new()),
+            Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
+            _ => Some(Items::new()),
         };
-        let library =
-            |one: &Value| (bytes_of(one, "library_name").to_vec(), digest(bytes_of(one, "library_code")));
-        self.topics.extend(libraries.map(|all| (Topic::Library, all.iter().map(library).collect())));
+        let digests = |all: Items| all.into_iter().map(|(name, code)| (name, digest(&code))).collect();
+        self.topics.extend(libraries.map(|all| (Topic::Library, digests(all))));
 
         let has_stock_module = !info.is_balas() && !info.text("module").is_empty();
         let search = if has_stock_module { ask(&["INFO", "search"])? } else { None };
@@ -198,6 +198,11 @@ impl Setup {
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
+    /// Whether [`include_warning`] applies to saving these topics.
+    pub fn may_repeat_users(&self, topics: &[Topic]) -> bool {
+        !self.is_balas && !self.has_acl_file && !self.save_commands(topics).is_empty()
+    }
+
     /// Returns the commands with which a server saves these topics. The others are a part of its dataset.
     pub fn save_commands(&self, topics: &[Topic]) -> Vec<Command> {
         let has_users = topics.contains(&Topic::User) || topics.contains(&Topic::Role);
@@ -205,6 +210,14 @@ impl Setup {
         let rewrites = topics.contains(&Topic::Directive) || has_users && !self.has_acl_file;
         users.into_iter().chain(rewrites.then(|| command(&[&"CONFIG", &"REWRITE"]))).collect()
     }
+}
+
+/// Redis and Valkey do not tell whether their file includes others.
+pub fn include_warning(nodes: &str) -> String {
+    format!(
+        "Warning: CONFIG REWRITE writes all users to the main file of {nodes}. If a file under 'include' has a user, too, \
+         delete one of the two lines: Redis and Valkey do not start with both."
+    )
 }
 
 /// Returns the SHA-256 in hexadecimal digits.
