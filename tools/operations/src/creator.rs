@@ -25,10 +25,11 @@ pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
 }
 
 pub fn require_empty(member: &mut Member) -> Result<(), Error> {
-    let content = membership::content(member)?;
-    content.map_or(Ok(()), |what| {
-        Err(Error::refused(&member.node.address, format!("is not empty: it {what} already")))
-    })
+    membership::content(member)?.map_or(Ok(()), |what| Err(not_empty(member, what)))
+}
+
+pub fn not_empty(member: &Member, what: &str) -> Error {
+    Error::refused(&member.node.address, format!("is not empty: it {what} already"))
 }
 
 /// Adds a node to those of a new cluster, unless it is among them with another address.
@@ -80,8 +81,8 @@ pub fn join(
     Ok(())
 }
 
-/// Makes the nodes empty again, after an error.
-pub fn undo(cluster: &mut Cluster, _: &Approval) {
+/// Makes the nodes empty again, after an error. A master that has got keys meanwhile refuses this.
+pub fn undo(cluster: &mut Cluster) {
     for member in &mut cluster.members {
         if let Err(error) = member.request(&["CLUSTER", "RESET", "HARD"]) {
             print_error!("balas: could not reset {error}");

@@ -31,9 +31,11 @@ pub const KEEP_ALL_KEYS: Permit = Permit {
 
 /// Returns what a node has that a new node must not have.
 pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
-    Ok(if member.view.nodes.len() > 1 {
-        Some("knows other nodes")
-    } else if member.node.slot_count() > 0 {
+    if member.view.nodes.len() > 1 { Ok(Some("knows other nodes")) } else { own_data(member) }
+}
+
+pub fn own_data(member: &mut Member) -> Result<Option<&'static str>, Error> {
+    Ok(if member.node.slot_count() > 0 {
         Some("owns slots")
     } else {
         (member.client.info()?.keys() > 0).then_some("holds keys")
@@ -42,7 +44,7 @@ pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
 
 /// Gives an empty node a new ID if it has belonged to a cluster, and returns whether it did. For a minute after CLUSTER
 /// FORGET, gossip makes all nodes forget the old ID again, even if the node has joined and got keys meanwhile.
-pub fn renew_id(member: &mut Member, _: &Approval) -> Result<bool, Error> {
+pub fn renew_id(member: &mut Member) -> Result<bool, Error> {
     let has_past =
         member.client.cluster_info()?.number("cluster_current_epoch").is_some_and(|epoch| epoch > 0);
     if !has_past || !member.node.is_master() || member.node.slot_count() > 0 {
@@ -114,9 +116,14 @@ pub fn list_functions(member: &mut Member) -> Result<Vec<Value>, Error> {
     Ok(member.request(&["FUNCTION", "LIST"])?.into_items())
 }
 
-/// Loads functions, and replaces libraries of the same names.
-pub fn restore_functions(member: &mut Member, dump: &[u8], _: &Approval) -> Result<(), Error> {
-    member.request(&[&b"FUNCTION"[..], b"RESTORE", dump, b"REPLACE"]).map(drop)
+/// Copies all functions, and replaces libraries of the same names.
+pub fn copy_functions(from: &mut Member, to: &mut Member, approval: &Approval) -> Result<(), Error> {
+    // An older node refuses the dump of a newer one, even if it is empty.
+    if list_functions(from)?.is_empty() {
+        return Ok(());
+    }
+    approval.require(&losses::of_libraries(to, from, false)?)?;
+    to.request(&[&b"FUNCTION"[..], b"RESTORE", &dump_functions(from)?, b"REPLACE"]).map(drop)
 }
 
 /// Returns the first master with the fewest running replicas, and then the fewest that may come back. If possible, it has slots.

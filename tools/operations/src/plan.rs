@@ -4,6 +4,7 @@
 pub mod load;
 pub mod recovery;
 pub mod repair;
+pub mod resize;
 pub mod transfers;
 
 use client::Address;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Member};
 use crate::plan::recovery::{self, Candidate, KnownSet, Link};
 use client::topology::Node;
 use client::{Info, Value};
-use common::approval::Approval;
+use common::approval::{Approval, Loss};
 use std::collections::HashMap;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::{Error, InSync, InSyncStatus, Interrupt};
@@ -139,9 +139,11 @@ pub fn promote(
     cluster: &mut Cluster,
     promotions: &[Promotion],
     can_elect: bool,
-    _: &Approval,
+    losses: &[Loss],
+    approval: &Approval,
     interrupt: &Interrupt,
 ) -> Result<(), Error> {
+    approval.require(losses)?;
     if can_elect {
         fail_over(cluster, promotions, "FORCE")?;
         let elected = wait_until_solved("the elections", ELECTION_MS, POLL_MS, interrupt, || {

@@ -200,12 +200,8 @@ impl<'a> Changer<'a> {
         plan: &[Transfer],
         approval: &Approval,
     ) -> Result<(), Error> {
-        self.reach(&self.goals(masters, plan), approval)
-    }
-
-    /// Returns transfers in a form that stays valid when the cluster is loaded again.
-    pub fn goals(&self, masters: &[usize], plan: &[Transfer]) -> Vec<Goal> {
-        plan.iter().map(|transfer| Goal::of(&self.cluster, masters, transfer)).collect()
+        let goals = plan.iter().map(|transfer| Goal::of(&self.cluster, masters, transfer));
+        self.reach(&Vec::from_iter(goals), approval)
     }
 
     pub fn reach(&mut self, goals: &[Goal], approval: &Approval) -> Result<(), Error> {

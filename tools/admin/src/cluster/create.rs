@@ -71,6 +71,6 @@ impl Draft {
         creator::assign(cluster, &self.layout)
             .and_then(|()| creator::join(cluster, &self.layout, approval, interrupt, &mut |_, _| ()))
             .and_then(|()| check::wait_healthy(&nodes, &cluster.auth, HEALTHY_TIMEOUT_MS, interrupt))
-            .inspect_err(|_| creator::undo(cluster, approval))
+            .inspect_err(|_| creator::undo(cluster))
     }
 }

@@ -128,11 +128,13 @@ impl<'a> Test<'a> {
             format!("Write temporary keys named {}:*.", self.prefix),
             format!("Kill the master {}, and start it again as a replica.", self.node.address),
         ]);
+        plan.losses.extend(self.loss());
+        plan.approve_briefly(&Permit::of(self.loss().as_slice()), consent)
+    }
+
+    fn loss(&self) -> Option<Loss> {
         let writes = Data::LastWrites(Keys::of_slots(self.node.each_slot()));
-        if !self.promises_no_loss {
-            plan.losses.push(Loss::deletion(&self.node.address, writes.clone(), None));
-        }
-        plan.approve_briefly(&Permit::to_delete([writes]), consent)
+        (!self.promises_no_loss).then(|| Loss::deletion(&self.node.address, writes, None))
     }
 
     fn key(&self, i: usize) -> String {
@@ -167,7 +169,8 @@ impl<'a> Test<'a> {
         replicas::wait_caught_up(master, &self.replicas, self.auth, STEP_TIMEOUT_MS, self.interrupt)
     }
 
-    fn kill_and_verify(&self, _: &Approval) -> Result<Outage, Error> {
+    fn kill_and_verify(&self, approval: &Approval) -> Result<Outage, Error> {
+        approval.require(self.loss().as_slice())?;
         let master = Client::open(&self.node.address, self.auth)?;
         let (outage, acknowledged) =
             counter::increment_during(master, &self.counter_key(), self.interrupt, || self.kill_and_wait())?;

@@ -19,6 +19,7 @@ mod roles;
 mod run;
 mod smoke;
 mod status;
+mod steps;
 mod temporary;
 mod up;
 

@@ -54,8 +54,8 @@ pub fn run(args: &Recover) -> Result<(), Error> {
                 "the plan does not fit the cluster any more: run the command again".into(),
             ));
         }
-        approval.require(&losses(&outage, &named))?;
-        takeover::promote(&mut changer.cluster, &current, outage.can_elect(), &approval, interrupt)?;
+        let losses = losses(&outage, &named);
+        takeover::promote(&mut changer.cluster, &current, outage.can_elect(), &losses, &approval, interrupt)?;
         changer.wait_at_most(steady::PATIENCE_MS, |cluster| unsettled(cluster, &current))?;
     }
     conclude(changer, &outage)

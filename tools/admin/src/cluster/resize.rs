@@ -2,16 +2,16 @@
 //! that are done. So running it again continues it.
 
 use super::change::Changer;
+use super::steps::Runner;
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
+use client::Address;
 use client::topology::Node;
-use client::{Address, Client, MasterLink};
-use common::approval::{Approval, Data, Keys, Permit};
+use common::approval::{Data, Keys, Permit};
 use common::print_line;
 use operations::cluster::{Cluster, Member};
 use operations::plan::recovery;
-use operations::plan::transfers::{self, Transfer};
-use operations::{creator, losses, membership, replicas, steady};
-use survey::machines::MASTERS_MIN;
+use operations::plan::resize::{Facts, NodeFacts, Standing};
+use operations::{creator, losses, membership, steady};
 use survey::{Error, Interrupt};
 
 const NODE_ID_LEN: usize = 40;
@@ -42,14 +42,54 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     changer.prepare()?;
     let member = creator::connect(&args.node, &changer.cluster.auth)?;
     let master = choose_master(changer, args, &member)?;
-    let joining = Joining::plan(changer, member, master)?;
-    if joining.is_new {
-        super::align::new_member(changer, joining.member, args.keep_settings)?;
+    let known = changer.cluster.find(&member.node.id);
+    let subject = match known {
+        Some(known) => known,
+        None => {
+            let new = enlist(&mut changer.cluster, member)?;
+            super::align::new_member(changer, new, args.keep_settings)?;
+            new
+        }
+    };
+    let mut facts = facts_of(&mut changer.cluster);
+    let receiver = match known {
+        // If the node has failed over since an earlier run, its successor gets the remaining slots.
+        Some(known) => changer.cluster.successor(&facts.node(known).id),
+        None => {
+            facts.0[subject].standing = Standing::New;
+            Some(subject)
+        }
+    };
+    let steps = match (master, receiver) {
+        (Some(master), _) => facts.add_replica(subject, master, args.replica),
+        (None, Some(_)) => facts.add_master(receiver.filter(|_| !args.no_slots)),
+        (None, None) => return Err(Error::refused(&args.node, "is a replica of an unknown master")),
+    };
+    let mut runner = Runner { changer, facts, subject, name: &args.node, waits_for_data: !args.no_wait };
+    if runner.approve_and_run(&steps)? && master.is_none() {
+        let cluster = &runner.changer.cluster;
+        match cluster.nodes().find(|node| node.id == runner.facts.node(subject).id && node.is_master()) {
+            Some(node) => print_line!("{} is a master with {} slots.", args.node, node.slot_count()),
+            None => print_line!("{} is a replica.", args.node),
+        }
     }
-    match master {
-        Some(master) => add_replica(changer, args, &joining, master),
-        None => add_master(changer, args, &joining),
-    }
+    Ok(())
+}
+
+fn facts_of(cluster: &mut Cluster) -> Facts {
+    let members = cluster.members.iter_mut().map(|member| NodeFacts {
+        node: member.node.clone(),
+        standing: Standing::Member,
+        needed_replicas: member.needed_replicas(),
+        lacks_replicas: member.lacks_replicas(),
+    });
+    let absent = cluster.absent.iter().map(|absent| NodeFacts {
+        node: absent.node.clone(),
+        standing: Standing::Absent,
+        needed_replicas: 0,
+        lacks_replicas: false,
+    });
+    Facts(members.chain(absent).collect())
 }
 
 /// A node that crashes while it joins can forget the members, which still know it. It would ignore their pings for ever.
@@ -66,115 +106,9 @@ fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Er
     }
 }
 
-fn add_replica(
-    changer: &mut Changer<'_>,
-    args: &AddNode,
-    joining: &Joining,
-    master: usize,
-) -> Result<(), Error> {
-    let Node { id, address, .. } = changer.cluster.node(master).clone();
-    changer.plan.steps.push(format!("Make {} a replica of {address}.", args.node));
-    let new = changer.cluster.node(joining.member).id.clone();
-    for other in masters_in_need(&mut changer.cluster, &new).into_iter().filter(|&other| other != master) {
-        let other = &changer.cluster.node(other).address;
-        changer.plan.steps.push(format!("Warning: {other} still has too few replicas to accept writes."));
-    }
-    if !joining.is_new && changer.cluster.node(joining.member).master.as_ref() != Some(&id) {
-        changer.plan.losses.extend(losses::of_dataset(&mut changer.cluster, joining.member)?);
-    }
-    let gives_share = args.replica && completes_shard(&mut changer.cluster, master, joining.member);
-    let moves = if gives_share { plan_share(changer, master)? } else { Vec::new() };
-    let goals = changer.goals(&changer.cluster.masters(), &moves);
-    let Some(approval) = changer.approve(&joining.permit)? else { return Ok(()) };
-    joining.run(changer, &approval)?;
-    membership::replicate(&mut changer.cluster, joining.member, master, &approval)?;
-    changer.wait(steady::disagreement)?;
-    if !args.no_wait {
-        wait_for_data(changer, &args.node)?;
-    }
-    print_line!("{} is a replica of {address}.", args.node);
-    if gives_share {
-        changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
-            let master = cluster.successor(&id)?;
-            cluster.members[master]
-                .lacks_replicas()
-                .then(|| format!("{address} has too few in-sync replicas"))
-        })?;
-    }
-    changer.reach(&goals, &approval).inspect_err(|_| {
-        print_line!("If {address} has some slots already, run add-node for that master instead.");
-    })
-}
-
-/// Waits for the first sync of a replica. There is no timeout while the sync runs.
-fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Error> {
-    loop {
-        let mut is_syncing = false;
-        let outcome = changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
-            let info = Client::open(replica, &cluster.auth).and_then(|mut client| client.info());
-            is_syncing = info.as_ref().is_ok_and(|info| info.text("master_sync_in_progress") == "1");
-            match info {
-                Err(error) => Some(error.to_string()),
-                Ok(_) if is_syncing => Some(format!("{replica} copies the data of its master")),
-                Ok(info) => (info.link() == Some(MasterLink::Down))
-                    .then(|| format!("{replica} has no link to its master")),
-            }
-        });
-        if !is_syncing || !matches!(outcome, Err(Error::TimedOut { .. })) {
-            return outcome;
-        }
-    }
-}
-
-/// Whether a master without slots needs replicas to accept writes, and has enough with `new`.
-fn completes_shard(cluster: &mut Cluster, master: usize, new: usize) -> bool {
-    let others = cluster.replicas_of(&cluster.node(master).id).into_iter().filter(|&other| other != new);
-    let count = others.chain([new]).filter(|&replica| !cluster.node(replica).is("nofailover")).count();
-    let master = &mut cluster.members[master];
-    let needed = master.needed_replicas().max(master.lacks_replicas().into());
-    master.node.slots.is_empty() && (1..=count).contains(&needed)
-}
-
-/// Plans the transfers that give a master its share of the slots.
-fn plan_share(changer: &mut Changer<'_>, master: usize) -> Result<Vec<Transfer>, Error> {
-    let masters = changer.cluster.masters();
-    let position = masters.iter().position(|&other| other == master).expect("it is a master");
-    let slots = changer.cluster.slots_of(&masters);
-    let moves = transfers::reach(&slots, &transfers::shares_with(&slots, position));
-    changer.plan_transfers(&masters, &moves)?;
-    Ok(moves)
-}
-
-fn add_master(changer: &mut Changer<'_>, args: &AddNode, joining: &Joining) -> Result<(), Error> {
-    let cluster = &changer.cluster;
-    // If the node has failed over since an earlier run, its successor gets the remaining slots.
-    let master = cluster
-        .successor(&cluster.node(joining.member).id)
-        .ok_or_else(|| Error::refused(&args.node, "is a replica of an unknown master"))?;
-    let (masters, mut moves) = (cluster.masters(), Vec::new());
-    let needs_replicas = !args.no_slots && changer.cluster.members[master].lacks_replicas();
-    if needs_replicas {
-        changer.plan.steps.push(
-            "Move no slots yet, because the node refuses writes without replicas. 'add-node --replica' moves them \
-             when it has enough.".to_owned(),
-        );
-    } else if !args.no_slots {
-        moves = plan_share(changer, master)?;
-    }
-    let Some(approval) = changer.approve(&joining.permit)? else { return Ok(()) };
-    joining.run(changer, &approval)?;
-    let id = changer.cluster.node(joining.member).id.clone();
-    changer.transfer(&masters, &moves, &approval)?;
-    let node = changer.cluster.nodes().find(|node| node.id == id).filter(|node| node.is_master());
-    let role =
-        node.map_or("a replica".to_owned(), |node| format!("a master with {} slots", node.slot_count()));
-    print_line!("{} is {role}.", args.node);
-    Ok(())
-}
-
 /// Returns the master of the new node, if it becomes a replica.
 fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Result<Option<usize>, Error> {
-    let in_need = masters_in_need(&mut changer.cluster, &new.node.id).first().copied();
+    let in_need = facts_of(&mut changer.cluster).masters_in_need(&new.node.id).first().copied();
     let cluster = &changer.cluster;
     let master = match &args.replica_of {
         Some(name) => cluster.successor(&changer.require(name)?.id),
@@ -191,18 +125,10 @@ fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Res
     master.map(Some).ok_or_else(|| Error::refused(&args.node, "has no master to replicate"))
 }
 
-/// Returns the masters that refuse writes until they get another replica, first those with slots.
-fn masters_in_need(cluster: &mut Cluster, except: &str) -> Vec<usize> {
-    let mut masters = cluster.masters();
-    masters.retain(|&master| cluster.node(master).id != except && cluster.members[master].lacks_replicas());
-    masters.sort_by_key(|&master| cluster.node(master).slots.is_empty());
-    masters
-}
-
 /// Says why the node `new` would become the replica of another master if a missing node returned.
 fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
     let is_empty_master = |node: &Node| node.is_master() && node.slots.is_empty();
-    let doubt = match masters_in_need(cluster, new)[..] {
+    let doubt = match facts_of(cluster).masters_in_need(new)[..] {
         [] if cluster.members[0].needed_replicas() > 0 => {
             let absent = cluster.absent.iter().find(|absent| is_empty_master(&absent.node))?;
             format!("{}, and it may need the replica", absent.error)
@@ -216,82 +142,32 @@ fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
     Some(format!("{doubt}. With --replica-of, you choose at once"))
 }
 
-/// The step that makes a node a member, unless it is one.
-struct Joining {
-    member: usize,
-    is_new: bool,
-    as_master: bool,
-    /// The function libraries of the cluster replace those of the node.
-    permit: Permit,
-}
-
-impl Joining {
-    /// Adds the node to the members of this process only. `master` is given if it becomes a replica.
-    fn plan(changer: &mut Changer<'_>, mut node: Member, master: Option<usize>) -> Result<Joining, Error> {
-        let (cluster, as_master) = (&mut changer.cluster, master.is_none());
-        if let Some(member) = cluster.find(&node.node.id) {
-            return Ok(Joining { member, is_new: false, as_master, permit: membership::KEEP_ALL_KEYS });
-        }
-        if cluster.nodes().any(|known| known.id == node.node.id) {
-            return Err(Error::refused(
-                &node.node.address,
-                "belongs to the cluster, but has not answered at its address there",
-            ));
-        }
-        // After an interruption, or a removal while it was down, the node knows this cluster.
-        let is_ours = |line: &Node| {
-            line.is("handshake") || line.is("noaddr") || cluster.nodes().any(|known| known.id == line.id)
-        };
-        let is_former_replica = !node.node.is_master() && cluster.is_known_to(&node);
-        let view = node.view.clone();
-        node.view.nodes.retain(|line| !is_ours(line));
+/// Checks that a node may join, and adds it to the members of this process only.
+fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
+    let is_known = |line: &Node| cluster.nodes().any(|known| known.id == line.id);
+    if is_known(&new.node) {
+        let reason = "belongs to the cluster, but has not answered at its address there";
+        return Err(Error::refused(&new.node.address, reason));
+    }
+    // After an interruption, or a removal while it was down, the node knows this cluster.
+    let is_stranger =
+        |line: &Node| !["myself", "handshake", "noaddr"].iter().any(|flag| line.is(flag)) && !is_known(line);
+    let content = if new.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some()) {
         // The other nodes that such a replica knows have been removed, too.
-        let follows_member = node.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some());
+        None
+    } else if new.view.nodes.iter().any(is_stranger) {
+        Some("knows other nodes")
+    } else if new.node.is_master() || !cluster.is_known_to(&new) {
         // With slots, either the node or their present owner would delete its keys.
-        if !follows_member && (!is_former_replica || node.view.nodes.len() > 1) {
-            creator::require_empty(&mut node)?;
-        }
-        node.view = view;
-        let libraries =
-            losses::of_libraries(&mut node, &mut cluster.members[master.unwrap_or(0)], !as_master)?;
-        let permit = Permit::of(&libraries);
-        changer.plan.steps.push(format!("Add {} to the cluster.", node.node.address));
-        changer.plan.losses.extend(libraries);
-        let member = cluster.members.len();
-        cluster.members.push(node);
-        if is_former_replica {
-            changer.plan.losses.extend(losses::of_dataset(cluster, member)?);
-            // The rest of the plan is for the node after its reset.
-            let node = &mut cluster.members[member].node;
-            (node.master, node.flags) = (None, vec!["myself".to_owned(), "master".to_owned()]);
-        }
-        Ok(Joining { member, is_new: true, as_master, permit })
+        membership::own_data(&mut new)?
+    } else {
+        None
+    };
+    if let Some(what) = content {
+        return Err(creator::not_empty(&new, what));
     }
-
-    fn run(&self, changer: &mut Changer<'_>, approval: &Approval) -> Result<(), Error> {
-        if self.is_new {
-            changer.cluster.members[self.member].refresh()?;
-            if !changer.cluster.node(self.member).is_master() {
-                // It has missed its removal.
-                membership::reset(&mut changer.cluster, self.member, approval, changer.interrupt)?;
-                changer.cluster.members[self.member].refresh()?;
-            }
-            let [first, new] = changer.cluster.pair(0, self.member);
-            // A master that refuses writes gets the functions with its slots.
-            let gets_functions = self.as_master && !new.lacks_replicas();
-            if membership::renew_id(new, approval)? {
-                print_line!(
-                    "{} has been in a cluster before. Its new ID is {}.",
-                    new.node.address,
-                    new.node.id
-                );
-            }
-            if gets_functions && !membership::list_functions(first)?.is_empty() {
-                membership::restore_functions(new, &membership::dump_functions(first)?, approval)?;
-            }
-        }
-        membership::introduce(&mut changer.cluster, &[self.member], changer.interrupt, &mut |_, _| ())
-    }
+    cluster.members.push(new);
+    Ok(cluster.members.len() - 1)
 }
 
 fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
@@ -309,99 +185,16 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
         })?;
     }
     changer.prepare()?;
-    let masters = changer.cluster.masters();
-    let moves = transfers_from(changer, &masters, &node.id)?;
-    changer.plan_transfers(&masters, &moves)?;
-    let Changer { cluster, plan, .. } = changer;
-    plan.steps.push(format!("Make all nodes forget {}.", node.address));
-    for replica in cluster.replicas_of(&node.id) {
-        plan.steps.push(format!("Give its replica {} another master.", cluster.node(replica).address));
-    }
-    plan.steps.extend(warning_of_refusals(cluster, &node));
-    plan.steps.extend(warning_of_orphan(cluster, &node));
-    // The keys of a master move away first.
-    if cluster.find_master(&node.id).is_none() {
-        plan.losses.extend(losses::of_removal(cluster, &node.id)?);
-    }
-    let Some(approval) = &changer.approve(&membership::KEEP_ALL_KEYS)? else { return Ok(()) };
-    changer.transfer(&masters, &moves, approval)?;
-    leave(&mut changer.cluster, &node, approval, interrupt)?;
-    print_line!("{} has left the cluster.", node.address);
-    Ok(())
-}
-
-/// Returns a warning if the master of a running replica refuses writes without it.
-fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> {
-    let id = replica.master.as_ref()?;
-    let (master, leaving) = (cluster.find_master(id)?, cluster.find(&replica.id)?);
-    let directive = replicas::lacking(cluster, master, leaving, cluster.replicas_of(id).len())?;
-    Some(format!("Warning: {} then refuses writes, because of {directive}.", cluster.node(master).address))
-}
-
-/// Returns a warning if a master loses its last replica. As in Redis, no spare one migrates to it after a removal.
-fn warning_of_orphan(cluster: &Cluster, replica: &Node) -> Option<String> {
-    let master = cluster.node(cluster.find_master(replica.master.as_ref()?)?);
-    let has_other = cluster.nodes().any(|other| other.master == replica.master && other.id != replica.id);
-    (!has_other && !master.slots.is_empty()).then(|| {
-        let address = &master.address;
-        format!("Warning: {address} then has no replica. 'add-node --replica-of {address}' gives it a new or a spare one.")
-    })
-}
-
-/// Makes the cluster and a node forget each other. `node` is its line from before it has given its slots away.
-fn leave(
-    cluster: &mut Cluster,
-    node: &Node,
-    approval: &Approval,
-    interrupt: &Interrupt,
-) -> Result<(), Error> {
-    membership::wait_loaded(cluster, interrupt)?;
-    if cluster.nodes().any(|other| other.id == node.id && other.slot_count() > 0) {
-        return Err(Error::refused(
-            &node.address,
-            "has become the owner of slots: run the same command again",
-        ));
-    }
-    membership::forget(cluster, &node.id, approval, interrupt, &mut |replica, master| {
-        print_line!("Make {replica} a replica of {master}.");
-    })?;
-    let Some(removed) = cluster.find(&node.id) else { return Ok(()) };
-    if !node.slots.is_empty() {
-        membership::wait_for_clients_to_leave(&mut cluster.members[removed], interrupt)?;
-    }
-    membership::reset(cluster, removed, approval, interrupt)
-}
-
-/// Returns the transfers that take all slots from a node.
-fn transfers_from(changer: &mut Changer<'_>, masters: &[usize], id: &str) -> Result<Vec<Transfer>, Error> {
-    let Some(old) = masters.iter().position(|&master| changer.cluster.node(master).id == id) else {
-        return Ok(Vec::new());
+    let Some(subject) = changer.cluster.nodes().position(|other| other.id == node.id) else {
+        return finish_removal(changer, &args.node);
     };
-    let mut slots = changer.cluster.slots_of(masters);
-    // A master with too few replicas takes no slots, and may be waiting for this node as its replica.
-    let owners = (0..masters.len()).filter(|&other| other != old && !slots[other].is_empty());
-    let (able, unable): (Vec<usize>, Vec<usize>) =
-        owners.partition(|&other| has_enough_replicas(&mut changer.cluster, masters[other]));
-    let left_out = if able.is_empty() { Vec::new() } else { unable };
-    left_out.iter().for_each(|&other| slots[other].clear());
-    let shares = transfers::shares_without(&slots, old);
-    let shares =
-        shares.ok_or_else(|| Error::Usage("the last master of a cluster cannot be removed".into()))?;
-    if !slots[old].is_empty()
-        && shares.iter().filter(|&&share| share > 0).count() + left_out.len() < MASTERS_MIN
-    {
-        print_line!(
-            "Warning: with fewer than {MASTERS_MIN} masters, no replica can replace a master that fails."
-        );
+    let facts = facts_of(&mut changer.cluster);
+    let steps = facts.remove(subject)?;
+    let mut runner = Runner { changer, facts, subject, name: &node.address, waits_for_data: false };
+    if runner.approve_and_run(&steps)? {
+        print_line!("{} has left the cluster.", node.address);
     }
-    Ok(transfers::reach(&slots, &shares))
-}
-
-/// Whether a master accepts writes when all of its replicas run.
-fn has_enough_replicas(cluster: &mut Cluster, master: usize) -> bool {
-    let id = Some(&cluster.node(master).id);
-    let replicas = cluster.nodes().filter(|node| node.master.as_ref() == id).count();
-    replicas >= cluster.members[master].needed_replicas()
+    Ok(())
 }
 
 /// Handles a node that the cluster does not know. If an earlier run has not reset it, it still knows the cluster.

@@ -13,7 +13,7 @@
 use super::check;
 use super::writer::master_address;
 use client::{Address, Client};
-use common::approval::Approval;
+use common::approval::{Approval, Data, Keys, Loss};
 use operations::replicas;
 use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
 use survey::rules::sentinel::Findings;
@@ -47,7 +47,7 @@ pub struct Done {
 }
 
 impl Handover<'_> {
-    pub fn run(&self, _: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
+    pub fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
         let mut sentinel = Client::open(self.seed, &self.logins.sentinels)?;
         let mut old = Client::open(self.old, &self.logins.servers)?;
         let watch = Stopwatch::start();
@@ -56,6 +56,8 @@ impl Handover<'_> {
             let group = survey_of(self.name, self.seed, self.logins)?;
             let replicas: Vec<Address> = group.first.views[0].replicas.iter().map(address_of).collect();
             replicas::wait_caught_up(&mut old, &replicas, &self.logins.servers, PAUSE_MS, interrupt)?;
+        } else {
+            approval.require(&[Loss::deletion(self.old, Data::LastWrites(Keys::all()), None)])?;
         }
         sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
         let master = wait_for("a new master", TIMEOUT_MS, interrupt, || {

@@ -29,7 +29,7 @@ pub fn run(session: &Session) -> Outcome {
         return Ok(());
     }
     let approval = &Approval::without_losses();
-    form(console, cluster, &plan, approval).inspect_err(|_| creator::undo(cluster, approval))?;
+    form(console, cluster, &plan, approval).inspect_err(|_| creator::undo(cluster))?;
     wait_ready(cluster)?;
     check::count_problems(session, &mut session.load(&cluster.node(0).address)?, true).map(drop)
 }

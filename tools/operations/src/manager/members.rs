@@ -23,7 +23,7 @@ pub fn add(session: &Session) -> Outcome {
     })?;
     let mut member = session.empty_node(client)?;
     let approval = &Approval::without_losses();
-    if membership::renew_id(&mut member, approval)? {
+    if membership::renew_id(&mut member)? {
         console.step(format_args!("The node has been in a cluster before. Its new ID is {}", member.node.id));
     }
     if master.is_none() {
@@ -66,17 +66,14 @@ fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure>
 fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval: &Approval) -> Outcome {
     let reason = |error: Error| error.reply().map_or_else(|| error.to_string(), printable);
     console.step("Getting functions from cluster");
-    let dump = match membership::dump_functions(from) {
-        Ok(dump) => dump,
-        Err(error) => {
-            console.step(format_args!(
+    if let Err(error) = membership::dump_functions(from) {
+        console.step(format_args!(
                 "Failed retrieving Functions from the cluster, skip this step as Redis version do not support function \
                  command (error = '{}')",
                 reason(error)
             ));
-            return Ok(());
-        }
-    };
+        return Ok(());
+    }
     let address = At(&to.node.address).to_string();
     console.step(format_args!("Send FUNCTION LIST to {address} to verify there is no functions in it"));
     let present = membership::list_functions(to).map_err(|error| {
@@ -88,11 +85,7 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
         ));
     }
     console.step(format_args!("Send FUNCTION RESTORE to {address}"));
-    // An older node refuses the dump of a newer one, even if it is empty.
-    if membership::list_functions(from)?.is_empty() {
-        return Ok(());
-    }
-    membership::restore_functions(to, &dump, approval).map_err(|error| {
+    membership::copy_functions(from, to, approval).map_err(|error| {
         console.fail(format_args!(
             ">>> Failed loading functions to the new node (error = '{}')\r",
             reason(error)

@@ -1,0 +1,191 @@
+//! Prints and carries out the steps of `add-node` and `remove-node`.
+
+use super::change::Changer;
+use client::topology::Node;
+use client::{Address, Client, MasterLink};
+use common::approval::{Approval, Permit};
+use common::print_line;
+use operations::cluster::Cluster;
+use operations::job::Goal;
+use operations::plan::resize::{Facts, Standing, Step};
+use operations::{losses, membership, replicas, steady};
+use survey::{Error, Interrupt};
+
+pub struct Runner<'a, 'i> {
+    pub changer: &'a mut Changer<'i>,
+    /// Their positions are those of the cluster's members until a step waits, which loads the cluster again.
+    pub facts: Facts,
+    /// The node that is added or removed, and its address in messages.
+    pub subject: usize,
+    pub name: &'a Address,
+    pub waits_for_data: bool,
+}
+
+impl Runner<'_, '_> {
+    /// Returns `false` for a dry run.
+    pub fn approve_and_run(&mut self, steps: &[Step]) -> Result<bool, Error> {
+        let mut permit = membership::KEEP_ALL_KEYS;
+        steps.iter().try_for_each(|step| self.describe(step, &mut permit))?;
+        let Some(approval) = self.changer.approve(&permit)? else { return Ok(false) };
+        steps.iter().try_for_each(|step| self.run(step, &approval)).map(|()| true)
+    }
+
+    fn is_new(&self) -> bool {
+        self.facts.0[self.subject].standing == Standing::New
+    }
+
+    /// Adds the sentences and the losses of a step to the plan.
+    fn describe(&mut self, step: &Step, permit: &mut Permit) -> Result<(), Error> {
+        let (subject, name, is_new) = (self.subject, self.name, self.is_new());
+        let (node, Changer { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
+        match step {
+            Step::Join { master } if is_new => {
+                plan.steps.push(format!("Add {name} to the cluster."));
+                let [new, source] = cluster.pair(subject, master.unwrap_or(0));
+                let libraries = losses::of_libraries(new, source, master.is_some())?;
+                *permit = Permit::of(&libraries);
+                plan.losses.extend(libraries.into_iter().chain(losses::of_dataset(cluster, subject)?));
+            }
+            Step::Join { .. } | Step::AwaitReplicas { .. } => {}
+            Step::Replicate { master } => {
+                let Node { id, address, .. } = self.facts.node(*master);
+                plan.steps.push(format!("Make {name} a replica of {address}."));
+                if !is_new && node.master.as_ref() != Some(id) {
+                    plan.losses.extend(losses::of_dataset(cluster, subject)?);
+                }
+            }
+            Step::Move { masters, transfers } => self.changer.plan_transfers(masters, transfers)?,
+            Step::Leave => {
+                plan.steps.push(format!("Make all nodes forget {name}."));
+                for replica in cluster.replicas_of(&node.id) {
+                    plan.steps
+                        .push(format!("Give its replica {} another master.", cluster.node(replica).address));
+                }
+                plan.steps.extend(warning_of_refusals(cluster, node));
+                // The keys of a master move away first.
+                if cluster.find_master(&node.id).is_none() {
+                    plan.losses.extend(losses::of_removal(cluster, &node.id)?);
+                }
+            }
+            Step::Note(text) => plan.steps.push(text.clone()),
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, step: &Step, approval: &Approval) -> Result<(), Error> {
+        let (subject, name, is_new) = (self.subject, self.name, self.is_new());
+        let Runner { changer, facts, .. } = self;
+        match step {
+            Step::Join { master } => {
+                if is_new {
+                    prepare_to_join(changer, subject, master.is_none(), approval)?;
+                    facts.0[subject].node = changer.cluster.node(subject).clone();
+                }
+                membership::introduce(&mut changer.cluster, &[subject], changer.interrupt, &mut |_, _| ())
+            }
+            Step::Replicate { master } => {
+                membership::replicate(&mut changer.cluster, subject, *master, approval)?;
+                changer.wait(steady::disagreement)?;
+                if self.waits_for_data {
+                    wait_for_data(changer, name)?;
+                }
+                print_line!("{name} is a replica of {}.", facts.node(*master).address);
+                Ok(())
+            }
+            Step::AwaitReplicas { master } => {
+                let Node { id, address, .. } = facts.node(*master);
+                print_line!(
+                    "{address} gets its slots. If this is interrupted, run add-node for that master instead."
+                );
+                changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+                    let master = cluster.successor(id)?;
+                    let is_lacking = cluster.members[master].lacks_replicas();
+                    is_lacking.then(|| format!("{address} has too few in-sync replicas"))
+                })
+            }
+            Step::Move { masters, transfers } => {
+                let id = |master: usize| facts.node(masters[master]).id.clone();
+                let goals =
+                    transfers.iter().map(|one| Goal { target: id(one.target), slots: one.slots.clone() });
+                changer.reach(&Vec::from_iter(goals), approval)
+            }
+            Step::Leave => leave(&mut changer.cluster, facts.node(subject), approval, changer.interrupt),
+            Step::Note(_) => Ok(()),
+        }
+    }
+}
+
+/// Makes a node an empty master with an ID that no cluster knows.
+fn prepare_to_join(
+    changer: &mut Changer<'_>,
+    new: usize,
+    stays_master: bool,
+    approval: &Approval,
+) -> Result<(), Error> {
+    let cluster = &mut changer.cluster;
+    cluster.members[new].refresh()?;
+    if !cluster.node(new).is_master() {
+        // It has missed its removal.
+        membership::reset(cluster, new, approval, changer.interrupt)?;
+        cluster.members[new].refresh()?;
+    }
+    let [first, new] = cluster.pair(0, new);
+    // A master that refuses writes gets the functions with its slots.
+    let gets_functions = stays_master && !new.lacks_replicas();
+    if membership::renew_id(new)? {
+        print_line!("{} has been in a cluster before. Its new ID is {}.", new.node.address, new.node.id);
+    }
+    if gets_functions { membership::copy_functions(first, new, approval) } else { Ok(()) }
+}
+
+/// Waits for the first sync of a replica. There is no timeout while the sync runs.
+fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Error> {
+    loop {
+        let mut is_syncing = false;
+        let outcome = changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+            let info = Client::open(replica, &cluster.auth).and_then(|mut client| client.info());
+            is_syncing = info.as_ref().is_ok_and(|info| info.text("master_sync_in_progress") == "1");
+            match info {
+                Err(error) => Some(error.to_string()),
+                Ok(_) if is_syncing => Some(format!("{replica} copies the data of its master")),
+                Ok(info) => (info.link() == Some(MasterLink::Down))
+                    .then(|| format!("{replica} has no link to its master")),
+            }
+        });
+        if !is_syncing || !matches!(outcome, Err(Error::TimedOut { .. })) {
+            return outcome;
+        }
+    }
+}
+
+/// Returns a warning if the master of a running replica refuses writes without it.
+fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> {
+    let id = replica.master.as_ref()?;
+    let (master, leaving) = (cluster.find_master(id)?, cluster.find(&replica.id)?);
+    let directive = replicas::lacking(cluster, master, leaving, cluster.replicas_of(id).len())?;
+    Some(format!("Warning: {} then refuses writes, because of {directive}.", cluster.node(master).address))
+}
+
+/// Makes the cluster and a node forget each other. `node` is its line from before it has given its slots away.
+fn leave(
+    cluster: &mut Cluster,
+    node: &Node,
+    approval: &Approval,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    membership::wait_loaded(cluster, interrupt)?;
+    if cluster.nodes().any(|other| other.id == node.id && other.slot_count() > 0) {
+        return Err(Error::refused(
+            &node.address,
+            "has become the owner of slots: run the same command again",
+        ));
+    }
+    membership::forget(cluster, &node.id, approval, interrupt, &mut |replica, master| {
+        print_line!("Make {replica} a replica of {master}.");
+    })?;
+    let Some(removed) = cluster.find(&node.id) else { return Ok(()) };
+    if !node.slots.is_empty() {
+        membership::wait_for_clients_to_leave(&mut cluster.members[removed], interrupt)?;
+    }
+    membership::reset(cluster, removed, approval, interrupt)
+}

@@ -1,0 +1,219 @@
+//! Plans `add-node` and `remove-node`. A node is an index into the [`Facts`].
+
+use super::transfers::{self, Transfer};
+use client::topology::Node;
+use survey::Error;
+use survey::machines::MASTERS_MIN;
+
+/// The members of a cluster, and then its absent nodes.
+pub struct Facts(pub Vec<NodeFacts>);
+
+pub struct NodeFacts {
+    pub node: Node,
+    pub standing: Standing,
+    /// The number of replicas that it needs to accept writes as a master.
+    pub needed_replicas: usize,
+    /// It is a master that refuses writes, because it has too few replicas.
+    pub lacks_replicas: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    Member,
+    Absent,
+    /// It joins as an empty master, whatever its present role is.
+    New,
+}
+
+/// A step for the node that is added or removed.
+#[derive(PartialEq, Eq, Debug)]
+pub enum Step {
+    /// Make it an empty master of the cluster. `master` is given if it becomes a replica afterwards.
+    Join {
+        master: Option<usize>,
+    },
+    Replicate {
+        master: usize,
+    },
+    /// Wait until a master has enough replicas to accept writes.
+    AwaitReplicas {
+        master: usize,
+    },
+    Move {
+        masters: Vec<usize>,
+        transfers: Vec<Transfer>,
+    },
+    /// Give its replicas other masters, and make it and the cluster forget each other.
+    Leave,
+    /// Tell the user of a consequence.
+    Note(String),
+}
+
+impl Facts {
+    pub fn node(&self, node: usize) -> &Node {
+        &self.0[node].node
+    }
+
+    fn masters(&self) -> Vec<usize> {
+        let is_master = |&at: &usize| match self.0[at].standing {
+            Standing::Member => self.node(at).is_master(),
+            Standing::Absent => false,
+            Standing::New => true,
+        };
+        (0..self.0.len()).filter(is_master).collect()
+    }
+
+    /// Includes those that are absent.
+    fn replicas_of(&self, master: usize) -> impl Iterator<Item = usize> {
+        (0..self.0.len()).filter(move |&at| self.node(at).master.as_ref() == Some(&self.node(master).id))
+    }
+
+    fn slots_of(&self, masters: &[usize]) -> Vec<Vec<u16>> {
+        masters.iter().map(|&master| self.node(master).each_slot().collect()).collect()
+    }
+
+    /// Returns the masters that refuse writes until they get another replica, first those with slots.
+    pub fn masters_in_need(&self, except_id: &str) -> Vec<usize> {
+        let mut masters = self.masters();
+        masters.retain(|&master| self.node(master).id != except_id && self.0[master].lacks_replicas);
+        masters.sort_by_key(|&master| self.node(master).slots.is_empty());
+        masters
+    }
+
+    /// `receiver` gets a share of the slots. It is the new node, or its successor if an earlier run was interrupted.
+    pub fn add_master(&self, receiver: Option<usize>) -> Vec<Step> {
+        let share = receiver.map(|master| match self.0[master].lacks_replicas {
+            false => self.share_for(master),
+            true => Step::Note(
+                "Move no slots yet, because the node refuses writes without replicas. 'add-node --replica' moves them \
+                 when it has enough."
+                    .to_owned(),
+            ),
+        });
+        [Step::Join { master: None }].into_iter().chain(share).collect()
+    }
+
+    /// With `may_move_slots`, a master that has waited for this replica gets its share.
+    pub fn add_replica(&self, new: usize, master: usize, may_move_slots: bool) -> Vec<Step> {
+        let mut steps = vec![Step::Join { master: Some(master) }, Step::Replicate { master }];
+        for other in self.masters_in_need(&self.node(new).id).into_iter().filter(|&other| other != master) {
+            let other = &self.node(other).address;
+            steps.push(Step::Note(format!("Warning: {other} still has too few replicas to accept writes.")));
+        }
+        if may_move_slots && self.completes_shard(master, new) {
+            steps.extend([Step::AwaitReplicas { master }, self.share_for(master)]);
+        }
+        steps
+    }
+
+    /// Whether a master without slots needs replicas to accept writes, and has enough with `new`.
+    fn completes_shard(&self, master: usize, new: usize) -> bool {
+        let others =
+            self.replicas_of(master).filter(|&at| at != new && self.0[at].standing == Standing::Member);
+        let count = others.chain([new]).filter(|&replica| !self.node(replica).is("nofailover")).count();
+        let master = &self.0[master];
+        let needed = master.needed_replicas.max(master.lacks_replicas.into());
+        master.node.slots.is_empty() && (1..=count).contains(&needed)
+    }
+
+    fn share_for(&self, master: usize) -> Step {
+        let masters = self.masters();
+        let position = masters.iter().position(|&other| other == master).expect("it is a master");
+        let slots = self.slots_of(&masters);
+        Step::Move { masters, transfers: transfers::reach(&slots, &transfers::shares_with(&slots, position)) }
+    }
+
+    pub fn remove(&self, old: usize) -> Result<Vec<Step>, Error> {
+        let masters = self.masters();
+        let Some(old) = masters.iter().position(|&master| master == old) else {
+            return Ok([Step::Leave].into_iter().chain(self.warning_of_orphan(old)).collect());
+        };
+        let mut slots = self.slots_of(&masters);
+        let owners = Vec::from_iter((0..masters.len()).filter(|&at| at != old && !slots[at].is_empty()));
+        // A master with too few replicas takes no slots, and may be waiting for this node as its replica.
+        let is_able =
+            |at: usize| self.replicas_of(masters[at]).count() >= self.0[masters[at]].needed_replicas;
+        if owners.iter().any(|&at| is_able(at)) {
+            owners.iter().filter(|&&at| !is_able(at)).for_each(|&at| slots[at].clear());
+        }
+        let shares = transfers::shares_without(&slots, old)
+            .ok_or_else(|| Error::Usage("the last master of a cluster cannot be removed".into()))?;
+        let remaining = (0..masters.len()).filter(|at| shares[*at] > 0 || owners.contains(at)).count();
+        let warning = (!slots[old].is_empty() && remaining < MASTERS_MIN).then(|| {
+            format!(
+                "Warning: with fewer than {MASTERS_MIN} masters, no replica can replace a master that fails."
+            )
+        });
+        let transfers = transfers::reach(&slots, &shares);
+        Ok(warning
+            .map(Step::Note)
+            .into_iter()
+            .chain([Step::Move { masters, transfers }, Step::Leave])
+            .collect())
+    }
+
+    /// Warns if a master loses its last replica. As in Redis, no spare one migrates to it after a removal.
+    fn warning_of_orphan(&self, replica: usize) -> Option<Step> {
+        let master = self.masters().into_iter().find(|&master| self.replicas_of(master).eq([replica]))?;
+        let Node { address, slots, .. } = self.node(master);
+        let advice = format!("'add-node --replica-of {address}' gives it a new or a spare one.");
+        (!slots.is_empty()).then(|| Step::Note(format!("Warning: {address} then has no replica. {advice}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Standing::{Absent, Member, New};
+    use super::*;
+    use client::Address;
+    use client::topology::View;
+
+    /// Returns three masters with slots, and then further nodes, each with its master if it is a replica.
+    fn facts(further: &[(Standing, Option<usize>)]) -> Facts {
+        let nodes = [(Member, None); 3].iter().chain(further).enumerate().map(|(at, &(standing, master))| {
+            let role = master.map_or("master -".to_owned(), |master| format!("slave {master:040}"));
+            let slots = ["0-5460", "5461-10922", "10923-16383"].get(at).unwrap_or(&"");
+            let line = format!("{at:040} 10.0.0.{at}:1@2 myself,{role} 0 0 1 connected {slots}");
+            let node = View::parse(line.trim(), &Address::local(1)).expect("a valid line").nodes.remove(0);
+            NodeFacts { node, standing, needed_replicas: 0, lacks_replicas: false }
+        });
+        Facts(nodes.collect())
+    }
+
+    /// Returns the number of slots that the steps give to a node.
+    fn gain(steps: &[Step], node: usize) -> usize {
+        let of_step = |step: &Step| match step {
+            Step::Move { masters, transfers } => {
+                transfers.iter().filter(|one| masters[one.target] == node).map(|one| one.slots.len()).sum()
+            }
+            _ => 0,
+        };
+        steps.iter().map(of_step).sum()
+    }
+
+    #[test]
+    fn a_replica_that_has_missed_its_removal_gets_a_share_as_a_new_master() {
+        assert_eq!(gain(&facts(&[(New, Some(0))]).add_master(Some(3)), 3), 4096);
+    }
+
+    #[test]
+    fn a_master_that_needs_replicas_gets_its_share_with_the_last_of_them() {
+        for (first, share) in [(Member, 4096), (Absent, 0)] {
+            let mut facts = facts(&[(Member, None), (New, None), (first, Some(3))]);
+            (facts.0[3].needed_replicas, facts.0[3].lacks_replicas) = (2, true);
+            assert_eq!(gain(&facts.add_master(Some(3)), 3), 0);
+            assert_eq!(gain(&facts.add_replica(4, 3, false), 3), 0);
+            assert_eq!(gain(&facts.add_replica(4, 3, true), 3), share);
+        }
+    }
+
+    #[test]
+    fn a_removal_gives_no_slots_to_a_master_with_too_few_replicas() {
+        let mut facts = facts(&[(Absent, Some(1))]);
+        facts.0.iter_mut().for_each(|node| node.needed_replicas = 1);
+        let steps = facts.remove(0).expect("two masters remain");
+        assert!(matches!(steps[..], [Step::Note(_), Step::Move { .. }, Step::Leave]));
+        assert_eq!((gain(&steps, 1), gain(&steps, 2)), (5461, 0));
+        assert!(matches!(facts.remove(3).expect("a replica")[..], [Step::Leave, Step::Note(_)]));
+    }
+}
