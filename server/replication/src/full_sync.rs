@@ -115,12 +115,19 @@ struct Running {
     joined: Vec<Waiting>,
     /// The snapshot contains keys that were deleted by FLUSHALL, so it must not be sent.
     cancelled: bool,
+    /// No receiver wants the writes after the snapshot.
+    snapshot_only: bool,
 }
 
 impl FullSyncs {
     /// Whether a snapshot for replicas is being created or sent.
     pub fn is_running(&self) -> bool {
         self.running.lock().is_some()
+    }
+
+    /// Whether tools alone determine the speed of the running snapshot.
+    pub fn is_streaming_to_tools(&self) -> bool {
+        self.running.lock().as_ref().is_some_and(|running| running.kind.diskless && running.snapshot_only)
     }
 
     /// Removes a replica that has disconnected.
@@ -221,8 +228,15 @@ impl Replication {
             |other: &Waiting| other.kind.is_sent_like(kind) && encoding_of(other.kind) == encoding_of(kind);
         group.extend(waiting.extract_if(.., |other| shares(other)));
         let clients = group.iter().map(|replica| replica.client).collect();
-        let running =
-            Running { kind, encoding: None, clients, offset: None, joined: Vec::new(), cancelled: false };
+        let running = Running {
+            kind,
+            encoding: None,
+            clients,
+            offset: None,
+            joined: Vec::new(),
+            cancelled: false,
+            snapshot_only: group.iter().all(|replica| replica.snapshot_only),
+        };
         *self.full_syncs.running.lock() = Some(running);
     }
 

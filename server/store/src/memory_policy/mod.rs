@@ -72,6 +72,8 @@ pub struct Sample {
     pub measured_bytes: Option<u64>,
     /// The snapshot has freed its queue, and ends when its thread has stopped waiting.
     pub is_snapshot_given_up: bool,
+    /// The snapshot is streamed to tools such as `balas backup`, and to no replica.
+    pub is_snapshot_for_tools: bool,
     pub pass: PassState,
     /// The dataset has changed since the last sample that led to a plan.
     pub is_written: bool,

@@ -214,6 +214,21 @@ fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
 }
 
 #[test]
+fn writes_wait_only_briefly_for_a_tool_that_does_not_read() {
+    let mut settings = Settings::from_values(&Values::default());
+    settings.snapshot_buffer_limit_bytes = 10 * MB;
+    let given_up_at_ms = |is_snapshot_for_tools| {
+        let full = Sample { snapshot_bytes: Some(11 * MB), is_snapshot_for_tools, ..Sample::default() };
+        let (mut limits, mut plan) = (WorkLimits::default(), Plan::default());
+        (0..5000).find(|&now_ms| {
+            limits.plan(&Sample { now_ms, ..full.clone() }, &settings, &mut plan);
+            plan.gives_up_snapshot
+        })
+    };
+    assert_eq!([true, false].map(given_up_at_ms), [Some(200), Some(2000)]);
+}
+
+#[test]
 fn a_snapshot_that_shrinks_is_not_given_up_if_its_memory_stays_resident() {
     let (settings, mut limits) = (Settings::from_values(&Values::default()), WorkLimits::default());
     let mut sample = Sample {

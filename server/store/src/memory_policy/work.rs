@@ -16,6 +16,8 @@ const MIN_LINK_BYTES: u64 = 256 << 20;
 const CRITICAL_PERCENT: u64 = 97;
 /// A snapshot is given up when it has kept all writes waiting for this long.
 const MAX_WAIT_MS: i64 = 2000;
+/// The same for a snapshot that is sent only to tools. Their stores can stall, and no replica depends on it.
+const MAX_WAIT_FOR_TOOL_MS: i64 = 200;
 
 #[derive(Default)]
 pub(super) struct WorkLimits {
@@ -54,8 +56,9 @@ impl WorkLimits {
         self.awaited_bytes = plan.snapshot_limit_bytes.filter(|_| is_full);
         self.stalled_since_ms =
             self.stalled_since_ms.or(Some(sample.now_ms)).filter(|_| is_full && !sample.is_written);
+        let max_wait_ms = if sample.is_snapshot_for_tools { MAX_WAIT_FOR_TOOL_MS } else { MAX_WAIT_MS };
         let has_stalled =
-            self.stalled_since_ms.is_some_and(|since_ms| sample.now_ms - since_ms >= MAX_WAIT_MS);
+            self.stalled_since_ms.is_some_and(|since_ms| sample.now_ms - since_ms >= max_wait_ms);
         let is_critical = |limit: Limit| {
             limit.foreign_bytes + sample.resident_bytes > percent_of(limit.bytes, CRITICAL_PERCENT)
         };
