@@ -22,6 +22,7 @@ mod info;
 pub mod topology;
 mod socket;
 mod connection;
+pub mod snapshot;
 mod node;
 mod router;
 mod server_info;

@@ -5,8 +5,9 @@ use super::source::{Deadline, Position, Source};
 use crate::deployment::set_timeout;
 use crate::manifest::{Listed, hex};
 use crate::storage::NewFile;
+use client::snapshot::{self, Payload};
 use client::topology::SlotRange;
-use client::{Address, ClientError, printable};
+use client::{Address, ClientError, Connection, printable};
 use indicatif::ProgressBar;
 use persistence::rdb::RdbError;
 use records::{ReadError, Record, SlotSet};
@@ -21,8 +22,6 @@ use survey::Error;
 const SILENCE_MS_MAX: u64 = 60_000;
 /// A thread that waits for its node looks this often whether it should go on.
 const TICK: Duration = Duration::from_millis(20);
-const LINE_BYTES_MAX: usize = 4096;
-const MARK_LEN: usize = 40;
 /// The progress bar moves after so many bytes.
 const BYTES_PER_UPDATE: u64 = 64 << 10;
 
@@ -46,6 +45,24 @@ impl<'t> Transfers<'t> {
     pub fn run<T>(&self, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         step().inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
     }
+
+    /// Waits for more bytes.
+    fn receive(&self, from: &mut Connection, node: &Address, limit: Option<Deadline>) -> Result<(), Error> {
+        let silence = Deadline::after(SILENCE_MS_MAX);
+        while !silence.is_over() {
+            if self.has_failed.load(Ordering::Relaxed) {
+                return Err(Error::Interrupted);
+            }
+            if let Some(deadline) = limit.filter(Deadline::is_over) {
+                return Err(deadline.missed_by(node));
+            }
+            match from.read() {
+                Err(ClientError::NoAnswer { .. }) => {}
+                result => return result.map_err(|error| error.at(node).into()),
+            }
+        }
+        Err(ClientError::NoAnswer { waited_s: SILENCE_MS_MAX / 1000 }.at(node).into())
+    }
 }
 
 /// A snapshot that has begun.
@@ -56,13 +73,8 @@ pub struct Download<'d> {
 
 struct Link<'l> {
     source: Source,
+    node: Address,
     transfers: &'l Transfers<'l>,
-}
-
-/// How the end of a snapshot is recognized.
-enum End {
-    After(u64),
-    Mark(Vec<u8>),
 }
 
 impl<'d> Download<'d> {
@@ -72,10 +84,10 @@ impl<'d> Download<'d> {
         transfers: &'d Transfers<'d>,
         deadline: Option<Deadline>,
     ) -> Result<Self, Error> {
-        let mut link = Link { source, transfers };
+        let mut link = Link { node: source.address().clone(), source, transfers };
         let connection = link.source.client.connection();
         connection.queue(&["PSYNC", "?", "-1"]);
-        connection.flush().map_err(|error| error.at(link.source.address()))?;
+        connection.flush().map_err(|error| error.at(&link.node))?;
         set_timeout(&mut link.source.client, TICK)?;
         let line = link.line(deadline)?;
         let position = line.strip_prefix("+FULLRESYNC ").and_then(|rest| {
@@ -88,23 +100,19 @@ impl<'d> Download<'d> {
     }
 
     pub fn address(&self) -> &Address {
-        self.link.source.address()
+        &self.link.node
     }
 
     /// Writes and finishes the file of the shard with this number, but does not publish it.
     pub fn save(self, number: usize, slots: &[SlotRange]) -> Result<(Listed, NewFile), Error> {
         let Download { mut link, position } = self;
         let line = link.line(None)?;
-        let end = match line.strip_prefix("$EOF:") {
-            Some(mark) => (mark.len() == MARK_LEN).then(|| End::Mark(mark.into())),
-            None => line.strip_prefix('$').and_then(|len| len.parse().ok()).map(End::After),
-        };
-        let end = end.ok_or_else(|| link.unexpected(&line))?;
-        let (directory, node) = (link.transfers.directory, link.source.address().to_string());
+        let payload = Payload::parse(&line).ok_or_else(|| link.unexpected(&line))?;
+        let (directory, node) = (link.transfers.directory, link.node.to_string());
         let name = directory.file_name(number);
         let (file, path) =
             (directory.create(&name, link.source.memory_bytes())?, directory.location.path.join(&name));
-        let mut copy = Copying { link, end, file, path, hash: Sha256::new(), bytes: 0, error: None };
+        let mut copy = Copying { link, payload, file, path, hash: Sha256::new(), bytes: 0, error: None };
         let (keys, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
         let Copying { link, mut file, path, hash, bytes, .. } = copy;
         drop(link);
@@ -127,51 +135,21 @@ impl<'d> Download<'d> {
 impl Link<'_> {
     fn unexpected(&self, line: &str) -> Error {
         match line.strip_prefix('-') {
-            Some(error) => ClientError::Reply(error.to_owned()).at(self.source.address()).into(),
-            None => Error::not_ready(self.source.address(), format!("answers PSYNC with '{line}'")),
+            Some(error) => ClientError::Reply(error.to_owned()).at(&self.node).into(),
+            None => Error::not_ready(&self.node, format!("answers PSYNC with '{line}'")),
         }
     }
 
-    /// Waits for more bytes.
-    fn receive(&mut self, deadline: Option<Deadline>) -> Result<(), Error> {
-        let silence = Deadline::after(SILENCE_MS_MAX);
-        loop {
-            if self.transfers.has_failed.load(Ordering::Relaxed) {
-                return Err(Error::Interrupted);
-            }
-            if let Some(deadline) = deadline.filter(Deadline::is_over) {
-                return Err(deadline.missed_by(self.source.address()));
-            }
-            let error = match self.source.client.connection().read() {
-                Ok(()) => return Ok(()),
-                Err(ClientError::NoAnswer { .. }) if !silence.is_over() => continue,
-                Err(ClientError::NoAnswer { .. }) => {
-                    ClientError::NoAnswer { waited_s: SILENCE_MS_MAX / 1000 }
-                }
-                Err(error) => error,
-            };
-            return Err(error.at(self.source.address()).into());
-        }
-    }
-
-    /// Returns the next line that is not empty.
     fn line(&mut self, deadline: Option<Deadline>) -> Result<String, Error> {
-        loop {
-            let received = self.source.client.connection().received();
-            match received.iter().position(|&byte| byte == b'\n') {
-                Some(0) => drop(received.split_to(1)),
-                Some(end) => return Ok(printable(received.split_to(end + 1).trim_ascii())),
-                None if received.len() > LINE_BYTES_MAX => return Ok(printable(&received[..MARK_LEN])),
-                None => self.receive(deadline)?,
-            }
-        }
+        let receive = |from: &mut Connection| self.transfers.receive(from, &self.node, deadline);
+        Ok(printable(snapshot::read_line(self.source.client.connection(), receive)?.trim()))
     }
 }
 
 /// Reads a snapshot, and writes all that is read to the file.
 struct Copying<'c> {
     link: Link<'c>,
-    end: End,
+    payload: Payload,
     file: NewFile,
     path: PathBuf,
     hash: Sha256,
@@ -205,7 +183,7 @@ impl Copying<'_> {
             )) => None,
             Err(ReadError::File(error)) => {
                 return Err(Error::not_ready(
-                    self.link.source.address(),
+                    &self.link.node,
                     format!("has sent a damaged snapshot: {error}"),
                 ));
             }
@@ -217,26 +195,14 @@ impl Copying<'_> {
     }
 
     fn copy(&mut self, buffer: &mut [u8]) -> Result<usize, Error> {
-        loop {
-            let received = self.link.source.client.connection().received();
-            let (ready, is_complete) = match &self.end {
-                End::After(len) => {
-                    ((len - self.bytes).min(received.len() as u64) as usize, *len == self.bytes)
-                }
-                // Nothing follows the mark.
-                End::Mark(mark) => (received.len().saturating_sub(MARK_LEN), received[..] == mark[..]),
-            };
-            if ready == 0 && !is_complete {
-                self.link.receive(None)?;
-                continue;
-            }
-            let piece = received.split_to(ready.min(buffer.len()));
-            self.file.write(&piece).map_err(|error| Error::file("write", &self.path, error))?;
-            self.hash.update(&piece);
-            self.bytes += piece.len() as u64;
-            buffer[..piece.len()].copy_from_slice(&piece);
-            return Ok(piece.len());
-        }
+        let Link { source, node, transfers } = &mut self.link;
+        let receive = |from: &mut Connection| transfers.receive(from, node, None);
+        let piece = self.payload.read(source.client.connection(), buffer.len(), receive)?.unwrap_or_default();
+        self.file.write(&piece).map_err(|error| Error::file("write", &self.path, error))?;
+        self.hash.update(&piece);
+        self.bytes += piece.len() as u64;
+        buffer[..piece.len()].copy_from_slice(&piece);
+        Ok(piece.len())
     }
 }
 

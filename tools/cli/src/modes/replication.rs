@@ -3,24 +3,14 @@
 use crate::error::{Error, Result};
 use crate::link::Link;
 use crate::output::{Console, Format, Style};
-use bytes::Buf;
 use client::Connection;
+use client::snapshot::{self, MARK_LEN, Payload};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::Duration;
 use tempfile::NamedTempFile;
-
-const MARK_LEN: usize = 40;
-const LINE_LEN_MAX: usize = 4096;
-
-/// How the end of a snapshot is recognized.
-enum Payload {
-    Sized(u64),
-    /// These bytes follow the snapshot.
-    Marked(Vec<u8>),
-}
 
 /// Saves a snapshot at `path`. "-" is standard output.
 pub fn save(connection: &mut Connection, console: &mut Console, path: &Path, only_functions: bool) -> Result {
@@ -38,11 +28,11 @@ pub fn save(connection: &mut Connection, console: &mut Console, path: &Path, onl
     };
     console.warn(format!("SYNC sent to master, writing {amount} to '{}'", path.display()));
     let len = if path == Path::new("-") {
-        let len = transfer(connection, &payload, |bytes| console.print(bytes))?;
+        let len = transfer(connection, payload, |bytes| console.print(bytes))?;
         console.flush()?;
         len
     } else {
-        replace_file(connection, &payload, path)?
+        replace_file(connection, payload, path)?
     };
     console.warn(match payload {
         Payload::Sized(_) => "Transfer finished with success.".to_owned(),
@@ -52,7 +42,7 @@ pub fn save(connection: &mut Connection, console: &mut Console, path: &Path, onl
 }
 
 /// An earlier snapshot at `path` survives a transfer that fails, if a second file can be created beside it.
-fn replace_file(connection: &mut Connection, payload: &Payload, path: &Path) -> Result<u64> {
+fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> Result<u64> {
     let earlier = fs::symlink_metadata(path).ok().filter(Metadata::is_file);
     let beside = |_| NamedTempFile::new_in(path.parent()?).ok();
     let (Some(earlier), Some(new)) = (&earlier, earlier.as_ref().and_then(beside)) else {
@@ -70,7 +60,7 @@ fn replace_file(connection: &mut Connection, payload: &Payload, path: &Path) -> 
     Ok(len)
 }
 
-fn write_file(connection: &mut Connection, payload: &Payload, path: &Path) -> Result<u64> {
+fn write_file(connection: &mut Connection, payload: Payload, path: &Path) -> Result<u64> {
     let failed = |action: &str| Error::local(format!("{action} '{}'", path.display()));
     let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o644).open(path);
     let mut file = opened.map_err(failed("Error opening"))?;
@@ -96,7 +86,7 @@ pub fn replicate(link: &mut Link, console: &mut Console, style: &Style) -> Resul
 pub fn follow(link: &mut Link, console: &mut Console, style: &Style) -> Result {
     let connection = link.connection()?;
     match start(connection, console)? {
-        Some(payload) => skip_snapshot(connection, console, &payload)?,
+        Some(payload) => skip_snapshot(connection, console, payload)?,
         None => {
             console.warn("Partial resync with master...");
             console.warn("Partial resync done. Logging commands from master.");
@@ -109,7 +99,7 @@ pub fn follow(link: &mut Link, console: &mut Console, style: &Style) -> Result {
     }
 }
 
-fn skip_snapshot(connection: &mut Connection, console: &mut Console, payload: &Payload) -> Result {
+fn skip_snapshot(connection: &mut Connection, console: &mut Console, payload: Payload) -> Result {
     if let Payload::Sized(len) = payload {
         console.warn(format!("Full resync with master, discarding {len} bytes of bulk transfer..."));
         transfer(connection, payload, |_| Ok(()))?;
@@ -137,66 +127,35 @@ fn configure(connection: &mut Connection, console: &mut Console, option: &str, v
 /// Sends the queued command, and reads what precedes the snapshot. Returns `None` if no snapshot follows.
 fn start(connection: &mut Connection, console: &mut Console) -> Result<Option<Payload>> {
     connection.flush()?;
-    let mut line = read_line(connection)?;
+    let receive = receiver("Error reading bulk length while SYNCing");
+    let mut line = snapshot::read_line(connection, &receive)?;
     if line.starts_with('+') {
         console.warn(format!("PSYNC replied {line}"));
         if line.starts_with("+CONTINUE") {
             return Ok(None);
         }
-        line = read_line(connection)?;
+        line = snapshot::read_line(connection, &receive)?;
     }
     if line.starts_with('-') {
         return Err(Error::Refused { context: "SYNC with master failed", reply: line });
     }
-    let payload = match line.trim_end().strip_prefix("$EOF:") {
-        Some(mark) => (mark.len() == MARK_LEN).then(|| Payload::Marked(mark.into())),
-        None => line.trim_end().strip_prefix('$').and_then(|len| len.parse().ok()).map(Payload::Sized),
-    };
-    payload.map(Some).ok_or(Error::Unexpected("SYNC"))
-}
-
-/// Returns the next line without its `\n`. Skips the empty lines that the server sends while it prepares.
-fn read_line(connection: &mut Connection) -> Result<String> {
-    loop {
-        let received = connection.received();
-        match received.iter().position(|&byte| byte == b'\n') {
-            Some(0) => received.advance(1),
-            Some(len) => return Ok(String::from_utf8_lossy(&received.split_to(len + 1)[..len]).into_owned()),
-            None if received.len() > LINE_LEN_MAX => return Err(Error::Unexpected("SYNC")),
-            None => read(connection, "Error reading bulk length while SYNCing")?,
-        }
-    }
+    Payload::parse(&line).map(Some).ok_or(Error::Unexpected("SYNC"))
 }
 
 /// Passes the snapshot to `write`, without the mark after it. Returns its length.
 fn transfer(
     connection: &mut Connection,
-    payload: &Payload,
+    mut rest: Payload,
     mut write: impl FnMut(&[u8]) -> Result,
 ) -> Result<u64> {
-    let mut total = 0;
-    loop {
-        let received = connection.received();
-        let (len, end) = match payload {
-            Payload::Sized(size) => {
-                let len = (size - total).min(received.len() as u64);
-                (len as usize, (total + len == *size).then_some(0))
-            }
-            // The server sends nothing after the mark until it is confirmed.
-            Payload::Marked(mark) => {
-                (received.len().saturating_sub(MARK_LEN), received.ends_with(mark).then_some(MARK_LEN))
-            }
-        };
-        write(&received[..len])?;
-        received.advance(len + end.unwrap_or(0));
-        total += len as u64;
-        if end.is_some() {
-            return Ok(total);
-        }
-        read(connection, "I/O Error reading RDB payload from socket")?;
+    let (mut total, receive) = (0, receiver("I/O Error reading RDB payload from socket"));
+    while let Some(piece) = rest.read(connection, usize::MAX, &receive)? {
+        write(&piece)?;
+        total += piece.len() as u64;
     }
+    Ok(total)
 }
 
-fn read(connection: &mut Connection, context: &'static str) -> Result {
-    connection.read().map_err(|source| Error::Transfer { context, source })
+fn receiver(context: &'static str) -> impl Fn(&mut Connection) -> Result {
+    move |connection| connection.read().map_err(|source| Error::Transfer { context, source })
 }

@@ -4,8 +4,9 @@ use super::check;
 use super::console::{At, Style, flags_text, ranges_text};
 use super::session::{Failure, Outcome, Session};
 use crate::cluster::{Cluster, Member};
+use client::snapshot::{self, Payload};
 use client::topology::{Direction, Node};
-use client::{ClientError, Connection, printable};
+use client::{Connection, printable};
 use common::print_error;
 use std::ffi::OsStr;
 use std::io::Write;
@@ -16,7 +17,6 @@ use survey::Error;
 
 /// A master sends a line feed every second until its snapshot is ready.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
-const HEADER_BYTES_MAX: usize = 4096;
 
 pub fn run(session: &Session) -> Outcome {
     let (console, folder) = (session.console, Path::new(OsStr::from_bytes(&session.args[1])));
@@ -75,35 +75,18 @@ fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
     // Without this, the node buffers its writes for this connection. Old nodes refuse it.
     connection.call(&["REPLCONF", "rdb-only", "1"]).map_err(|error| error.at(address))?;
     connection.queue(&["SYNC"]);
-    let header =
-        connection.flush().and_then(|()| read_header(connection)).map_err(|error| error.at(address))?;
-    let size = header.strip_prefix('$').and_then(|size| size.parse::<usize>().ok());
-    let mut left = size.ok_or_else(|| Failure::usage(format!("SYNC with master failed: {header}")))?;
-    print_error!("SYNC sent to master, writing {left} bytes to '{}'", path.display());
-    loop {
-        let len = left.min(connection.received().len());
-        file.write_all(&connection.received().split_to(len))
-            .map_err(|error| Error::file("write", path, error))?;
-        left -= len;
-        if left == 0 {
-            print_error!("Transfer finished with success.");
-            return Ok(());
-        }
-        connection.read().map_err(|error| error.at(address))?;
+    connection.flush().map_err(|error| error.at(address))?;
+    let receive = |connection: &mut Connection| connection.read().map_err(|error| error.at(address));
+    let header = snapshot::read_line(connection, receive)?;
+    let Some(mut payload @ Payload::Sized(len)) = Payload::parse(&header) else {
+        return Err(Failure::usage(format!("SYNC with master failed: {}", printable(header.trim()))));
+    };
+    print_error!("SYNC sent to master, writing {len} bytes to '{}'", path.display());
+    while let Some(piece) = payload.read(connection, usize::MAX, receive)? {
+        file.write_all(&piece).map_err(|error| Error::file("write", path, error))?;
     }
-}
-
-/// Returns the first line that is not empty.
-fn read_header(connection: &mut Connection) -> Result<String, ClientError> {
-    loop {
-        let received = connection.received();
-        match received.iter().position(|&byte| byte == b'\n') {
-            Some(0) => drop(received.split_to(1)),
-            Some(end) => return Ok(printable(received.split_to(end + 1).trim_ascii())),
-            None if received.len() > HEADER_BYTES_MAX => return Ok(printable(&received[..HEADER_BYTES_MAX])),
-            None => connection.read()?,
-        }
-    }
+    print_error!("Transfer finished with success.");
+    Ok(())
 }
 
 /// Returns an element of `nodes.json` in the layout of `redis-cli`.

@@ -1,0 +1,70 @@
+//! Reads the reply to SYNC or PSYNC. The caller's `receive` waits for more bytes, like [`Connection::read`].
+
+use crate::connection::Connection;
+use bytes::{Buf, BytesMut};
+
+pub const MARK_LEN: usize = 40;
+const LINE_BYTES_MAX: usize = 4096;
+
+/// Returns the next line without its `\n`, or no text if it is too long. Skips the empty lines that a server sends while
+/// it prepares.
+pub fn read_line<E>(
+    connection: &mut Connection,
+    receive: impl Fn(&mut Connection) -> Result<(), E>,
+) -> Result<String, E> {
+    loop {
+        let received = connection.received();
+        match received.iter().position(|&byte| byte == b'\n') {
+            Some(0) => received.advance(1),
+            Some(len) => return Ok(String::from_utf8_lossy(&received.split_to(len + 1)[..len]).into_owned()),
+            None if received.len() > LINE_BYTES_MAX => return Ok(String::new()),
+            None => receive(connection)?,
+        }
+    }
+}
+
+/// The unread rest of a snapshot.
+#[derive(Clone, Copy)]
+pub enum Payload {
+    Sized(u64),
+    /// These bytes follow the snapshot. The server sends nothing after them until it gets an ACK.
+    Marked([u8; MARK_LEN]),
+}
+
+impl Payload {
+    /// Parses the line before a snapshot.
+    pub fn parse(line: &str) -> Option<Payload> {
+        match line.trim_end().strip_prefix("$EOF:") {
+            Some(mark) => mark.as_bytes().try_into().ok().map(Payload::Marked),
+            None => line.trim_end().strip_prefix('$')?.parse().ok().map(Payload::Sized),
+        }
+    }
+
+    /// Returns the next bytes, or `None` at the end.
+    pub fn read<E>(
+        &mut self,
+        connection: &mut Connection,
+        bytes_max: usize,
+        receive: impl Fn(&mut Connection) -> Result<(), E>,
+    ) -> Result<Option<BytesMut>, E> {
+        loop {
+            let received = connection.received();
+            match self {
+                Payload::Sized(0) => return Ok(None),
+                Payload::Sized(left) if !received.is_empty() => {
+                    let len = (*left).min(received.len().min(bytes_max) as u64);
+                    *left -= len;
+                    return Ok(Some(received.split_to(len as usize)));
+                }
+                Payload::Marked(_) if received.len() > MARK_LEN => {
+                    return Ok(Some(received.split_to(bytes_max.min(received.len() - MARK_LEN))));
+                }
+                Payload::Marked(mark) if received[..] == mark[..] => {
+                    received.clear();
+                    *self = Payload::Sized(0);
+                }
+                _ => receive(connection)?,
+            }
+        }
+    }
+}
