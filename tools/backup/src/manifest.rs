@@ -15,7 +15,7 @@ use time::OffsetDateTime;
 pub const NAME: &str = "manifest.json";
 pub const FORMAT: u64 = 1;
 /// More than a manifest with a file for each slot has.
-const BYTES_MAX: u64 = 16 << 20;
+pub const BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Manifest {

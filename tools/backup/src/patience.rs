@@ -1,19 +1,39 @@
-//! How long the commands wait for the end of a temporary error.
+//! How long the commands wait for the end of a temporary error, and how a signal ends a backup.
 
 use common::print_line;
 use indicatif::ProgressBar;
+use std::sync::OnceLock;
 use std::time::UNIX_EPOCH;
 use survey::clock::{self, POLL_MS, Stopwatch};
 use survey::{Error, Interrupt};
 
 /// The user hears of a problem that lasts this long. It is also the longest time between two attempts.
 const NOTICE_MS: u64 = 1000;
+/// The time in which a backup cleans up after a signal.
+const CLEANUP_MS: u64 = 5000;
+
+static SIGNALS: OnceLock<Interrupt> = OnceLock::new();
+
+/// Lets [`check_signal`] fail after a signal. The process then ends after [`CLEANUP_MS`], even if a node or a disk hangs.
+pub fn catch_signals() -> Result<(), Error> {
+    let interrupt = Interrupt::catch_signals()?;
+    let interrupt = SIGNALS.get_or_init(|| interrupt);
+    std::thread::spawn(move || {
+        let _ = clock::pause(u64::MAX, interrupt);
+        sleep(CLEANUP_MS);
+        std::process::exit(1);
+    });
+    Ok(())
+}
+
+pub fn check_signal() -> Result<(), Error> {
+    SIGNALS.get().map_or(Ok(()), Interrupt::check)
+}
 
 pub fn unix_ms() -> i64 {
     clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-/// Signals end these commands at once, because they leave nothing behind that they would have to undo.
 pub fn sleep(ms: u64) {
     let _ = clock::pause(ms, &Interrupt::default());
 }

@@ -1,6 +1,7 @@
 //! The directory of a new backup. Its files get their names only when all are complete, and the manifest is the last.
 
 use crate::manifest::{self, Manifest};
+use crate::patience;
 use crate::storage::{Location, NewFile, UNFINISHED};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -47,6 +48,7 @@ impl Directory {
             true => lock(location)?,
             false => Exclusion::Tag(RandomState::new().hash_one(0) as u32),
         };
+        remove_uncommitted(location).map_err(|error| location.error("write to", error))?;
         check_is_free(location)?;
         let directory = Directory { location: location.clone(), exclusion };
         directory.remove_unfinished().map_err(|error| location.error("write to", error))?;
@@ -71,12 +73,11 @@ impl Directory {
     pub fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
         let location = &self.location;
         check_is_free(location)?;
+        patience::check_signal()?;
         let commit = || {
-            files.into_iter().try_for_each(NewFile::publish)?;
-            location.sync()?;
-            location
-                .join(manifest::NAME)
-                .write((serde_json::to_string_pretty(manifest)? + "\n").as_bytes())?;
+            let text = serde_json::to_string_pretty(manifest)? + "\n";
+            let publish = || files.into_iter().try_for_each(NewFile::publish).and_then(|()| location.sync());
+            location.join(manifest::NAME).write_after(publish, text.as_bytes())?;
             location.sync()
         };
         commit().map_err(|error| location.error("write to", error))?;
@@ -93,6 +94,18 @@ impl Directory {
         let mut unfinished = names.filter(|name| name.strip_suffix(UNFINISHED).is_some_and(is_of_backup));
         unfinished.try_for_each(|name| self.location.join(&name).remove())
     }
+}
+
+/// Removes the files of a backup that was killed while it gave them their names. Its unfinished manifest lists them.
+fn remove_uncommitted(location: &Location) -> io::Result<()> {
+    if location.is_local()
+        && !location.path.join(manifest::NAME).try_exists()?
+        && let Ok(text) = location.join(&[manifest::NAME, UNFINISHED].concat()).read(manifest::BYTES_MAX)
+        && let Ok(manifest) = Manifest::parse(&text)
+    {
+        manifest.files.iter().try_for_each(|file| location.join(&file.name).remove())?;
+    }
+    Ok(())
 }
 
 /// Fails if a backup would overwrite a file.

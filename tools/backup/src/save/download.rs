@@ -4,6 +4,7 @@ use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
 use crate::deployment::set_timeout;
 use crate::manifest::{Listed, hex};
+use crate::patience;
 use crate::storage::NewFile;
 use client::snapshot::{self, Payload};
 use client::topology::SlotRange;
@@ -50,6 +51,7 @@ impl<'t> Transfers<'t> {
     fn receive(&self, from: &mut Connection, node: &Address, limit: Option<Deadline>) -> Result<(), Error> {
         let silence = Deadline::after(SILENCE_MS_MAX);
         while !silence.is_over() {
+            patience::check_signal()?;
             if self.has_failed.load(Ordering::Relaxed) {
                 return Err(Error::Interrupted);
             }

@@ -69,9 +69,11 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     let is_of_one_shard = args.only_node || deployment.kind == Kind::Sentinel;
     let had_checkpoint =
         (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
+    patience::catch_signals()?;
     let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
     let (mut patience, mut attempts, watch) = (Patience::new(args.access.wait), 0, Stopwatch::start());
     let (created_unix_ms, saved) = loop {
+        patience::check_signal()?;
         let now_ms = patience::unix_ms();
         match saver.attempt() {
             Ok(saved) => break (now_ms, saved),
@@ -83,6 +85,7 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
                     print_error!("With --only-node, each node that answers can be saved on its own.");
                 }
             })?,
+            Err(Failure::Late(error)) if location.adapt_to(&error) => {}
             Err(Failure::Late(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX || !error.is_temporary() || args.access.wait == 0 {

@@ -105,7 +105,7 @@ impl Choice {
     /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
     pub fn blaming<T>(&self, node: Address, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         step().inspect_err(|error| {
-            if !matches!(error, Error::Interrupted) {
+            if !matches!(error, Error::Interrupted | Error::File { .. }) {
                 self.avoided.lock().expect("no thread panics").insert(node);
             }
         })

@@ -1,21 +1,23 @@
 //! Requests to a bucket of S3, for threads that wait for their results.
 
+use super::retry::element;
 use super::{Listing, if_found, settings};
 use crate::args::Storage;
+use crate::patience;
 use client::printable;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::{Path, PathPart};
-use object_store::{BackoffConfig, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, RetryConfig};
-use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 use survey::Error;
 use tokio::runtime::{Builder, Handle};
 
-/// The time for repetitions until a store has answered once. Most likely, its address is wrong.
-const FIRST_WAIT_S: u32 = 5;
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// After a signal, a request gets this long to end, so that an upload that is just beginning can be aborted.
+const GRACE: Duration = Duration::from_millis(500);
+/// The codes with which a bucket with Object Lock refuses data without a checksum.
+const CHECKSUM_CODES: [&str; 3] = ["InvalidArgument", "InvalidRequest", "MissingContentMD5"];
 
 /// One thread moves the bytes of all requests.
 pub static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
@@ -26,9 +28,10 @@ pub static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
 });
 
 struct Bucket {
-    patient: AmazonS3,
-    impatient: AmazonS3,
-    has_answered: AtomicBool,
+    plain: AmazonS3,
+    settings: AmazonS3Builder,
+    /// Replaces `plain` when the bucket has asked for checksums. Other stores refuse them.
+    with_checksums: OnceLock<AmazonS3>,
     endpoint: String,
 }
 
@@ -37,16 +40,6 @@ struct Bucket {
 pub struct Object {
     bucket: Arc<Bucket>,
     pub key: Path,
-}
-
-fn client(settings: AmazonS3Builder, wait_s: u32) -> Result<AmazonS3, Error> {
-    let retry = RetryConfig {
-        backoff: BackoffConfig { max_backoff: BACKOFF_MAX, ..BackoffConfig::default() },
-        max_retries: usize::MAX,
-        retry_timeout: Duration::from_secs(wait_s.into()),
-    };
-    let built = settings.with_retry(retry).build();
-    built.map_err(|error| Error::Usage(format!("the settings for S3 cannot be used: {}", cause(&error))))
 }
 
 impl Object {
@@ -62,14 +55,12 @@ impl Object {
                     .into(),
             ));
         };
-        let settings = settings::from_environment(storage)?.with_bucket_name(name);
+        let settings = settings::from_environment(storage, wait_s)?.with_bucket_name(name);
         let endpoint = settings::endpoint(&settings).unwrap_or_else(|| "Amazon S3".into());
-        let impatient = client(settings.clone(), wait_s.min(FIRST_WAIT_S))?;
-        let patient = client(settings.with_credentials(impatient.credentials().clone()), wait_s)?;
-        Ok(Object {
-            bucket: Arc::new(Bucket { patient, impatient, has_answered: false.into(), endpoint }),
-            key,
-        })
+        let unusable =
+            |error| Error::Usage(format!("the settings for S3 cannot be used: {}", cause(&error).1));
+        let (plain, with_checksums) = (settings.clone().build().map_err(unusable)?, OnceLock::new());
+        Ok(Object { bucket: Arc::new(Bucket { plain, settings, with_checksums, endpoint }), key })
     }
 
     pub fn join(&self, name: &str) -> Object {
@@ -82,24 +73,38 @@ impl Object {
     }
 
     pub fn store(&self) -> &AmazonS3 {
-        let bucket = &self.bucket;
-        if bucket.has_answered.load(Ordering::Relaxed) { &bucket.patient } else { &bucket.impatient }
+        self.bucket.with_checksums.get().unwrap_or(&self.bucket.plain)
+    }
+
+    /// Turns checksums on if their lack can be the reason for a failed write. Returns whether another attempt makes sense.
+    pub fn adapt_to(&self, error: &io::Error) -> bool {
+        let settings = self.bucket.settings.clone().with_checksum_algorithm(Checksum::SHA256);
+        error.kind() == ErrorKind::InvalidInput
+            && settings.build().is_ok_and(|store| self.bucket.with_checksums.set(store).is_ok())
     }
 
     pub fn wait<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-        let reply = RUNTIME.block_on(request).map_err(|error| match error {
-            object_store::Error::Precondition { .. } => io::Error::other("it has been replaced meanwhile"),
-            object_store::Error::NotFound { .. } => {
-                io::Error::new(io::ErrorKind::NotFound, self.describe(&error))
+        let mut request = std::pin::pin!(request);
+        loop {
+            let signal = patience::check_signal();
+            match RUNTIME.block_on(async { tokio::time::timeout(GRACE, &mut request).await }) {
+                Ok(reply) => return reply.map_err(|error| self.describe(&error)),
+                Err(_) => signal.map_err(io::Error::other)?,
             }
-            _ => io::Error::other(self.describe(&error)),
-        })?;
-        self.bucket.has_answered.store(true, Ordering::Relaxed);
-        Ok(reply)
+        }
     }
 
-    fn describe(&self, error: &object_store::Error) -> String {
-        format!("{} ({})", cause(error), self.bucket.endpoint)
+    fn describe(&self, error: &object_store::Error) -> io::Error {
+        let (code, text) = cause(error);
+        let kind = match error {
+            object_store::Error::Precondition { .. } => {
+                return io::Error::other("it has been replaced meanwhile");
+            }
+            object_store::Error::NotFound { .. } => ErrorKind::NotFound,
+            _ if CHECKSUM_CODES.contains(&&*code) => ErrorKind::InvalidInput,
+            _ => ErrorKind::Other,
+        };
+        io::Error::new(kind, format!("{text} ({})", self.bucket.endpoint))
     }
 
     pub fn head(&self) -> io::Result<ObjectMeta> {
@@ -119,16 +124,21 @@ impl Object {
     /// Fails if the object exists with another content.
     pub fn put_new(&self, content: &[u8]) -> io::Result<()> {
         let store = self.store();
-        let create =
-            self.bucket.impatient.put_opts(&self.key, content.to_vec().into(), PutMode::Create.into());
-        if self.wait(create).is_ok() {
+        if self.wait(store.put_opts(&self.key, content.to_vec().into(), PutMode::Create.into())).is_ok() {
             return Ok(());
         }
         // The reply may have been lost, and not every store has conditional writes.
         match if_found(self.wait(async { store.get(&self.key).await?.bytes().await }))? {
             Some(found) if found == content => Ok(()),
             Some(_) => Err(io::Error::other("another backup has been written there meanwhile")),
-            None => self.wait(store.put(&self.key, content.to_vec().into())).map(drop),
+            None => self.put(content),
+        }
+    }
+
+    pub fn put(&self, content: &[u8]) -> io::Result<()> {
+        match self.wait(self.store().put(&self.key, content.to_vec().into())) {
+            Err(error) if self.adapt_to(&error) => self.put(content),
+            result => result.map(drop),
         }
     }
 
@@ -137,15 +147,16 @@ impl Object {
     }
 }
 
-/// Returns the innermost cause. Of a reply, it keeps only the code and the message, because the rest can quote a session token.
-fn cause(mut error: &dyn std::error::Error) -> String {
+/// Returns the code and the text of the innermost cause. The rest of a reply is left out, because it can quote a session token.
+fn cause(mut error: &dyn std::error::Error) -> (String, String) {
     while let Some(source) = error.source() {
         error = source;
     }
     let text = error.to_string();
-    let element = |tag| Some(text.split_once(tag)?.1.split_once('<')?.0);
-    printable(match element("<Code>").zip(element("<Message>")) {
+    let code = element(&text, "<Code>");
+    let shown = match code.zip(element(&text, "<Message>")) {
         Some((code, message)) => format!("{code}: {message}"),
         None => text.split('<').next().unwrap_or_default().trim_end_matches([':', ' ', '\n']).to_owned(),
-    })
+    };
+    (code.unwrap_or_default().to_owned(), printable(shown))
 }

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod reader;
+mod retry;
 mod settings;
 mod upload;
 
@@ -80,6 +81,11 @@ impl Location {
         Error::file(action, &self.path, error)
     }
 
+    /// Returns whether a write that has failed with this error can succeed from now on.
+    pub fn adapt_to(&self, error: &Error) -> bool {
+        matches!((&self.object, error), (Some(object), Error::File { source, .. }) if object.adapt_to(source))
+    }
+
     /// In a bucket, all that is no file is a directory.
     pub fn is_directory(&self) -> io::Result<bool> {
         let Some(object) = &self.object else { return Ok(self.path.is_dir()) };
@@ -136,15 +142,15 @@ impl Location {
         Ok(NewFile::Local(file, self.path.clone()))
     }
 
-    /// Writes a small new file, which appears whole or not at all.
-    pub fn write(&self, content: &[u8]) -> io::Result<()> {
+    /// Writes a small new file, which appears whole, and only after `step` has succeeded.
+    pub fn write_after(&self, step: impl FnOnce() -> io::Result<()>, content: &[u8]) -> io::Result<()> {
         if let Some(object) = &self.object {
-            return object.put_new(content);
+            return step().and_then(|()| object.put_new(content));
         }
         let mut file = self.create(0)?;
         file.write(content)?;
         file.finish()?;
-        file.publish()
+        step().and_then(|()| file.publish())
     }
 
     /// Succeeds also if the file is missing.

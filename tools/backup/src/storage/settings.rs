@@ -3,19 +3,26 @@
 //! **Invariant:** without `--instance-credentials`, the settings have keys or a web identity. With neither, `object_store`
 //! would ask a metadata service.
 
+use super::retry::Repeating;
 use crate::args::Storage;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
-use object_store::{Certificate, ClientConfigKey, ClientOptions};
+use object_store::client::ReqwestConnector;
+use object_store::{Certificate, ClientConfigKey, ClientOptions, RetryConfig};
 use reqwest::Url;
 use std::io;
 use std::time::Duration;
 use survey::Error;
 
-/// A request that hangs is repeated within the default of `--wait`, and before a node gives up its snapshot.
+/// A request that hangs is repeated before a node gives up its snapshot.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
-pub fn from_environment(storage: Storage) -> Result<AmazonS3Builder, Error> {
-    let mut settings = AmazonS3Builder::new().with_client_options(client_options()?);
+pub fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
+    let mut settings = AmazonS3Builder::new()
+        .with_client_options(client_options()?)
+        .with_http_connector(Repeating { inner: ReqwestConnector::default(), wait_s })
+        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+        // Not every store has DeleteObjects.
+        .with_disable_bulk_delete(true);
     for (name, value) in std::env::vars_os() {
         let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
         // A secret that was made from a file often ends with a line feed.

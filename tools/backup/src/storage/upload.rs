@@ -49,13 +49,14 @@ impl Upload {
     pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         self.bytes += bytes.len() as u64;
         while !bytes.is_empty() {
-            let (part, _) = self.unsent.get_or_insert_with(|| {
-                let share = RUNTIME.block_on(BUDGET.acquire_many(self.part_bytes.min(BUDGET_BYTES) as u32));
-                (
-                    PutPayloadMut::new().with_block_size(BLOCK_BYTES),
-                    share.expect("the budget is never closed"),
-                )
-            });
+            let (part, _) = match &mut self.unsent {
+                Some(unsent) => unsent,
+                none => {
+                    let share = BUDGET.acquire_many(self.part_bytes.min(BUDGET_BYTES) as u32);
+                    let share = self.object.wait(async { Ok(share.await.expect("it is never closed")) })?;
+                    none.insert((PutPayloadMut::new().with_block_size(BLOCK_BYTES), share))
+                }
+            };
             while let Some(result) = self.requests.try_join_next() {
                 self.object.wait(async { result? })?;
             }
@@ -91,12 +92,11 @@ impl Upload {
 
     /// Requires: no other upload has this key.
     pub fn publish(mut self) -> io::Result<()> {
-        match self.object.wait(self.parts.complete()) {
-            // After a lost reply, the repeated request finds no upload.
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => self.is_published = true,
-        }
-        match self.object.head()?.size {
+        // After a lost reply, the store refuses the repeated request. So the object itself is the proof.
+        let completed = self.object.wait(self.parts.complete());
+        let stored = self.object.head().map_err(|error| completed.err().unwrap_or(error))?;
+        self.is_published = true;
+        match stored.size {
             size if size == self.bytes => Ok(()),
             size => Err(io::Error::other(format!("the store has kept {size} of {} bytes", self.bytes))),
         }

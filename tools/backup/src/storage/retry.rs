@@ -1,0 +1,80 @@
+//! The one policy that repeats requests. It lies below `object_store`, so it sees each request, and each reply to its end.
+//!
+//! **Invariant:** the callers send only requests that the store may carry out twice.
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Limited};
+use object_store::ClientOptions;
+use object_store::client::{HttpClient, HttpConnector, HttpService, ReqwestConnector};
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use survey::clock::{POLL_MS, Stopwatch};
+
+/// The time for repetitions until a store has sent any reply. Most likely, its address is wrong.
+const FIRST_WAIT_S: u32 = 5;
+const PAUSE_MS_MAX: u64 = 2000;
+/// More than a block of a file or a page of a listing has.
+const REPLY_BYTES_MAX: usize = 16 << 20;
+/// The codes of passing faults that can come with the status 200, 400 or 409.
+#[rustfmt::skip]
+const TEMPORARY_CODES: [&str; 9] = [
+    "BadDigest", "ConditionalRequestConflict", "IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout",
+    "ServiceUnavailable", "SlowDown", "XAmzContentSHA256Mismatch",
+];
+
+/// All locations of a command have the same endpoint.
+static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
+
+/// Repeats a request for `wait_s` seconds after its first failure.
+#[derive(Debug)]
+pub struct Repeating<T> {
+    pub inner: T,
+    pub wait_s: u32,
+}
+
+impl HttpConnector for Repeating<ReqwestConnector> {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(Repeating { inner: self.inner.connect(options)?, wait_s: self.wait_s }))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Repeating<HttpClient> {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut failing = None;
+        loop {
+            let reply = attempt(&self.inner, request.clone()).await;
+            let has_failed = reply.as_ref().map_or(true, |(reply, body)| is_temporary(reply, body));
+            let waited_ms = failing.get_or_insert_with(Stopwatch::start).elapsed_ms();
+            let limit_s = if HAS_ANSWERED.load(Ordering::Relaxed) { self.wait_s } else { FIRST_WAIT_S };
+            if !has_failed || waited_ms / 1000 >= limit_s.min(self.wait_s).into() {
+                return reply.map(|(reply, _)| reply);
+            }
+            tokio::time::sleep(Duration::from_millis(waited_ms.clamp(POLL_MS, PAUSE_MS_MAX))).await;
+        }
+    }
+}
+
+async fn attempt(client: &HttpClient, request: HttpRequest) -> Result<(HttpResponse, Bytes), HttpError> {
+    let (head, body) = client.execute(request).await?.into_parts();
+    HAS_ANSWERED.store(true, Ordering::Relaxed);
+    let body = Limited::new(body, REPLY_BYTES_MAX).collect().await.map_err(std::io::Error::other);
+    let body = body.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?.to_bytes();
+    Ok((HttpResponse::from_parts(head, body.clone().into()), body))
+}
+
+fn is_temporary(reply: &HttpResponse, body: &[u8]) -> bool {
+    match reply.status().as_u16() {
+        408 | 429 | 500 | 502.. => true,
+        // A block of a file can contain any text.
+        _ if reply.headers().contains_key("content-range") => false,
+        _ => element(&String::from_utf8_lossy(body), "<Code>")
+            .is_some_and(|code| TEMPORARY_CODES.contains(&code)),
+    }
+}
+
+/// Returns the text after an opening tag.
+pub fn element<'x>(xml: &'x str, tag: &str) -> Option<&'x str> {
+    Some(xml.split_once(tag)?.1.split_once('<')?.0)
+}
