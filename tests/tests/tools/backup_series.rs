@@ -19,6 +19,13 @@ fn names_in(directory: &Path) -> String {
     names.join(" ")
 }
 
+/// Returns the series that `--list` shows for a backup.
+fn series_of(directory: &Path, name: &str) -> String {
+    let (_, table) = balas(&format!("backup --list {}", directory.display()));
+    let row = table.lines().find(|row| row.split_whitespace().next() == Some(name)).expect(&table);
+    row.split_whitespace().next_back().unwrap().to_owned()
+}
+
 /// Makes a backup that seems to be so many days old.
 fn save(server: &Server, directory: &str, days: i64) {
     assert_output(balas(&format!("backup {} {directory}", server.address())), 0, "Saved");
@@ -43,7 +50,11 @@ fn pruning_deletes_only_named_files_and_never_the_last_complete_backup() {
     std::os::unix::fs::symlink("e", folder.join("link")).unwrap();
     let run = |options: &str| balas(&format!("backup {} {options}", folder.display()));
     assert_output(run("--list"), 0, "has 5 backups");
-    assert_output(run("--verify --latest"), 0, &format!("The latest backup is {}.", folder.file("e")));
+    assert_output(
+        run(&format!("--verify --latest --series {}", series_of(&folder, "e"))),
+        0,
+        &format!("The latest backup is {}.", folder.file("e")),
+    );
     save(&server, &folder.file("future"), -9);
 
     for wrong in ["--prune", "--prune --keep 0", "--prune --keep-for 7", "--list --keep 1"] {
@@ -83,7 +94,7 @@ fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
     assert!(cluster.nodes.iter().all(|node| node.info_number("last_backup_time") > 0));
     assert_output(run(1, "--only-node"), 0, "Deleted 0 backups, and kept 2");
     let restore = format!("restore {} {} --latest", folder.display(), cluster.nodes[0].address());
-    assert_output(balas(&restore), 1, "lacks slots");
+    assert_output(balas(&restore), 1, "--latest can mean each of these");
 }
 
 #[test]
@@ -145,8 +156,9 @@ fn the_loopback_addresses_of_two_machines_are_two_deployments() {
     let path = folder.file("series/other/manifest.json");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace(r#""machine":""#, r#""machine":"other-"#)).unwrap();
-    for expected in ["Deleted 0 backups, and kept 2", "Deleted 1 backup, and kept 2"] {
+    for expected in ["Deleted 0 backups, and kept 1", "Deleted 1 backup, and kept 1"] {
         server.restart();
         assert_output(balas(&prune), 0, expected);
+        assert!(Path::new(&path).exists());
     }
 }

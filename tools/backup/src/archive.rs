@@ -1,8 +1,9 @@
 //! The files to verify or restore: those of a backup, or plain RDB files.
 
+use crate::lease::Lease;
 use crate::manifest::{self, Listed, Manifest};
 use crate::storage::{Location, OpenFile, Section, if_found};
-use client::printable;
+use client::{Address, printable};
 use common::progress::counted;
 use protocol::SLOT_COUNT;
 use records::{DatabaseMap, End, ReadError, Record, SlotSet};
@@ -14,6 +15,7 @@ use survey::{Error, table};
 pub struct Archive {
     pub manifest: Option<Manifest>,
     pub files: Vec<RdbFile>,
+    leases: Vec<Lease>,
 }
 
 /// The file stays open, so that the one that is restored is the one that was verified, even if a server replaces it.
@@ -21,6 +23,8 @@ pub struct RdbFile {
     pub path: PathBuf,
     pub bytes: u64,
     pub listed: Option<Listed>,
+    /// The directory of its manifest.
+    backup: Option<Location>,
     /// A manifest tells reliably which slots the file stands for.
     has_certain_slots: bool,
     is_of_cluster: bool,
@@ -34,6 +38,7 @@ impl Archive {
             [one] if one.is_directory().map_err(|error| one.error("read", error))? => Archive::of_backup(one),
             _ => Ok(Archive {
                 manifest: None,
+                leases: Vec::new(),
                 files: sources.iter().map(RdbFile::named).collect::<Result<_, _>>()?,
             }),
         }
@@ -41,16 +46,22 @@ impl Archive {
 
     pub fn of_backup(directory: &Location) -> Result<Archive, Error> {
         let manifest = Manifest::read(directory)?;
-        let files = manifest
-            .files
-            .iter()
-            .map(|listed| RdbFile::open(&directory.join(&listed.name))?.listed_in(&manifest, listed));
-        Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest) })
+        let files = manifest.files.iter().map(|listed| {
+            RdbFile::open(&directory.join(&listed.name))?.listed_in(directory, &manifest, listed)
+        });
+        Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest), leases: Vec::new() })
     }
 
     /// From now on, all readers get [mapped](Record::mapped) records.
     pub fn map(&mut self, map: Option<DatabaseMap>) {
         self.files.iter_mut().for_each(|file| file.map = map);
+    }
+
+    /// Protects the files from pruning, for as long as the archive exists.
+    pub fn lease_for(&mut self, target: &Address) {
+        let mut backups: Vec<Location> = self.files.iter().filter_map(|file| file.backup.clone()).collect();
+        backups.dedup_by(|one, other| one.path == other.path);
+        self.leases.extend(backups.into_iter().map(|backup| Lease::take(backup, target)));
     }
 
     pub fn bytes(&self) -> u64 {
@@ -103,7 +114,7 @@ impl RdbFile {
         };
         let Some(manifest) = text.and_then(|text| Manifest::parse(&text).ok()) else { return Ok(file) };
         match manifest.files.iter().find(|listed| listed.name == name && listed.bytes == file.bytes) {
-            Some(listed) => file.listed_in(&manifest, listed),
+            Some(listed) => file.listed_in(&directory, &manifest, listed),
             None => Ok(file),
         }
     }
@@ -115,6 +126,7 @@ impl RdbFile {
             path,
             bytes,
             listed: None,
+            backup: None,
             has_certain_slots: false,
             is_of_cluster: false,
             map: None,
@@ -122,7 +134,7 @@ impl RdbFile {
         })
     }
 
-    fn listed_in(self, manifest: &Manifest, listed: &Listed) -> Result<RdbFile, Error> {
+    fn listed_in(self, backup: &Location, manifest: &Manifest, listed: &Listed) -> Result<RdbFile, Error> {
         if listed.bytes != self.bytes {
             return Err(
                 self.fault(format!("it has {} bytes, and the manifest says {}", self.bytes, listed.bytes))
@@ -130,6 +142,7 @@ impl RdbFile {
         }
         Ok(RdbFile {
             listed: Some(listed.clone()),
+            backup: Some(backup.clone()),
             has_certain_slots: manifest.has_certain_slots(),
             is_of_cluster: manifest.is_of_cluster(),
             ..self

@@ -18,7 +18,7 @@ pub const WAIT_S: u32 = 60;
 #[derive(Args)]
 #[command(
     allow_missing_positional = true,
-    override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <--verify|--list|--prune> [OPTIONS] <DIRECTORY>"
+    override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <--verify|--list|--prune|--release> [OPTIONS] <DIRECTORY>"
 )]
 pub struct Backup {
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub struct Backup {
     /// Check the backup in DIRECTORY, without a server
     #[arg(long, group = "action", conflicts_with = "seed_address")]
     pub verify: bool,
-    /// With --verify: check the newest backup in the subdirectories
+    /// With --verify: check the backup that 'restore --latest' would load
     #[arg(long)]
     pub latest: bool,
     /// Show the complete backups in the subdirectories
@@ -43,6 +43,9 @@ pub struct Backup {
     /// Delete the backups in the subdirectories that neither --keep nor --keep-for keeps. The newest always stays
     #[arg(long, group = "action", conflicts_with = "seed_address")]
     pub prune: bool,
+    /// Accept all losses of data so far, so that the backups from before them can be pruned. Also with --dated or --prune
+    #[arg(long, conflicts_with_all = ["verify", "list", "dry_run"])]
+    pub release: bool,
     #[command(flatten)]
     pub retention: Retention,
     #[command(flatten)]
@@ -64,11 +67,17 @@ pub struct Backup {
 }
 
 impl Backup {
+    /// Whether the command makes a backup, and so needs a server.
+    pub fn saves(&self) -> bool {
+        self.dated || !(self.verify || self.list || self.prune || self.release)
+    }
+
     /// Refuses options that would have no effect. The `requires` of clap does not apply if another action is given.
     pub fn check(&self) -> Result<(), Error> {
         let has_retention = self.retention.is_given();
         let faults = [
             (self.latest && !self.verify, "--latest needs --verify"),
+            (self.release && !self.dated && self.place.is_given(), "--release with a server needs --dated"),
             (self.json && !self.list, "--json needs --list"),
             (self.consent.dry_run && !self.prune, "--dry-run needs --prune"),
             (self.prune && !has_retention, "--prune needs --keep or --keep-for"),
@@ -103,7 +112,7 @@ pub struct Restore {
     /// The directory of a backup, or RDB files, also as s3://BUCKET/PREFIX. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
     #[arg(required = true, value_name = "DIRECTORY|FILE")]
     pub sources: Vec<PathBuf>,
-    /// Restore the newest complete backup in the subdirectories of DIRECTORY
+    /// Restore the newest complete backup in the subdirectories of DIRECTORY, or the one from before a loss of data
     #[arg(long)]
     pub latest: bool,
     /// Restore only the database FROM of the files, into the database TO of the target
@@ -159,6 +168,9 @@ pub struct Access {
     /// The name of the master, if HOST:PORT is a Sentinel [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
+    /// The series that a new backup belongs to, or the one to use if a directory has several [default: found by addresses]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub series: Option<String>,
     /// How long to wait for a failover, a migration, or a node or an S3 store that does not answer
     #[arg(long, value_name = "SECONDS", default_value_t = WAIT_S)]
     pub wait: u32,

@@ -7,7 +7,7 @@
 //!    ╰────────────────────────── deployment: finds the shards ───────────────────────╯
 //! ```
 //!
-//! `storage` has the files, on a disk or in S3. `series` and `prune` work on a directory of backups.
+//! `storage` has the files, on a disk or in S3. `series` and `prune` work on a directory of backups, as `policy` decides.
 
 #![forbid(unsafe_code)]
 
@@ -17,9 +17,11 @@ mod patience;
 mod deployment;
 mod storage;
 mod manifest;
+mod lease;
 mod archive;
 mod save;
 mod contents;
+mod policy;
 mod series;
 mod prune;
 mod restore;
@@ -44,19 +46,29 @@ pub use series::open;
 pub fn run(args: &Backup) -> Result<(), Error> {
     args.check()?;
     let directory = args.access.location(&args.directory)?;
+    let name = args.access.series.as_deref();
     if args.verify {
-        return verify(&if args.latest { series::latest(&directory)? } else { directory });
+        return verify(&if args.latest { series::latest(&directory, name)? } else { directory });
     }
     if args.list {
-        return series::list(&directory, args.json);
+        return series::list(&directory, name, args.json);
     }
+    let own = directory.join(&series::name_at(patience::unix_ms()));
     if args.dated {
-        let own = directory.join(&series::name_at(patience::unix_ms()));
         save::run(args, &own).inspect_err(|_| own.remove_if_empty())?;
-    } else if !args.prune {
+    } else if args.saves() {
         save::run(args, &directory)?;
     }
-    if args.retention.is_given() { prune::run(&directory, args.retention, args.consent) } else { Ok(()) }
+    // The schedule of one deployment leaves the series of others alone.
+    let read = || -> Result<_, Error> {
+        let mut all = series::read(&directory, name)?;
+        all.retain(|series| !args.dated || series.0.iter().any(|entry| entry.location.path == own.path));
+        Ok(all)
+    };
+    if args.release {
+        prune::release(read()?)?;
+    }
+    if args.retention.is_given() { prune::run(&read()?, args.retention, args.consent) } else { Ok(()) }
 }
 
 impl Access {

@@ -17,7 +17,7 @@ pub const FORMAT: u64 = 1;
 /// More than a manifest with a file for each slot has.
 pub const BYTES_MAX: u64 = 16 << 20;
 
-#[derive(Serialize, Deserialize, Debug)]
+#[derive(Serialize, Deserialize, Debug, Default)]
 pub struct Manifest {
     pub format: u64,
     /// When the backup began, by the clock of the tool.
@@ -28,6 +28,8 @@ pub struct Manifest {
     pub machine: Option<String>,
     /// The value of `--master`.
     pub master: Option<String>,
+    /// The value of `--series`.
+    pub series: Option<String>,
     /// No write is included without those that were acknowledged before it began.
     pub one_moment: bool,
     /// Whether the files are of a cluster. Earlier releases do not say.
@@ -37,7 +39,7 @@ pub struct Manifest {
     pub files: Vec<Listed>,
 }
 
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub struct Listed {
     pub name: String,
     pub bytes: u64,

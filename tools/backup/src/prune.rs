@@ -1,25 +1,28 @@
-//! Deletes old backups.
-//!
-//! **Invariant:** a backup is deleted only if a newer, complete one of the same deployment has all of its slots.
+//! Deletes old backups, and releases those that are held.
 
 use crate::args::Retention;
-use crate::manifest::{self, Listed, Manifest};
-use crate::patience;
-use crate::series::{self, Entry};
-use crate::storage::Location;
+use crate::patience::{self, unix_ms};
+use crate::policy::{ACCEPTED, Entry, HELD, Series};
+use crate::storage::if_found;
+use crate::{lease, manifest, series};
 use client::printable;
 use common::approval::Consent;
-use common::print_line;
 use common::progress::counted;
+use common::{print_error, print_line};
 use survey::{Error, prompt};
 
-pub fn run(directory: &Location, retention: Retention, consent: Consent) -> Result<(), Error> {
-    let (entries, now_ms) = (series::read(directory)?, patience::unix_ms());
-    let (kept, old): (Vec<&Entry>, Vec<&Entry>) =
-        entries.iter().partition(|entry| is_kept(&entry.manifest, &entries, retention, now_ms));
-    for Entry { name, manifest, .. } in &old {
-        let (name, source) = (printable(name), printable(&manifest.source));
-        print_line!("Deletes {name}, a backup of {source} from {}.", manifest.created());
+pub fn run(all: &[Series], retention: Retention, consent: Consent) -> Result<(), Error> {
+    let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
+    for series in all {
+        for entry @ Entry { name, manifest, .. } in &series.0 {
+            if series.has_outlived(entry, retention, now_ms) {
+                let (name, source) = (printable(name), printable(&manifest.source));
+                print_line!("Deletes {name}, a backup of {source} from {}.", manifest.created());
+                old.push(entry);
+            } else if let Some(remark) = series::remark(entry) {
+                print_error!("Warning: {remark}");
+            }
+        }
     }
     if consent.dry_run {
         print_line!("This was a dry run: nothing has changed.");
@@ -28,42 +31,52 @@ pub fn run(directory: &Location, retention: Retention, consent: Consent) -> Resu
     if !old.is_empty() && !consent.yes && prompt::is_interactive() && !prompt::confirm("Continue?") {
         return Err(Error::Usage("no backup was deleted. Answer 'yes', or give --yes".into()));
     }
-    old.iter().copied().try_for_each(delete)?;
-    let kept = kept.iter().filter(|entry| entry.is_complete).count();
-    print_line!("Deleted {}, and kept {kept}.", counted(old.len() as u64, "backup", "backups"));
+    for entry in entries().filter(|entry| entry.is_held && !entry.files.contains_key(HELD)) {
+        entry.location.mark(HELD)?;
+    }
+    let (mut deleted, mut kept) = (0, entries().filter(|entry| entry.is_complete()).count());
+    for entry in old {
+        if delete(entry)? {
+            deleted += 1;
+            kept -= usize::from(entry.is_complete());
+        }
+    }
+    print_line!("Deleted {}, and kept {kept}.", counted(deleted, "backup", "backups"));
     Ok(())
 }
 
-fn is_kept(backup: &Manifest, all: &[Entry], retention: Retention, now_ms: i64) -> bool {
-    let age_ms = now_ms.saturating_sub(backup.created_unix_ms).max(0) as u128;
-    let count = retention.keep.unwrap_or(1) as usize;
-    // A backup from a clock that was ahead must not displace those that are made after it.
-    let usable = all.iter().filter(|entry| entry.is_complete && entry.manifest.created_unix_ms <= now_ms);
-    retention.keep_for.is_some_and(|limit| age_ms < limit.as_millis())
-        || usable.filter(|entry| supersedes(&entry.manifest, backup)).take(count).count() < count
-}
-
-fn supersedes(new: &Manifest, old: &Manifest) -> bool {
-    let may_be_same_machine =
-        new.machine.as_ref().zip(old.machine.as_ref()).is_none_or(|(new, old)| new == old);
-    let is_of_old_shard = |file: &Listed| {
-        old.files.iter().any(|old| {
-            may_be_same_machine && old.node == file.node || old.replication_id == file.replication_id
-        })
-    };
-    let has_same_source = may_be_same_machine && new.source == old.source && new.master == old.master;
-    new.created_unix_ms > old.created_unix_ms
-        && (has_same_source || new.files.iter().any(is_of_old_shard))
-        && (!new.is_during_restore() || old.is_during_restore())
-        && old.slots().without(&new.slots()).is_empty()
-}
-
-/// The manifest is the last, so that the next run finishes an interrupted one.
-fn delete(entry: &Entry) -> Result<(), Error> {
-    for name in entry.files.iter().map(String::as_str).chain([manifest::NAME]) {
-        let file = entry.location.join(name);
+/// Returns false if a restore has begun meanwhile. The manifest is the last, so that the next run finishes an interrupted one.
+fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error> {
+    patience::check_signal()?;
+    let listing = if_found(location.list()).map_err(|error| location.error("list", error))?;
+    let files = listing.unwrap_or_default().files;
+    if files.keys().any(|name| lease::end_ms(name) > Some(unix_ms())) {
+        print_line!("Keeps {}, because a restore from it has begun.", printable(name));
+        return Ok(false);
+    }
+    let names = files.keys().map(String::as_str);
+    let shards = names.clone().filter(|name| manifest.files.iter().any(|file| file.name == *name));
+    let marks = names.filter(|name| [HELD, ACCEPTED].contains(name) || lease::end_ms(name).is_some());
+    for file in shards.chain(marks).chain([manifest::NAME]).map(|name| location.join(name)) {
         file.remove().map_err(|error| file.error("delete", error))?;
     }
-    entry.location.remove_if_empty();
+    location.remove_if_empty();
+    Ok(true)
+}
+
+pub fn release(mut all: Vec<Series>) -> Result<(), Error> {
+    all.retain(|series| series.0.iter().any(|entry| entry.is_held));
+    if all.len() > 1 {
+        return Err(Error::Usage(format!("give --series with one of these names: {}", series::names(&all))));
+    }
+    let entries = all.first().map_or(&[][..], |series| &series.0);
+    if let Some(newest) = entries.iter().rfind(|entry| entry.counts(unix_ms())) {
+        newest.location.mark(ACCEPTED)?;
+    }
+    for entry in entries.iter().filter(|entry| entry.files.contains_key(HELD)) {
+        entry.location.join(HELD).remove().map_err(|error| entry.location.error("release", error))?;
+    }
+    let count = entries.iter().filter(|entry| entry.is_held).count();
+    print_line!("Released {}.", counted(count as u64, "backup", "backups"));
     Ok(())
 }

@@ -1,7 +1,9 @@
-//! The backups in the subdirectories of a directory: finds and lists them.
+//! The backups in the subdirectories of a directory: reads and lists them, and opens the latest.
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
+use crate::patience::unix_ms;
+use crate::policy::{self, Entry, Series};
 use crate::storage::{Listing, Location, UNFINISHED, if_found};
 use client::printable;
 use common::parallel::in_parallel;
@@ -14,25 +16,14 @@ use survey::table::{self, Align, Table};
 /// So many directories are read at once.
 const READERS: usize = 16;
 
-/// A directory with a manifest.
-pub struct Entry {
-    pub name: String,
-    pub location: Location,
-    pub manifest: Manifest,
-    /// The files of the manifest that exist.
-    pub files: Vec<String>,
-    /// All files exist, and have the right length.
-    pub is_complete: bool,
-}
-
 /// Returns the name for a new backup, such as `2026-12-30T03-00-00.000Z`.
 pub fn name_at(unix_ms: i64) -> String {
     let at = manifest::utc(unix_ms);
     format!("{}T{:02}-{:02}-{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), at.millisecond())
 }
 
-/// Returns the backups from the oldest to the newest. The directory itself can be one.
-pub fn read(directory: &Location) -> Result<Vec<Entry>, Error> {
+/// Returns all series, or the one with this name. The directory itself can be a backup.
+pub fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
     // A bucket has no empty directories, apart from its root.
@@ -43,11 +34,11 @@ pub fn read(directory: &Location) -> Result<Vec<Entry>, Error> {
     {
         return Err(failed(io::Error::other("the bucket has nothing with this prefix")));
     }
-    let mut entries = Vec::from_iter(Entry::read(".", directory, &listing).map_err(failed)?);
+    let mut entries = Vec::from_iter(read_entry(".", directory, &listing).map_err(failed)?);
     for names in listing.directories.chunks(READERS) {
         let found = in_parallel(names, |name| {
             let location = directory.join(name);
-            match if_found(location.list().and_then(|listing| Entry::read(name, &location, &listing))) {
+            match if_found(location.list().and_then(|listing| read_entry(name, &location, &listing))) {
                 // Such as lost+found.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                     note_unusable(&location, &error.to_string());
@@ -58,125 +49,137 @@ pub fn read(directory: &Location) -> Result<Vec<Entry>, Error> {
         })?;
         entries.extend(found.into_iter().flatten());
     }
-    entries.sort_by_key(|entry| entry.manifest.created_unix_ms);
-    Ok(entries)
+    let mut all = policy::group(entries, unix_ms());
+    if let Some(name) = name {
+        let others = names(&all);
+        all.retain(|series| series.name() == name);
+        if all.is_empty() {
+            return Err(Error::Usage(format!(
+                "{} has no series {name}. It has: {others}",
+                directory.path.display()
+            )));
+        }
+    }
+    Ok(all)
+}
+
+pub fn names(all: &[Series]) -> String {
+    printable(Vec::from_iter(all.iter().map(Series::name)).join(", "))
 }
 
 fn note_unusable(location: &Location, reason: &str) {
     print_error!("{}", printable(format!("{} is no usable backup: {reason}.", location.path.display())));
 }
 
-impl Entry {
-    fn read(name: &str, location: &Location, listing: &Listing) -> io::Result<Option<Entry>> {
-        let lengths = &listing.files;
-        if !lengths.contains_key(manifest::NAME) {
-            if lengths.keys().any(|name| manifest::is_of_shard(name.trim_end_matches(UNFINISHED))) {
-                note_unusable(location, "it is still being written, or was interrupted");
-            }
-            return Ok(None);
+fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) -> io::Result<Option<Entry>> {
+    if !files.contains_key(manifest::NAME) {
+        if files.keys().any(|name| manifest::is_of_shard(name.trim_end_matches(UNFINISHED))) {
+            note_unusable(location, "it is still being written, or was interrupted");
         }
-        let manifest = match Manifest::parse(&manifest::text_in(location)?) {
-            Ok(manifest) => manifest,
-            Err(error) => {
-                note_unusable(location, &format!("its manifest cannot be read ({error})"));
-                return Ok(None);
-            }
-        };
-        let damaged = manifest.files.iter().find(|file| lengths.get(&file.name) != Some(&file.bytes));
-        if let Some(file) = damaged {
-            note_unusable(location, &format!("{} is missing, or has the wrong length", file.name));
-        }
-        let names = manifest.files.iter().map(|file| file.name.clone());
-        Ok(Some(Entry {
-            name: name.to_owned(),
-            location: location.clone(),
-            files: names.filter(|name| lengths.contains_key(name)).collect(),
-            is_complete: damaged.is_none(),
-            manifest,
-        }))
+        return Ok(None);
     }
-
-    fn to_json(&self) -> serde_json::Value {
-        let manifest = &self.manifest;
-        serde_json::json!({
-            "name": self.name,
-            "location": self.location.path.to_string_lossy(),
-            "keys": manifest.keys(),
-            "bytes": manifest.bytes(),
-            "manifest": manifest,
-        })
+    let note = |error| note_unusable(location, &format!("its manifest cannot be read ({error})"));
+    let Ok(manifest) = Manifest::parse(&manifest::text_in(location)?).map_err(note) else { return Ok(None) };
+    let (name, files) = (name.to_owned(), files.clone());
+    let entry = Entry { name, location: location.clone(), manifest, files, is_held: false };
+    if !entry.is_complete() {
+        note_unusable(location, "a file is missing, or has the wrong length");
     }
+    Ok(Some(entry))
 }
 
-fn complete(directory: &Location) -> Result<Vec<Entry>, Error> {
-    Ok(read(directory)?.into_iter().filter(|entry| entry.is_complete).collect())
-}
-
-/// Returns the newest complete backup, and names it on stderr. That of one shard does not stand for its cluster.
-pub fn latest(directory: &Location) -> Result<Location, Error> {
-    let mut entries = complete(directory)?;
-    let Some(entry) = entries.pop() else {
-        return Err(Error::Usage(format!("{} has no complete backup", directory.path.display())));
+/// Returns a sentence about a backup that is not like the others.
+pub fn remark(entry: &Entry) -> Option<String> {
+    let text = if entry.is_held {
+        "is the last backup from before a loss of data. It is kept until you run 'balas backup --release'"
+    } else if entry.manifest.is_during_restore() {
+        "was made during a restore, and can lack keys"
+    } else if entry.is_in_use(unix_ms()) {
+        "is the source of an unfinished restore"
+    } else {
+        return None;
     };
-    let name_of = |entry: &Entry| printable(entry.location.path.display().to_string());
-    let (newest, slots) = (name_of(&entry), entry.manifest.slots());
-    if entry.manifest.is_during_restore()
-        && let Some(other) = entries.iter().rfind(|other| !other.manifest.is_during_restore()).map(name_of)
-    {
-        return Err(Error::Usage(format!(
-            "the latest backup, {newest}, was made during a restore. The last one before that is {other}. Name a \
-             backup, without --latest"
-        )));
-    }
-    if let Some(other) = entries.iter().rfind(|other| !other.manifest.slots().without(&slots).is_empty()) {
-        let other = name_of(other);
-        return Err(Error::Usage(format!(
-            "the latest backup, {newest}, lacks slots that {other} has. Name a backup, without --latest"
-        )));
-    }
-    print_error!("The latest backup is {newest}.");
-    Ok(entry.location)
+    Some(format!("{} {text}.", printable(&entry.name)))
 }
 
-/// Opens the sources, or else the newest backup in the only one.
-pub fn open(sources: &[Location], takes_latest: bool) -> Result<Archive, Error> {
-    match sources {
-        _ if !takes_latest => Archive::open(sources),
-        [directory] => Archive::of_backup(&latest(directory)?),
-        _ => Err(Error::Usage("--latest needs one directory".into())),
-    }
-}
-
-pub fn list(directory: &Location, is_json: bool) -> Result<(), Error> {
+/// Returns a table with the remarks below it.
+fn describe(entries: &[(&Series, &Entry)]) -> String {
     use Align::{Left, Right};
-    let entries = complete(directory)?;
-    if is_json {
-        print_line!("{:#}", entries.iter().map(Entry::to_json).collect::<serde_json::Value>());
-        return Ok(());
-    }
-    let mut rows = Table::new(&[
-        ("name", Left),
-        ("created", Left),
-        ("source", Left),
-        ("slots", Right),
-        ("keys", Right),
-        ("size", Right),
-    ]);
-    for Entry { name, manifest, .. } in &entries {
+    let titles = ["name", "created", "source", "slots", "keys", "size", "series"];
+    let columns = titles.into_iter().zip([Left, Left, Left, Right, Right, Right, Left]);
+    let mut rows = Table::new(&Vec::from_iter(columns));
+    for (series, Entry { name, manifest, .. }) in entries {
+        let keys = manifest.keys().map_or("?".to_owned(), |keys| keys.to_string());
+        let (slots, size) = (manifest.slot_count.to_string(), table::bytes(manifest.bytes()));
         rows.row([
             name.clone(),
             manifest.created(),
             manifest.source.clone(),
-            manifest.slot_count.to_string(),
-            manifest.keys().map_or("?".to_owned(), |keys| keys.to_string()),
-            table::bytes(manifest.bytes()),
+            slots,
+            keys,
+            size,
+            series.name(),
         ]);
     }
-    if !entries.is_empty() {
-        print_line!("{}", rows.to_string().trim_end());
+    let remarks = entries.iter().filter_map(|(_, entry)| remark(entry));
+    remarks.fold(rows.to_string().trim_end().to_owned(), |text, remark| text + "\n" + &remark)
+}
+
+/// Returns some backups of each series, from the oldest to the newest.
+fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, &Entry)> {
+    let mut entries = Vec::from_iter(all.iter().flat_map(|series| std::iter::repeat(series).zip(of(series))));
+    entries.sort_by_key(|(_, entry)| entry.manifest.created_unix_ms);
+    entries
+}
+
+/// Returns the only candidate for `--latest`, and names it on stderr.
+pub fn latest(directory: &Location, name: Option<&str>) -> Result<Location, Error> {
+    let (all, path) = (read(directory, name)?, directory.path.display());
+    match &select(&all, Series::candidates)[..] {
+        [] => Err(Error::Usage(format!("{path} has no complete backup"))),
+        [(_, entry)] => {
+            let which = if entry.is_held { "latest good" } else { "latest" };
+            print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
+            remark(entry).inspect(|remark| print_error!("{remark}"));
+            Ok(entry.location.clone())
+        }
+        several => Err(Error::Usage(format!(
+            "--latest can mean each of these backups:\n{}\nGive {path}/NAME without --latest{}",
+            describe(several),
+            if all.len() > 1 { ", or choose with --series" } else { "" }
+        ))),
     }
-    for entry in entries.iter().filter(|entry| entry.manifest.is_during_restore()) {
-        print_line!("{} was made during a restore, and can lack keys.", printable(&entry.name));
+}
+
+/// Opens the sources, or else the latest backup in the only one.
+pub fn open(sources: &[Location], takes_latest: bool) -> Result<Archive, Error> {
+    match sources {
+        _ if !takes_latest => Archive::open(sources),
+        [directory] => Archive::of_backup(&latest(directory, None)?),
+        _ => Err(Error::Usage("--latest needs one directory".into())),
+    }
+}
+
+pub fn list(directory: &Location, name: Option<&str>, is_json: bool) -> Result<(), Error> {
+    let all = read(directory, name)?;
+    let entries = select(&all, |series| series.0.iter().filter(|entry| entry.is_complete()).collect());
+    let to_json = |(series, entry): &(&Series, &Entry)| {
+        serde_json::json!({
+            "name": entry.name,
+            "location": entry.location.path.to_string_lossy(),
+            "series": series.name(),
+            "held": entry.is_held,
+            "keys": entry.manifest.keys(),
+            "bytes": entry.manifest.bytes(),
+            "manifest": entry.manifest,
+        })
+    };
+    if is_json {
+        print_line!("{:#}", entries.iter().map(to_json).collect::<serde_json::Value>());
+        return Ok(());
+    }
+    if !entries.is_empty() {
+        print_line!("{}", describe(&entries));
     }
     print_line!("{} has {}.", directory.path.display(), counted(entries.len() as u64, "backup", "backups"));
     Ok(())

@@ -103,6 +103,7 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         source: seed.to_string(),
         machine: manifest::machine_of(seed),
         master: args.access.master.clone(),
+        series: args.access.series.clone(),
         one_moment: saved.paused_ms.is_some() || listed.len() == 1,
         cluster: Some(saver.is_cluster),
         slot_count: listed.iter().map(slot_count).sum(),

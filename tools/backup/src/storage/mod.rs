@@ -22,7 +22,7 @@ use upload::Upload;
 pub const UNFINISHED: &str = ".partial";
 
 /// A file or a directory, which need not exist.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Location {
     /// The path or the URL.
     pub path: PathBuf,
@@ -151,6 +151,16 @@ impl Location {
         file.write(content)?;
         file.finish()?;
         step().and_then(|()| file.publish())
+    }
+
+    /// Creates an empty file in this directory, unless it exists.
+    pub fn mark(&self, name: &str) -> Result<(), Error> {
+        let file = self.join(name);
+        match file.object.as_ref().map_or_else(|| File::create_new(&file.path).map(drop), |new| new.put(&[]))
+        {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            result => result.and_then(|()| self.sync()).map_err(|error| file.error("create", error)),
+        }
     }
 
     /// Succeeds also if the file is missing.

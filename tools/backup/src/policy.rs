@@ -1,0 +1,307 @@
+//! Decides without IO which backups form a series, which of them stay, and which one `--latest` means.
+//!
+//! **Invariant:** a backup is deleted only if a newer, complete one of its series has all of its slots.
+
+use crate::args::Retention;
+use crate::lease;
+use crate::manifest::{Listed, Manifest};
+use crate::storage::Location;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Marks a backup from before a collapse, so that it stays held when the backups that show the collapse are gone.
+pub const HELD: &str = "held";
+/// Marks the backup up to which a person has accepted all collapses.
+pub const ACCEPTED: &str = "accepted";
+const HELD_MAX: usize = 3;
+/// A backup is compared with so many earlier ones, which limits the time for a long series.
+const COMPARED_MAX: usize = 100;
+/// A smaller loss is no collapse, unless no key is left at all.
+const LOST_KEYS_MIN: u128 = 10;
+const LOST_BYTES_MIN: u128 = 64 << 10;
+
+/// A directory with a manifest.
+#[derive(Default)]
+pub struct Entry {
+    pub name: String,
+    pub location: Location,
+    pub manifest: Manifest,
+    /// The length of each file in the directory.
+    pub files: BTreeMap<String, u64>,
+    /// It is the last backup from before a collapse. [`group`] sets this.
+    pub is_held: bool,
+}
+
+impl Entry {
+    /// Whether all files exist, and have the right length.
+    pub fn is_complete(&self) -> bool {
+        self.manifest.files.iter().all(|file| self.files.get(&file.name) == Some(&file.bytes))
+    }
+
+    pub fn is_in_use(&self, now_ms: i64) -> bool {
+        self.files.keys().any(|name| lease::end_ms(name) > Some(now_ms))
+    }
+
+    fn time(&self) -> i64 {
+        self.manifest.created_unix_ms
+    }
+
+    /// A backup from a clock that was ahead must not displace those that are made after it.
+    pub fn counts(&self, now_ms: i64) -> bool {
+        self.is_complete() && self.time() <= now_ms
+    }
+
+    /// Whether this backup can stand in for an older one of its series.
+    fn covers(&self, old: &Entry) -> bool {
+        let (new, old) = (&self.manifest, &old.manifest);
+        // A series without a name forks if a replica becomes a deployment of its own.
+        (new.series.is_some() || may_be_related(old, new))
+            && (!new.is_during_restore() || old.is_during_restore())
+            && (new.slot_count == protocol::SLOT_COUNT || old.slots().without(&new.slots()).is_empty())
+    }
+
+    /// Whether all shards together have lost half of their data since `old`.
+    fn has_lost_most_of(&self, old: &Entry) -> bool {
+        let (new, old) = (&self.manifest, &old.manifest);
+        new.keys() == Some(0) && old.keys() != Some(0) || is_halved(size(&old.files), size(&new.files))
+    }
+
+    /// Compares each shard with all that have any of its slots, so a migration is no collapse.
+    fn has_collapsed_since(&self, old: &Entry) -> bool {
+        let has_lost = |shard: &Listed| {
+            let overlaps =
+                |new: &[u16; 2]| shard.slots.iter().any(|old| old[0] <= new[1] && new[0] <= old[1]);
+            let heirs = self.manifest.files.iter().filter(|file| file.slots.iter().any(overlaps));
+            is_halved(size([shard]), size(heirs))
+        };
+        self.has_lost_most_of(old) || old.manifest.files.iter().any(has_lost)
+    }
+}
+
+/// The keys, if they are known, and the bytes.
+type Size = (Option<u128>, u128);
+
+fn size<'f>(files: impl IntoIterator<Item = &'f Listed>) -> Size {
+    files.into_iter().fold((Some(0), 0), |(keys, bytes), file| {
+        (keys.zip(file.keys).map(|(sum, keys)| sum + u128::from(keys)), bytes + u128::from(file.bytes))
+    })
+}
+
+fn is_halved((old_keys, old_bytes): Size, (keys, bytes): Size) -> bool {
+    old_keys.zip(keys).is_some_and(|(old, new)| old >= new + new.max(LOST_KEYS_MIN))
+        || old_bytes >= bytes + bytes.max(LOST_BYTES_MIN)
+}
+
+/// Whether two backups have a replication ID in common or, if they are `of_one_machine`, an address.
+fn are_related(a: &Manifest, b: &Manifest, of_one_machine: bool) -> bool {
+    let is_same =
+        |a: &Listed, b: &Listed| a.replication_id == b.replication_id || of_one_machine && a.node == b.node;
+    of_one_machine && a.source == b.source && a.master == b.master
+        || a.files.iter().any(|a| b.files.iter().any(|b| is_same(a, b)))
+}
+
+fn may_be_related(a: &Manifest, b: &Manifest) -> bool {
+    are_related(a, b, a.machine.is_none() || b.machine.is_none() || a.machine == b.machine)
+}
+
+/// The backups of one deployment, from the oldest to the newest. There is at least one.
+pub struct Series(pub Vec<Entry>);
+
+/// Divides the backups of a directory into series, and finds those that are held.
+pub fn group(entries: Vec<Entry>, now_ms: i64) -> Vec<Series> {
+    let mut groups: Vec<Series> = Vec::new();
+    for entry in entries {
+        let new = &entry.manifest;
+        let is_same = |Entry { manifest: old, .. }: &Entry| {
+            old.series == new.series
+                && (new.series.is_some() || are_related(old, new, old.machine == new.machine))
+        };
+        let mut joined = groups.extract_if(.., |group| group.0.iter().any(is_same)).reduce(Series::join);
+        joined.get_or_insert(Series(Vec::new())).0.push(entry);
+        groups.extend(joined);
+    }
+    groups.iter_mut().for_each(|group| group.0.sort_by_key(Entry::time));
+    groups.sort_by_key(|group| Reverse(group.newest().time()));
+    let mut all: Vec<Series> = Vec::new();
+    for group in groups {
+        match &mut all.iter_mut().filter(|later| later.continues(&group)).collect::<Vec<_>>()[..] {
+            [heir] => drop(heir.0.splice(..0, group.0)),
+            _ => all.push(group),
+        }
+    }
+    all.iter_mut().for_each(|series| series.hold(now_ms));
+    all
+}
+
+impl Series {
+    fn join(mut self, other: Series) -> Series {
+        self.0.extend(other.0);
+        self
+    }
+
+    fn newest(&self) -> &Entry {
+        self.0.last().expect("a series has a backup")
+    }
+
+    /// Returns the value of `--series` that chooses it.
+    pub fn name(&self) -> String {
+        let Manifest { series, machine, source, master, .. } = &self.newest().manifest;
+        let parts = [machine.as_deref(), Some(source.as_str()), master.as_deref()];
+        series.clone().unwrap_or_else(|| Vec::from_iter(parts.into_iter().flatten()).join("/"))
+    }
+
+    /// Whether this series can be the sequel of one whose manifests lack the name or the machine, as before an upgrade.
+    fn continues(&self, earlier: &Series) -> bool {
+        let old = &earlier.newest().manifest;
+        let follows = |new: &Entry| may_be_related(old, &new.manifest);
+        old.series.is_none() && old.created_unix_ms < self.0[0].time() && self.0.iter().any(follows)
+    }
+
+    fn hold(&mut self, now_ms: i64) {
+        let all = &self.0;
+        let first = all.iter().rposition(|entry| entry.files.contains_key(ACCEPTED)).unwrap_or(0);
+        let sound =
+            (first..all.len()).filter(|&at| all[at].counts(now_ms) && !all[at].manifest.is_during_restore());
+        // `recent` has the backups since the last collapse. All are compared, because a loss can be gradual.
+        let (mut held, mut recent) = (BTreeSet::new(), Vec::<usize>::new());
+        for at in sound {
+            let is_lost = |old: &usize| all[at].has_collapsed_since(&all[*old]) && all[at].covers(&all[*old]);
+            while let Some(last) = recent.iter().rev().take(COMPARED_MAX).copied().find(is_lost) {
+                held.insert(last);
+                recent.retain(|&old| !all[last].covers(&all[old]));
+            }
+            held.extend(all[at].files.contains_key(HELD).then_some(at));
+            recent.push(at);
+        }
+        // The first and the last stay, so that neither later collapses nor forgotten ones displace the one that matters.
+        let (ends, mut held) = ([held.first().copied(), held.last().copied()], Vec::from_iter(held));
+        held.sort_by_key(|&at| Reverse((ends.contains(&Some(at)), size(&all[at].manifest.files), at)));
+        held.into_iter().take(HELD_MAX).for_each(|at| self.0[at].is_held = true);
+    }
+
+    /// Whether pruning deletes a backup.
+    pub fn has_outlived(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
+        let age_ms = now_ms.saturating_sub(old.time()).max(0) as u128;
+        let newer = self.0.iter().rev().take_while(|new| new.time() > old.time());
+        let mut heirs = newer.filter(|new| new.counts(now_ms) && new.covers(old));
+        !old.is_held
+            && !old.is_in_use(now_ms)
+            && retention.keep_for.is_none_or(|limit| age_ms >= limit.as_millis())
+            && heirs.nth(retention.keep.unwrap_or(1) as usize - 1).is_some()
+    }
+
+    /// Returns the backups that `--latest` can mean. With more than one, a person must choose.
+    pub fn candidates(&self) -> Vec<&Entry> {
+        let complete = || self.0.iter().filter(|entry| entry.is_complete());
+        // A held backup hides the later ones for as long as all of them lack most of its data.
+        let hides = |held: &&Entry| {
+            let mut later = complete().filter(|new| new.time() > held.time() && new.covers(held));
+            held.is_held && later.all(|new| new.has_lost_most_of(held))
+        };
+        let Some(best) = complete().find(hides).or_else(|| complete().next_back()) else { return Vec::new() };
+        let wider = complete().rfind(|other| !best.covers(other)).unwrap_or(best);
+        let is_earlier_hold = |entry: &Entry| entry.is_held && entry.time() < best.time();
+        complete()
+            .filter(|entry| is_earlier_hold(entry) || [&best.name, &wider.name].contains(&&entry.name))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    /// `shards` has the keys of each shard, such as `9+0`. `_` is a shard that is left out, and `!` releases.
+    fn entry(time: usize, shards: &str) -> Entry {
+        let mut entry = Entry { name: time.to_string(), ..Entry::default() };
+        let width = 16384 / shards.split('+').count() as u16;
+        for (keys, at) in shards.trim_end_matches('!').split('+').zip(0..).filter(|(keys, _)| *keys != "_") {
+            let (slots, id) = (vec![[at * width, (at + 1) * width - 1]], time.to_string());
+            let bytes = keys.strip_suffix("MB").map_or(0, |size| size.parse::<u64>().unwrap() << 20);
+            let file = Listed { keys: keys.parse().ok(), slots, bytes, ..Listed::default() };
+            entry.manifest.files.push(Listed { node: id.clone(), replication_id: id, ..file });
+            entry.manifest.slot_count += usize::from(width);
+            entry.files.insert(String::new(), bytes);
+        }
+        entry.files.extend(shards.ends_with('!').then(|| (ACCEPTED.into(), 0)));
+        entry.manifest.created_unix_ms = time as i64;
+        entry
+    }
+
+    fn names<'e>(entries: impl IntoIterator<Item = &'e Entry>) -> String {
+        entries.into_iter().map(|entry| &*entry.name).collect()
+    }
+
+    #[test]
+    fn a_schedule_keeps_the_backup_from_before_a_collapse() {
+        let by_age = Retention { keep: None, keep_for: Some(Duration::from_millis(2)) };
+        for (case, history, kept, latest) in [
+            ("ordinary changes", "100 130 80 90 60", "34", "4"),
+            ("few keys", "5+1 2+0 1+0 1+0", "23", "3"),
+            ("an empty server", "1 1 0 0 0", "134", "1"),
+            ("a few new keys", "900 3 40 0 5 6", "0245", "0"),
+            ("one shard", "50+50+50+50 50+0+50+50 60+1+60+60 70+2+70+70", "023", "03"),
+            ("a migration", "80+80 40+40+40+40 160 80+80", "23", "3"),
+            ("a refill", "100 0 60 100 120", "034", "04"),
+            ("a gradual loss", "100 70 49 40 35", "034", "0"),
+            ("repeated collapses", "50 0 90 0 60 0 70 0 0 0", "02689", "026"),
+            ("a release", "100 0 0 0! 0", "34", "4"),
+            ("a collapse after a release", "100 40! 0 0 0", "134", "1"),
+            ("unknown keys", "9MB 1MB 1MB 1MB", "023", "0"),
+            ("a missing shard", "50+50 50+_ 50+_ 50+_", "023", "03"),
+            ("one shard before a collapse", "50+50 50+_ 0+0 0+0 0+0", "0134", "0"),
+        ] {
+            for retention in [Retention { keep: Some(2), keep_for: None }, by_age] {
+                let mut series = Series(Vec::new());
+                for (time, shards) in history.split(' ').enumerate() {
+                    for held in series.0.iter_mut().filter(|entry| entry.is_held) {
+                        held.files.insert(HELD.into(), 0);
+                        held.is_held = false;
+                    }
+                    series.0.push(entry(time, shards));
+                    series = group(series.0, time as i64).remove(0);
+                    let old =
+                        names(series.0.iter().filter(|old| series.has_outlived(old, retention, time as i64)));
+                    series.0.retain(|entry| !old.contains(&entry.name));
+                }
+                assert_eq!([names(&series.0), names(series.candidates())], [kept, latest], "{case}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_former_replica_does_not_displace_the_backups_of_its_master() {
+        let mut entries = Vec::from_iter((0..3).map(|time| entry(time, "1")));
+        entries[1].manifest.source = "master".into();
+        entries[1].manifest.files[0].replication_id = "0".into();
+        let (series, one) = (&group(entries, 9)[0], Retention { keep: Some(1), keep_for: None });
+        assert!(!series.has_outlived(&series.0[1], one, 9));
+        assert_eq!(names(series.candidates()), "12");
+    }
+
+    #[test]
+    fn each_backup_belongs_to_one_series() {
+        // A letter each for the source, the machine, the name and the replication ID.
+        for (case, backups, expected) in [
+            ("two addresses", "a--- b--- a---", "02 1"),
+            ("two nodes of a cluster", "a--- b--r a--r b---", "0123"),
+            ("two machines", "a--- am-- an--", "2 1 0"),
+            ("two upgrades", "a--- am-- amp-", "012"),
+            ("a move", "a-p- b-p-", "01"),
+            ("two namespaces", "a--- a-pr a-qr a-p-", "13 2 0"),
+            ("one of two is upgraded", "a--- a-p- a--- a-p-", "13 02"),
+        ] {
+            let entries = backups.split(' ').enumerate().map(|(time, text)| {
+                let field = |at| Some(text[at..=at].to_owned()).filter(|letter| letter != "-");
+                let mut entry = entry(time, "1");
+                let Manifest { source, machine, series, files, .. } = &mut entry.manifest;
+                (*source, *machine, *series) = (field(0).unwrap(), field(1), field(2));
+                files[0].replication_id = field(3).unwrap_or(time.to_string());
+                entry
+            });
+            let found = Vec::from_iter(group(entries.collect(), 9).iter().map(|series| names(&series.0)));
+            assert_eq!(found.join(" "), expected, "{case}");
+        }
+    }
+}
