@@ -131,6 +131,11 @@ class Values(unittest.TestCase):
         self.assertEqual(container["args"][-4:], ["s3://b/c", "--dated", "--keep=7", "--keep-for=30d"])
         self.assertEqual(container["envFrom"], [{"secretRef": {"name": "store"}}])
 
+    def test_the_series_of_backups_has_the_namespace(self) -> None:
+        for series, expected in [("", "[a-z]+/cache-balas"), ("east", "east")]:
+            (container,) = Release(backup={"url": "s3://b", "series": series}).backup_pod["spec"]["containers"]
+            self.assertRegex(" ".join(container["args"]), f" --series={expected} ")
+
     def test_names_fit_into_63_characters(self) -> None:
         longest_name = 48
         for found in Release().objects:

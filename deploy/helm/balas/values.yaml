@@ -71,6 +71,8 @@ metrics:
 backup:
   # s3://BUCKET/PREFIX. There are no backups if it is empty.
   url: ""
+  # Tells these backups from others with the same URL. NAMESPACE/NAME if empty.
+  series: ""
   schedule: "0 3 * * *"
   # A backup stays if it is one of the `keep` newest, or younger than `keepFor`, such as 30d. With 0 and "", all stay.
   keep: 7

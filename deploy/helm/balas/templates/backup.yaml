@@ -42,6 +42,7 @@ spec:
                   echo "No pod answers as a member of the cluster." >&2
                   exit 1
                 - backup
+                - {{ $backup.series | default (print .Release.Namespace "/" $name) | print "--series=" | quote }}
                 - {{ quote $backup.url }}
                 - --dated
                 {{- with $backup.keep }}
