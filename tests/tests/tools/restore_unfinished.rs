@@ -50,7 +50,7 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
         let backup = format!("backup {} {} --dated --keep 1", first.address(), folder.display());
         assert_output(balas(&backup), 0, "is unfinished, so this backup can lack keys");
         assert_output(balas(&backup), 0, "Deleted 1 backup, and kept 2.");
-        assert_output(balas(&restore), 1, &format!("The last one before that is {source}."));
+        assert_output(balas(&restore), 1, "--latest can mean each of these");
         assert_output(
             balas(&format!("restore {source} {} {options}", first.address())),
             0,

@@ -26,7 +26,7 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
             target.node = any_node(&target.place, &mut target.login.servers)?;
         }
         Command::CheckMove(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
-        Command::Backup(args) if args.verify || args.list || args.prune => {}
+        Command::Backup(args) if !args.saves() => {}
         Command::Backup(args) => {
             if !args.place.is_given() && Place::address_in(&args.directory).is_some() {
                 return Err(Error::Usage("give a directory after the address".into()));

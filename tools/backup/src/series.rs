@@ -152,10 +152,11 @@ pub fn latest(directory: &Location, name: Option<&str>) -> Result<Location, Erro
 }
 
 /// Opens the sources, or else the latest backup in the only one.
-pub fn open(sources: &[Location], takes_latest: bool) -> Result<Archive, Error> {
+pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Result<Archive, Error> {
     match sources {
+        _ if !takes_latest && name.is_some() => Err(Error::Usage("--series needs --latest".into())),
         _ if !takes_latest => Archive::open(sources),
-        [directory] => Archive::of_backup(&latest(directory, None)?),
+        [directory] => Archive::of_backup(&latest(directory, name)?),
         _ => Err(Error::Usage("--latest needs one directory".into())),
     }
 }

@@ -31,6 +31,9 @@ pub struct Memory {
     /// Read the newest complete backup in the subdirectories of BACKUP
     #[arg(long)]
     pub latest: bool,
+    /// With --latest: the series to use, if BACKUP has several
+    #[arg(long, value_name = "NAME", requires = "latest")]
+    pub series: Option<String>,
     /// Print one line of JSON, which also has the small prefixes
     #[arg(long)]
     pub json: bool,

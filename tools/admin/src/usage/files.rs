@@ -13,7 +13,8 @@ const EXPIRY_BYTES: u64 = 8;
 
 pub fn measure(args: &Memory) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
-    let archive = backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest)?;
+    let archive =
+        backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
     let mut tally = Tally::new(&args.separators);
     let bar = progress::of_bytes("reading", archive.bytes());
     for file in &archive.files {

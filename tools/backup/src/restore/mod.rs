@@ -141,7 +141,10 @@ fn database(args: &Restore) -> Result<Option<u64>, Error> {
 fn open(args: &Restore) -> Result<Archive, Error> {
     let sources: Vec<_> =
         args.sources.iter().map(|path| args.access.location(path)).collect::<Result<_, _>>()?;
-    let mut archive = series::open(&sources, args.latest)?;
+    let mut archive = series::open(&sources, args.latest, args.access.series.as_deref())?;
+    if !args.consent.dry_run {
+        archive.lease_for(&args.access.node);
+    }
     archive.map(args.map_db);
     Ok(archive)
 }
