@@ -3,6 +3,7 @@
 use crate::args::Access;
 use client::topology::{SlotRange, View};
 use client::{Address, Auth, Client, ClientError, Info, printable};
+use operations::cluster::view_of;
 use protocol::Slot;
 use std::time::Duration;
 use survey::sentinel::address_of;
@@ -42,6 +43,19 @@ pub struct Layout {
 impl Layout {
     fn of_server(master: Address) -> Layout {
         Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
+    }
+
+    fn of_cluster(client: &mut Client) -> Result<Layout, Error> {
+        let mut view = view_of(client)?;
+        // A node may not be reachable at the address that it announces.
+        for node in view.nodes.iter_mut().filter(|node| node.is("myself")) {
+            node.address = client.address().clone();
+        }
+        let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
+        let mut shards: Vec<Shard> =
+            masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
+        shards.sort_by_key(|shard| shard.slots[0]);
+        Ok(Layout { shards, view: Some(view) })
     }
 }
 
@@ -113,10 +127,9 @@ impl Deployment {
             return Ok(Layout::of_server(master));
         }
         check_is_master(&master, &info)?;
-        let view = view_of(&mut client)?;
-        let myself = view.myself().filter(|node| !node.slots.is_empty());
-        let slots = myself.ok_or_else(|| Error::not_ready(&master, "has no slots"))?.slots.clone();
-        Ok(Layout { shards: vec![Shard { master, slots }], view: Some(view) })
+        let mut layout = Layout::of_cluster(&mut client)?;
+        layout.shards.retain(|shard| shard.master == master);
+        if layout.shards.is_empty() { Err(Error::not_ready(&master, "has no slots")) } else { Ok(layout) }
     }
 
     /// Returns the number of replicas that the Sentinel could promote. Fails during a failover.
@@ -151,20 +164,16 @@ impl Deployment {
 
     fn cluster_layout(&mut self) -> Result<Layout, Error> {
         let ask = |address: &Address| {
-            let view = view_of(&mut Client::open(address, self.auth())?)?;
-            if view.nodes.iter().all(|node| node.slots.is_empty()) {
+            let layout = Layout::of_cluster(&mut Client::open(address, self.auth())?)?;
+            if layout.shards.is_empty() {
                 return Err(Error::Usage(format!("the cluster of {address} has no master with slots")));
             }
-            Ok(view)
+            Ok(layout)
         };
-        let view = ask(&self.seed)
+        let layout = ask(&self.seed)
             .or_else(|error| self.members.iter().find_map(|node| ask(node).ok()).ok_or(error))?;
-        self.members = view.members().map(|node| node.address.clone()).collect();
-        let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
-        let mut shards: Vec<Shard> =
-            masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
-        shards.sort_by_key(|shard| shard.slots[0]);
-        Ok(Layout { shards, view: Some(view) })
+        self.members = layout.view.iter().flat_map(View::members).map(|node| node.address.clone()).collect();
+        Ok(layout)
     }
 }
 
@@ -174,18 +183,6 @@ pub fn impatient(auth: &Auth) -> Auth {
     let timeouts = &mut auth.socket.timeouts;
     (timeouts.connect, timeouts.io) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(1)));
     auth
-}
-
-pub fn view_of(client: &mut Client) -> Result<View, Error> {
-    let text = client.request(&["CLUSTER", "NODES"])?.text();
-    let mut view =
-        View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))?;
-    // A node may not be reachable at the address that it announces.
-    view.nodes
-        .iter_mut()
-        .filter(|node| node.is("myself"))
-        .for_each(|node| node.address = client.address().clone());
-    Ok(view)
 }
 
 /// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
@@ -205,9 +202,4 @@ pub fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
 
 pub fn online_replicas(info: &Info) -> Vec<Address> {
     info.replicas().filter(|replica| replica.is_online).map(|replica| replica.address).collect()
-}
-
-pub fn set_timeout(client: &mut Client, timeout: Duration) -> Result<(), Error> {
-    let result = client.connection().socket().set_timeout(Some(timeout));
-    result.map_err(|error| ClientError::Lost(error).at(client.address()).into())
 }

@@ -7,6 +7,7 @@ use crate::info::Info;
 use crate::socket::SocketOptions;
 use crate::tls::Tls;
 use protocol::Value;
+use std::time::Duration;
 
 /// How to connect and log in to the nodes of a deployment.
 #[derive(Clone, Default, Debug)]
@@ -73,6 +74,12 @@ impl Client {
 
     pub fn connection(&mut self) -> &mut Connection {
         &mut self.connection
+    }
+
+    /// Sets the time to wait for each reply. `None` means no limit.
+    pub fn set_timeout(&mut self, timeout: Option<Duration>) -> Result<(), NodeError> {
+        let set = self.connection.socket().set_timeout(timeout);
+        set.map_err(|error| ClientError::Lost(error).at(&self.address))
     }
 
     /// Sends a command and returns its reply. An error reply is an `Err`.

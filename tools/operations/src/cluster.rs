@@ -3,7 +3,6 @@
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use std::collections::BTreeSet;
-use std::time::Duration;
 use survey::migration::Entry;
 use survey::{Error, InSync, InSyncStatus, Scope, Survey};
 
@@ -163,12 +162,6 @@ impl Member {
     /// Converts the text of an error reply.
     pub fn refusal(&self, text: String) -> Error {
         ClientError::Reply(text).at(&self.node.address).into()
-    }
-
-    /// Sets the time to wait for each reply. `None` means no limit.
-    pub fn set_timeout(&mut self, timeout: Option<Duration>) -> Result<(), Error> {
-        let set = self.client.connection().socket().set_timeout(timeout);
-        Ok(set.map_err(|error| ClientError::Lost(error).at(&self.node.address))?)
     }
 
     pub fn is_state_ok(&mut self) -> Result<bool, Error> {

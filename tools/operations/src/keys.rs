@@ -256,10 +256,13 @@ impl KeyMover {
         head.extend(replaces.then(|| b"REPLACE".to_vec()));
         head.push(b"KEYS".to_vec());
         let usual = sides.source.client.connection().socket().timeout();
-        sides.source.set_timeout(Some(Duration::from_millis(self.options.timeout_ms) + REPLY_MARGIN))?;
+        sides
+            .source
+            .client
+            .set_timeout(Some(Duration::from_millis(self.options.timeout_ms) + REPLY_MARGIN))?;
         let replies =
             sides.source.pipeline(groups.iter().map(|keys| head.iter().chain(*keys).collect::<Vec<_>>()))?;
-        sides.source.set_timeout(usual)?;
+        sides.source.client.set_timeout(usual)?;
         Ok(replies.iter().map(Value::error).collect())
     }
 

@@ -2,8 +2,9 @@
 //! and is then replaced by a replica that lacks them.
 
 use super::target::{Master, Target};
-use crate::deployment::{Deployment, Kind, view_of};
+use crate::deployment::{Deployment, Kind};
 use common::print_error;
+use operations::cluster::view_of;
 use std::collections::HashMap;
 use survey::Error;
 

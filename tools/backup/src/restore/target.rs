@@ -1,14 +1,13 @@
 //! The masters into which keys are restored. Commands go to the owners of their slots in batches, and are repeated after a
 //! redirect, a failover or a lost connection.
 
-use crate::deployment::{
-    Deployment, Kind, check_is_master, check_no_open_slot, online_replicas, set_timeout, view_of,
-};
+use crate::deployment::{Deployment, Kind, check_is_master, check_no_open_slot, online_replicas};
 use crate::patience::{Patience, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use common::approval::Keys;
 use common::parallel::in_parallel;
+use operations::cluster::view_of;
 use persistence::rdb::Recipient;
 use persistence::{Dialect, Fork};
 use protocol::reply::write_command;
@@ -44,7 +43,7 @@ impl Master {
         let part = |at: usize| time.items().get(at).and_then(|part| part.text().parse::<i64>().ok());
         let ahead_ms =
             part(0).zip(part(1)).map_or(0, |(s, us)| s.saturating_mul(1000) + us / 1000 - unix_ms());
-        set_timeout(&mut client, TIMEOUT)?;
+        client.set_timeout(Some(TIMEOUT))?;
         // A large value can exceed `maxmemory-clients`. The user may not be allowed to ask for this.
         match client.request(&["CLIENT", "NO-EVICT", "ON"]).map_err(Error::from) {
             Err(error) if !error.is_reply() => return Err(error),

@@ -2,7 +2,6 @@
 
 use super::directory::Directory;
 use super::source::{Deadline, Position, Source};
-use crate::deployment::set_timeout;
 use crate::manifest::{Listed, hex};
 use crate::patience;
 use crate::storage::NewFile;
@@ -90,7 +89,7 @@ impl<'d> Download<'d> {
         let connection = link.source.client.connection();
         connection.queue(&["PSYNC", "?", "-1"]);
         connection.flush().map_err(|error| error.at(&link.node))?;
-        set_timeout(&mut link.source.client, TICK)?;
+        link.source.client.set_timeout(Some(TICK))?;
         let line = link.line(deadline)?;
         let position = line.strip_prefix("+FULLRESYNC ").and_then(|rest| {
             let (id, offset) = rest.split_once(' ')?;

@@ -2,11 +2,12 @@
 
 use super::source::can_pause;
 use crate::deployment::{
-    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient, view_of,
+    ALL_SLOTS, Deployment, Kind, Layout, Shard, check_is_master, check_no_open_slot, impatient,
 };
 use client::topology::{Direction, SlotRange, View};
 use client::{Address, Auth, Client};
 use common::parallel::in_parallel;
+use operations::cluster::view_of;
 use survey::Error;
 
 /// The default checks nothing.

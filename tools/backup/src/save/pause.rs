@@ -1,7 +1,7 @@
 //! Pauses the writes of all masters, so that snapshots that begin meanwhile are of one moment. A pause ends with its connection.
 
 use super::source::{Deadline, Position};
-use crate::deployment::{Shard, set_timeout};
+use crate::deployment::Shard;
 use client::{Auth, Client, Value};
 use common::parallel::in_parallel;
 use std::time::Duration;
@@ -22,7 +22,7 @@ impl Pause {
         let mut masters = in_parallel(shards, |shard| Ok(Client::open(&shard.master, auth)?))?;
         let deadline = Deadline::after(limit_ms);
         let positions = in_parallel(&mut masters, |master| {
-            set_timeout(master, Duration::from_millis(limit_ms))?;
+            master.set_timeout(Some(Duration::from_millis(limit_ms)))?;
             match master.request(&["REPLCONF", "backup-pause", &limit_ms.to_string()]) {
                 Err(_) if deadline.is_over() => Err(deadline.missed_by(master.address())),
                 reply => match reply?.items() {

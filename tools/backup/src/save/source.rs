@@ -2,7 +2,7 @@
 
 use super::pause;
 use crate::args::Backup;
-use crate::deployment::{Deployment, Kind, Shard, impatient, online_replicas, set_timeout};
+use crate::deployment::{Deployment, Kind, Shard, impatient, online_replicas};
 use crate::patience::sleep;
 use client::{Address, Auth, Client, Info, MasterLink};
 use common::print_line;
@@ -147,7 +147,7 @@ impl Choice {
             return Ok(None);
         }
         source.catch_up(needed.clone(), Deadline::after(LAG_MS_MAX))?;
-        set_timeout(&mut source.client, self.auth.socket.timeouts.io.unwrap_or(Duration::MAX))?;
+        source.client.set_timeout(self.auth.socket.timeouts.io)?;
         Ok(Some(source))
     }
 }
@@ -215,7 +215,7 @@ impl Source {
     /// Waits until the node has the writes of its master up to a position.
     pub fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
         self.needed = position;
-        set_timeout(&mut self.client, Duration::from_millis(deadline.limit_ms))?;
+        self.client.set_timeout(Some(Duration::from_millis(deadline.limit_ms)))?;
         while self.is_replica {
             let reply = self.client.request(&["INFO", "replication"]);
             if reply

@@ -70,7 +70,7 @@ fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Out
 
 /// Gets a snapshot with SYNC. The connection cannot be used afterwards.
 fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
-    member.set_timeout(Some(SILENCE_MAX))?;
+    member.client.set_timeout(Some(SILENCE_MAX))?;
     let (connection, address) = (member.client.connection(), &member.node.address);
     // Without this, the node buffers its writes for this connection. Old nodes refuse it.
     connection.call(&["REPLCONF", "rdb-only", "1"]).map_err(|error| error.at(address))?;

@@ -15,7 +15,7 @@ pub fn run(session: &Session) -> Outcome {
         if if member.node.is_master() { options.only_replicas } else { options.only_masters } {
             continue;
         }
-        member.set_timeout(None)?;
+        member.client.set_timeout(None)?;
         let mut line = format!("{}: ", At(&member.node.address)).into_bytes();
         match member.client.connection().call(command) {
             Ok(reply) => write_raw(&mut line, &reply),
