@@ -5,6 +5,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{Dataset, assert_same, cluster_dataset, dataset};
 use balas_tests::node::run_ours;
+use balas_tests::output::{assert_output, text};
 use balas_tests::resp::Client;
 use balas_tests::sentinel;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server, free_port};
@@ -264,4 +265,21 @@ fn old_documents_filters_and_indexes_open_from_an_aof_a_dump_and_a_backup() {
             }
         }
     }
+}
+
+#[test]
+fn old_backups_are_listed_restored_and_pruned_as_one_series() {
+    let (server, backups) = (Server::start(Kind::Balas, &[]), of_all_builds("modules/backup"));
+    let (node, series) = (server.address(), server.folder.file("series"));
+    let must = |args: &[&str], expected: &str| assert_output(text(run_ours(args)), 0, expected);
+    for (number, backup) in backups.iter().enumerate() {
+        let copy = Path::new(&series).join(number.to_string());
+        copy_folder(backup, &copy);
+        // Pruning does not count a backup from the future, and the clock of this machine can be behind.
+        replace_in(&copy.join("manifest.json"), r#""created_unix_ms": 1"#, r#""created_unix_ms": "#);
+    }
+    must(&["backup", "--list", &series], &format!("has {} backups", backups.len()));
+    must(&["restore", &series, &node, "--latest"], "Restored 4 keys");
+    must(&["backup", "--prune", "--keep=1", &series], "and kept 1.");
+    must(&["backup", "--verify", "--latest", &series], "intact: 4 keys");
 }

@@ -31,6 +31,14 @@ impl Tool {
         Tool(Some(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
     }
 
+    pub fn signal(&self, name: &str) {
+        balas_tests::process::signal(self.0.as_ref().unwrap().id(), name);
+    }
+
+    pub fn has_ended(&mut self) -> bool {
+        self.0.as_mut().unwrap().try_wait().unwrap().is_some()
+    }
+
     pub fn finish(mut self) -> (Option<i32>, String) {
         text(self.0.take().unwrap().wait_with_output().unwrap())
     }

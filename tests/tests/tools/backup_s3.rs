@@ -1,54 +1,21 @@
 //! Backups in S3. The store and the metadata service of each command are on loopback.
 
 use super::backup::{Tool, fill_cluster, formed};
-use super::manager::command;
+use super::mock_store::{object_lock, response, run, serve, tool};
 use balas_tests::certificates::Authority;
 use balas_tests::dataset::{assert_same, cluster_dataset};
 use balas_tests::folder::TempFolder;
 use balas_tests::operate::wait_for;
-use balas_tests::output::{assert_output, text};
+use balas_tests::output::assert_output;
 use balas_tests::process::Process;
 use balas_tests::server::{Kind, Server, free_port, free_ports, peers};
 use balas_tests::wait::{SOON, wait_until};
 use balas_tests::{http, missing};
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::process::Command;
 use std::sync::mpsc;
-
-fn tool(port: u16, line: &str) -> Command {
-    let (mut tool, url) = (command(Kind::Balas, line), format!("http://127.0.0.1:{port}"));
-    tool.env_clear().envs([("AWS_ENDPOINT_URL", &url), ("AWS_METADATA_ENDPOINT", &url)]);
-    tool.envs([("AWS_ACCESS_KEY_ID", "tester"), ("AWS_SECRET_ACCESS_KEY", "sesame")]);
-    tool
-}
-
-fn run(tool: &mut Command) -> (Option<i32>, String) {
-    text(tool.output().unwrap())
-}
-
-/// Serves HTTP, with one request on each connection. `answer` gets its head and its body. Returns the port.
-fn serve(mut answer: impl FnMut(&str, &[u8]) -> Vec<u8> + Send + 'static) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten().map(BufReader::new) {
-            let mut head = String::new();
-            while stream.read_line(&mut head).is_ok_and(|len| len > 2) {}
-            let len = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            let mut body = vec![0; len.unwrap_or(0)];
-            if !head.is_empty() && stream.read_exact(&mut body).is_ok() {
-                let _ = stream.get_mut().write_all(&answer(head.trim_end(), &body));
-            }
-        }
-    });
-    port
-}
-
-fn response(status: u16, body: &str) -> Vec<u8> {
-    format!("HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into()
-}
 
 /// Returns no bytes if nothing listens.
 fn forward(port: u16, head: &str, body: &[u8]) -> Vec<u8> {
@@ -118,8 +85,7 @@ impl Store {
         serve(move |head, body| {
             let mut reply = forward(port, head, body);
             let kind = ["uploadId", "manifest.json", "range:"].map(|word| head.contains(word));
-            // The first request, a listing, is repeated only for a short time.
-            if !head.contains("list-type") && seen.insert((head[..4].to_owned(), kind)) {
+            if seen.insert((head[..4].to_owned(), kind)) {
                 if !head.starts_with("GET") {
                     return response(503, "");
                 }
@@ -203,6 +169,10 @@ fn a_backup_that_fails_is_not_offered_and_deletes_no_other() {
         ["manifest.json", "notes"].map(|name| store.file("GET", &format!("all/first/{name}"), "")),
         [404, 200]
     );
+
+    // The store accepts the checksums for which Object Lock asks.
+    let locked = serve(move |head, body| object_lock(head).unwrap_or_else(|| forward(port, head, body)));
+    assert_output(run(&mut tool(locked, &next)), 0, "Deleted 1 backup, and kept 1");
 
     let line = format!("backup {node} s3://backups/contested");
     let rival = line.clone();

@@ -44,6 +44,8 @@ fn pruning_deletes_only_named_files_and_never_the_last_complete_backup() {
     save(&other, &folder.file("other"), 20);
     // As after an interrupted pruning.
     fs::remove_file(folder.join("a/shard-1.rdb")).unwrap();
+    // The lease of a killed restore has expired.
+    fs::write(folder.join("c/in-use-ab-1000"), "").unwrap();
     fs::write(folder.join("b/notes"), "mine").unwrap();
     fs::write(folder.join("cut/shard-1.rdb"), "REDIS").unwrap();
     fs::remove_file(folder.join("unfinished/manifest.json")).unwrap();
@@ -161,4 +163,27 @@ fn the_loopback_addresses_of_two_machines_are_two_deployments() {
         assert_output(balas(&prune), 0, expected);
         assert!(Path::new(&path).exists());
     }
+}
+
+#[test]
+fn the_backup_from_before_a_collapse_stays_until_it_is_released() {
+    let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
+    let (node, directory) = (server.address(), folder.display());
+    let backup = |series| balas(&format!("backup {node} {directory} --dated --keep 1 --series {series}"));
+    let restore = |options| balas(&format!("restore {directory} {node} --latest --replace{options}"));
+    server.ok(&["DEBUG", "POPULATE", "100"]);
+    save(&server, &folder.file("good"), 0);
+    server.ok(&["FLUSHALL"]);
+    (0..2).for_each(|_| assert_output(backup("shop"), 0, "good is the last backup from before a loss"));
+    assert_output(restore(""), 0, "Restored 100 keys");
+    (0..2).for_each(|_| assert_output(backup("shop"), 0, "Deleted 1 backup, and kept 2"));
+    assert_output(restore(""), 1, "good is the last backup from before a loss");
+    assert_output(balas(&format!("backup --release {directory}")), 0, "Released 1 backup");
+    assert_output(backup("shop"), 0, "Deleted 2 backups, and kept 1");
+
+    server.ok(&["SET", "more", "1"]);
+    assert_output(backup("drill"), 0, "Deleted 0 backups");
+    assert_output(restore(""), 1, "choose with --series");
+    assert_output(restore(" --series other"), 1, "It has: drill, shop");
+    assert_output(restore(" --series shop"), 0, "Restored 100 keys");
 }

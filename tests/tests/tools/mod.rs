@@ -1,6 +1,7 @@
 //! The tools of Balas: `backup`, `restore`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
 
 mod backup;
+mod backup_faults;
 mod backup_s3;
 mod backup_series;
 mod benchmark;
@@ -14,6 +15,7 @@ mod local_cluster;
 mod losses;
 mod manager;
 mod memory;
+mod mock_store;
 mod problems;
 mod pty;
 mod resizing;
