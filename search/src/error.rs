@@ -134,8 +134,8 @@ pub enum Error {
     DuplicateProperty(Excerpt),
     #[error("Property `{0}` not loaded nor in schema")]
     UnknownProperty(Excerpt),
-    #[error("{0} exceeds maximum of {max}", max = crate::limits::RESULTS)]
-    Results(&'static str),
+    #[error("{0} exceeds maximum of {1}")]
+    Results(&'static str, usize),
     #[error("The `offset` of the LIMIT must be 0 when `num` is 0")]
     OffsetWithoutResults,
     #[error("DIALECT requires a non negative integer >=1 and <= 4")]

@@ -10,6 +10,7 @@
 pub mod limits;
 mod error;
 mod arguments;
+mod node_options;
 mod wire;
 mod deadline;
 mod shared;
@@ -43,6 +44,7 @@ pub use document::{Document, Source};
 pub use error::Error;
 pub use hits::{Hit, Hits};
 pub use index::{Analysis, Index, Merges, Stored, Visibility};
+pub use node_options::NodeOptions;
 pub use request::Request;
 pub use shared::transient_bytes;
 pub use stats::{Stats, info};

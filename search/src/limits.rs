@@ -39,9 +39,7 @@ pub const FUZZY_CHARS: usize = 100;
 pub const WILDCARD_BYTES: usize = 1024;
 /// The parts of an AND with SLOP or INORDER.
 pub const NEAR_PARTS: usize = 1024;
-/// A prefix, suffix or infix with fewer bytes matches nothing, as in Redis.
-pub const MIN_AFFIX_BYTES: usize = 2;
-/// Each of the two numbers of LIMIT.
+/// Each of the two numbers of LIMIT in FT.SEARCH, by default.
 pub const RESULTS: usize = 1_000_000;
 /// The fields of RETURN.
 pub const RETURNED_FIELDS: usize = 4096;

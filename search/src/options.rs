@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::highlight::Markup;
 use crate::hits::Order;
 use crate::limits;
+use crate::node_options::check_limit;
 use crate::query::{self, Context, Node};
 use crate::scoring::Scorer;
 use crate::words::Language;
@@ -34,6 +35,8 @@ pub struct Options<'a> {
     scorer: Option<&'a [u8]>,
     tanh_factor: Option<usize>,
     payload: &'a [u8],
+    /// The names of the node's options. A client cannot replace one with a parameter of its own.
+    node_names: BTreeSet<&'a [u8]>,
     pub timeout_ms: Option<u64>,
 }
 
@@ -48,6 +51,10 @@ impl<'a> Options<'a> {
         if options.explains_score && !options.with_scores {
             return Err(Error::ExplanationWithoutScores);
         }
+        check_limit(
+            options.limit.unwrap_or_default(),
+            options.context.node.max_results.unwrap_or(limits::RESULTS),
+        )?;
         options.context.is_dialect_1 = matches!(options.dialect, None | Some(1));
         Ok(options)
     }
@@ -122,7 +129,12 @@ impl<'a> Options<'a> {
     fn parse_parameters(&mut self, cursor: &mut Cursor<'a>) -> Result<(), Error> {
         let (pairs, []) = cursor.list("PARAMS")?.as_chunks() else { return Err(Error::ParameterPairs) };
         for &[name, value] in pairs {
-            if self.context.parameters.insert(name, value).is_some() {
+            let is_new = if self.context.node.take(name, value)? {
+                self.node_names.insert(name)
+            } else {
+                self.context.parameters.insert(name, value).is_none()
+            };
+            if !is_new {
                 return Err(Error::DuplicateParameter(name.into()));
             }
         }
@@ -133,8 +145,6 @@ impl<'a> Options<'a> {
 fn parse_limit(cursor: &mut Cursor<'_>) -> Result<(usize, usize), Error> {
     match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
         (1.., 0) => Err(Error::OffsetWithoutResults),
-        (_, limit) if limit > limits::RESULTS => Err(Error::Results("LIMIT")),
-        (offset, _) if offset > limits::RESULTS => Err(Error::Results("OFFSET")),
         both => Ok(both),
     }
 }

@@ -7,6 +7,7 @@ use crate::document::Source;
 use crate::error::Error;
 use crate::highlight::{Markup, Sought};
 use crate::hits::{Hit, Hits, Order};
+use crate::node_options::NodeOptions;
 use crate::options::{Options, Returned};
 use crate::query::{self, Query, TextFields};
 use crate::scoring::Scorer;
@@ -52,6 +53,7 @@ pub struct Request {
     pub(crate) shows_stored_sort_key: bool,
     /// From dialect 3: a path returns the array of all its matches.
     pub(crate) returns_arrays: bool,
+    pub(crate) node: NodeOptions,
     timeout_ms: Option<u64>,
 }
 
@@ -159,6 +161,7 @@ impl Request {
             with_sort_keys: options.with_sort_keys,
             shows_stored_sort_key,
             returns_arrays,
+            node: options.context.node,
             timeout_ms: options.timeout_ms,
         })
     }

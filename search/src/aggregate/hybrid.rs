@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::expression::Value;
 use crate::hits::{Hit, Hits};
 use crate::limits;
+use crate::node_options::NodeOptions;
 use crate::request::Request;
 use crate::vector::Metric;
 use crate::words::is_word_byte;
@@ -80,6 +81,14 @@ impl Hybrid {
             &Vec::from_iter(hybrid.fuse(&Default::default(), &|| false)?.as_argv().iter()),
         )?;
         Ok(hybrid)
+    }
+
+    /// Lets both searches run with these options.
+    pub fn with_options(mut self, options: NodeOptions) -> Hybrid {
+        for word in options.to_args() {
+            self.searches.iter_mut().for_each(|search| search.push(&word));
+        }
+        self
     }
 
     /// Returns false if YIELD_SCORE_AS is not next.

@@ -66,7 +66,7 @@ impl<'a> Fields<'a> {
         deadline: &Deadline<'_>,
         mut visit: impl FnMut(&[u8], Term<'a>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        if pattern.is_some_and(Pattern::is_too_short) {
+        if let Some(Pattern::TooShort(_)) = pattern {
             return Ok(());
         }
         let mut found = Vec::new();

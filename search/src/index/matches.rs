@@ -9,6 +9,7 @@ use super::{Index, Visibility};
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::hits::SortValue;
+use crate::limits;
 use crate::postings::DocId;
 use crate::query::{Node, Similarity, VectorRange};
 use crate::request::Request;
@@ -66,7 +67,9 @@ impl<'a> Search<'a> {
         let is_scored =
             wants_scores && !lacks_text && !matches!((&query.filter, &query.knn), (Node::All, Some(_)));
         let neighbors = query.ranges.iter().map(|range| within(range, cx)).collect::<Result<Vec<_>, _>>()?;
-        let plan = Planner { cx, ranges: &neighbors, is_scored, expansions: 0 }.plan(&query.filter)?;
+        let max_expansions = Some(request.node.max_expansions).filter(|&max| max < limits::EXPANSIONS);
+        let plan = Planner { cx, ranges: &neighbors, is_scored, expansions: 0, max_expansions }
+            .plan(&query.filter)?;
         Ok(Search { cx, request, plan, is_scored, neighbors, is_visible })
     }
 

@@ -22,6 +22,8 @@ pub struct Planner<'a, 'r> {
     pub ranges: &'r [Vec<Neighbor>],
     pub is_scored: bool,
     pub expansions: usize,
+    /// A pattern stands for its first so many terms.
+    pub max_expansions: Option<usize>,
 }
 
 fn term(term: Term<'_>) -> Plan<'_> {
@@ -116,7 +118,13 @@ impl<'a> Planner<'a, '_> {
         }
         // Without scores, all terms act as one.
         let (mut parts, mut lists) = (Vec::new(), Vec::new());
+        let before = self.expansions;
         fields.expand(Some(pattern), self.cx.deadline, |_, found| {
+            // If the terms of removed documents counted, the result would depend on merges.
+            let is_unused = || found.asked().all(|own| own.list.docs().next().is_none());
+            if self.max_expansions.is_some_and(|max| self.expansions - before >= max || is_unused()) {
+                return Ok(());
+            }
             self.expansions += 1;
             if self.expansions > limits::EXPANSIONS {
                 return Err(Error::Limit {

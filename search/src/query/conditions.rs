@@ -144,7 +144,12 @@ impl<'a> Parser<'a> {
         if text.is_empty() && field.is_some_and(|field| !field.indexes_empty) {
             return Err(Error::NoIndexEmpty);
         }
-        Ok(Pattern::affix(in_case(text), is_open_before, self.input.eat("*")))
+        Ok(Pattern::affix(
+            in_case(text),
+            is_open_before,
+            self.input.eat("*"),
+            self.context.node.min_affix_bytes,
+        ))
     }
 
     /// Reads a tag without quotes, and without the white space behind it.

@@ -65,6 +65,7 @@ impl Pattern {
             Pattern::Suffix(word) => format!("SUFFIX{{*{}}}", text(word)),
             Pattern::Infix(word) => format!("INFIX{{*{}*}}", text(word)),
             Pattern::Fuzzy { word, .. } => format!("FUZZY{{{}}}", String::from_iter(word)),
+            Pattern::TooShort(pattern) => pattern.describe(),
             Pattern::Wildcard(word) => format!("WILDCARD{{{}}}", text(word)),
         }
     }

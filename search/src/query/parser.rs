@@ -15,6 +15,7 @@ use super::{Node, Proximity, Query, TextFields, VectorRange};
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::limits;
+use crate::node_options::NodeOptions;
 use crate::words::{Language, is_word_byte};
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ pub struct Context<'a> {
     /// INFIELDS.
     pub fields: Option<TextFields>,
     pub proximity: Proximity,
+    pub node: NodeOptions,
 }
 
 pub(super) struct Parser<'a> {

@@ -16,17 +16,26 @@ pub enum Pattern {
     },
     /// The text of `w'…'`, with its escapes.
     Wildcard(Vec<u8>),
+    /// A prefix, suffix or infix that matches nothing, as in Redis.
+    TooShort(Box<Pattern>),
 }
 
 impl Pattern {
     /// Returns the pattern for a text with an asterisk before it, behind it, both or neither.
-    pub(super) fn affix(text: Vec<u8>, is_open_before: bool, is_open_behind: bool) -> Pattern {
-        match (is_open_before, is_open_behind) {
-            (false, false) => Pattern::Exact(text),
+    pub(super) fn affix(
+        text: Vec<u8>,
+        is_open_before: bool,
+        is_open_behind: bool,
+        min_bytes: usize,
+    ) -> Pattern {
+        let is_too_short = text.len() < min_bytes;
+        let pattern = match (is_open_before, is_open_behind) {
+            (false, false) => return Pattern::Exact(text),
             (false, true) => Pattern::Prefix(text),
             (true, false) => Pattern::Suffix(text),
             (true, true) => Pattern::Infix(text),
-        }
+        };
+        if is_too_short { Pattern::TooShort(Box::new(pattern)) } else { pattern }
     }
 
     pub fn fuzzy(word: &[u8], edits: usize) -> Result<Pattern, Error> {
@@ -46,15 +55,9 @@ impl Pattern {
         }
     }
 
-    /// Whether the pattern matches nothing, because of [`limits::MIN_AFFIX_BYTES`].
-    pub fn is_too_short(&self) -> bool {
-        matches!(self, Pattern::Prefix(text) | Pattern::Suffix(text) | Pattern::Infix(text)
-            if text.len() < limits::MIN_AFFIX_BYTES)
-    }
-
     pub fn matches(&self, term: &[u8]) -> bool {
         match self {
-            _ if self.is_too_short() => false,
+            Pattern::TooShort(_) => false,
             Pattern::Exact(text) => term == text,
             Pattern::Prefix(text) => term.starts_with(text),
             Pattern::Suffix(text) => term.ends_with(text),

@@ -32,7 +32,7 @@ impl<'a> Parser<'a> {
             (false, false) if word.is_empty() => return self.phrase(fields, b""),
             (false, false) if self.is_stop_word(&word) => return Ok(None),
             (false, false) if !self.context.is_verbatim => return self.expanded(fields, word),
-            (before, behind) => Pattern::affix(word, before, behind),
+            (before, behind) => Pattern::affix(word, before, behind, self.context.node.min_affix_bytes),
         };
         Ok(Some(Node::Words { fields, pattern }))
     }

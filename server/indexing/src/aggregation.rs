@@ -1,9 +1,10 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
-use crate::question::{Place, Query, Question, Scope};
+use crate::question::{Place, Query, Question, Scope, pattern_options};
 use crate::{Result, Searches};
+use config::Settings;
 use os::random;
-use search::{Aggregation, Args, Definition, Hits, Hybrid, Rows, Source, Table};
+use search::{Aggregation, Args, Definition, Hits, Hybrid, NodeOptions, Rows, Source, Table};
 use std::cell::Cell;
 use store::Access;
 
@@ -14,6 +15,12 @@ impl Question for Aggregation {
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Aggregation, search::Error> {
         Aggregation::parse(definition, args)
+    }
+
+    fn node_options(settings: &Settings) -> NodeOptions {
+        // The default, 2^31, stands for no limit.
+        let max = i32::try_from(settings.search_max_aggregate_results).ok();
+        NodeOptions { max_results: max.and_then(|max| max.try_into().ok()), ..pattern_options(settings) }
     }
 
     fn timeout_ms(&self) -> Option<u64> {

@@ -38,7 +38,7 @@ pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use profile::Profile;
 pub use purge::is_quick_to_purge;
-pub use question::{Place, Query, Question, Scope};
+pub use question::{Place, Query, Question, Scope, pattern_options};
 
 use cluster::Cluster;
 use os::{Socket, Tls, clock};

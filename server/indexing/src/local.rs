@@ -1,10 +1,13 @@
 //! A search in the keys of this node.
 
-use crate::question::{Query, Question, Scope};
+use crate::question::{Query, Question, Scope, pattern_options};
 use crate::{Deadline, Result, SearchError, Searches, patterns};
+use config::Settings;
 use os::clock;
 use protocol::Slot;
-use search::{Args, Definition, Document, Hit, Hits, Index, Request, Source, Stats, Visibility};
+use search::{
+    Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, Source, Stats, Visibility, limits,
+};
 use store::{Access, Fields, LiveIndex, with_source};
 
 /// A search is repeated this often if one of its hits changes before it is read.
@@ -21,6 +24,14 @@ impl Question for Request {
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Request, search::Error> {
         Request::parse(definition, args)
+    }
+
+    fn node_options(settings: &Settings) -> NodeOptions {
+        let max = usize::try_from(settings.search_max_search_results).unwrap_or(isize::MAX as usize);
+        NodeOptions {
+            max_results: Some(max).filter(|&max| max != limits::RESULTS),
+            ..pattern_options(settings)
+        }
     }
 
     fn timeout_ms(&self) -> Option<u64> {

@@ -2,8 +2,9 @@
 
 use crate::{Deadline, Result, Searches};
 use cluster_bus::SlotSet;
+use config::Settings;
 use protocol::{ArgVec, Slot};
-use search::{Args, Definition, Index, Request};
+use search::{Args, Definition, Index, NodeOptions, Request};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +20,11 @@ pub trait Question: Sized + Send + 'static {
     type Part;
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error>;
+
+    /// Returns the options that follow from the settings of this node.
+    fn node_options(_settings: &Settings) -> NodeOptions {
+        NodeOptions::default()
+    }
 
     /// Returns the argument of TIMEOUT.
     fn timeout_ms(&self) -> Option<u64> {
@@ -41,6 +47,15 @@ pub trait Question: Sized + Send + 'static {
     fn encode(part: &Self::Part) -> Vec<u8>;
 
     fn decode(&self, bytes: &[u8]) -> Option<Self::Part>;
+}
+
+/// Returns the options for the patterns in a query.
+pub fn pattern_options(settings: &Settings) -> NodeOptions {
+    NodeOptions {
+        min_affix_bytes: settings.search_min_prefix_bytes,
+        max_expansions: settings.search_max_prefix_expansions,
+        ..NodeOptions::default()
+    }
 }
 
 pub struct Query<Q = Request> {

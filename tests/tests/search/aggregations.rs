@@ -41,10 +41,34 @@ const CALLS: &str = "
     FT.HYBRID idx SEARCH @tag:{blue} VSIM @v AAAC KNN 2 K 1 COMBINE LINEAR 0 -> total_results 1 results __key a __score 0.7
     FT.HYBRID idx SEARCH cats VSIM @v AAAB KNN 2 K 1 GROUPBY 0 REDUCE SUM 1 @n AS s -> total_results 1 results s 6";
 
+/// The settings of the node that is asked hold for all shards.
+const SETTINGS: &str = "
+    FT.SEARCH idx d* LIMIT 0 0 -> 0
+    FT.CONFIG SET MINPREFIX 1 -> OK
+    FT.SEARCH idx d* LIMIT 0 0 -> 2
+    FT.SEARCH idx c* INKEYS 1 a RETURN 1 text HIGHLIGHT -> 1 a text <b>cats</b>,dog
+    FT.AGGREGATE idx @tag:{r*} LIMIT 0 0 -> 2
+    FT.HYBRID idx SEARCH d* VSIM @v AAAB KNN 2 K 1 GROUPBY 0 REDUCE SUM 1 @n AS s -> total_results 1 results s 7
+    FT.CONFIG SET MINPREFIX 4 -> OK
+    FT.SEARCH idx dog* LIMIT 0 0 -> 0
+    FT.CONFIG SET MAXSEARCHRESULTS 5 -> OK
+    FT.SEARCH idx * LIMIT 0 6 -> -LIMIT exceeds maximum of 5
+    FT.CONFIG SET MAXSEARCHRESULTS -1 -> OK
+    FT.SEARCH idx * NOCONTENT SORTBY n LIMIT 0 9223372036854775807 -> 3 b c a
+    FT.CONFIG SET MAXAGGREGATERESULTS 4 -> OK
+    FT.AGGREGATE idx * LIMIT 5 1 -> -OFFSET exceeds maximum of 4";
+
 /// Returns a reply in one line, without the end of that of FT.HYBRID.
 fn ask(client: &mut Client, line: &str) -> String {
     let reply = client.call_line(line).to_string();
     reply.split_whitespace().take_while(|&word| word != "warnings").collect::<Vec<_>>().join(" ")
+}
+
+/// Runs the lines of a table like [`CALLS`].
+fn check(client: &mut Client, calls: &str) {
+    for (call, reply) in calls.lines().filter_map(|line| line.trim().split_once(" -> ")) {
+        assert_eq!(ask(client, call), reply, "{call}");
+    }
 }
 
 /// Returns a page and the ID of its cursor.
@@ -74,9 +98,8 @@ fn a_node_and_a_cluster_give_the_same_rows() {
     }
     for client in [&mut server.client(), &mut cluster.nodes[1].client()] {
         run(client, CREATE);
-        for (call, reply) in CALLS.lines().filter_map(|line| line.trim().split_once(" -> ")) {
-            assert_eq!(ask(client, call), reply, "{call}");
-        }
+        check(client, CALLS);
+        check(client, SETTINGS);
         let sum = "GROUPBY 0 REDUCE SUM 1 @n AS s PARAMS 2 v AAAA DIALECT 2".split(' ');
         let nearest = Vec::from_iter(["FT.AGGREGATE", "idx", "*=>[KNN 2 @v $v]"].into_iter().chain(sum));
         assert_eq!(client.ask(&nearest), "1\ns\n3");
@@ -173,4 +196,15 @@ fn a_cursor_keeps_its_index_when_the_alias_moves() {
     let (_, id) = page(&mut client, "FT.AGGREGATE live * LOAD 1 @n WITHCURSOR COUNT 1");
     run(&mut client, "FT.ALIASUPDATE live new");
     assert_eq!(ask(&mut client, &format!("FT.CURSOR READ live {id} COUNT 5")), "1 n 1 0");
+}
+
+#[test]
+fn a_setting_works_or_is_refused() {
+    let (_server, mut client) = start(&["search-max-prefix-expansions 2"]);
+    (1..=40).for_each(|n| run(&mut client, &format!("HSET doc:{n} n {n} tag ab{n:02}")));
+    run(&mut client, "FT.SEARCH idx *\n DEL doc:1\n FT.CONFIG SET ON_TIMEOUT FAIL");
+    check(&mut client, "FT.SEARCH idx @tag:{ab*} NOCONTENT SORTBY n -> 2 doc:2 doc:3");
+    for setting in ["ON_TIMEOUT RETURN", "MINSTEMLEN 3", "MIN_PHONETIC_TERM_LEN 2"] {
+        assert!(client.call_line(&format!("FT.CONFIG SET {setting}")).is_error(), "{setting}");
+    }
 }

@@ -188,7 +188,7 @@ fn a_profiled_search_is_a_use_of_a_temporary_index() {
 
 #[test]
 fn options_are_directives() {
-    let (server, mut client) = start(&["loadmodule redisearch.so NOGC TIMEOUT 70000"]);
+    let (server, mut client) = start(&["loadmodule redisearch.so NOGC TIMEOUT 70000 MINSTEMLEN 3"]);
     assert_eq!(server.ask_line("FT.CONFIG GET timeout"), "TIMEOUT\n70000");
     run(&mut client, "FT.CONFIG SET DEFAULT_DIALECT 2\n FT.CONFIG SET MINPREFIX 1");
     assert_eq!(client.config("search-default-dialect"), "2");
@@ -198,7 +198,7 @@ fn options_are_directives() {
     );
     assert_eq!(server.ask_line("FT.SEARCH json *"), "1\nj\n$\n[{}]");
     assert_eq!(server.ask_line("FT.SEARCH json * DIALECT 2"), "1\nj\n$\n{}");
-    assert!(server.log().contains("no effect in Balas: search-min-prefix"));
+    assert!(server.log().contains("no effect in Balas: search-min-stem-len"));
     assert!(client.call_line("FT.CONFIG SET DEFAULT_DIALECT 0").is_error());
     assert_eq!(server.ask_line("FT.CONFIG SET other 1"), "-Invalid option");
     for name in client.call_line("FT.CONFIG HELP *").items().iter().map(|row| row.texts().remove(2)) {

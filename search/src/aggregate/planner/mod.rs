@@ -15,6 +15,7 @@ use crate::definition::Definition;
 use crate::error::Error;
 use crate::expression::{Expression, Name, Operand, Value};
 use crate::limits;
+use crate::node_options::check_limit;
 use crate::options::Options;
 use crate::request::Request;
 use crate::scoring::Scorer;
@@ -29,6 +30,7 @@ struct Planner<'a> {
     parameters: BTreeMap<&'a [u8], &'a [u8]>,
     /// The size of all expressions, with their parameters.
     expression_bytes: usize,
+    max_results: usize,
     stages: Vec<Stage>,
     /// Those of the stage that has no end yet.
     steps: Vec<Step>,
@@ -40,6 +42,7 @@ pub fn plan(definition: &Definition, syntax: &Syntax<'_>) -> Result<Aggregation,
         columns: Columns::new(definition, request.returns_arrays),
         parameters: Options::parse(definition, &syntax.search[1..])?.context.parameters,
         expression_bytes: 0,
+        max_results: request.node.max_results.unwrap_or(usize::MAX),
         stages: Vec::new(),
         steps: Vec::new(),
     };
@@ -140,7 +143,10 @@ impl<'a> Planner<'a> {
             }
             Clause::Group(keys, ref reducers) => self.group(keys, reducers)?,
             Clause::Sort(keys, max) => self.sort(keys, max.unwrap_or(usize::MAX))?,
-            Clause::Limit { start, end } => self.limit(start, end)?,
+            Clause::Limit { start, end } => {
+                check_limit((start, end - start), self.max_results)?;
+                self.limit(start, end)?;
+            }
         }
         Ok(())
     }

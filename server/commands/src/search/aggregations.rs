@@ -50,7 +50,7 @@ pub fn hybrid_query(
     Ok(Query {
         deadline: deadline(cx, request.timeout_ms),
         index,
-        request,
+        request: request.with_options(indexing::pattern_options(cx.settings)),
         args: ArgVec::default(),
         patterns,
     })

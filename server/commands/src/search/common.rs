@@ -49,10 +49,14 @@ pub fn query_of<Q: Question>(
     index: Arc<LiveIndex>,
 ) -> Result<Query<Q>, ReplyError> {
     let (patterns, mut words) = (crate::common::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
-    let dialect = [b'0' + cx.settings.search_default_dialect as u8];
-    if Q::HAS_DIALECT && dialect != *b"1" && !words.is_empty() {
-        // As an argument, the default reaches all shards. A later DIALECT replaces it.
-        words.splice(1..1, [&b"DIALECT"[..], &dialect]);
+    // As arguments, the settings reach all shards. A later DIALECT replaces the default.
+    let (mut settings, dialect) =
+        (Q::node_options(cx.settings).to_args(), cx.settings.search_default_dialect);
+    if Q::HAS_DIALECT && dialect != 1 {
+        settings.extend(["DIALECT".into(), dialect.to_string().into()]);
+    }
+    if !words.is_empty() {
+        words.splice(1..1, settings.iter().map(Vec::as_slice));
     }
     let request = Q::parse(&index.definition, &words).map_err(refusal)?;
     let deadline = deadline(cx, request.timeout_ms());

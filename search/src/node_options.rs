@@ -1,0 +1,64 @@
+//! What the node of the client adds to a query, so that all shards read it alike.
+//!
+//! These options travel as PARAMS with names that no query can refer to. A node of an earlier release ignores those, whereas
+//! it would refuse an unknown argument.
+
+use crate::arguments::Cursor;
+use crate::error::Error;
+use crate::limits;
+
+const MIN_AFFIX: &[u8] = b"node:min-affix";
+const MAX_EXPANSIONS: &[u8] = b"node:max-expansions";
+const MAX_RESULTS: &[u8] = b"node:max-results";
+
+#[derive(Clone, Copy, Debug)]
+pub struct NodeOptions {
+    /// A prefix, suffix or infix with fewer bytes matches nothing.
+    pub min_affix_bytes: usize,
+    /// A pattern stands for its first so many words or tags. From [`limits::EXPANSIONS`] on, only that limit applies.
+    pub max_expansions: usize,
+    /// The limit of each of the two numbers of LIMIT, if it is not the command's default.
+    pub max_results: Option<usize>,
+}
+
+impl Default for NodeOptions {
+    fn default() -> NodeOptions {
+        NodeOptions { min_affix_bytes: 2, max_expansions: limits::EXPANSIONS, max_results: None }
+    }
+}
+
+impl NodeOptions {
+    /// Returns the arguments for the options that differ from their defaults.
+    pub fn to_args(self) -> Vec<Vec<u8>> {
+        let default = NodeOptions::default();
+        let options = [
+            (MIN_AFFIX, Some(self.min_affix_bytes).filter(|&own| own != default.min_affix_bytes)),
+            (MAX_EXPANSIONS, Some(self.max_expansions).filter(|&own| own < default.max_expansions)),
+            (MAX_RESULTS, self.max_results),
+        ];
+        let args = options.into_iter().filter_map(|(name, value)| {
+            Some([b"PARAMS", &b"2"[..], name, value?.to_string().as_bytes()].map(Vec::from))
+        });
+        args.flatten().collect()
+    }
+
+    /// Takes a pair of PARAMS. Returns false if it is an ordinary parameter.
+    pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) -> Result<bool, Error> {
+        let count = || Cursor(&[value]).count("PARAMS");
+        match name {
+            MIN_AFFIX => self.min_affix_bytes = count()?,
+            MAX_EXPANSIONS => self.max_expansions = count()?,
+            MAX_RESULTS => self.max_results = Some(count()?),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+/// Checks the two numbers of LIMIT.
+pub fn check_limit((offset, count): (usize, usize), max: usize) -> Result<(), Error> {
+    if count > max {
+        return Err(Error::Results("LIMIT", max));
+    }
+    if offset > max { Err(Error::Results("OFFSET", max)) } else { Ok(()) }
+}
