@@ -28,7 +28,8 @@ pub(crate) enum Raw {
     Missing,
     /// The value in a hash, or the strings or vectors in JSON. JSON's null has none.
     Strings(Vec<SharedBytes>),
-    Numbers(Vec<f64>),
+    /// With the [rest](Value::rest) of the first.
+    Numbers(Vec<f64>, Option<i16>),
 }
 
 #[derive(Clone, Debug)]
@@ -85,7 +86,7 @@ impl Document {
     pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<Properties> {
         let row = definition.rules.inputs.iter().enumerate().map(|(place, input)| match &self.content {
             Content::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
-            Content::Json(root) => input.location.select(root).first().map(|&value| operand(value)),
+            Content::Json(root) => input.location.select(root).first().map(|&value| value.into()),
         });
         definition.properties(key, row.map(|value| value.unwrap_or(Value::Missing)).collect())
     }
@@ -101,19 +102,6 @@ impl Document {
                 .collect(),
         }
     }
-}
-
-fn operand(value: json::View<'_>) -> Value {
-    if let Some(number) = value.as_f64().or(value.as_bool().map(f64::from)) {
-        return Value::Number(number);
-    }
-    let mut text = Vec::new();
-    match value.as_str() {
-        Some(string) => text.extend(string.bytes()),
-        None if value.is_null() => return Value::Null,
-        None => value.write(&mut text),
-    }
-    Value::Text(text)
 }
 
 fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<Raw, Misfit> {
@@ -135,9 +123,14 @@ fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<Raw, Misfit> {
         let vectors = vectors.iter().map(|components| vector_from_json(field, space, components));
         return vectors.collect::<Result<_, _>>().map(Raw::Strings);
     }
-    let values = values.into_iter().filter(|value| !value.is_null());
+    let values = values.iter().copied().filter(|value| !value.is_null());
     let raw = match field.kind {
-        Kind::Numeric => values.map(json::View::as_f64).collect::<Option<_>>().map(Raw::Numbers),
+        Kind::Numeric => {
+            let numbers = values.clone().map(json::View::as_f64).collect::<Option<_>>();
+            numbers.map(|numbers| {
+                Raw::Numbers(numbers, values.take(1).find_map(|first| Value::from(first).rest()))
+            })
+        }
         _ => values.map(|value| string_from_json(field, value)).collect::<Option<_>>().map(Raw::Strings),
     };
     raw.ok_or_else(|| Misfit::JsonType((&field.name).into()))

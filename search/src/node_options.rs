@@ -10,6 +10,7 @@ use crate::limits;
 const MIN_AFFIX: &[u8] = b"node:min-affix";
 const MAX_EXPANSIONS: &[u8] = b"node:max-expansions";
 const MAX_RESULTS: &[u8] = b"node:max-results";
+const INTEGERS: &[u8] = b"node:integers";
 
 #[derive(Clone, Copy, Debug)]
 pub struct NodeOptions {
@@ -19,11 +20,18 @@ pub struct NodeOptions {
     pub max_expansions: usize,
     /// The limit of each of the two numbers of LIMIT, if it is not the command's default.
     pub max_results: Option<usize>,
+    /// The node understands rows with exact large integers.
+    pub reads_integers: bool,
 }
 
 impl Default for NodeOptions {
     fn default() -> NodeOptions {
-        NodeOptions { min_affix_bytes: 2, max_expansions: limits::EXPANSIONS, max_results: None }
+        NodeOptions {
+            min_affix_bytes: 2,
+            max_expansions: limits::EXPANSIONS,
+            max_results: None,
+            reads_integers: false,
+        }
     }
 }
 
@@ -35,6 +43,7 @@ impl NodeOptions {
             (MIN_AFFIX, Some(self.min_affix_bytes).filter(|&own| own != default.min_affix_bytes)),
             (MAX_EXPANSIONS, Some(self.max_expansions).filter(|&own| own < default.max_expansions)),
             (MAX_RESULTS, self.max_results),
+            (INTEGERS, self.reads_integers.then_some(1)),
         ];
         let args = options.into_iter().filter_map(|(name, value)| {
             Some([b"PARAMS", &b"2"[..], name, value?.to_string().as_bytes()].map(Vec::from))
@@ -49,6 +58,7 @@ impl NodeOptions {
             MIN_AFFIX => self.min_affix_bytes = count()?,
             MAX_EXPANSIONS => self.max_expansions = count()?,
             MAX_RESULTS => self.max_results = Some(count()?),
+            INTEGERS => self.reads_integers = true,
             _ => return Ok(false),
         }
         Ok(true)

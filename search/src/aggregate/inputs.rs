@@ -11,7 +11,6 @@ use crate::hits::SortValue;
 use crate::index::{Index, Match};
 use crate::request::Request;
 use crate::words;
-use keyspace::types::number::parse_double;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -121,12 +120,13 @@ impl<'a> Loader<'a> {
             if let SortValue::Text(text) = value {
                 self.deadline.spend(text.len() / BYTES_PER_WORK)?;
             }
+            let rest = if let FromIndex::Field(place) = input { found.rest(place) } else { None };
             match (value, &mut row[column]) {
                 // The memory of the last row is used again.
                 (SortValue::Text(text), Value::Text(old)) => text.clone_into(old),
-                (SortValue::Number(number), Value::Number(old)) => *old = number,
+                (SortValue::Number(number), Value::Number(old)) if rest.is_none() => *old = number,
                 (SortValue::Text(text), old) => *old = Value::Text(text.to_vec()),
-                (SortValue::Number(number), old) => *old = Value::Number(number),
+                (SortValue::Number(number), old) => *old = Value::from_parts(number, rest),
                 (SortValue::Missing, old) => *old = Value::Missing,
             }
         }
@@ -182,20 +182,8 @@ fn value_at(location: &Location, is_numeric: bool, source: Source<'_>) -> Option
     match source {
         Source::Hash { hash, now_ms } => {
             let text = hash.live(now_ms).get(&location.identifier)?.to_vec();
-            Some(is_numeric.then(|| parse_double(&text)).flatten().map_or(Value::Text(text), Value::Number))
+            Some(is_numeric.then(|| Value::parse_number(&text)).flatten().unwrap_or(Value::Text(text)))
         }
-        Source::Json(root) => location.select(root).first().copied().map(from_json),
+        Source::Json(root) => location.select(root).first().copied().map(Value::from),
     }
-}
-
-fn from_json(value: json::View<'_>) -> Value {
-    let mut text = Vec::new();
-    match (value.as_f64(), value.as_bool(), value.as_str()) {
-        (Some(number), ..) => return Value::Number(number),
-        (_, Some(flag), _) => return flag.into(),
-        (.., Some(string)) => text.extend_from_slice(string.as_bytes()),
-        _ if value.is_null() => return Value::Null,
-        _ => value.write(&mut text),
-    }
-    Value::Text(text)
 }

@@ -106,6 +106,11 @@ impl Aggregation {
         run.into_part()
     }
 
+    /// Encodes the result of [`Aggregation::scan`] for the node that has asked.
+    pub fn encode(&self, part: &Rows) -> Vec<u8> {
+        if self.request.node.reads_integers { part.encode() } else { part.rounded().encode() }
+    }
+
     /// Merges the results of [`Aggregation::scan`], and runs the other stages.
     pub fn finish(&self, parts: Vec<Rows>, seed: u64, is_late: &dyn Fn() -> bool) -> Result<Table, Error> {
         let deadline = &Deadline::new(is_late);

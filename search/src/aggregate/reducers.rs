@@ -46,6 +46,8 @@ pub struct Summary {
     value: f64,
     /// The sum of the squares of their distances from the mean.
     squares: f64,
+    /// The [rest](Value::rest) of the minimum or maximum.
+    rest: Option<i16>,
 }
 
 pub enum State {
@@ -101,8 +103,11 @@ impl Reducer {
     fn add_value(&self, state: &mut State, value: &Value) {
         match state {
             State::Summary(summary) => {
-                if let Some(value) = value.number() {
-                    self.combine(summary, Summary { count: 1.0, value, squares: 0.0 });
+                if let Some(number) = value.number() {
+                    self.combine(
+                        summary,
+                        Summary { count: 1.0, value: number, squares: 0.0, rest: value.rest() },
+                    );
                 }
             }
             State::Numbers(numbers) => numbers.extend(value.number()),
@@ -120,8 +125,13 @@ impl Reducer {
     fn combine(&self, summary: &mut Summary, other: Summary) {
         let count = summary.count + other.count;
         match self {
-            Reducer::Min(_) => summary.value = summary.value.min(other.value),
-            Reducer::Max(_) => summary.value = summary.value.max(other.value),
+            Reducer::Min(_) | Reducer::Max(_) => {
+                let [old, new] = [*summary, other].map(|own| (own.value, own.rest.unwrap_or(0)));
+                let is_better = if let Reducer::Min(_) = self { new < old } else { new > old };
+                if is_better {
+                    *summary = other;
+                }
+            }
             // Unlike a plain sum of squares, this stays exact for large numbers that are close together.
             Reducer::Deviation(_) => {
                 let (distance, share) = (other.value - summary.value, other.count / count.max(1.0));
@@ -138,7 +148,10 @@ impl Reducer {
         let packed =
             |numbers: &[f64]| Value::Text(numbers.iter().flat_map(|number| number.to_le_bytes()).collect());
         match state {
-            State::Summary(Summary { count, value, squares }) => packed(&[count, value, squares]),
+            State::Summary(Summary { count, value, squares, rest: None }) => packed(&[count, value, squares]),
+            State::Summary(Summary { count, value, squares, rest: Some(rest) }) => {
+                packed(&[count, value, squares, rest.into()])
+            }
             State::Numbers(numbers) => packed(&numbers),
             State::Set(set) => Value::List(set.into_iter().collect()),
             State::HyperLogLog(counter) => Value::Text(counter),
@@ -151,10 +164,9 @@ impl Reducer {
         match (state, part) {
             (State::Summary(summary), Value::Text(bytes)) => {
                 let mut numbers = unpacked(&bytes);
-                self.combine(
-                    summary,
-                    Summary { count: numbers.next()?, value: numbers.next()?, squares: numbers.next()? },
-                );
+                let (count, value, squares) = (numbers.next()?, numbers.next()?, numbers.next()?);
+                let rest = numbers.next().map(|rest| rest as i16);
+                self.combine(summary, Summary { count, value, squares, rest });
             }
             (State::Numbers(numbers), Value::Text(bytes)) => numbers.extend(unpacked(&bytes)),
             (State::Set(set), Value::List(values)) => set.extend(values),
@@ -185,7 +197,7 @@ impl Reducer {
             (Reducer::Deviation(_), State::Summary(summary)) => {
                 (summary.squares / (summary.count - 1.0).max(1.0)).sqrt()
             }
-            (_, State::Summary(summary)) => summary.value,
+            (_, State::Summary(summary)) => return Value::from_parts(summary.value, summary.rest),
             (Reducer::Quantile(_, share), State::Numbers(mut numbers)) if !numbers.is_empty() => {
                 let rank = ((share * numbers.len() as f64).ceil() as usize).max(1);
                 *numbers.select_nth_unstable_by(rank - 1, f64::total_cmp).1

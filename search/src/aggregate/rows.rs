@@ -8,6 +8,8 @@ use crate::wire::{Reader, Writer};
 
 /// The first byte of encoded rows. It changes with the encoding, with the places of columns and with the states of reducers.
 const VERSION: u8 = 1;
+/// Stands for [`Value::Integer`], in place of its kind.
+const INTEGER: u8 = 6;
 /// A stage can put values into a list of maps.
 const DEPTH_MAX: usize = 2 * limits::STAGES + 4;
 
@@ -61,6 +63,16 @@ impl Rows {
         out.0
     }
 
+    /// Returns the rows without [`Value::Integer`].
+    pub(super) fn rounded(&self) -> Rows {
+        let (mut input, mut buffer) = (Reader(&self.buffer.0[self.start..]), Writer::default());
+        while let Ok(mut row) = read_row(&mut input) {
+            row.iter_mut().for_each(Value::round);
+            buffer.list(&row, write_value);
+        }
+        Rows { buffer, start: 0, ..*self }
+    }
+
     pub fn decode(bytes: &[u8]) -> Option<Rows> {
         let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
         let (total, len) = (input.number()?, input.number()?.try_into().ok()?);
@@ -70,10 +82,14 @@ impl Rows {
 
 /// Equal values get equal bytes.
 pub fn write_value(out: &mut Writer, value: &Value) {
-    out.0.push(value.kind());
+    out.0.push(if let Value::Integer(..) = value { INTEGER } else { value.kind() });
     match value {
         Value::Missing | Value::Null => {}
         Value::Number(number) => out.double(if number.is_nan() { f64::NAN } else { number + 0.0 }),
+        Value::Integer(nearest, rest) => {
+            out.double(*nearest);
+            out.number(*rest as u64);
+        }
         Value::Text(text) => out.bytes(text),
         Value::List(items) => out.list(items, write_value),
         Value::Map(pairs) => out.list(pairs, |out, (name, value)| {
@@ -89,13 +105,14 @@ pub fn read_row(input: &mut Reader<'_>) -> Result<Row, Error> {
 
 fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
     let inner = |input: &mut Reader<'_>| read_value(input, depth_left.checked_sub(1)?);
-    Some(match input.0.split_off_first()? {
+    Some(match *input.0.split_off_first()? {
         0 => Value::Missing,
         1 => Value::Null,
         2 => Value::Number(input.double()?),
         3 => Value::Text(input.bytes()?),
         4 => Value::List(input.list(inner)?),
         5 => Value::Map(input.list(|input| Some((input.bytes()?, inner(input)?)))?),
+        INTEGER => Value::Integer(input.double()?, input.number()? as i16),
         _ => return None,
     })
 }

@@ -170,7 +170,7 @@ fn write_map<'a>(reply: &mut Reply<'_>, pairs: impl ExactSizeIterator<Item = (&'
 fn write_value(reply: &mut Reply<'_>, value: &Value) {
     match value {
         Value::Missing | Value::Null => reply.null(),
-        Value::Number(_) | Value::Text(_) => reply.bulk(&value.shown()),
+        Value::Number(_) | Value::Integer(..) | Value::Text(_) => reply.bulk(&value.shown()),
         Value::List(items) => {
             reply.array(items.len());
             items.iter().for_each(|item| write_value(reply, item));

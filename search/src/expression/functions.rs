@@ -33,7 +33,9 @@ static FUNCTIONS: &[Function] = &[
     row("log", 1..=1, |call| call.of_number(f64::ln)),
     row("log2", 1..=1, |call| call.of_number(f64::log2)),
     row("sqrt", 1..=1, |call| call.of_number(f64::sqrt)),
-    row("to_number", 1..=1, |call| super::number(&call.values[0]).map(Value::Number)),
+    row("to_number", 1..=1, |call| {
+        Ok(Value::from_parts(super::number(&call.values[0])?, call.values[0].rest()))
+    }),
     row("to_str", 1..=1, |call| Ok(Value::Text(call.values[0].shown().into_owned()))),
     row("lower", 1..=1, |call| call.of_text(<[u8]>::to_ascii_lowercase)),
     row("upper", 1..=1, |call| call.of_text(<[u8]>::to_ascii_uppercase)),

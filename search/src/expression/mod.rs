@@ -51,6 +51,8 @@ enum Node {
     Constant(Value),
     Column(usize, Excerpt),
     Not(Box<Node>),
+    /// Multiplies by 1 or -1.
+    Sign(i16, Box<Node>),
     /// Operators that apply from left to right. So a long sum is no deep tree.
     Chain(Box<Node>, Vec<(Operator, Node)>),
     Exists(Box<Node>),
@@ -93,6 +95,11 @@ impl<'a> Evaluation<'a> {
                 value => Cow::Borrowed(value),
             },
             Node::Not(inner) => Cow::Owned((!self.value(inner)?.is_true()).into()),
+            Node::Sign(sign, inner) => {
+                let value = self.value(inner)?;
+                let rest = value.rest().map(|rest| rest.saturating_mul(*sign));
+                Cow::Owned(Value::from_parts(number(&value)? * f64::from(*sign), rest))
+            }
             Node::Chain(first, rest) => {
                 let mut value = self.value(first)?;
                 for (operator, right) in rest {
@@ -137,10 +144,10 @@ fn number(value: &Value) -> Result<f64, Error> {
 
 /// A text that is compared with a number must be one. NaN has no order.
 fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, Error> {
-    match (left, right) {
-        (Value::Number(_), Value::Number(_) | Value::Text(_)) | (Value::Text(_), Value::Number(_)) => {
-            Ok(number(left)?.partial_cmp(&number(right)?))
-        }
-        _ => Ok(Some(left.cmp(right))),
+    let is_converted = |a: &Value, b: &Value| a.is_number() && (b.is_number() || b.text().is_some());
+    if !is_converted(left, right) && !is_converted(right, left) {
+        return Ok(Some(left.cmp(right)));
     }
+    let exact = |value: &Value| number(value).map(|nearest| (nearest, value.rest().unwrap_or(0)));
+    Ok(exact(left)?.partial_cmp(&exact(right)?))
 }

@@ -4,7 +4,6 @@ use super::functions::Function;
 use super::{Name, Node, Operand, Operator, Resolver, TOO_LARGE, Value};
 use crate::error::Error;
 use crate::limits;
-use keyspace::types::number::parse_double;
 use std::cmp::Ordering;
 
 /// `!` applies to all that binds at least as tightly.
@@ -12,7 +11,6 @@ const COMPARISON: u8 = 3;
 /// The only operator that applies from right to left.
 const POWER: u8 = 6;
 const SIGN: u8 = 7;
-const TIMES: Operator = Operator::Arithmetic(|a, b| a * b);
 
 /// The operators with their precedence. None comes after one with which it begins.
 const OPERATORS: &[(&str, u8, Operator)] = &[
@@ -26,7 +24,7 @@ const OPERATORS: &[(&str, u8, Operator)] = &[
     (">", COMPARISON, Operator::Order(Ordering::is_gt)),
     ("+", 4, Operator::Arithmetic(|a, b| a + b)),
     ("-", 4, Operator::Arithmetic(|a, b| a - b)),
-    ("*", 5, TIMES),
+    ("*", 5, Operator::Arithmetic(|a, b| a * b)),
     ("/", 5, Operator::Arithmetic(|a, b| if b == 0.0 { f64::NAN } else { a / b })),
     ("%", 5, Operator::Arithmetic(|a, b| a % b)),
     ("^", POWER, Operator::Arithmetic(f64::powf)),
@@ -120,10 +118,8 @@ impl<'a> Parser<'a, '_> {
         match first {
             Some(b'(') => self.expression(0).and_then(|node| self.close().map(|()| node)),
             Some(b'!') => Ok(Node::Not(Box::new(self.expression(COMPARISON)?))),
-            Some(sign @ (b'+' | b'-')) => {
-                let factor = Node::Constant(Value::Number(if sign == b'-' { -1.0 } else { 1.0 }));
-                Ok(Node::Chain(Box::new(factor), vec![(TIMES, self.expression(SIGN)?)]))
-            }
+            Some(b'+') => Ok(Node::Sign(1, Box::new(self.expression(SIGN)?))),
+            Some(b'-') => Ok(Node::Sign(-1, Box::new(self.expression(SIGN)?))),
             Some(quote @ (b'"' | b'\'')) => {
                 let node = Node::Constant(Value::Text(self.unescape_while(|byte| byte != quote)));
                 if self.token(quote) { Ok(node) } else { Err(self.error_at(start, "the string has no end")) }
@@ -155,8 +151,7 @@ impl<'a> Parser<'a, '_> {
             let is_in_exponent = b"eE".contains(&std::mem::replace(&mut last, byte));
             byte.is_ascii_alphanumeric() || byte == b'.' || is_in_exponent && b"+-".contains(&byte)
         });
-        let number = parse_double(text).ok_or_else(|| self.error_at(start, "expected a number"))?;
-        Ok(Node::Constant(Value::Number(number)))
+        Value::parse_number(text).map(Node::Constant).ok_or_else(|| self.error_at(start, "expected a number"))
     }
 
     /// Parses a constant with a name, or a call.

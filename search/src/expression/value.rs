@@ -4,6 +4,9 @@ use keyspace::types::number::parse_double;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+/// A double has each integer below this.
+const EXACT_END: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+
 #[derive(Clone, Default, Debug)]
 pub enum Value {
     /// The document has no such field. A reply leaves it out.
@@ -11,12 +14,61 @@ pub enum Value {
     Missing,
     Null,
     Number(f64),
+    /// An integer of 64 bits that `Number` would not show exactly: the nearest double, and what must be added to that.
+    Integer(f64, i16),
     Text(Vec<u8>),
     List(Vec<Value>),
     Map(Vec<(Vec<u8>, Value)>),
 }
 
 impl Value {
+    /// Requires: the integer has at most 64 bits, besides its sign.
+    fn from_integer(integer: i128) -> Value {
+        let nearest = integer as f64;
+        match i16::try_from(integer - nearest as i128).expect("a double lacks at most 11 bits") {
+            0 if nearest.abs() < i64::MAX as f64 => Value::Number(nearest),
+            rest => Value::Integer(nearest, rest),
+        }
+    }
+
+    /// Parses a number. An integer of 64 bits stays exact.
+    pub fn parse_number(text: &[u8]) -> Option<Value> {
+        let number = parse_double(text)?;
+        let is_large = (EXACT_END..=u64::MAX as f64).contains(&number.abs());
+        let integer = is_large.then(|| str::from_utf8(text).ok()?.parse().ok()).flatten();
+        Some(integer.map_or(Value::Number(number), Value::from_integer))
+    }
+
+    /// The reverse of [`Value::number`] and [`Value::rest`].
+    #[inline]
+    pub fn from_parts(nearest: f64, rest: Option<i16>) -> Value {
+        rest.map_or(Value::Number(nearest), |rest| Value::Integer(nearest, rest))
+    }
+
+    /// Returns what [`Value::number`] lacks of a large integer. Also converts a text.
+    #[inline]
+    pub fn rest(&self) -> Option<i16> {
+        match self {
+            Value::Integer(_, rest) => Some(*rest),
+            Value::Text(text) if text.len() > f64::DIGITS as usize => Value::parse_number(text)?.rest(),
+            _ => None,
+        }
+    }
+
+    pub fn is_number(&self) -> bool {
+        matches!(self, Value::Number(_) | Value::Integer(..))
+    }
+
+    /// Replaces each large integer with its nearest double.
+    pub fn round(&mut self) {
+        match self {
+            Value::Integer(nearest, _) => *self = Value::Number(*nearest),
+            Value::List(items) => items.iter_mut().for_each(Value::round),
+            Value::Map(pairs) => pairs.iter_mut().for_each(|(_, value)| value.round()),
+            _ => {}
+        }
+    }
+
     pub fn exists(&self) -> bool {
         !matches!(self, Value::Missing | Value::Null)
     }
@@ -24,7 +76,7 @@ impl Value {
     pub fn is_true(&self) -> bool {
         match self {
             Value::Missing | Value::Null => false,
-            Value::Number(number) => *number != 0.0,
+            Value::Number(number) | Value::Integer(number, _) => *number != 0.0,
             Value::Text(text) => !text.is_empty(),
             Value::List(items) => !items.is_empty(),
             Value::Map(pairs) => !pairs.is_empty(),
@@ -35,7 +87,7 @@ impl Value {
     #[inline]
     pub fn number(&self) -> Option<f64> {
         match self {
-            Value::Number(number) => Some(*number),
+            Value::Number(number) | Value::Integer(number, _) => Some(*number),
             Value::Text(text) if text.is_empty() => Some(0.0),
             Value::Text(text) => parse_double(text),
             _ => None,
@@ -55,6 +107,9 @@ impl Value {
     pub fn shown(&self) -> Cow<'_, [u8]> {
         match *self {
             Value::Text(ref text) => text.into(),
+            Value::Integer(nearest, rest) => {
+                (nearest as i128).saturating_add(rest.into()).to_string().into_bytes().into()
+            }
             Value::Number(number) if number.is_nan() => b"nan".into(),
             Value::Number(number) if number.fract() == 0.0 && number.abs() < i64::MAX as f64 => {
                 (number as i64).to_string().into_bytes().into()
@@ -74,12 +129,12 @@ impl Value {
         size_of::<Value>() + heap_bytes
     }
 
-    /// Returns the place of the variant. Nodes send it to each other.
+    /// Returns the place of its kind in the order. Nodes send it to each other.
     pub fn kind(&self) -> u8 {
         match self {
             Value::Missing => 0,
             Value::Null => 1,
-            Value::Number(_) => 2,
+            Value::Number(_) | Value::Integer(..) => 2,
             Value::Text(_) => 3,
             Value::List(_) => 4,
             Value::Map(_) => 5,
@@ -93,11 +148,33 @@ impl From<bool> for Value {
     }
 }
 
+/// An array or object becomes its text.
+impl From<json::View<'_>> for Value {
+    fn from(value: json::View<'_>) -> Value {
+        match value {
+            json::View::Null => Value::Null,
+            json::View::Bool(flag) => flag.into(),
+            json::View::Number(json::Number::Int(integer)) => Value::from_integer(integer.into()),
+            json::View::Number(json::Number::UInt(integer)) => Value::from_integer(integer.into()),
+            json::View::Number(json::Number::Float(number)) => Value::Number(number),
+            json::View::String(text) => Value::Text(text.to_vec()),
+            json::View::Array(_) | json::View::Object(_) => {
+                let mut text = Vec::new();
+                value.write(&mut text);
+                Value::Text(text)
+            }
+        }
+    }
+}
+
 /// Orders by kind first, and converts nothing. NaN is the greatest number.
 impl Ord for Value {
     fn cmp(&self, other: &Value) -> Ordering {
         match (self, other) {
-            (Value::Number(a), Value::Number(b)) => a.partial_cmp(b).unwrap_or(a.is_nan().cmp(&b.is_nan())),
+            (Value::Number(a) | Value::Integer(a, _), Value::Number(b) | Value::Integer(b, _)) => {
+                let by_rest = || self.rest().unwrap_or(0).cmp(&other.rest().unwrap_or(0));
+                a.partial_cmp(b).unwrap_or(a.is_nan().cmp(&b.is_nan())).then_with(by_rest)
+            }
             (Value::Text(a), Value::Text(b)) => a.cmp(b),
             (Value::List(a), Value::List(b)) => a.cmp(b),
             (Value::Map(a), Value::Map(b)) => a.cmp(b),

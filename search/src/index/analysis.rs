@@ -5,6 +5,7 @@ use super::summaries::{GAP, Head, Summary};
 use crate::definition::{Field, Kind};
 use crate::document::{Document, Raw};
 use crate::error::Misfit;
+use crate::expression;
 use crate::inverted::{Form, Segment, SegmentWriter, Term};
 use crate::limits;
 use crate::postings::DocId;
@@ -30,7 +31,8 @@ pub enum Value {
         segment: Segment,
         sort_text: Option<SmallBytes>,
     },
-    Numbers(Vec<f64>),
+    /// With the [rest](expression::Value::rest) of the first.
+    Numbers(Vec<f64>, Option<i16>),
     /// Without duplicates.
     Vectors(Vec<Vector>),
 }
@@ -78,17 +80,25 @@ impl Analyzer<'_> {
         let field = &self.index.definition.fields[place];
         let strings = match raw {
             Raw::Missing => return Ok(Value::Missing),
-            Raw::Numbers(numbers) if field.kind == Kind::Numeric => return Ok(Value::Numbers(numbers)),
-            Raw::Numbers(_) => return Err(Misfit::JsonType((&field.name).into())),
+            Raw::Numbers(numbers, rest) if field.kind == Kind::Numeric => {
+                return Ok(Value::Numbers(numbers, rest));
+            }
+            Raw::Numbers(..) => return Err(Misfit::JsonType((&field.name).into())),
             Raw::Strings(strings) if strings.is_empty() => return Ok(Value::Null),
             Raw::Strings(strings) => strings,
         };
-        let numbers = |parse: fn(&[u8]) -> Result<f64, Misfit>| {
-            strings.iter().map(|text| parse(text)).collect::<Result<_, _>>().map(Value::Numbers)
-        };
         match field.kind {
-            Kind::Numeric => numbers(|text| parse_double(text).ok_or_else(|| Misfit::Number(text.into()))),
-            Kind::Geo => numbers(|text| geo_score(text).ok_or_else(|| Misfit::Geo(text.into()))),
+            // Only a hash has a number as a string, and it has one.
+            Kind::Numeric => {
+                let value = expression::Value::parse_number(&strings[0]);
+                let value = value.ok_or_else(|| Misfit::Number((&*strings[0]).into()))?;
+                Ok(Value::Numbers(Vec::from_iter(value.number()), value.rest()))
+            }
+            Kind::Geo => {
+                let scores =
+                    strings.iter().map(|text| geo_score(text).ok_or_else(|| Misfit::Geo((&**text).into())));
+                Ok(Value::Numbers(scores.collect::<Result<_, _>>()?, None))
+            }
             Kind::Vector { space, .. } => vectors(&space, strings),
             Kind::Tag { .. } | Kind::Text { .. } => {
                 self.strings(place, &strings).ok_or_else(|| Misfit::Words((&field.name).into()))

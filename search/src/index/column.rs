@@ -62,6 +62,8 @@ pub struct Column {
     sort_text_bytes: usize,
     /// A place is its score in GEOADD.
     pub numbers: Values<f64>,
+    /// What the first number of a document lacks, if it is a large integer. Only aggregations use it.
+    pub rests: Slab<i16>,
     /// The documents by each of their numbers or by their sort text, and then by age.
     order: Sorted<Keyed>,
     pub vectors: Option<Box<Vectors>>,
@@ -102,7 +104,7 @@ impl Column {
     /// Returns the memory that finds values by their documents.
     pub fn document_bytes(&self) -> usize {
         let strings = self.summaries.memory_bytes() + self.sort_texts.memory_bytes() + self.sort_text_bytes;
-        strings + self.numbers.memory_bytes() + self.vector_ids.memory_bytes()
+        strings + self.numbers.memory_bytes() + self.rests.memory_bytes() + self.vector_ids.memory_bytes()
     }
 
     /// Returns the memory of a document's values that is outside of pages and segments.
@@ -121,7 +123,9 @@ impl Column {
     pub fn has(&self, doc: DocId, value: &Value) -> bool {
         match value {
             Value::Unchanged => true,
-            Value::Numbers(numbers) => !numbers.is_empty() && self.numbers.of(doc) == numbers,
+            Value::Numbers(numbers, rest) => {
+                !numbers.is_empty() && self.numbers.of(doc) == numbers && self.rests.get(doc) == rest.as_ref()
+            }
             _ => false,
         }
     }
@@ -136,6 +140,7 @@ impl Column {
             self.words -= u64::from(old.words);
             self.distinct_terms -= old.distinct_terms as usize;
         }
+        self.rests.set(doc, if let Value::Numbers(_, rest) = value { rest } else { None });
         match value {
             Value::Strings { summary, segment, sort_text } => {
                 self.terms.insert(doc, segment);
@@ -144,7 +149,7 @@ impl Column {
                 self.summaries.put(doc, summary);
                 self.set_ordered(doc, &[], sort_text, records);
             }
-            Value::Numbers(numbers) => self.set_ordered(doc, &numbers, None, records),
+            Value::Numbers(numbers, _) => self.set_ordered(doc, &numbers, None, records),
             Value::Vectors(vectors) => self.set_vectors(doc, vectors),
             _ => {
                 self.summaries.remove(doc);

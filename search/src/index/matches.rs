@@ -138,6 +138,10 @@ impl<'a> Match<'a> {
             .map(|at| neighbors[at].distance)
     }
 
+    pub fn rest(&self, field: usize) -> Option<i16> {
+        self.search.cx.index.columns.get(field)?.rests.get(self.doc).copied()
+    }
+
     /// Of a string that is not SORTABLE, this is only the start.
     #[inline]
     pub fn sort_value(&self, field: usize) -> SortValue<&'a [u8]> {

@@ -57,8 +57,12 @@ impl Question for Aggregation {
         if lacks_keys.get() && searches.is_gone(live) { Err(search::Error::Altered.into()) } else { Ok(rows) }
     }
 
-    fn encode(rows: &Rows) -> Vec<u8> {
-        rows.encode()
+    fn args_for_shards() -> Vec<Vec<u8>> {
+        NodeOptions { reads_integers: true, ..NodeOptions::default() }.to_args()
+    }
+
+    fn encode(&self, rows: &Rows) -> Vec<u8> {
+        self.encode(rows)
     }
 
     fn decode(&self, bytes: &[u8]) -> Option<Rows> {

@@ -46,7 +46,7 @@ impl Question for Request {
         searches.search_here(query, scope, access)
     }
 
-    fn encode(hits: &Hits) -> Vec<u8> {
+    fn encode(&self, hits: &Hits) -> Vec<u8> {
         hits.encode()
     }
 

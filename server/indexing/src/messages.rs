@@ -37,7 +37,8 @@ pub(crate) fn ask<Q: Question>(query: &Query<Q>, slots: Option<&SlotSet>, exclud
     words.extend(excluded.iter().map(Vec::as_slice));
     words.push(pattern_count.as_bytes());
     words.extend(query.patterns.iter().flatten().map(|pattern| &**pattern));
-    words.extend(query.args.as_argv().iter());
+    let further = Q::args_for_shards();
+    words.extend(query.args.as_argv().iter().chain(further.iter().map(Vec::as_slice)));
     command(&words)
 }
 
@@ -62,10 +63,10 @@ pub(crate) struct Answer<Q: Question> {
 }
 
 impl<Q: Question> Answer<Q> {
-    pub(crate) fn write(&self, cpu_nanos: u64, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, question: &Q, cpu_nanos: u64, out: &mut Vec<u8>) {
         let mut reply = Reply::new(out, Resp::V2);
         reply.array(4);
-        reply.bulk(&Q::encode(&self.part));
+        reply.bulk(&question.encode(&self.part));
         reply.array(2 * self.ranges.len() + 1);
         self.ranges
             .iter()

@@ -67,7 +67,7 @@ impl Question for Profile {
         Ok(out)
     }
 
-    fn encode(part: &Vec<u8>) -> Vec<u8> {
+    fn encode(&self, part: &Vec<u8>) -> Vec<u8> {
         part.clone()
     }
 

@@ -44,7 +44,12 @@ pub trait Question: Sized + Send + 'static {
         access: Access,
     ) -> Result<Self::Part>;
 
-    fn encode(part: &Self::Part) -> Vec<u8>;
+    /// Returns further arguments for other nodes, which tell what [`Question::decode`] understands.
+    fn args_for_shards() -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    fn encode(&self, part: &Self::Part) -> Vec<u8>;
 
     fn decode(&self, bytes: &[u8]) -> Option<Self::Part>;
 }

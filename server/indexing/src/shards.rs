@@ -34,7 +34,7 @@ impl Searches {
         out: &mut Vec<u8>,
     ) -> Result<()> {
         let (answer, cpu_nanos) = with_cpu_nanos(|| self.answer(query, slots, excluded));
-        answer.map(|answer| answer.write(cpu_nanos, out))
+        answer.map(|answer| answer.write(&query.request, cpu_nanos, out))
     }
 
     /// Answers for some slots on this node, by default those of its shard.

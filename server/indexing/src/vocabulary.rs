@@ -25,7 +25,7 @@ impl Question for TagValues {
         Ok(read?.0)
     }
 
-    fn encode(counts: &TermCounts) -> Vec<u8> {
+    fn encode(&self, counts: &TermCounts) -> Vec<u8> {
         counts.encode()
     }
 
@@ -55,7 +55,7 @@ impl Question for SpellCheck {
         Ok(read?.0)
     }
 
-    fn encode(counts: &TermCounts) -> Vec<u8> {
+    fn encode(&self, counts: &TermCounts) -> Vec<u8> {
         counts.encode()
     }
 

@@ -41,6 +41,25 @@ const CALLS: &str = "
     FT.HYBRID idx SEARCH @tag:{blue} VSIM @v AAAC KNN 2 K 1 COMBINE LINEAR 0 -> total_results 1 results __key a __score 0.7
     FT.HYBRID idx SEARCH cats VSIM @v AAAB KNN 2 K 1 GROUPBY 0 REDUCE SUM 1 @n AS s -> total_results 1 results s 6";
 
+/// One key for each shard, with numbers that have the same nearest double.
+const IDS: [&str; 3] = [
+    "JSON.SET {b} $ [1900000000000000002]",
+    "JSON.SET {c} $ [1900000000000000000]",
+    "JSON.SET {a} $ [1899999999999999999]",
+];
+const INTEGERS: &str = "
+    FT.CREATE ids ON JSON SCHEMA $[0] AS id NUMERIC SORTABLE UNF -> OK
+    FT.AGGREGATE ids * SORTBY 1 @id -> 3 id 1899999999999999999 id 1900000000000000000 id 1900000000000000002
+    FT.AGGREGATE ids * LOAD 3 $[0] AS x GROUPBY 1 @x FILTER @x==1900000000000000002 -> 1 x 1900000000000000002
+    FT.AGGREGATE ids * GROUPBY 0 REDUCE MIN 1 id AS a REDUCE MAX 1 id AS z -> 1 a 1899999999999999999 z 1900000000000000002
+    FT.CREATE one ON JSON FILTER @id==1900000000000000002 SCHEMA $[0] AS id NUMERIC -> OK
+    FT.SEARCH one * NOCONTENT -> 1 {b}
+    HSET c n 9007199254740992 -> 0
+    FT.AGGREGATE idx * SORTBY 2 @n DESC MAX 1 -> 3 n 9007199254740992
+    HSET c n 9007199254740993 -> 0
+    FT.AGGREGATE idx * SORTBY 2 @n DESC MAX 1 -> 3 n 9007199254740993
+    HSET c n 2 -> 0";
+
 /// The settings of the node that is asked hold for all shards.
 const SETTINGS: &str = "
     FT.SEARCH idx d* LIMIT 0 0 -> 0
@@ -93,12 +112,13 @@ fn random_aggregations_agree_with_sqlite() {
 #[test]
 fn a_node_and_a_cluster_give_the_same_rows() {
     let (server, cluster) = node_and_cluster();
-    for (line, shard) in KEYS.into_iter().zip(&cluster.nodes) {
+    for (line, shard) in KEYS.into_iter().chain(IDS).zip(cluster.nodes.iter().cycle()) {
         [&server, shard].iter().for_each(|node| run(&mut node.client(), line));
     }
     for client in [&mut server.client(), &mut cluster.nodes[1].client()] {
         run(client, CREATE);
         check(client, CALLS);
+        check(client, INTEGERS);
         check(client, SETTINGS);
         let sum = "GROUPBY 0 REDUCE SUM 1 @n AS s PARAMS 2 v AAAA DIALECT 2".split(' ');
         let nearest = Vec::from_iter(["FT.AGGREGATE", "idx", "*=>[KNN 2 @v $v]"].into_iter().chain(sum));
