@@ -228,3 +228,18 @@ fn a_setting_works_or_is_refused() {
         assert!(client.call_line(&format!("FT.CONFIG SET {setting}")).is_error(), "{setting}");
     }
 }
+
+#[test]
+fn the_slow_log_has_a_search_once_with_its_whole_time() {
+    let (_server, mut client) = start(&["slowlog-log-slower-than 0"]);
+    run(&mut client, &format!("HSET doc:1 tag {}\n CLIENT SETNAME me\n SLOWLOG RESET", "x,".repeat(2000)));
+    // Its billions of rows last until the timeout.
+    let endless =
+        "FT.AGGREGATE idx * APPLY split(@tag) AS a APPLY @a AS b APPLY @a AS c GROUPBY 3 a b c TIMEOUT 100";
+    assert_eq!(ask(&mut client, endless), "-Timeout limit was reached");
+    let log = client.call_line("SLOWLOG GET");
+    let [search, _reset] = log.items() else { panic!("{log}") };
+    let [_, _, micros, args, _, name, ..] = search.items() else { panic!("{log}") };
+    assert_eq!((args.texts().join(" "), name.to_string()), (endless.into(), "me".into()));
+    assert!(micros.to_string().parse::<u64>().unwrap() >= 50_000, "{log}");
+}

@@ -110,6 +110,10 @@ fn record_time(
     cx.server.stats.latency.note(cx.settings.latency_monitor_threshold_ms, event, nanos / 1000);
     if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
         cx.session.totals.slow_micros += nanos / 1000;
+        // The thread that runs a search logs it, with its whole time.
+        if matches!(cx.wait, Some(Wait::Search)) && command.has(Flags::READONLY) {
+            return;
+        }
         // In Redis, a command that a script calls has no client in the slow log.
         let is_anonymous = cx.in_script && cx.settings.identity == config::Identity::Redis;
         let client = if is_anonymous { ("", "") } else { (&*cx.session.peer, &*cx.session.name) };

@@ -3,9 +3,12 @@
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use indexing::{Deadline, MemoryLimit, Place, Query, Question, Reach, SearchError, Searches, with_cpu_nanos};
+use os::clock;
 use persistence::aof::wrapped;
 use persistence::index_catalog::Catalog;
+use protocol::ArgVec;
 use session::Wait;
+use stats::LogKind;
 use std::sync::Arc;
 use store::{Access, LiveIndex};
 
@@ -104,10 +107,14 @@ pub fn reply_later(
     index: Option<&LiveIndex>,
     job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
-    let count_cpu = cx.session.metered_usage().map(|usage| usage.clone().begin_search(os::clock::steady_ms));
+    let count_cpu = cx.session.metered_usage().map(|usage| usage.clone().begin_search(clock::steady_ms));
     let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
+    let log_if_slow = slow_log_entry(cx);
     cx.server.searches.submit(reach, index, cx.session, move |searches, out| {
         let (result, nanos) = with_cpu_nanos(|| limit.run(|| job(searches, out)));
+        if let Some(log_if_slow) = log_if_slow {
+            log_if_slow();
+        }
         if let Some(count_cpu) = count_cpu {
             count_cpu(nanos);
         }
@@ -115,6 +122,22 @@ pub fn reply_later(
     })?;
     cx.wait = Some(Wait::Search);
     Ok(())
+}
+
+/// Returns a function that adds a search to the slow log if it was slow. The time runs until it is called.
+fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
+    let slower_than = u64::try_from(cx.settings.slowlog_slower_than_micros).ok();
+    let slower_than = slower_than.filter(|_| cx.command.has(command_table::Flags::READONLY))?;
+    let (data, command, args) = (cx.server.data.clone(), cx.command, ArgVec::from_iter(cx.argv.iter()));
+    let (peer, name) = (cx.session.peer.clone(), cx.session.name.clone());
+    let start = cx.timer.mark();
+    Some(move || {
+        let micros = (clock::monotonic() - start).as_micros() as u64;
+        if micros >= slower_than {
+            let (call, amount) = ((command, args.as_argv()), (LogKind::Slow, micros));
+            data.stats.commandlog.note(&data.settings(), clock::now_ms(), call, (&peer, &name), amount);
+        }
+    })
 }
 
 /// Merges records into the catalog, and logs those that were new, in a form that stock servers ignore.
