@@ -206,6 +206,7 @@ impl Union {
     }
 
     pub fn finish(self) -> DocSet {
+        debug_assert!(self.words.is_empty() || self.list.is_empty(), "a document is beyond the end");
         if self.words.is_empty() { DocSet::from_iter(self.list) } else { DocSet::Bitmap(self.words) }
     }
 }

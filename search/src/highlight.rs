@@ -78,13 +78,17 @@ impl<'a> Sought<'a> {
 
     pub fn clause_of(&self, word: &[u8], is_stemmed: bool, is_phonetic: bool) -> Option<usize> {
         let is_stemmed = is_stemmed && !self.stems.is_empty() && word.len() >= MIN_STEMMED_BYTES;
-        (self.words.get(word))
-            .or_else(|| self.stems.get(&is_stemmed.then(|| self.language.stem(word))?[..]))
-            .or_else(|| self.sounds.get(&is_phonetic.then(|| words::sound(word))??[..]))
-            .or_else(|| {
-                self.patterns.iter().find_map(|(pattern, clause)| pattern.matches(word).then_some(clause))
-            })
-            .copied()
+        if let Some(&clause) = self.words.get(word) {
+            return Some(clause);
+        }
+        if is_stemmed && let Some(&clause) = self.stems.get(&self.language.stem(word)[..]) {
+            return Some(clause);
+        }
+        if is_phonetic && let Some(&clause) = words::sound(word).and_then(|sound| self.sounds.get(&sound[..]))
+        {
+            return Some(clause);
+        }
+        self.patterns.iter().find(|(pattern, _)| pattern.matches(word)).map(|&(_, clause)| clause)
     }
 }
 
@@ -197,6 +201,10 @@ impl Markup {
         marks: &[Mark],
         deadline: &Deadline<'_>,
     ) -> Result<Vec<u8>, Error> {
+        debug_assert!(marks.is_sorted_by(|a, b| a.bytes.end <= b.bytes.start && a.position < b.position));
+        debug_assert!(
+            marks.iter().all(|mark| bytes.start <= mark.bytes.start && mark.bytes.end <= bytes.end)
+        );
         let (mut out, mut at, [open, close]) = (Vec::new(), bytes.start, &self.tags);
         for mark in marks {
             deadline.spend(open.len() + close.len())?;

@@ -68,6 +68,7 @@ impl Function {
 
     /// Requires: the values fit the arity.
     pub fn call(&self, values: &[Cow<'_, Value>]) -> Outcome {
+        debug_assert!(self.arity.contains(&values.len()));
         (self.body)(&Call { name: self.name, values })
     }
 }
@@ -119,10 +120,14 @@ fn substr(call: &Call<'_>) -> Outcome {
 fn format(call: &Call<'_>) -> Outcome {
     let (mut format, mut values, mut text) = (call.text(0)?.iter(), call.values[1..].iter(), Vec::new());
     while let Some(&byte) = format.next() {
-        match (byte == b'%').then(|| format.next()) {
-            None | Some(Some(b'%')) => text.push(byte),
-            Some(Some(b's')) => text.extend_from_slice(&values.next().ok_or(Error::Format)?.shown()),
-            Some(_) => return Err(Error::Format),
+        if byte != b'%' {
+            text.push(byte);
+            continue;
+        }
+        match format.next() {
+            Some(b'%') => text.push(byte),
+            Some(b's') => text.extend_from_slice(&values.next().ok_or(Error::Format)?.shown()),
+            _ => return Err(Error::Format),
         }
     }
     Ok(Value::Text(text))

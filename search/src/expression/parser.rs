@@ -33,6 +33,7 @@ const OPERATORS: &[(&str, u8, Operator)] = &[
 pub fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Node, Error> {
     let mut parser = Parser { text, at: 0, resolve, depth: 0, operands: 0, parameter_bytes: 0 };
     let node = parser.expression(0)?;
+    debug_assert_eq!(parser.depth, 0);
     if parser.rest().is_empty() { Ok(node) } else { Err(parser.error_at(parser.at, "expected an operator")) }
 }
 
@@ -113,7 +114,7 @@ impl<'a> Parser<'a, '_> {
         match first {
             Some(b'0'..=b'9' | b'.') => return self.number(),
             Some(byte) if is_name_byte(byte) => return self.word(),
-            _ => self.at += 1,
+            _ => self.at += usize::from(first.is_some()),
         }
         match first {
             Some(b'(') => self.expression(0).and_then(|node| self.close().map(|()| node)),

@@ -35,6 +35,8 @@ fn span(docs: &[DocId]) -> usize {
 impl<'a> Batch<'a> {
     /// All documents of the index are below `end`.
     fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> Batch<'a> {
+        debug_assert!(u16::try_from(docs.len()).is_ok(), "a place has 16 bits");
+        debug_assert!(docs.is_sorted_by(|a, b| a < b));
         Batch { docs, density: docs.len() * end / span(docs), table: OnceCell::new(), deadline }
     }
 

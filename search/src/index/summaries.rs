@@ -5,6 +5,7 @@ use crate::slab::Slab;
 
 /// The unused positions between the strings of a JSON array, as in Redis.
 pub const GAP: u32 = 100;
+const _: () = assert!(crate::limits::WORDS * GAP < 1 << 31, "a position in a posting list has 31 bits");
 /// The index has so many bytes of a string that is not SORTABLE.
 pub const START_BYTES: usize = 7;
 

@@ -45,6 +45,7 @@ pub fn read_varint(bytes: &mut &[u8]) -> usize {
 /// Appends values, and returns the number of bits that each takes.
 fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u16 {
     let width = (u32::BITS - values.clone().fold(0, |all, value| all | value).leading_zeros()) as u8;
+    assert!(width < 1 << WIDTH_BITS, "a wider value would damage the other widths");
     if width > 0 {
         let mut packer = BitPacker::new();
         values.for_each(|value| packer.write(value.into(), width, out).expect("a Vec grows"));
@@ -68,15 +69,19 @@ impl ListWriter {
         self.docs.is_empty()
     }
 
-    /// Requires: the documents ascend, and each has a position.
+    /// Requires: the documents ascend, and each has positions, which ascend.
     #[inline]
     pub fn push(&mut self, doc: DocId, positions: impl ExactSizeIterator<Item = u32>) {
+        debug_assert!(self.docs.last().is_none_or(|&last| last < doc) && doc < END);
+        debug_assert_ne!(positions.len(), 0);
         if self.frequencies.len() == BLOCK_LEN {
             self.close_block();
         }
         self.docs.push(doc);
         self.frequencies.push(positions.len() as u32);
+        let start = self.positions.len();
         self.positions.extend(positions);
+        debug_assert!(self.positions[start..].is_sorted_by(|a, b| a < b));
     }
 
     fn close_block(&mut self) {
@@ -247,6 +252,7 @@ impl<'a> Cursor<'a> {
         let offset = self.skips.get(block).map_or(0, |&skip| u64::from_le_bytes(skip) as u32);
         let mut bytes = &self.blocks[offset as usize..];
         self.doc = read_varint(&mut bytes) as DocId;
+        debug_assert!(self.skips.get(block).is_none_or(|skip| first_doc(skip) == self.doc));
         let (mut widths, mut bytes) = (u16::from_le_bytes([bytes[0], bytes[1]]), &bytes[2..]);
         let mut take = |count: usize| {
             let width = (widths % (1 << WIDTH_BITS)) as u8;
@@ -262,7 +268,8 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    pub fn advance(&mut self) {
+    fn advance(&mut self) {
+        debug_assert_ne!(self.doc, END);
         if self.at + 1 == self.block_len {
             return self.open(self.block + 1);
         }
@@ -304,6 +311,7 @@ impl<'a> Cursor<'a> {
 
     #[inline]
     pub fn frequency(&self) -> u32 {
+        debug_assert!(self.doc != END && self.at < self.block_len);
         self.frequencies.get(self.at) + 1
     }
 

@@ -62,7 +62,7 @@ impl Merge {
                 equal.extend(heads.pop().map(|Reverse((.., input))| input));
             }
             let (part, at) = (&inputs[first], numbers[first].len());
-            let number = if equal.len() == 1 && part.live_weight == part.weight {
+            let number = if equal.len() == 1 && part.is_whole() {
                 writer.add_entry(part.segment.entry_bytes(at))
             } else {
                 let lists = equal.iter().map(|&input| inputs[input].entry(numbers[input].len()).1);
@@ -75,9 +75,7 @@ impl Merge {
                 *budget =
                     budget.saturating_sub(inputs[input].segment.entry_bytes(numbers[input].len()).len());
                 numbers[input].push(number);
-                if let Some(next) = head(input, numbers[input].len()) {
-                    heads.push(next);
-                }
+                heads.extend(head(input, numbers[input].len()));
             }
         }
         heads.is_empty()
@@ -88,6 +86,7 @@ impl Merge {
         // The result is copied to blocks of its size.
         let _copy = Transient::new(self.input_bytes());
         for (part, numbers) in self.inputs.iter().zip(self.numbers) {
+            debug_assert_eq!(numbers.len(), part.segment.len());
             for form in part.segment.forms.iter().filter(|form| numbers[form.id as usize] != DROPPED) {
                 self.writer.add_form(form.key, numbers[form.id as usize]);
             }

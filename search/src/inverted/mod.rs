@@ -70,6 +70,7 @@ impl Inverted {
     }
 
     fn add_part(&mut self, segment: Segment, live: DocSet, weight: usize, live_weight: usize) {
+        debug_assert!(live_weight <= weight);
         let at = self.parts.partition_point(|part| part.segment.memory_bytes() < segment.memory_bytes());
         if live_weight > 0 {
             let (segment, live) = (Shared::new(segment), Shared::new(live));
@@ -85,6 +86,7 @@ impl Inverted {
 
     /// Adds the segment of one document.
     pub fn insert(&mut self, doc: DocId, segment: Segment) {
+        debug_assert!(!self.parts.iter().any(|part| part.live.contains(doc)));
         let weight = segment.memory_bytes();
         self.add_part(segment, DocSet::List(vec![doc]), weight, weight);
     }
@@ -96,6 +98,7 @@ impl Inverted {
         part.live.edit(DocSet::memory_bytes).set(doc, false);
         part.live_weight -= weight;
         if part.live_weight == 0 {
+            debug_assert_eq!(part.live.len(), 0);
             self.remove_part(at);
         }
     }
@@ -131,15 +134,19 @@ impl Inverted {
     /// Replaces the inputs of a merge, which may have lost documents meanwhile. All documents are below `end`.
     pub fn install(&mut self, merged: Merged, end: usize) {
         let (mut live, mut weight, mut live_weight) = (Union::new(end), 0, 0);
+        let mut count = 0;
         for input in &merged.inputs {
             weight += input.live_weight;
             if let Some(at) = self.parts.iter().position(|part| part.segment.is(&input.segment)) {
                 let part = self.remove_part(at);
                 live.add_set(&part.live);
+                count += part.live.len();
                 live_weight += part.live_weight;
             }
         }
-        self.add_part(merged.segment, live.finish().compact(), weight, live_weight);
+        let live = live.finish().compact();
+        debug_assert_eq!(live.len(), count, "a document is live in one segment");
+        self.add_part(merged.segment, live, weight, live_weight);
     }
 }
 

@@ -21,11 +21,16 @@ pub struct Part {
 }
 
 impl Part {
+    /// Whether the segment has lost no document.
+    pub fn is_whole(&self) -> bool {
+        self.live_weight == self.weight
+    }
+
     /// Returns a term with its list.
     #[inline]
     pub fn entry(&self, number: usize) -> (&[u8], List<'_>) {
         let (term, bytes) = self.segment.entry(number);
-        (term.text, List::new(bytes, (self.live_weight < self.weight).then_some(&self.live)))
+        (term.text, List::new(bytes, (!self.is_whole()).then_some(&self.live)))
     }
 
     pub fn entries_from<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> + use<'a> {

@@ -100,7 +100,7 @@ impl Segment {
 /// Requires: the terms are added in their order.
 #[derive(Default)]
 pub struct SegmentWriter {
-    pub(super) segment: Segment,
+    segment: Segment,
     pub list: ListWriter,
 }
 
@@ -132,11 +132,14 @@ impl SegmentWriter {
     }
 
     pub fn add_form(&mut self, key: u64, term: u32) {
+        debug_assert!((term as usize) < self.segment.len());
         self.segment.forms.push(Keyed { key, id: term });
     }
 
     pub fn finish(self) -> Segment {
         let mut segment = self.segment;
+        debug_assert!(self.list.is_empty(), "each list belongs to a term");
+        debug_assert!((0..segment.len()).map(|number| segment.entry(number).0).is_sorted_by(|a, b| a < b));
         segment.guides = segment
             .offsets
             .chunks_exact(GUIDE_STEP)

@@ -34,3 +34,22 @@ fn a_summary_has_the_best_fragments() {
     }
     assert_eq!(shard.reply("*", "SUMMARIZE FRAGS 1 LEN 1", b"", false), "[:1 k [t w1 w2 w3 w4]]");
 }
+
+#[test]
+fn tags_change_no_text_and_fragments_cut_no_character() {
+    let (mut shard, seed) = (Shard::new("SCHEMA t TEXT"), 1);
+    let (mut rng, pieces) =
+        (fastrand::Rng::with_seed(seed), [" dog ", "dogs", "the", "é", "日本", "\\", " ", " ", ", ", "x"]);
+    for _ in 0..300 {
+        let text = String::from_iter((0..rng.usize(..80)).map(|_| pieces[rng.usize(..pieces.len())]));
+        shard.hash("k", &[("t", &text)]);
+        let reply = |options: &str| shard.reply("~dog ~日本*", options, b"", false);
+        assert_eq!(reply("HIGHLIGHT TAGS # #").replace('#', ""), reply(""), "seed {seed}");
+        let options = format!("SUMMARIZE FRAGS {} LEN {}", rng.usize(..4), rng.usize(..9));
+        let summary = reply(&options);
+        assert!(!summary.contains(char::REPLACEMENT_CHARACTER), "seed {seed}: {text}");
+        // A tag can split a run of spaces, if a word ends with an escaped one.
+        let tagged = reply(&format!("{options} HIGHLIGHT TAGS # #"));
+        assert_eq!(tagged.replace(['#', ' '], ""), summary.replace(' ', ""), "seed {seed}");
+    }
+}
