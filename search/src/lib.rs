@@ -37,7 +37,7 @@ mod index;
 mod aggregate;
 mod vocabulary;
 
-pub use aggregate::{Aggregation, CursorOptions, Hybrid, Rows, Table};
+pub use aggregate::{Aggregation, CursorOptions, Hybrid, Rounds, Rows, Table};
 pub use arguments::Args;
 pub use definition::{Definition, KeyType};
 pub use document::{Document, Source};

@@ -9,7 +9,7 @@ use crate::highlight::{Markup, Sought};
 use crate::hits::{Hit, Hits, Order};
 use crate::node_options::NodeOptions;
 use crate::options::{Options, Returned};
-use crate::query::{self, Query, TextFields};
+use crate::query::{self, FieldSet, Query, TextFields};
 use crate::scoring::Scorer;
 use crate::words::Language;
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,10 +179,20 @@ impl Request {
 
     /// Whether it finds and sorts its hits by the first `count` fields of the schema alone.
     pub fn needs_only(&self, definition: &Definition, count: usize) -> bool {
-        let texts = definition.fields[count..].iter().fold(0, |texts, field| texts | field.text_bit());
-        !self.query.filter.reads_from(count, texts)
-            && self.query.similarities().all(|to| to.field < count)
-            && !matches!(self.sort_key, Some(SortKey::Field(field)) if field >= count)
+        self.fields(definition).last().is_none_or(|&last| last < count)
+    }
+
+    /// Returns the fields by which it finds and sorts its hits, apart from their scores.
+    pub(crate) fn fields(&self, definition: &Definition) -> FieldSet {
+        let (mut fields, mut texts) = (FieldSet::from_iter(self.query.similarities().map(|to| to.field)), 0);
+        self.query.filter.add_fields(&mut fields, &mut texts);
+        fields.extend(
+            (0..definition.fields.len()).filter(|&place| definition.fields[place].text_bit() & texts != 0),
+        );
+        if let Some(SortKey::Field(field)) = self.sort_key {
+            fields.insert(field);
+        }
+        fields
     }
 
     /// Whether more hits come before the page than are on it.

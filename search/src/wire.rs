@@ -1,6 +1,6 @@
 //! The encoding of results between nodes: numbers have eight bytes, little-endian, and a length precedes bytes and lists.
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Writer(pub Vec<u8>);
 
 impl Writer {

@@ -1,6 +1,8 @@
 //! Makes the row of a match, from the index and from the key.
 
+use super::needs::Need;
 use super::rows::work;
+use super::stage::{Step, run_steps};
 use crate::deadline::Deadline;
 use crate::definition::{Definition, Kind, Location};
 use crate::document::{Document, Source};
@@ -9,11 +11,12 @@ use crate::expression::{BYTES_PER_WORK, Value};
 use crate::highlight::Sought;
 use crate::hits::SortValue;
 use crate::index::{Index, Match};
+use crate::postings::DocId;
+use crate::query::FieldSet;
 use crate::request::Request;
 use crate::words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 /// Calls the function with the value of a key, if it exists, and with whether it may have changed since it was indexed.
 pub type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, bool)) -> Result<(), Error>;
@@ -42,85 +45,160 @@ pub enum FromKey {
     MatchedTerms,
 }
 
+pub struct KeyInput {
+    pub column: usize,
+    pub from: FromKey,
+    pub need: Need,
+}
+
 /// The sources of columns.
 #[derive(Default)]
 pub struct Inputs {
     pub from_index: Vec<(usize, FromIndex)>,
-    pub from_key: Vec<(usize, FromKey)>,
+    /// In the order of their needs.
+    pub from_key: Vec<KeyInput>,
+    /// What the whole pipeline takes from the index, also in a round that runs only a part of it.
+    pub fields: FieldSet,
+    pub has_score: bool,
     /// The three scores and the rank that FT.HYBRID has given each key.
     pub fused: BTreeMap<Vec<u8>, [Option<f64>; 4]>,
 }
 
 impl Inputs {
-    pub fn has_score(&self) -> bool {
-        self.from_index.iter().any(|(_, input)| *input == FromIndex::Score)
+    /// Drops the inputs that nothing needs, and tells the others when they are read.
+    pub fn schedule(&mut self, needs: &[Option<Need>]) {
+        let need_of = |column: usize| needs.get(column).copied().flatten();
+        self.from_index.retain(|&(column, _)| need_of(column).is_some());
+        self.from_key.retain_mut(|input| need_of(input.column).map(|need| input.need = need).is_some());
+        self.from_key.sort_by_key(|input| input.need);
+        debug_assert!(self.from_key.is_sorted_by_key(|input| input.need.step));
+        for &(_, input) in &self.from_index {
+            match input {
+                FromIndex::Score => self.has_score = true,
+                FromIndex::Field(place) => _ = self.fields.insert(place),
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the inputs from the key that the first stage needs.
+    pub fn early(&self) -> &[KeyInput] {
+        &self.from_key[..self.from_key.partition_point(|input| input.need.stage == 0)]
+    }
+}
+
+/// A document, with what the query has found out about it.
+pub struct Found {
+    pub doc: DocId,
+    pub score: f64,
+    pub distances: Vec<Option<f64>>,
+    /// The query has found another state of the document than the index has.
+    pub is_outdated: bool,
+}
+
+impl Found {
+    #[inline]
+    pub fn new(found: &Match<'_>, score: f64) -> Found {
+        Found { doc: found.doc, score, distances: found.distances(), is_outdated: false }
+    }
+
+    pub fn key<'a>(&self, index: &'a Index) -> &'a [u8] {
+        index.key_of(self.doc).expect("it was found in this snapshot")
     }
 }
 
 pub struct Loader<'a> {
-    inputs: &'a Inputs,
-    definition: &'a Arc<Definition>,
-    request: &'a Request,
-    sought: Sought<'a>,
-    read_key: KeyReader<'a>,
-    deadline: &'a Deadline<'a>,
-    /// Scores are divided by it.
-    pub score_unit: f64,
+    pub inputs: &'a Inputs,
+    /// Those of the first stage.
+    pub steps: &'a [Step],
+    pub definition: &'a Definition,
+    pub index: &'a Index,
+    pub request: &'a Request,
+    pub sought: Sought<'a>,
+    pub read_key: KeyReader<'a>,
+    pub deadline: &'a Deadline<'a>,
 }
 
-impl<'a> Loader<'a> {
-    pub fn new(
-        inputs: &'a Inputs,
-        definition: &'a Arc<Definition>,
-        request: &'a Request,
-        read_key: KeyReader<'a>,
-        deadline: &'a Deadline<'a>,
-    ) -> Loader<'a> {
-        let sought = Sought::new(&request.query.filter, request.language);
-        Loader { inputs, definition, request, sought, read_key, deadline, score_unit: 1.0 }
-    }
-
-    /// Fills a row from one state of the key. Returns false if the key is gone, or does not match any more.
+impl Loader<'_> {
+    /// Fills a row from one state of the key, and runs the steps. It reads each of `wanted` when it is needed.
+    ///
+    /// Returns false if a FILTER drops the row, or if the key is gone or does not match any more.
     #[inline]
-    pub fn fill(&self, row: &mut [Value], found: &Match<'_>) -> Result<bool, Error> {
-        self.read_index(row, found, found.score())?;
-        if self.inputs.from_key.is_empty() { Ok(true) } else { self.fill_from_key(row, found) }
+    pub fn fill(&self, row: &mut [Value], found: &Found, wanted: &[KeyInput]) -> Result<bool, Error> {
+        if found.is_outdated {
+            return Ok(self.fill_from_key(row, found, wanted, wanted)? == ControlFlow::Break(true));
+        }
+        self.read_index(row, self.index, found)?;
+        let mut done = 0;
+        for inputs in wanted.chunk_by(|a, b| a.need.step == b.need.step) {
+            let step = inputs[0].need.step;
+            if !run_steps(&self.steps[done..step], row, self.deadline)? {
+                return Ok(false);
+            }
+            done = step;
+            if let ControlFlow::Break(is_kept) = self.fill_from_key(row, found, inputs, wanted)? {
+                return Ok(is_kept);
+            }
+        }
+        run_steps(&self.steps[done..], row, self.deadline)
     }
 
-    fn fill_from_key(&self, row: &mut [Value], found: &Match<'_>) -> Result<bool, Error> {
-        let (mut exists, mut changed) = (Ok(false), None);
-        (self.read_key)(found.key(), &mut |source, may_have_changed| {
-            exists = self.read_source(row, source).map(|()| true);
-            changed = may_have_changed.then(|| Document::extract(self.definition, source));
+    /// Reads the `next` inputs. If the key has been written, it makes the whole row anew, and breaks with the result of
+    /// [`Loader::fill`].
+    fn fill_from_key(
+        &self,
+        row: &mut [Value],
+        found: &Found,
+        next: &[KeyInput],
+        wanted: &[KeyInput],
+    ) -> Result<ControlFlow<bool>, Error> {
+        let (mut exists, mut later) = (Ok(false), None);
+        (self.read_key)(found.key(self.index), &mut |source, is_written| {
+            later = (is_written || found.is_outdated).then(|| Document::extract(self.definition, source));
+            exists =
+                self.read_source(row, source, if later.is_some() { wanted } else { next }).map(|()| true);
         })?;
-        let (Ok(_), Some(document)) = (&exists, changed) else { return exists };
-        let (mut alone, mut matches) = (Index::new(self.definition.clone(), 0), false);
-        self.deadline.spend(document.growth_bytes() / BYTES_PER_WORK + self.request.query.clauses)?;
-        alone.put(found.key(), document);
-        alone.for_each_match(self.request, false, None, &|| false, &mut |later| {
+        if !exists? {
+            return Ok(ControlFlow::Break(false));
+        }
+        let Some(later) = later else { return Ok(ControlFlow::Continue(())) };
+        Ok(ControlFlow::Break(
+            self.read_later(row, found, later)? && run_steps(self.steps, row, self.deadline)?,
+        ))
+    }
+
+    /// Like [`Loader::read_index`], for a later content of the key. Returns false if that does not match.
+    fn read_later(&self, row: &mut [Value], found: &Found, later: Document) -> Result<bool, Error> {
+        let (key, fields) = (found.key(self.index), &self.inputs.fields);
+        self.deadline.spend(later.growth_bytes() / BYTES_PER_WORK + self.request.query.clauses)?;
+        if !found.is_outdated && self.index.is_current(key, &later, fields) {
+            return self.read_index(row, self.index, found).map(|()| true);
+        }
+        let (alone, mut matches) = (self.index.of_one(key, later, fields), false);
+        alone.for_each_match(self.request, false, None, &|| false, &mut |again| {
             matches = true;
-            self.read_index(row, later, found.score()).map(ControlFlow::Break)
+            self.read_index(row, &alone, &Found::new(again, found.score)).map(ControlFlow::Break)
         })?;
         Ok(matches)
     }
 
     #[inline]
-    fn read_index(&self, row: &mut [Value], found: &Match<'_>, score: f64) -> Result<(), Error> {
+    fn read_index(&self, row: &mut [Value], index: &Index, found: &Found) -> Result<(), Error> {
         let number = |number: Option<f64>| number.map_or(SortValue::Missing, SortValue::Number);
         for &(column, input) in &self.inputs.from_index {
             let value = match input {
-                FromIndex::Key => SortValue::Text(found.key()),
-                FromIndex::Score => SortValue::Number(score / self.score_unit),
-                FromIndex::Distance(place) => number(found.distance(place)),
-                FromIndex::Field(place) => found.sort_value(place),
+                FromIndex::Key => SortValue::Text(found.key(index)),
+                FromIndex::Score => SortValue::Number(found.score),
+                FromIndex::Distance(place) => number(found.distances.get(place).copied().flatten()),
+                FromIndex::Field(place) => index.sort_value(found.doc, place),
                 FromIndex::Fused(place) => {
-                    number(self.inputs.fused.get(found.key()).and_then(|row| row[place]))
+                    number(self.inputs.fused.get(found.key(index)).and_then(|row| row[place]))
                 }
             };
             if let SortValue::Text(text) = value {
                 self.deadline.spend(text.len() / BYTES_PER_WORK)?;
             }
-            let rest = if let FromIndex::Field(place) = input { found.rest(place) } else { None };
+            let rest = if let FromIndex::Field(place) = input { index.rest(found.doc, place) } else { None };
             match (value, &mut row[column]) {
                 // The memory of the last row is used again.
                 (SortValue::Text(text), Value::Text(old)) => text.clone_into(old),
@@ -133,11 +211,11 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    fn read_source(&self, row: &mut [Value], source: Source<'_>) -> Result<(), Error> {
+    fn read_source(&self, row: &mut [Value], source: Source<'_>, inputs: &[KeyInput]) -> Result<(), Error> {
         let as_returned =
             |matches: &[json::View<'_>]| self.request.json_value(matches).flatten().map(Value::Text);
-        for (column, input) in &self.inputs.from_key {
-            let value = match (input, source) {
+        for KeyInput { column, from, .. } in inputs {
+            let value = match (from, source) {
                 (FromKey::Field { location, is_numeric }, _) => value_at(location, *is_numeric, source),
                 (FromKey::Matches(location), Source::Json(root)) => as_returned(&location.select(root)),
                 (FromKey::Matches(_), Source::Hash { .. }) => None,

@@ -59,6 +59,24 @@ pub enum State {
 }
 
 impl Reducer {
+    /// Returns the columns that it reads.
+    pub fn columns(&self) -> &[usize] {
+        use Reducer::*;
+        match self {
+            Count => &[],
+            Sum(at)
+            | Mean(at)
+            | Min(at)
+            | Max(at)
+            | Deviation(at)
+            | Quantile(at, _)
+            | List(at)
+            | CountDistinct(at)
+            | EstimateDistinct(at) => std::slice::from_ref(at),
+            Pick { columns, .. } => columns,
+        }
+    }
+
     pub fn start(&self) -> State {
         match self {
             Reducer::Min(_) => State::Summary(Summary { value: f64::INFINITY, ..Summary::default() }),

@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 2 * limits::STAGES + 4;
 pub type Row = Vec<Value>;
 
 /// A queue.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Rows {
     /// The number of rows that there would be without LIMIT and MAX.
     pub(super) total: u64,
@@ -44,6 +44,13 @@ impl Rows {
         deadline.spend(width + (end - self.start) / BYTES_PER_WORK)?;
         (self.len, self.start) = (len, end);
         Ok(Some(row))
+    }
+
+    pub(super) fn skip(mut self, count: usize, deadline: &Deadline<'_>) -> Result<Rows, Error> {
+        for _ in 0..count.min(self.len) {
+            self.pop(1, deadline)?;
+        }
+        Ok(self)
     }
 
     /// Frees unused memory if that is worth a copy, and returns the size of the rest.

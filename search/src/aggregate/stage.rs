@@ -26,6 +26,25 @@ pub struct Stage {
     pub end: End,
 }
 
+impl Stage {
+    pub fn selection(&self) -> Option<&Selection> {
+        if let End::Select(selection) = &self.end { Some(selection) } else { None }
+    }
+}
+
+/// Returns false if a FILTER drops the row.
+#[inline]
+pub fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'_>) -> Result<bool, Error> {
+    for step in steps {
+        match step {
+            Step::Apply(expression, column) => row[*column] = expression.evaluate_until(row, deadline)?,
+            Step::Filter(expression) if expression.evaluate_until(row, deadline)?.is_true() => {}
+            Step::Filter(_) => return Ok(false),
+        }
+    }
+    Ok(true)
+}
+
 enum Collected<'a> {
     Groups(Groups<'a>),
     Sorted(&'a Selection, Top),
@@ -54,23 +73,16 @@ impl<'a> Run<'a> {
     }
 
     pub fn push(&mut self, row: &mut [Value]) -> Result<(), Error> {
-        for step in &self.stage.steps {
-            match step {
-                Step::Apply(expression, column) => {
-                    row[*column] = expression.evaluate_until(row, self.deadline)?
-                }
-                Step::Filter(expression) if expression.evaluate_until(row, self.deadline)?.is_true() => {}
-                Step::Filter(_) => {
-                    self.total = self.total.saturating_sub(1);
-                    return Ok(());
-                }
-            }
+        if !run_steps(&self.stage.steps, row, self.deadline)? {
+            self.total = self.total.saturating_sub(1);
+            return Ok(());
         }
         self.collect(Cow::Borrowed(row))
     }
 
+    /// Adds a row that has passed the steps.
     #[inline]
-    fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
+    pub fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
         match &mut self.collected {
             Collected::Groups(groups) => groups.add(&row, self.deadline),
             Collected::Sorted(selection, top) => {
@@ -122,11 +134,7 @@ impl<'a> Run<'a> {
         match self.collected {
             Collected::Groups(groups) => groups.into_rows(Reducer::result, deadline),
             Collected::Sorted(selection, _) | Collected::Unsorted(selection, _) => {
-                let mut rows = self.into_part()?;
-                for _ in 0..selection.start.min(rows.len) {
-                    rows.pop(1, deadline)?;
-                }
-                Ok(rows)
+                self.into_part()?.skip(selection.start, deadline)
             }
         }
     }

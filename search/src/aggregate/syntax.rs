@@ -27,6 +27,14 @@ pub struct CursorOptions {
     pub max_idle_ms: Option<u64>,
 }
 
+/// A part of an aggregation that asks the shards twice.
+pub enum Round {
+    /// Adds a column with a reference to the document of each row.
+    Select,
+    /// Makes the rows of these references, in their order.
+    Load(Vec<Vec<u8>>),
+}
+
 #[derive(Default)]
 pub struct Syntax<'a> {
     /// The query, and the options that FT.SEARCH has too.
@@ -38,6 +46,8 @@ pub struct Syntax<'a> {
     /// The internal option `_FUSED`, with which FT.HYBRID runs its pipeline: the names of the three scores, and then
     /// each key with its scores, the best first.
     pub fused: Option<Args<'a>>,
+    /// The internal options `_SELECT stages` and `_LOAD stages count reference…`.
+    pub round: Option<(usize, Round)>,
 }
 
 impl<'a> Syntax<'a> {
@@ -71,6 +81,12 @@ impl<'a> Syntax<'a> {
                 options.max_idle_ms = Some(cursor.count_in("MAXIDLE", 1..=usize::MAX)? as u64)
             }
             ("_FUSED", _) => self.fused = Some(cursor.list("_FUSED")?),
+            ("_SELECT", _) => self.round = Some((cursor.count("_SELECT")?, Round::Select)),
+            ("_LOAD", _) => {
+                let (stages, references) = (cursor.count("_LOAD")?, cursor.list("_LOAD")?);
+                self.round =
+                    Some((stages, Round::Load(references.iter().map(|bytes| bytes.to_vec()).collect())));
+            }
             // Any order is right then.
             ("NOSORT", _) => {}
             ("EXPLAINSCORE" | "WITHSCHEMA", _) => return Err(Error::Unsupported(name.into())),

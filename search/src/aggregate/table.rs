@@ -23,7 +23,7 @@ impl Column {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Table {
     pub(super) columns: Vec<Column>,
     pub(super) rows: Rows,
@@ -55,6 +55,11 @@ impl Table {
     pub fn fill(&mut self, page: &mut Table, len: usize, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
         let deadline = &Deadline::new(is_late);
         page.columns.clone_from(&self.columns);
+        if page.is_empty() && self.len() <= len {
+            let total = page.rows.total;
+            page.rows = std::mem::take(&mut self.rows);
+            page.rows.total = total;
+        }
         while page.len() < len
             && let Some(row) = self.rows.pop(self.columns.len(), deadline)?
         {
@@ -63,13 +68,14 @@ impl Table {
         Ok(())
     }
 
-    /// Removes up to so many rows, and returns the texts in their first column.
+    /// Removes up to so many rows, and returns the texts in their last column.
     pub fn take_keys(&mut self, count: usize, is_late: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
         let (deadline, mut keys) = (&Deadline::new(is_late), Vec::new());
         while keys.len() < count
-            && let Some(row) = self.rows.pop(1, deadline)?
+            && let Some(mut row) = self.rows.pop(self.columns.len(), deadline)?
         {
-            keys.push(row[0].shown().into_owned());
+            let Some(Value::Text(key)) = row.pop() else { return Err(Error::DamagedRows) };
+            keys.push(key);
         }
         Ok(keys)
     }

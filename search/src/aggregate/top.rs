@@ -26,7 +26,7 @@ impl Selection {
         Selection { keys, start: 0, end, distinct_columns: None }
     }
 
-    fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
+    pub fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
         let mut orders = self.keys.iter().map(|key| match (&a[key.column], &b[key.column]) {
             // In both directions, missing values come last.
             (a @ Value::Missing, b) | (a, b @ Value::Missing) => b.cmp(a),
@@ -45,9 +45,14 @@ pub struct Top {
 }
 
 impl Top {
+    /// Returns false if the row is known to be behind the selection.
+    pub fn has_room_for(&self, selection: &Selection, row: &[Value]) -> bool {
+        let is_before = |last: &Row| selection.compare(row, last).is_lt();
+        self.sorted < selection.end || self.rows[..self.sorted].last().is_some_and(is_before)
+    }
+
     pub fn offer(&mut self, selection: &Selection, row: Cow<'_, [Value]>) {
-        let is_behind = |last: &Row| selection.compare(&row, last).is_ge();
-        if self.sorted == selection.end && self.rows[..self.sorted].last().is_none_or(is_behind) {
+        if !self.has_room_for(selection, &row) {
             return;
         }
         self.rows.push(row.into_owned());

@@ -68,6 +68,22 @@ impl Expression {
         parser::parse(text, resolve).map(Expression)
     }
 
+    /// Returns the columns that it can read.
+    pub fn columns(&self) -> Vec<usize> {
+        let (mut nodes, mut columns) = (vec![&self.0], Vec::new());
+        while let Some(node) = nodes.pop() {
+            match node {
+                Node::Constant(_) => {}
+                Node::Column(column, _) => columns.push(*column),
+                Node::Not(inner) | Node::Sign(_, inner) | Node::Exists(inner) => nodes.push(inner),
+                Node::Chain(first, rest) => nodes.extend(rest.iter().map(|(_, node)| node).chain([&**first])),
+                Node::Case(parts) => nodes.extend(parts.iter()),
+                Node::Call(_, arguments) => nodes.extend(arguments),
+            }
+        }
+        columns
+    }
+
     /// Requires: the row has each column that a name was resolved to.
     pub fn evaluate(&self, row: &[Value]) -> Result<Value, Error> {
         self.evaluate_until(row, &Deadline::new(&|| false))

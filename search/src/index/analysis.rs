@@ -9,6 +9,7 @@ use crate::expression;
 use crate::inverted::{Form, Segment, SegmentWriter, Term};
 use crate::limits;
 use crate::postings::DocId;
+use crate::query::FieldSet;
 use crate::shared::{SmallBytes, Transient};
 use crate::vector::{Space, Vector};
 use crate::words::{self, Language, MIN_STEMMED_BYTES, lower_case};
@@ -55,9 +56,14 @@ pub struct Analysis {
 impl Index {
     /// Does the slow part of [`Index::put`].
     pub fn analyze(&self, key: &[u8], document: Document) -> Analysis {
+        self.analyze_only(key, document, None)
+    }
+
+    /// With `fields`, it skips the words and tags of all others.
+    pub(super) fn analyze_only(&self, key: &[u8], document: Document, fields: Option<&FieldSet>) -> Analysis {
         let doc = self.records.find(key).unwrap_or_else(|| self.records.next_number());
         let content = document.properties(&self.definition, key).map(|properties| {
-            let analyzer = Analyzer { index: self, doc, language: properties.language };
+            let analyzer = Analyzer { index: self, doc, language: properties.language, fields };
             let raws = document.into_values(&self.definition)?.into_iter().enumerate();
             Ok(Content {
                 values: raws.map(|(place, raw)| analyzer.value(place, raw)).collect::<Result<_, _>>()?,
@@ -73,6 +79,7 @@ struct Analyzer<'a> {
     index: &'a Index,
     doc: DocId,
     language: Language,
+    fields: Option<&'a FieldSet>,
 }
 
 impl Analyzer<'_> {
@@ -100,6 +107,7 @@ impl Analyzer<'_> {
                 Ok(Value::Numbers(scores.collect::<Result<_, _>>()?, None))
             }
             Kind::Vector { space, .. } => vectors(&space, strings),
+            _ if self.fields.is_some_and(|fields| !fields.contains(&place)) => Ok(Value::Unchanged),
             Kind::Tag { .. } | Kind::Text { .. } => {
                 self.strings(place, &strings).ok_or_else(|| Misfit::Words((&field.name).into()))
             }

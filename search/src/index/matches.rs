@@ -8,7 +8,6 @@ use super::scores::Scores;
 use super::{Index, Visibility};
 use crate::doc_set::DocSet;
 use crate::error::Error;
-use crate::hits::SortValue;
 use crate::limits;
 use crate::postings::DocId;
 use crate::query::{Node, Similarity, VectorRange};
@@ -117,15 +116,11 @@ impl<'a> Search<'a> {
 #[derive(Clone, Copy)]
 pub struct Match<'a> {
     pub(super) search: &'a Search<'a>,
-    pub(super) doc: DocId,
+    pub doc: DocId,
     score: f64,
 }
 
-impl<'a> Match<'a> {
-    pub fn key(&self) -> &'a [u8] {
-        &self.search.cx.index.records.slab[self.doc].key
-    }
-
+impl Match<'_> {
     pub fn score(&self) -> f64 {
         self.score
     }
@@ -138,18 +133,9 @@ impl<'a> Match<'a> {
             .map(|at| neighbors[at].distance)
     }
 
-    pub fn rest(&self, field: usize) -> Option<i16> {
-        self.search.cx.index.columns.get(field)?.rests.get(self.doc).copied()
-    }
-
-    /// Of a string that is not SORTABLE, this is only the start.
+    /// Returns one for each similarity of the query.
     #[inline]
-    pub fn sort_value(&self, field: usize) -> SortValue<&'a [u8]> {
-        self.search
-            .cx
-            .index
-            .columns
-            .get(field)
-            .map_or(SortValue::Missing, |column| column.sort_value(self.doc))
+    pub fn distances(&self) -> Vec<Option<f64>> {
+        (0..self.search.neighbors.len()).map(|place| self.distance(place)).collect()
     }
 }

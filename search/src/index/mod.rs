@@ -18,6 +18,7 @@ mod matches;
 mod top;
 mod nearest;
 mod search;
+mod changes;
 mod report;
 
 pub use analysis::Analysis;
@@ -27,6 +28,7 @@ pub use search::Stored;
 
 use crate::definition::{Definition, Kind};
 use crate::document::Document;
+use crate::hits::SortValue;
 use crate::inverted::count_terms;
 use crate::postings::DocId;
 use crate::stats::Stats;
@@ -212,6 +214,22 @@ impl Index {
 
     pub fn key_of(&self, number: u32) -> Option<&[u8]> {
         self.records.slab.get(number).map(|record| &*record.key)
+    }
+
+    pub(crate) fn number_of(&self, key: &[u8]) -> Option<DocId> {
+        self.records.find(key)
+    }
+
+    /// Of a string that is not SORTABLE, this is only the start.
+    #[inline]
+    pub(crate) fn sort_value(&self, doc: DocId, field: usize) -> SortValue<&[u8]> {
+        self.columns.get(field).map_or(SortValue::Missing, |column| column.sort_value(doc))
+    }
+
+    /// Returns what [`Index::sort_value`] lacks of a large integer.
+    #[inline]
+    pub(crate) fn rest(&self, doc: DocId, field: usize) -> Option<i16> {
+        self.columns.get(field)?.rests.get(doc).copied()
     }
 
     /// Whether all documents are in slots that pass the test. The time does not depend on their number.

@@ -233,7 +233,7 @@ impl<'a> Search<'a> {
 impl<'a> Match<'a> {
     fn rank(&self) -> Rank<'a> {
         let sort_value = match self.search.request.sort_key {
-            Some(SortKey::Field(field)) => self.sort_value(field),
+            Some(SortKey::Field(field)) => self.search.cx.index.sort_value(self.doc, field),
             Some(SortKey::Distance(place)) => {
                 self.distance(place).map_or(SortValue::Missing, SortValue::Number)
             }
@@ -256,7 +256,7 @@ impl<'a> Match<'a> {
             sequence: rank.sequence,
             score: rank.score,
             sort_value: rank.sort_value.map(|text| text.to_vec()),
-            distances: (0..self.search.neighbors.len()).map(|place| self.distance(place)).collect(),
+            distances: self.distances(),
             ..Hit::default()
         }
     }

@@ -21,7 +21,11 @@ use crate::error::Error;
 use crate::limits;
 use crate::vector::{Space, Vector};
 use keyspace::types::geo::Point;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+
+/// Places in the schema.
+pub type FieldSet = BTreeSet<usize>;
 
 /// The words of some TEXT fields, or the tags of a field.
 #[derive(Clone, Copy, Debug)]
@@ -119,17 +123,19 @@ impl Node {
         }
     }
 
-    /// Whether a condition is on a field from the place `first` on. `texts` are the TEXT fields among those.
-    pub fn reads_from(&self, first: usize, texts: TextFields) -> bool {
+    /// Adds the fields that decide whether a document matches. The TEXT fields go to `texts`.
+    pub fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFields) {
         match *self {
             Node::Tags { field, .. }
             | Node::Numbers { field, .. }
             | Node::Circle { field, .. }
-            | Node::Missing { field } => field >= first,
-            _ => {
-                self.text_fields().is_some_and(|own| own & texts != 0)
-                    || self.parts().iter().any(|part| part.reads_from(first, texts))
-            }
+            | Node::Missing { field } => _ = others.insert(field),
+            _ => *texts |= self.text_fields().unwrap_or(0),
+        }
+        self.parts().iter().for_each(|part| part.add_fields(others, texts));
+        // Positions run on through the TEXT fields, so the lengths of the earlier ones count.
+        if let Node::Near { .. } = self {
+            *texts |= TextFields::MAX.checked_shr(texts.leading_zeros()).unwrap_or(0);
         }
     }
 

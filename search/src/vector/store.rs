@@ -76,6 +76,10 @@ impl Vectors {
         self.points.space
     }
 
+    pub fn bytes(&self, id: VectorId) -> &[u8] {
+        &self.points.slab[id].vector.bytes
+    }
+
     pub fn memory_bytes(&self) -> usize {
         let graph = self.graph.as_ref().map_or(0, |(graph, _)| graph.memory_bytes());
         self.points.slab.memory_bytes() + graph + self.by_hash.memory_bytes() + self.owned_bytes

@@ -4,6 +4,7 @@ mod support;
 mod definitions;
 mod highlighting;
 mod expressions;
+mod loading;
 mod queries;
 mod replies;
 mod scan;

@@ -1,10 +1,10 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
 use crate::question::{Place, Query, Question, Scope, pattern_options};
-use crate::{Result, Searches};
+use crate::{Result, SearchError, Searches};
 use config::Settings;
 use os::random;
-use search::{Aggregation, Args, Definition, Hits, Hybrid, NodeOptions, Rows, Source, Table};
+use search::{Aggregation, Args, Definition, Hits, Hybrid, NodeOptions, Rounds, Rows, Source, Table};
 use std::cell::Cell;
 use store::Access;
 
@@ -27,9 +27,8 @@ impl Question for Aggregation {
         self.request().timeout_ms()
     }
 
-    fn needs_only(&self, definition: &Definition, fields: usize) -> bool {
-        Question::needs_only(self.request(), definition, fields)
-            && self.indexed_fields().all(|place| place < fields)
+    fn needs_only(&self, _: &Definition, count: usize) -> bool {
+        self.needs_only(count)
     }
 
     fn answer(
@@ -38,11 +37,10 @@ impl Question for Aggregation {
         scope: Option<&Scope<'_>>,
         access: Access,
     ) -> Result<Rows> {
-        let (live, changes, lacks_keys) =
-            (&query.index, searches.catch_up_for(query, access)?, Cell::new(false));
+        let (live, written, lacks_keys) = (&query.index, query.index.journal.follow(), Cell::new(false));
         let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
             if searches
-                .read_key(query, key, access, |source| read(source, live.may_have_changed(key, changes)))?
+                .read_key(query, key, access, |source| read(source, written.may_contain(key)))?
                 .is_none()
             {
                 lacks_keys.set(true);
@@ -51,7 +49,7 @@ impl Question for Aggregation {
             }
             Ok(())
         };
-        let (rows, _) = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+        let rows = searches.read_index(query, scope, access, |index, is_visible, is_late| {
             query.request.scan((&live.definition, index), is_visible, &read_key, random::seed(), is_late)
         })?;
         if lacks_keys.get() && searches.is_gone(live) { Err(search::Error::Altered.into()) } else { Ok(rows) }
@@ -72,7 +70,28 @@ impl Question for Aggregation {
 
 impl Searches {
     pub fn aggregate(&self, query: &Query<Aggregation>, place: Place) -> Result<Table> {
+        if let Some(rounds) = query.request.rounds {
+            match self.aggregate_in(rounds, query, place) {
+                Ok(Some(table)) => return Ok(table),
+                // One round is right under any writes, and a node of an earlier release knows no other way.
+                Ok(None) | Err(SearchError::Refused { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
         Ok(query.request.finish(self.ask(query, place)?, random::seed(), &|| query.deadline.has_passed())?)
+    }
+
+    fn aggregate_in(
+        &self,
+        rounds: Rounds,
+        query: &Query<Aggregation>,
+        place: Place,
+    ) -> Result<Option<Table>> {
+        let is_late = &|| query.deadline.has_passed();
+        let selected = self.aggregate(&query.other(rounds.select_args(&query.args))?, place)?;
+        let references = selected.clone().take_keys(usize::MAX, is_late)?;
+        let loaded = self.aggregate(&query.other(rounds.load_args(&query.args, &references))?, place)?;
+        Ok(query.request.finish_rounds(rounds, [selected, loaded], random::seed(), is_late)?)
     }
 
     /// Returns the hits of SEARCH and of VSIM.

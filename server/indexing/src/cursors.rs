@@ -7,7 +7,7 @@ use os::work_memory::{Charge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
 use protocol::ArgVec;
-use search::{Aggregation, CursorOptions, Table};
+use search::{Aggregation, CursorOptions, Rounds, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::LiveIndex;
@@ -36,13 +36,54 @@ pub struct Cursor {
     /// The keys that the user could read when it opened the cursor.
     patterns: Option<Vec<Box<[u8]>>>,
     rows: Table,
-    /// The keys whose rows follow, and the arguments of the aggregation that makes them.
-    unread: Option<(Table, ArgVec)>,
+    unread: Option<Unread>,
     count: usize,
     max_idle_ms: u64,
     /// A time of the steady clock.
     used_ms: i64,
     memory: Charge,
+}
+
+/// The documents whose rows follow.
+struct Unread {
+    /// References, or without `rounds` only keys.
+    documents: Table,
+    rounds: Option<Rounds>,
+    /// Those of the whole aggregation.
+    args: ArgVec,
+    /// It loads at least so many documents at once.
+    batch: usize,
+}
+
+impl Unread {
+    fn args_bytes(&self) -> usize {
+        self.args.as_argv().iter().map(|arg| size_of::<&[u8]>() + arg.len()).sum()
+    }
+
+    /// Returns the rows of at least `count` further documents.
+    fn load<Q>(
+        &mut self,
+        searches: &Searches,
+        query: &Query<Q>,
+        count: usize,
+        place: Place,
+    ) -> Result<Table> {
+        let documents = self.documents.take_keys(count.max(self.batch), &|| query.deadline.has_passed())?;
+        let args = if let Some(rounds) = self.rounds {
+            rounds.load_args(&self.args, &documents)
+        } else {
+            let len = documents.len().to_string();
+            let in_keys = [b"INKEYS", len.as_bytes()].into_iter().chain(documents.iter().map(Vec::as_slice));
+            self.args.as_argv().iter().chain(in_keys).collect()
+        };
+        let mut rows = searches.aggregate(&query.other(args)?, place)?;
+        // Each load parses the arguments. So if they are long, it makes about as many bytes of rows.
+        let bytes = rows.shrink().max(documents.iter().map(Vec::len).sum()).max(1);
+        self.batch = KEYS_MIN.max(documents.len() * self.args_bytes() / bytes);
+        // Only the first page has a total.
+        rows.start_page();
+        Ok(rows)
+    }
 }
 
 impl Cursor {
@@ -73,9 +114,8 @@ impl Cursor {
     }
 
     fn shrink(&mut self) {
-        let unread_bytes = self.unread.as_mut().map_or(0, |(keys, args)| {
-            keys.shrink() + args.as_argv().iter().map(|arg| size_of::<&[u8]>() + arg.len()).sum::<usize>()
-        });
+        let unread_bytes =
+            self.unread.as_mut().map_or(0, |unread| unread.documents.shrink() + unread.args_bytes());
         self.memory.set(size_of::<Cursor>() + self.rows.shrink() + unread_bytes);
     }
 }
@@ -88,12 +128,21 @@ impl Searches {
         options: CursorOptions,
         place: Place,
     ) -> Result<Cursor> {
-        let Some(args) = &query.request.args_for_keys else {
-            return Ok(Cursor::new(query, user, options, self.aggregate(query, place)?));
+        let with_rows = || Ok(Cursor::new(query, user, options, self.aggregate(query, place)?));
+        let with_documents = |args, rounds| {
+            let mut documents = self.aggregate(&query.other(args)?, place)?;
+            let cursor = Cursor::new(query, user, options, documents.start_page());
+            let unread = Unread { documents, rounds, args: query.args.clone(), batch: KEYS_MIN };
+            Ok(Cursor { unread: Some(unread), ..cursor })
         };
-        let mut keys = self.aggregate(&query.other(args.clone())?, place)?;
-        let cursor = Cursor::new(query, user, options, keys.start_page());
-        Ok(Cursor { unread: Some((keys, query.args.clone())), ..cursor })
+        let Some(rounds) = query.request.pages else { return with_rows() };
+        match with_documents(rounds.select_args(&query.args), Some(rounds)) {
+            // A node of an earlier release knows no rounds.
+            Err(SearchError::Refused { .. }) => {
+                query.request.args_for_keys.clone().map_or_else(with_rows, |args| with_documents(args, None))
+            }
+            result => result,
+        }
     }
 
     /// Returns the next page, and the ID of the cursor. After a page that is not full, the cursor is gone and the ID is 0.
@@ -111,19 +160,10 @@ impl Searches {
             if page.len() == count {
                 return Ok((page, self.keep_cursor(cursor)?));
             }
-            let Some((keys, args)) = cursor.unread.as_mut().filter(|(keys, _)| !keys.is_empty()) else {
+            let Some(unread) = cursor.unread.as_mut().filter(|unread| !unread.documents.is_empty()) else {
                 return Ok((page, 0));
             };
-            let keys = keys.take_keys(count.max(KEYS_MIN), is_late)?;
-            let len = keys.len().to_string();
-            let args = args
-                .as_argv()
-                .iter()
-                .chain([b"INKEYS", len.as_bytes()])
-                .chain(keys.iter().map(Vec::as_slice));
-            cursor.rows = self.aggregate(&query.other(args.collect())?, place)?;
-            // Only the first page has a total.
-            cursor.rows.start_page();
+            cursor.rows = unread.load(self, query, count, place)?;
         }
     }
 

@@ -8,7 +8,7 @@ use protocol::Slot;
 use search::{
     Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, Source, Stats, Visibility, limits,
 };
-use store::{Access, Fields, LiveIndex, with_source};
+use store::{Access, Fields, LiveIndex, WrittenKeys, with_source};
 
 /// A search is repeated this often if one of its hits changes before it is read.
 pub(crate) const REPETITIONS: usize = 2;
@@ -67,17 +67,22 @@ impl Searches {
     ) -> Result<Hits> {
         let mut repetitions = 0..REPETITIONS;
         loop {
-            let (mut hits, changes) =
+            let written = query.request.wants_content().then(|| query.index.journal.follow());
+            let (mut hits, matches) =
                 self.read_index(query, scope, access, |index, is_visible, is_late| {
-                    index.search(&query.request, is_visible, &|key| self.stored(query, key, access), is_late)
+                    let mut hits = index.search(
+                        &query.request,
+                        is_visible,
+                        &|key| self.stored(query, key, access),
+                        is_late,
+                    )?;
+                    if scope.is_none() {
+                        hits = query.request.page(vec![hits]);
+                    }
+                    let load = |written| self.load(query, &mut hits.hits, (index, written), access, is_late);
+                    written.as_ref().map(load).transpose().map(|matches| (hits, matches))
                 })?;
-            if scope.is_none() {
-                hits = query.request.page(vec![hits]);
-            }
-            if !query.request.wants_content() {
-                return Ok(hits);
-            }
-            let mut matches = self.load(query, &mut hits.hits, changes, access)?.into_iter();
+            let Some(mut matches) = matches.map(Vec::into_iter) else { return Ok(hits) };
             let found = hits.hits.len();
             for gone in hits.hits.extract_if(.., |_| matches.next() != Some(true)) {
                 if let Some(scope) = scope {
@@ -128,7 +133,7 @@ impl Searches {
     }
 
     /// Waits until the fields that a query needs have all earlier writes, and returns the number of changes.
-    pub(crate) fn catch_up_for<Q: Question>(&self, query: &Query<Q>, access: Access) -> Result<u64> {
+    fn catch_up_for<Q: Question>(&self, query: &Query<Q>, access: Access) -> Result<u64> {
         let is_enough = |count| query.request.needs_only(&query.index.definition, count);
         let fields = if query.index.old_fields.is_some_and(is_enough) { Fields::Old } else { Fields::All };
         self.catch_up(&query.index, fields, access, &query.deadline)
@@ -148,14 +153,13 @@ impl Searches {
     }
 
     /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.
-    /// Also returns the number of changes that the index had at least.
     pub(crate) fn read_index<Q: Question, T>(
         &self,
         query: &Query<Q>,
         scope: Option<&Scope<'_>>,
         access: Access,
         read: impl FnOnce(&Index, Visibility<'_>, &dyn Fn() -> bool) -> std::result::Result<T, search::Error>,
-    ) -> Result<(T, u64)> {
+    ) -> Result<T> {
         let matcher = query.patterns.as_deref().map(patterns::matcher);
         let is_visible = |key: &[u8]| {
             matcher.as_ref().is_none_or(|matches| matches(key)) && scope.is_none_or(|scope| scope.accept(key))
@@ -163,7 +167,7 @@ impl Searches {
         if let Some(scope) = scope {
             scope.counted.take();
         }
-        let changes = self.catch_up_for(query, access)?;
+        self.catch_up_for(query, access)?;
         let search = |index: &Index| {
             let is_filtered = matcher.is_some() || scope.is_some_and(|scope| !scope.covers(index));
             let is_visible: Visibility<'_> = is_filtered.then_some(&is_visible);
@@ -172,13 +176,19 @@ impl Searches {
         };
         match query.index.read(&|| query.deadline.has_passed(), search).ok_or(SearchError::TIMEOUT)? {
             Err(search::Error::Timeout) if !query.deadline.has_passed() => Err(SearchError::DelaysEviction),
-            result => Ok((result?, changes)),
+            result => Ok(result?),
         }
     }
 
-    /// Reads the content of hits that were found after so many `changes` of the index. Returns for each whether it
-    /// still matches the query.
-    fn load(&self, query: &Query, hits: &mut [Hit], changes: u64, access: Access) -> Result<Vec<bool>> {
+    /// Reads the content of hits that were found in a snapshot. Returns for each whether it still matches the query.
+    fn load(
+        &self,
+        query: &Query,
+        hits: &mut [Hit],
+        (snapshot, written): (&Index, &WrittenKeys<'_>),
+        access: Access,
+        is_late: &dyn Fn() -> bool,
+    ) -> std::result::Result<Vec<bool>, search::Error> {
         let (definition, now_ms) = (&query.index.definition, clock::now_ms());
         let mut matches = Vec::with_capacity(hits.len());
         while matches.len() < hits.len() {
@@ -189,7 +199,7 @@ impl Searches {
                     let entry = slot.get(hit.key());
                     let read = |source: Source<'_>| {
                         query.request.load(hit, source, &|| query.deadline.has_passed());
-                        if query.index.may_have_changed(hit.key(), changes) {
+                        if written.may_contain(hit.key()) {
                             changed.push((matches.len(), Document::extract(definition, source)));
                         }
                     };
@@ -197,16 +207,11 @@ impl Searches {
                     matches.push(found.is_some());
                 }
             });
-            if query.deadline.has_passed() {
-                return Err(SearchError::TIMEOUT);
+            if is_late() {
+                return Err(search::Error::Timeout);
             }
             for (at, document) in changed {
-                let mut alone = Index::new(definition.clone(), 0);
-                alone.put(hits[at].key(), document.clone());
-                match alone.search(&query.request, None, &|_| Some(document.clone()), &|| false)?.hits.pop() {
-                    Some(later) => hits[at].update(later),
-                    None => matches[at] = false,
-                }
+                matches[at] = snapshot.update_hit(&query.request, &mut hits[at], &document, is_late)?;
             }
         }
         Ok(matches)

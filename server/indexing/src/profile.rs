@@ -44,7 +44,7 @@ impl Question for Profile {
     ) -> Result<Vec<u8>> {
         let Profile { ref request, resp, parsing } = query.request;
         let (mut steps, mut times, mut out) = (Vec::new(), Vec::new(), Vec::new());
-        let (matches, _) = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+        let matches = searches.read_index(query, scope, access, |index, is_visible, is_late| {
             let start = clock::monotonic();
             let end_phase = &mut || times.push(clock::monotonic() - start);
             index.profile(request, is_visible, is_late, end_phase, &mut Reply::new(&mut steps, resp))

@@ -19,10 +19,9 @@ impl Question for TagValues {
         scope: Option<&Scope<'_>>,
         access: Access,
     ) -> Result<TermCounts> {
-        let read = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+        searches.read_index(query, scope, access, |index, is_visible, is_late| {
             query.request.count(index, is_visible, is_late)
-        });
-        Ok(read?.0)
+        })
     }
 
     fn encode(&self, counts: &TermCounts) -> Vec<u8> {
@@ -49,10 +48,9 @@ impl Question for SpellCheck {
         scope: Option<&Scope<'_>>,
         access: Access,
     ) -> Result<TermCounts> {
-        let read = searches.read_index(query, scope, access, |index, is_visible, is_late| {
+        searches.read_index(query, scope, access, |index, is_visible, is_late| {
             query.request.count(index, is_visible, is_late)
-        });
-        Ok(read?.0)
+        })
     }
 
     fn encode(&self, counts: &TermCounts) -> Vec<u8> {

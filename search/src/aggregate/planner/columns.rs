@@ -1,6 +1,7 @@
 //! Gives each property a column, and each column of a document its source.
 
-use crate::aggregate::inputs::{FromIndex, FromKey, Inputs};
+use crate::aggregate::inputs::{FromIndex, FromKey, Inputs, KeyInput};
+use crate::aggregate::needs::Need;
 use crate::aggregate::syntax::bare;
 use crate::aggregate::table::Column;
 use crate::aggregate::top::SortKey;
@@ -57,11 +58,12 @@ impl<'a> Columns<'a> {
         self.add(column).inspect(|&column| self.inputs.from_index.push((column, input)))
     }
 
-    pub fn add_from_key(&mut self, column: Column, input: FromKey) -> Result<usize, Error> {
+    pub fn add_from_key(&mut self, column: Column, from: FromKey) -> Result<usize, Error> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
-        self.add(column).inspect(|&column| self.inputs.from_key.push((column, input)))
+        self.add(column)
+            .inspect(|&column| self.inputs.from_key.push(KeyInput { column, from, need: Need::default() }))
     }
 
     /// Returns the column in which APPLY stores a property.
@@ -151,7 +153,6 @@ impl<'a> Columns<'a> {
 
     /// Replaces all columns with those of groups.
     pub fn group(&mut self, names: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
-        self.inputs.from_key.retain(|(_, input)| !matches!(input, FromKey::All | FromKey::Matches(_)));
         (self.list, self.by_name, self.is_grouped) = (Vec::new(), BTreeMap::new(), true);
         for name in names {
             if self.by_name.contains_key(&name) {

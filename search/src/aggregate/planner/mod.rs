@@ -3,13 +3,13 @@
 mod columns;
 mod reduce;
 
-use super::Aggregation;
 use super::groups::Grouping;
 use super::inputs::{FromIndex, FromKey};
 use super::stage::{End, Stage, Step};
 use super::syntax::{Clause, Reduce, Syntax, alias, bare};
 use super::table::Column;
 use super::top::{Selection, SortKey};
+use super::{Aggregation, needs};
 use crate::arguments::{Args, Cursor};
 use crate::definition::Definition;
 use crate::error::Error;
@@ -36,7 +36,8 @@ struct Planner<'a> {
     steps: Vec<Step>,
 }
 
-pub fn plan(definition: &Definition, syntax: &Syntax<'_>) -> Result<Aggregation, Error> {
+pub fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Aggregation, Error> {
+    let (round, syntax) = (syntax.round.take(), &syntax);
     let request = Request::parse(definition, &syntax.search)?;
     let mut planner = Planner {
         columns: Columns::new(definition, request.returns_arrays),
@@ -65,11 +66,30 @@ pub fn plan(definition: &Definition, syntax: &Syntax<'_>) -> Result<Aggregation,
         planner.limit(0, usize::MAX)?;
     }
     planner.set_widths();
-    let Planner { columns: Columns { inputs, list: columns, .. }, stages, .. } = planner;
+    let Planner { columns: Columns { mut inputs, list: columns, .. }, stages, .. } = planner;
+    inputs.fields = request.fields(definition);
+    inputs
+        .schedule(&needs::of_columns(&stages, |column| !matches!(columns.get(column), Some(Column::Hidden))));
     let args_for_keys = (syntax.cursor.is_some() && has_independent_rows && !inputs.from_key.is_empty())
         .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
     let is_counted = syntax.is_counted || matches!(stages[0].end, End::Select(Selection { end: 0, .. }));
-    Ok(Aggregation { request, inputs, stages, columns, is_counted, cursor: syntax.cursor, args_for_keys })
+    let mut whole = Aggregation {
+        request,
+        inputs,
+        stages,
+        columns,
+        is_counted,
+        cursor: syntax.cursor,
+        round: None,
+        rounds: None,
+        pages: None,
+        args_for_keys,
+    };
+    match round {
+        Some((stages, round)) => whole.narrow(stages, round),
+        None => (whole.rounds, whole.pages) = (whole.plan_rounds(), whole.plan_pages(syntax)),
+    }
+    Ok(whole)
 }
 
 fn has_default_limit(syntax: &Syntax<'_>) -> bool {

@@ -2,6 +2,7 @@
 //!
 //! A search takes a snapshot, and holds no lock. Documents are analyzed and segments are merged outside the lock too.
 
+use super::journal::Journal;
 use super::queue::{Key, Queue, Size};
 use arc_swap::ArcSwap;
 use os::work_memory::{Charge, QUEUED};
@@ -33,6 +34,7 @@ pub struct Contents {
     /// The [`Document::growth_bytes`] since the last step of merging.
     unmerged_bytes: AtomicUsize,
     pub(super) queue: Mutex<Queue>,
+    pub journal: Journal,
     readers: Mutex<Readers>,
     /// The figures of `index`, for threads that must not wait for its lock.
     documents: AtomicUsize,
@@ -69,6 +71,7 @@ impl Contents {
             may_merge: AtomicBool::new(false),
             unmerged_bytes: AtomicUsize::new(0),
             queue: Mutex::default(),
+            journal: Journal::default(),
             readers: Mutex::new(Readers { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
             documents: AtomicUsize::new(0),
             memory_bytes: AtomicUsize::new(0),
@@ -115,15 +118,11 @@ impl Contents {
         self.queue.lock().pushed()
     }
 
-    /// Whether a key may have changed since [`Contents::changes`] returned `count`.
-    pub fn may_have_changed(&self, key: &[u8], count: u64) -> bool {
-        self.queue.lock().may_have_changed(key, count)
-    }
-
     /// Adds a change. Returns whether it is the only pending one.
     pub(super) fn push(&self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) -> bool {
         let mut queue = self.queue.lock();
-        queue.push(key, document, expiry_ms);
+        queue.push(key.clone(), document, expiry_ms);
+        self.journal.note(&key);
         queue.len() == 1
     }
 

@@ -11,12 +11,14 @@
 mod contents;
 mod feed;
 mod graphs;
+mod journal;
 mod live;
 mod queue;
 mod temporary;
 
 pub use contents::Contents;
 pub use feed::{Access, Fields, with_source};
+pub use journal::WrittenKeys;
 pub use live::LiveIndex;
 
 use crate::lazyfree;

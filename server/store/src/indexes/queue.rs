@@ -7,8 +7,6 @@ use search::Document;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Keys share so many numbers of their last change.
-const STAMPS: usize = 256;
 /// A document with so many [`Document::growth_bytes`] is large.
 const LARGE_BYTES: usize = 256 << 10;
 /// For so many large documents, a further change counts only by its growth. That is too little if it brings new words.
@@ -44,7 +42,6 @@ pub(super) struct Queue {
     taken: Option<u64>,
     /// The number of changes so far.
     pushed: u64,
-    stamps: Box<[u64; STAMPS]>,
     expiries: BTreeSet<(i64, Key)>,
     expiry_of: HashMap<Key, i64>,
     /// The number of pending removals, and of those that were taken since `size` was measured.
@@ -70,7 +67,6 @@ impl Default for Queue {
             order: VecDeque::new(),
             taken: None,
             pushed: 0,
-            stamps: Box::new([0; STAMPS]),
             expiries: BTreeSet::new(),
             expiry_of: HashMap::default(),
             removals: 0,
@@ -86,10 +82,6 @@ impl Default for Queue {
     }
 }
 
-fn stamp_of(key: &[u8]) -> usize {
-    keyspace::hash::hash(key) as usize % STAMPS
-}
-
 fn memory_bytes_of(key: &[u8]) -> usize {
     (2 * size_of::<usize>() + key.len()).next_multiple_of(16)
 }
@@ -98,7 +90,6 @@ impl Queue {
     /// Adds a change. `expiry_ms` is when the key or one of its fields expires.
     pub(super) fn push(&mut self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) {
         self.pushed += 1;
-        self.stamps[stamp_of(&key)] = self.pushed;
         if let Some(at_ms) = self.expiry_of.remove(&key) {
             self.expiries.remove(&(at_ms, key.clone()));
             self.expiry_of.shrink_if_sparse();
@@ -171,11 +162,6 @@ impl Queue {
 
     pub(crate) fn pushed(&self) -> u64 {
         self.pushed
-    }
-
-    /// Whether a change of the key may have come after the first `count`.
-    pub(super) fn may_have_changed(&self, key: &[u8], count: u64) -> bool {
-        self.stamps[stamp_of(key)] > count
     }
 
     /// Returns the key that expires first, with its time.

@@ -1,0 +1,152 @@
+//! Splits an aggregation, so that the shards load only the documents that remain after its first stages.
+//!
+//! ```text
+//!  _SELECT   matches ─▶ first stages, with only their columns ─▶ references
+//!  _LOAD     references ─▶ all columns, and the steps of the first stages again ─▶ other stages
+//! ```
+//!
+//! A *reference* has a key, its score and distances, and a fingerprint of the fields that the query has read. While the
+//! fingerprint is right, the key still matches. So the second round does not run the query.
+
+use super::inputs::Found;
+use super::rows::Rows;
+use super::stage::{End, Stage};
+use super::syntax::{Clause, Round, Syntax};
+use super::table::{Column, Table};
+use super::top::{Selection, SortKey};
+use super::{Aggregation, needs};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::expression::Value;
+use crate::index::Index;
+use crate::wire::{Reader, Writer};
+use protocol::ArgVec;
+
+/// The numbers of stages that each round runs.
+#[derive(Clone, Copy)]
+pub struct Rounds {
+    selecting: usize,
+    loading: usize,
+}
+
+impl Rounds {
+    /// Returns the arguments of the first round, for those of the whole aggregation.
+    pub fn select_args(self, args: &ArgVec) -> ArgVec {
+        args.as_argv().iter().chain([b"_SELECT", self.selecting.to_string().as_bytes()]).collect()
+    }
+
+    pub fn load_args(self, args: &ArgVec, references: &[Vec<u8>]) -> ArgVec {
+        let [stages, count] = [self.loading, references.len()].map(|number| number.to_string());
+        let option = [b"_LOAD", stages.as_bytes(), count.as_bytes()];
+        args.as_argv().iter().chain(option).chain(references.iter().map(Vec::as_slice)).collect()
+    }
+}
+
+impl Aggregation {
+    /// Returns the ends of the stages before the first GROUPBY.
+    fn selections(&self) -> Vec<&Selection> {
+        self.stages.iter().map_while(Stage::selection).collect()
+    }
+
+    /// Returns the rounds for one reply, if they load less than half of what the first stage keeps.
+    pub(super) fn plan_rounds(&self) -> Option<Rounds> {
+        let selections = self.selections();
+        let stages = self.inputs.from_key.last()?.need.stage.min(selections.len());
+        let left = selections[..stages]
+            .iter()
+            .fold(usize::MAX, |rows, own| rows.min(own.end).saturating_sub(own.start));
+        (left < selections.first()?.end / 2).then_some(Rounds { selecting: stages, loading: stages })
+    }
+
+    /// Returns the rounds for a cursor, if it can repeat the second one for each page.
+    pub(super) fn plan_pages(&self, syntax: &Syntax<'_>) -> Option<Rounds> {
+        let (selections, loading) = (self.selections(), self.stages.len());
+        let last = selections.get(loading - 1)?;
+        let keeps_all = last.keys.is_empty() && (last.start, last.end) == (0, usize::MAX);
+        let selecting = loading - usize::from(keeps_all);
+        // What is loaded before SORTBY must stay in order, whatever is written until its page is read.
+        let decisive = syntax
+            .clauses
+            .iter()
+            .rfind(|clause| matches!(clause, Clause::Sort(..) | Clause::Load(_) | Clause::LoadAll));
+        (!matches!(decisive, Some(Clause::Sort(..))) && self.inputs.from_key.last()?.need.stage >= selecting)
+            .then_some(Rounds { selecting, loading })
+    }
+
+    /// Turns the aggregation into one of its rounds. Its rows get a last column, for the reference or for its place.
+    pub(super) fn narrow(&mut self, stages: usize, round: Round) {
+        let (width, stages) = (self.stages[0].width, stages.min(self.selections().len()));
+        let all = |keys| End::Select(Selection::first(usize::MAX, keys));
+        let is_complete = stages == self.stages.len();
+        self.stages.truncate(stages);
+        match round {
+            Round::Select if stages == 0 => {
+                self.stages.push(Stage { width: 1, steps: Vec::new(), end: all(Vec::new()) })
+            }
+            Round::Select => self.stages.iter_mut().for_each(|stage| stage.width += 1),
+            Round::Load(_) => {
+                let steps = self.stages.drain(..).flat_map(|stage| stage.steps).collect();
+                let end = all(vec![SortKey { column: width, is_descending: false }]);
+                self.stages.push(Stage { width: width + 1, steps, end });
+            }
+        }
+        let loads = matches!(round, Round::Load(_));
+        if !(loads && is_complete) {
+            self.columns = vec![Column::Hidden; self.stages[0].width];
+        }
+        self.inputs.schedule(&needs::of_columns(&self.stages, |_| loads));
+        self.round = Some(round);
+    }
+
+    pub(super) fn reference(&self, index: &Index, found: &Found) -> Value {
+        let (mut out, key) = (Writer::default(), found.key(index));
+        out.0.reserve(size_of::<u64>() + key.len());
+        out.number(index.fingerprint(found.doc, &self.inputs.fields));
+        if self.inputs.has_score {
+            out.double(found.score);
+        }
+        found
+            .distances
+            .iter()
+            .for_each(|distance| out.option(distance, |out, &distance| out.double(distance)));
+        out.0.extend_from_slice(key);
+        Value::Text(out.0)
+    }
+
+    /// Returns `None` if the index lacks the key of a reference.
+    pub(super) fn resolve(&self, index: &Index, reference: &[u8]) -> Option<Found> {
+        let mut input = Reader(reference);
+        let fingerprint = input.number()?;
+        let score = if self.inputs.has_score { input.double()? } else { 0.0 };
+        let distances =
+            self.request.query.similarities().map(|_| input.option(Reader::double)).collect::<Option<_>>()?;
+        let doc = index.number_of(input.0)?;
+        Some(Found {
+            doc,
+            score,
+            distances,
+            is_outdated: fingerprint != index.fingerprint(doc, &self.inputs.fields),
+        })
+    }
+
+    /// Runs the other stages on the results of both rounds. Returns `None` if a write between them may have changed the selection.
+    pub fn finish_rounds(
+        &self,
+        rounds: Rounds,
+        [mut selected, mut loaded]: [Table; 2],
+        seed: u64,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<Option<Table>, Error> {
+        let (deadline, width, mut rows) = (&Deadline::new(is_late), self.stages[0].width, Rows::default());
+        let needs = needs::of_columns(&self.stages[..rounds.selecting], |_| false);
+        while let Some(before) = selected.rows.pop(width, deadline)? {
+            let is_same = |row: &Vec<Value>| {
+                (0..width).all(|column| needs[column].is_none() || row[column] == before[column])
+            };
+            let Some(row) = loaded.rows.pop(width, deadline)?.filter(is_same) else { return Ok(None) };
+            rows.push(&row, deadline)?;
+        }
+        rows.total = selected.rows.total;
+        self.run_from(rounds.loading, rows, seed, deadline).map(Some)
+    }
+}

@@ -1,0 +1,189 @@
+//! Runs the first stage on the documents of one shard. It loads the columns of later stages only for the rows that it keeps.
+
+use super::Aggregation;
+use super::inputs::{Found, KeyReader, Loader};
+use super::rows::{Rows, work};
+use super::stage::Run;
+use super::syntax::Round;
+use super::top::{Selection, Top};
+use crate::deadline::Deadline;
+use crate::definition::Definition;
+use crate::error::Error;
+use crate::expression::Value;
+use crate::highlight::Sought;
+use crate::index::{Index, Visibility};
+use crate::postings::DocId;
+use crate::scoring::Scorer;
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// A sort keeps spare rows, which replace those whose keys change before they are loaded. A longer sort sees more changes.
+const SPARE_ROWS: usize = 16;
+const DOCUMENTS_PER_SPARE_ROW: usize = 1024;
+/// If they were too few, it is repeated with so many times as many rows.
+const GROWTH: usize = 16;
+
+struct Scan<'a> {
+    aggregation: &'a Aggregation,
+    loader: Loader<'a>,
+    is_visible: Visibility<'a>,
+    is_late: &'a dyn Fn() -> bool,
+    seed: u64,
+}
+
+impl Aggregation {
+    /// Runs the first stage on the matches of one shard.
+    pub fn scan(
+        &self,
+        (definition, index): (&Arc<Definition>, &Index),
+        is_visible: Visibility<'_>,
+        read_key: KeyReader<'_>,
+        seed: u64,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<Rows, Error> {
+        let (Aggregation { request, inputs, .. }, stage, deadline) =
+            (self, &self.stages[0], &Deadline::new(is_late));
+        let sought = Sought::new(&request.query.filter, request.language);
+        let loader =
+            Loader { inputs, steps: &stage.steps, definition, index, request, sought, read_key, deadline };
+        let scan = Scan { aggregation: self, loader, is_visible, is_late, seed };
+        let has_late_columns = inputs.early().len() < inputs.from_key.len() || self.round.is_some();
+        match (&self.round, stage.selection()) {
+            (Some(Round::Load(references)), _) => scan.referenced(references),
+            (_, Some(best)) if has_late_columns && !best.keys.is_empty() && best.end < index.len() => {
+                scan.best(best)
+            }
+            _ => scan.all(),
+        }
+    }
+}
+
+impl<'a> Scan<'a> {
+    fn start(&self) -> (Run<'a>, Vec<Value>) {
+        let stage = &self.aggregation.stages[0];
+        (Run::new(stage, self.seed, self.loader.deadline), vec![Value::Missing; stage.width])
+    }
+
+    fn for_each_match(
+        &self,
+        mut visit: impl FnMut(&Found) -> Result<ControlFlow<()>, Error>,
+    ) -> Result<(), Error> {
+        let (Loader { index, request, inputs, .. }, mut score_unit) = (&self.loader, 1.0);
+        if inputs.has_score && request.scorer == Scorer::Bm25Norm {
+            score_unit = f64::MIN_POSITIVE;
+            index.for_each_match(request, true, self.is_visible, self.is_late, &mut |found| {
+                score_unit = found.score().max(score_unit);
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        index.for_each_match(request, inputs.has_score, self.is_visible, self.is_late, &mut |found| {
+            visit(&Found::new(found, found.score() / score_unit))
+        })
+    }
+
+    /// Makes a row with all columns, and adds it to the run. Returns false if the document has none.
+    #[inline]
+    fn add(&self, run: &mut Run<'_>, row: &mut [Value], found: &Found) -> Result<bool, Error> {
+        if !self.loader.fill(row, found, &self.loader.inputs.from_key)? {
+            return Ok(false);
+        }
+        if let Some(Round::Select) = self.aggregation.round {
+            row[row.len() - 1] = self.aggregation.reference(self.loader.index, found);
+        }
+        run.collect(Cow::Borrowed(row)).map(|()| true)
+    }
+
+    fn all(&self) -> Result<Rows, Error> {
+        let ((mut run, mut row), early) = (self.start(), self.loader.inputs.early());
+        self.for_each_match(|found| {
+            let counts = if run.is_full() {
+                self.loader.fill(&mut row, found, early)?
+            } else {
+                self.add(&mut run, &mut row, found)?
+            };
+            run.total += u64::from(counts);
+            let is_done = run.is_full() && !self.aggregation.is_counted;
+            Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        run.into_part()
+    }
+
+    fn referenced(&self, references: &[Vec<u8>]) -> Result<Rows, Error> {
+        let Loader { index, inputs, deadline, .. } = self.loader;
+        let width = self.aggregation.stages[0].width;
+        let (mut rows, mut row) = (Rows::default(), vec![Value::Missing; width]);
+        for (place, reference) in references.iter().enumerate() {
+            deadline.spend(1 + inputs.fields.len())?;
+            if let Some(found) = self.aggregation.resolve(index, reference)
+                && self.is_visible.is_none_or(|is_visible| is_visible(found.key(index)))
+                && self.loader.fill(&mut row, &found, &inputs.from_key)?
+            {
+                row[width - 1] = Value::Number(place as f64);
+                rows.push(&row, deadline)?;
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Sorts the matches without their late columns, and then loads the best.
+    fn best(&self, best: &Selection) -> Result<Rows, Error> {
+        let len = best.end + SPARE_ROWS + self.loader.index.len() / DOCUMENTS_PER_SPARE_ROW;
+        let mut with_spares = Selection::first(len, best.keys.clone());
+        loop {
+            let ((mut run, mut row), mut lacking) = (self.start(), best.end);
+            let (top, total) = self.candidates(&with_spares)?;
+            run.total = total;
+            let mut candidates = top.into_sorted(&with_spares);
+            while lacking > 0
+                && let Some(candidate) = candidates.next()
+            {
+                let found = read_found(&candidate[row.len()..]);
+                if !self.add(&mut run, &mut row, &found)? {
+                    run.total -= 1;
+                } else if best.compare(&row, &candidate).is_le() {
+                    // Otherwise a write has moved the row back, and later candidates may be better.
+                    lacking -= 1;
+                }
+            }
+            if lacking == 0 || total <= with_spares.end as u64 {
+                return run.into_part();
+            }
+            with_spares.end *= GROWTH;
+        }
+    }
+
+    /// Returns the best rows, each followed by its [`Found`], and the number of all.
+    fn candidates(&self, best: &Selection) -> Result<(Top, u64), Error> {
+        let (width, early) = (self.aggregation.stages[0].width, self.loader.inputs.early());
+        let (mut top, mut total, mut row) = (Top::default(), 0, vec![Value::Missing; width]);
+        self.for_each_match(|found| {
+            if self.loader.fill(&mut row, found, early)? {
+                self.loader.deadline.spend(work(&row))?;
+                total += 1;
+                if top.has_room_for(best, &row) {
+                    top.offer(best, row.iter().cloned().chain(write_found(found)).collect());
+                }
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok((top, total))
+    }
+}
+
+fn write_found(found: &Found) -> impl Iterator<Item = Value> {
+    let distances = found.distances.iter().map(|distance| distance.map_or(Value::Missing, Value::Number));
+    [Value::Number(found.doc.into()), Value::Number(found.score)].into_iter().chain(distances)
+}
+
+fn read_found(values: &[Value]) -> Found {
+    let [Value::Number(doc), Value::Number(score), ref distances @ ..] = *values else {
+        unreachable!("`write_found` has made them")
+    };
+    Found {
+        doc: doc as DocId,
+        score,
+        distances: distances.iter().map(Value::number).collect(),
+        is_outdated: false,
+    }
+}

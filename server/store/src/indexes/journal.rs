@@ -1,0 +1,119 @@
+//! The keys that are written while searches run. A search must compare those with its snapshot, and no others.
+
+use foldhash::HashSet;
+use keyspace::hash::hash;
+use os::work_memory::{Charge, QUEUED};
+use parking_lot::Mutex;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+/// The journal and each of its readers keep the hashes of at most so many keys.
+const KEYS_MAX: usize = 1 << 16;
+
+pub struct Journal(Mutex<Entries>);
+
+struct Entries {
+    readers: usize,
+    /// The latest writes. **Invariant:** empty without a reader.
+    hashes: VecDeque<u64>,
+    /// The number of all entries so far.
+    count: u64,
+    memory: Charge,
+}
+
+impl Default for Journal {
+    fn default() -> Journal {
+        Journal(Mutex::new(Entries {
+            readers: 0,
+            hashes: VecDeque::new(),
+            count: 0,
+            memory: QUEUED.charge(0),
+        }))
+    }
+}
+
+impl Journal {
+    /// Requires: the slot of the key is locked, and the change is in the queue. So a later reader finds it there.
+    pub(super) fn note(&self, key: &[u8]) {
+        let entries = &mut *self.0.lock();
+        if entries.readers == 0 {
+            return;
+        }
+        if entries.hashes.len() == KEYS_MAX {
+            entries.hashes.pop_front();
+        }
+        entries.hashes.push_back(hash(key));
+        entries.count += 1;
+        entries.memory.set(entries.hashes.capacity() * size_of::<u64>());
+    }
+
+    /// Follows the writes from now on. A search calls this before it lets the index catch up.
+    pub fn follow(&self) -> WrittenKeys<'_> {
+        let mut entries = self.0.lock();
+        entries.readers += 1;
+        WrittenKeys { journal: self, seen: RefCell::new((entries.count, HashSet::default())) }
+    }
+}
+
+/// A reader of a journal.
+pub struct WrittenKeys<'a> {
+    journal: &'a Journal,
+    /// The [`Entries::count`] up to which it has read, and what it has found.
+    seen: RefCell<(u64, HashSet<u64>)>,
+}
+
+impl WrittenKeys<'_> {
+    /// Whether a key has been written. Beyond [`KEYS_MAX`], that is true of each key.
+    ///
+    /// Requires: the slot of the key is locked.
+    pub fn may_contain(&self, key: &[u8]) -> bool {
+        let ((count, hashes), entries) = (&mut *self.seen.borrow_mut(), self.journal.0.lock());
+        let unread = (entries.count - *count) as usize;
+        if hashes.len() + unread > KEYS_MAX {
+            return true;
+        }
+        if unread > 0 {
+            hashes.extend(entries.hashes.range(entries.hashes.len() - unread..));
+            *count = entries.count;
+        }
+        drop(entries);
+        !hashes.is_empty() && hashes.contains(&hash(key))
+    }
+}
+
+impl Drop for WrittenKeys<'_> {
+    fn drop(&mut self) {
+        let mut entries = self.journal.0.lock();
+        entries.readers -= 1;
+        if entries.readers == 0 {
+            // Writers have allocated it.
+            os::memory::as_data(|| entries.hashes = VecDeque::new());
+            entries.memory.set(0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_knows_the_keys_since_its_start_up_to_a_limit() {
+        let journal = Journal::default();
+        let write = |keys: std::ops::Range<usize>| keys.for_each(|key| journal.note(&key.to_le_bytes()));
+        let count = |written: &WrittenKeys<'_>| {
+            (0..5000_usize).filter(|key| written.may_contain(&key.to_le_bytes())).count()
+        };
+        write(0..1000);
+        let first = journal.follow();
+        write(1000..2000);
+        let second = journal.follow();
+        write(2000..3000);
+        assert_eq!((count(&first), count(&second)), (2000, 1000));
+        write(5000..4000 + KEYS_MAX);
+        assert_eq!((count(&first), count(&second)), (5000, 1000));
+        assert_eq!(journal.0.lock().hashes.len(), KEYS_MAX);
+        drop((first, second));
+        assert_eq!(journal.0.lock().hashes.capacity(), 0);
+    }
+}
