@@ -402,6 +402,11 @@ class Searcher(Part):
     """Stock servers have no search. So this shows what an index does to the other clients and to the keys."""
 
     SEARCHES = 20
+    # These read keys while the other clients write them. Each runs once, because it visits all documents.
+    AGGREGATIONS = (
+        "FILTER exists(@f0) GROUPBY 0 REDUCE COUNT 0",
+        "SORTBY 1 @__key MAX 10 LOAD 1 @f0 FILTER exists(@f0) GROUPBY 0",
+    )
 
     kind: str
 
@@ -413,12 +418,15 @@ class Searcher(Part):
         return f"searches an index of a {self.kind} field, only in Balas"
 
     def prepare(self, stage: Stage) -> Action:
-        search: Command = ["PING"]
+        searches: list[Command] = [["PING"]] * (self.SEARCHES * stage.size)
         if stage.program.is_balas:
-            search = ["FT.SEARCH", "index", "*", "LIMIT", 0, 1, "RETURN", 0]
+            search: Command = ["FT.SEARCH", "index", "*", "LIMIT", 0, 10, "RETURN", 1, "absent"]
             create: Command = ["FT.CREATE", "index", "PREFIX", 1, stage.data.key_prefix, "SCHEMA", "f0", self.kind]
             stage.connect().require(pipeline([create, [*search, "TIMEOUT", 0]]))
-        return stage.sender(pipelines([search] * (self.SEARCHES * stage.size), 1))
+            searches = [search] * len(searches)
+            for place, steps in enumerate(self.AGGREGATIONS, len(searches) // 2):
+                searches[place] = ["FT.AGGREGATE", "index", "*", *steps.split()]
+        return stage.sender(pipelines(searches, 1))
 
 
 WRITERS: list[type[Part]] = [Adder, Changer, Scripts, Renewer]
