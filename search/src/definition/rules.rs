@@ -5,7 +5,6 @@ use crate::error::Error;
 use crate::expression::{Expression, Name, Operand, Value};
 use crate::limits;
 use crate::words::Language;
-use keyspace::types::number::parse_double;
 
 /// A value that the rules read.
 #[derive(Clone, Debug)]
@@ -75,9 +74,8 @@ impl Definition {
             _ => None,
         };
         let number = |value: &Value| match value {
-            Value::Number(number) => Some(*number),
-            Value::Text(text) => parse_double(text),
-            _ => None,
+            Value::Text(text) => Value::parse_number(text),
+            _ => value.is_number().then(|| value.clone()),
         };
         let properties = Properties {
             language: text(rules.language)
@@ -85,7 +83,7 @@ impl Definition {
                 .unwrap_or(self.language),
             score: rules
                 .score
-                .and_then(|place| number(row.get(place)?))
+                .and_then(|place| number(row.get(place)?)?.number())
                 .map_or(self.score, |score| score.clamp(0.0, f32::MAX.into())),
             payload: text(rules.payload).cloned(),
         };
@@ -96,7 +94,7 @@ impl Definition {
             } else if input.is_numeric
                 && let Some(number) = number(value)
             {
-                *value = Value::Number(number);
+                *value = number;
             }
         }
         condition.evaluate(&row).is_ok_and(|verdict| verdict.is_true()).then_some(properties)
