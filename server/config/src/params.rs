@@ -417,13 +417,13 @@ table! {
     Param::int("search-default-dialect", 1, 1..=4) => search_default_dialect: u32;
     Param::int("search-cursor-max-idle", 300000, 1..=i64::MAX) => search_cursor_max_idle_ms: u64;
     Param::int("search-index-cursor-limit", 128, 0..=i64::MAX) => search_index_cursor_limit: usize;
-    Param::choice("search-on-timeout", &["return", "fail", "return-strict"], "fail").constant();
+    Param::choice("search-on-timeout", &["return", "fail", "return-strict"], "fail");
     Param::int("search-max-search-results", 1000000, -1..=i64::MAX) => search_max_search_results: i64;
     Param::int("search-max-aggregate-results", 1 << 31, -1..=i64::MAX) => search_max_aggregate_results: i64;
     Param::int("search-max-prefix-expansions", 1000000, 1..=i64::MAX) => search_max_prefix_expansions: usize;
     Param::int("search-min-prefix", 2, 1..=i64::MAX) => search_min_prefix_bytes: usize;
-    Param::int("search-min-stem-len", 4, 2..=i64::MAX).constant();
-    Param::int("search-min-phonetic-term-len", 3, 1..=i64::MAX).constant();
+    Param::int("search-min-stem-len", 4, 2..=i64::MAX);
+    Param::int("search-min-phonetic-term-len", 3, 1..=i64::MAX);
     Param::int("search-workers", 0, 0..=i64::MAX).harmless();
     Param::int("search-max-doctablesize", 1000000, 1..=i64::MAX).constant().harmless();
     Param::int("search-fork-gc-run-interval", 30, 0..=i64::MAX).harmless();

@@ -269,11 +269,6 @@ impl Param {
         }
     }
 
-    /// Whether two texts are the same value. The case of a choice does not matter.
-    pub fn is_same(&self, text: &[u8], other: &[u8]) -> bool {
-        if let Kind::Choice(_) = self.kind { text.eq_ignore_ascii_case(other) } else { text == other }
-    }
-
     /// Parses `words`. Some custom parameters add to the `old` value.
     pub fn parse(&self, words: &[String], old: &Value) -> Result<Value, String> {
         let value = self.parse_kind(words, old)?;

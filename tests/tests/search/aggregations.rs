@@ -223,13 +223,14 @@ fn a_cursor_keeps_its_index_when_the_alias_moves() {
 
 #[test]
 fn a_setting_works_or_is_refused() {
-    let (_server, mut client) = start(&["search-max-prefix-expansions 2"]);
+    let (server, mut client) = start(&["search-max-prefix-expansions 2"]);
     (1..=40).for_each(|n| run(&mut client, &format!("HSET doc:{n} n {n} tag ab{n:02}")));
     run(&mut client, "FT.SEARCH idx *\n DEL doc:1\n FT.CONFIG SET ON_TIMEOUT FAIL");
     check(&mut client, "FT.SEARCH idx @tag:{ab*} NOCONTENT SORTBY n -> 2 doc:2 doc:3");
     for setting in ["ON_TIMEOUT RETURN", "MINSTEMLEN 3", "MIN_PHONETIC_TERM_LEN 2"] {
-        assert!(client.call_line(&format!("FT.CONFIG SET {setting}")).is_error(), "{setting}");
+        run(&mut client, &format!("FT.CONFIG SET {setting}"));
     }
+    assert_eq!(server.log().matches("have no effect in Balas: search-").count(), 3);
 }
 
 #[test]

@@ -126,11 +126,8 @@ fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<Assignment<'a>
         };
         let flags = PARAMS[row].flags;
         let is_new_name = PARAMS[row].alias.is_none_or(|alias| alias.as_bytes().eq_ignore_ascii_case(name));
-        let is_unchanged = || {
-            flags.accepts_own_value
-                && is_new_name
-                && PARAMS[row].is_same(value, &bytes_of(&cx.server.config.text_of(row)))
-        };
+        let is_unchanged =
+            || flags.accepts_own_value && is_new_name && *value == *bytes_of(&cx.server.config.text_of(row));
         if flags.immutable && !is_unchanged() {
             return Err(failed(name, "can't set immutable config"));
         }
