@@ -58,6 +58,40 @@ pub struct SlotSet {
 }
 
 impl SlotSet {
+    pub fn all() -> SlotSet {
+        SlotSet::of_bitmap([u8::MAX; SLOT_BITMAP_LEN])
+    }
+
+    /// Leaves out numbers that are no slots.
+    pub fn of(ranges: impl IntoIterator<Item = impl Into<RangeInclusive<u16>>>) -> SlotSet {
+        ranges.into_iter().flat_map(Into::into).filter_map(Slot::new).collect()
+    }
+
+    fn of_bitmap(bits: SlotBitmap) -> SlotSet {
+        let len = bitmap_len(&bits) as u16;
+        SlotSet { bits: (len > 0).then(|| Box::new(bits)), len }
+    }
+
+    pub fn and(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |own, other| own & other)
+    }
+
+    pub fn or(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |own, other| own | other)
+    }
+
+    pub fn without(&self, other: &SlotSet) -> SlotSet {
+        self.combine(other, |own, other| own & !other)
+    }
+
+    fn combine(&self, other: &SlotSet, byte: impl Fn(u8, u8) -> u8) -> SlotSet {
+        SlotSet::of_bitmap(std::array::from_fn(|at| byte(self.bitmap()[at], other.bitmap()[at])))
+    }
+
+    pub fn is_all(&self) -> bool {
+        self.len() == SLOT_COUNT
+    }
+
     pub fn len(&self) -> usize {
         usize::from(self.len)
     }
@@ -107,6 +141,10 @@ impl SlotSet {
 
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
         bitmap_slots(self.bitmap())
+    }
+
+    pub fn numbers(&self) -> impl Iterator<Item = u16> + '_ {
+        self.iter().map(Slot::get)
     }
 
     /// Returns the set as ranges of consecutive slots.
@@ -202,6 +240,13 @@ mod tests {
         let (one, other) = (set(&[0, 63, 64, 700, 16383]), set(&[1, 64, 700]));
         assert_eq!(bitmap_without(one.bitmap(), other.bitmap()).collect::<SlotSet>(), set(&[0, 63, 16383]));
         assert_eq!(bitmap_len(one.bitmap()), 5);
+    }
+
+    #[test]
+    fn sets_are_combined() {
+        let (one, other) = (SlotSet::of([0..=9]), SlotSet::of([5..=u16::MAX]));
+        assert_eq!([one.and(&other), one.without(&other)], [SlotSet::of([5..=9]), SlotSet::of([0..=4])]);
+        assert!(one.or(&other).is_all() && one.without(&SlotSet::all()).is_empty());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use crate::storage::Location;
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
-use records::SlotSet;
+use protocol::slot_set::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::io;
 use survey::Error;

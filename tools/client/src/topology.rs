@@ -46,6 +46,12 @@ impl SlotRange {
     }
 }
 
+impl From<SlotRange> for std::ops::RangeInclusive<u16> {
+    fn from(range: SlotRange) -> Self {
+        range.first..=range.last
+    }
+}
+
 impl fmt::Display for SlotRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.first == self.last {

@@ -7,4 +7,4 @@ mod read;
 mod batch;
 
 pub use batch::{Batch, PAYLOAD_AT, with_command};
-pub use read::{CHECKPOINT_KEY, DatabaseMap, End, Key, ReadError, Record, Selection, SlotSet, read};
+pub use read::{CHECKPOINT_KEY, DatabaseMap, End, Key, ReadError, Record, Selection, read};

@@ -1,75 +1,14 @@
 //! Reads the keys and functions of an RDB file, and tells which keys are wanted.
 
-use client::topology::SlotRange;
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Checksum, Event, RawKey, RdbError, Scanned, Scanner};
-use protocol::{SLOT_COUNT, Slot, glob};
+use protocol::slot_set::SlotSet;
+use protocol::{Slot, glob};
 use std::io::Read;
 use survey::Error;
 
 /// While a restore is unfinished, its target has this key in database 0. It is never restored itself.
 pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";
-
-#[derive(Clone)]
-pub struct SlotSet(Vec<bool>);
-
-impl Default for SlotSet {
-    fn default() -> SlotSet {
-        SlotSet::of([])
-    }
-}
-
-impl SlotSet {
-    pub fn all() -> SlotSet {
-        SlotSet(vec![true; SLOT_COUNT])
-    }
-
-    pub fn of(ranges: impl IntoIterator<Item = SlotRange>) -> SlotSet {
-        let mut slots = vec![false; SLOT_COUNT];
-        ranges.into_iter().flat_map(SlotRange::slots).for_each(|slot| slots[usize::from(slot)] = true);
-        SlotSet(slots)
-    }
-
-    pub fn contains(&self, slot: Slot) -> bool {
-        self.0[slot.index()]
-    }
-
-    pub fn is_all(&self) -> bool {
-        !self.0.contains(&false)
-    }
-
-    pub fn is_empty(&self) -> bool {
-        !self.0.contains(&true)
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = u16> {
-        self.0.iter().zip(0..).filter_map(|(has, slot)| has.then_some(slot))
-    }
-
-    pub fn and(&self, other: &SlotSet) -> SlotSet {
-        self.combine(other, |own, other| own && other)
-    }
-
-    pub fn or(&self, other: &SlotSet) -> SlotSet {
-        self.combine(other, |own, other| own || other)
-    }
-
-    pub fn without(&self, other: &SlotSet) -> SlotSet {
-        self.combine(other, |own, other| own && !other)
-    }
-
-    fn combine(&self, other: &SlotSet, has: fn(bool, bool) -> bool) -> SlotSet {
-        SlotSet(self.0.iter().zip(&other.0).map(|(own, other)| has(*own, *other)).collect())
-    }
-
-    pub fn insert(&mut self, slot: Slot) {
-        self.0[slot.index()] = true;
-    }
-
-    fn remove(&mut self, first: u64, last: u64) {
-        self.0.iter_mut().zip(0..).for_each(|(has, slot)| *has &= !(first..=last).contains(&slot));
-    }
-}
 
 pub struct Key<'k> {
     pub db: u64,
@@ -160,7 +99,9 @@ pub fn read(
             }
             Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
             Scanned::Other(Event::SlotImport { ranges, .. }) => {
-                ranges.into_iter().for_each(|(first, last)| slots.remove(first, last));
+                let is_imported =
+                    |slot: u64| ranges.iter().any(|&(first, last)| (first..=last).contains(&slot));
+                slots = slots.iter().filter(|slot| !is_imported(slot.get().into())).collect();
             }
             Scanned::Other(Event::Eof(checksum)) => break checksum,
             Scanned::Other(_) => {}

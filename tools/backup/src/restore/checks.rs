@@ -60,7 +60,7 @@ pub fn accepts_writes(target: &mut Target, job: &Job, lost: &Census) -> Result<(
     };
     let is_cluster = target.is_cluster();
     let is_needed = |master: &Master| {
-        lost.of(master.slots.iter()).keys > 0
+        lost.of(master.slots.numbers()).keys > 0
             || Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot))
     };
     for master in target.masters.iter_mut().filter(|master| is_needed(master)) {

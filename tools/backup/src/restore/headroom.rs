@@ -42,7 +42,7 @@ impl Headroom {
                 node: master.address().to_string(),
                 bytes,
                 is_percentage,
-                slot: master.slots.iter().next(),
+                slot: master.slots.numbers().next(),
             };
             Headroom::above(limit, master.address(), &master.info)
         })
@@ -123,7 +123,7 @@ pub fn add_masters(target: &mut Target, headrooms: &mut Vec<Headroom>, earlier: 
     for master in &mut target.masters {
         let is_of_shard = |limit: &Limit| {
             limit.node == master.address().to_string()
-                || master.slots.iter().any(|slot| limit.slot == Some(slot))
+                || master.slots.numbers().any(|slot| limit.slot == Some(slot))
         };
         if find(headrooms, master.address()).is_none() && earlier.iter().any(is_of_shard) {
             headrooms.extend(Headroom::of(master, earlier));

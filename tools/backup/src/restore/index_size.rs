@@ -9,7 +9,8 @@ use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use persistence::rdb::{Body, RawKey};
 use protocol::Slot;
-use records::{ReadError, SlotSet};
+use protocol::slot_set::SlotSet;
+use records::ReadError;
 use search::{Definition, Document, Index, KeyType, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub fn measure(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<BTre
     if definitions.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let firsts: Vec<_> = target.masters.iter().map(|master| master.slots.iter().next()).collect();
+    let firsts: Vec<_> = target.masters.iter().map(|master| master.slots.numbers().next()).collect();
     let shards: Vec<Shard> = Slot::all()
         .map(|slot| target.owner_of(slot).ok().and_then(|at| firsts[at]).unwrap_or(slot.get()))
         .collect();
@@ -92,8 +93,11 @@ fn count_kept(
     let mut counts = target.retry(|target| {
         let mut counts = BTreeMap::new();
         for master in &mut target.masters {
-            let keys =
-                Keys { db: Some(0), slots: master.slots.without(&deleted).iter().collect(), pattern: None };
+            let keys = Keys {
+                db: Some(0),
+                slots: master.slots.without(&deleted).numbers().collect(),
+                pattern: None,
+            };
             master.call_for_keys(&keys, &[b"TYPE"], |db, key, reply| {
                 count(&mut counts, db, key, &reply.text(), 1)
             })?;

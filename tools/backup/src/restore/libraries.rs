@@ -6,7 +6,7 @@ use super::target::{Master, Target};
 use client::printable;
 use common::approval::{Approval, Data, Effect, Loss, Plan};
 use persistence::rdb::{functions, library};
-use records::SlotSet;
+use protocol::slot_set::SlotSet;
 use std::collections::BTreeMap;
 use survey::Error;
 

@@ -35,14 +35,14 @@ pub fn check(
         let left = Headroom::left_on(master.address(), &master.info, earlier);
         let limit = left.as_ref().map_or(limit, Headroom::normal_bytes);
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
-        let lost_keys = changes.census.of(master.slots.iter()).keys;
+        let lost_keys = changes.census.of(master.slots.numbers()).keys;
         let keeps_keys = !job.empties(master) && master.info.keys() > lost_keys + checkpoints;
         // The freed memory of single keys is known only without the rounding.
         let is_rounded = !keeps_keys && master.recipient == Recipient::Balas;
-        let slots = master.slots.iter().map(|slot| &job.contents.slots[usize::from(slot)]);
+        let slots = master.slots.numbers().map(|slot| &job.contents.slots[usize::from(slot)]);
         let added = slots
             .map(|slot| needed_bytes(slot, master, is_rounded))
-            .chain(master.slots.iter().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
+            .chain(master.slots.numbers().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
             .fold(0, u64::saturating_add);
         let used = used_bytes(&master.info);
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
@@ -92,7 +92,7 @@ pub fn usable_bytes(info: &Info) -> u64 {
 /// Returns the memory of the keys that are deleted or overwritten, with their share of the indexes and expiry times.
 fn freed_bytes(master: &Master, changes: &Changes) -> u64 {
     let (lost, number) =
-        (changes.census.of(master.slots.iter()), |name| master.info.number(name).unwrap_or(0));
+        (changes.census.of(master.slots.numbers()), |name| master.info.number(name).unwrap_or(0));
     let share =
         |bytes: u64, part: u64, all: u64| (bytes as f64 * (part as f64 / all.max(1) as f64).min(1.0)) as u64;
     let documents = master.info.number("search_documents").unwrap_or(master.info.keys());

@@ -8,7 +8,8 @@ use crate::manifest::hex;
 use client::topology::SlotRange;
 use common::approval::Keys;
 use protocol::SLOT_COUNT;
-use records::{Selection, SlotSet};
+use protocol::slot_set::SlotSet;
+use records::Selection;
 use sha2::{Digest, Sha256};
 
 /// A range without keys is no accident if it is so many times as long as the mean distance of the used slots.
@@ -54,7 +55,7 @@ impl Scope {
 
     /// Returns a text that is equal for two scopes with the same keys.
     pub fn id(&self) -> String {
-        hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.iter())))))
+        hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.numbers())))))
     }
 
     pub fn with_doubtful(&self) -> SlotSet {
@@ -71,17 +72,17 @@ impl Scope {
 
     /// Returns the keys of the scope, as if it had these slots.
     pub fn keys_in(&self, slots: &SlotSet) -> Keys {
-        Keys { db: self.db, slots: slots.iter().collect(), pattern: self.pattern.clone() }
+        Keys { db: self.db, slots: slots.numbers().collect(), pattern: self.pattern.clone() }
     }
 }
 
 /// Returns the slots that files with keys in `used` may never have had: whole shards and long ranges without a key.
 fn foreign_slots<'s>(used: &SlotSet, shards: impl Iterator<Item = &'s SlotSet>) -> SlotSet {
-    let used_count = used.iter().count();
-    let mut ranges = SlotRange::join(SlotSet::all().without(used).iter());
+    let used_count = used.len();
+    let mut ranges = SlotRange::join(SlotSet::all().without(used).numbers());
     ranges.retain(|gap| gap.len() * used_count >= GAP_FACTOR * SLOT_COUNT);
     for shard in shards.filter(|shard| shard.and(used).is_empty()) {
-        ranges.extend(SlotRange::join(shard.iter()));
+        ranges.extend(SlotRange::join(shard.numbers()));
     }
     SlotSet::of(ranges)
 }
