@@ -3,6 +3,7 @@
 //! ```text
 //! FT._SHARD DIGEST                                                              ─▶ the digest of the catalog
 //! FT._SHARD TEMPORARY index                                                     ─▶ that option in ms or 0, for `balas restore`
+//! FT._SHARD DEFINITION index                                                    ─▶ the arguments of FT.CREATE, for the same
 //! FT._SHARD INFO index version                                                  ─▶ [figures, share that is scanned]
 //! FT._SHARD question index version timeout slots count key… count pattern… argument…
 //!                                                              ─▶ [part, [first last … nanos], [target slot …], [key …]]

@@ -22,6 +22,12 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.integer(set.get(args.bytes()?).and_then(|index| index.definition.idle_max_ms).unwrap_or(0));
         return Ok(());
     }
+    if args.flag("DEFINITION") {
+        let words = set.get(args.bytes()?).map(|index| index.definition.arguments()).unwrap_or_default();
+        cx.reply.array(words.len());
+        words.iter().for_each(|word| cx.reply.bulk(word));
+        return Ok(());
+    }
     if cx.server.cluster.is_none() {
         return Err(ReplyError::CLUSTER_DISABLED);
     }
