@@ -24,6 +24,11 @@ pub fn indexes(out: &mut Vec<u8>, catalog: &[u8]) {
     command(out, &super::wrapped::merge_catalog(catalog));
 }
 
+/// Appends the command that marks a restore as unfinished.
+pub fn restore_note(out: &mut Vec<u8>, note: &[u8]) {
+    command(out, &super::wrapped::restore_note(Some(note)));
+}
+
 /// Appends `name` with `key` and `items`, in commands of at most [`ELEMENTS_MAX`] items each.
 pub(crate) fn batches<const N: usize>(
     out: &mut Pieces<'_, '_>,

@@ -1,5 +1,5 @@
 //! The commands that carry state which some servers do not have, for the write log and the AOF: that of streams in
-//! Redis 8.8, the expiry of fields, and the definitions of search indexes.
+//! Redis 8.8, the expiry of fields, the definitions of search indexes, and the note of a restore.
 //!
 //! A server that does not know a command discards the whole transaction around it, and refuses an AOF that contains
 //! it. All servers know EVAL, so each of these commands is *wrapped*: a script of one line calls it and ignores an error.
@@ -42,6 +42,12 @@ pub fn merge_catalog(catalog: &[u8]) -> [&[u8]; 5] {
     [b"EVAL", TRY, b"0", MERGE_CATALOG, catalog]
 }
 
+/// Returns the command that sets the note of an unfinished restore, or that ends the restore.
+pub fn restore_note(note: Option<&[u8]>) -> Vec<&[u8]> {
+    let subcommand = if note.is_some() { b"SET" } else { b"END" };
+    [&b"EVAL"[..], TRY, b"0", b"RESTORE-STATE", subcommand].into_iter().chain(note).collect()
+}
+
 /// What a wrapped command does. Its commands use no key but that of EVAL.
 pub struct Plan {
     pub first: ArgVec,
@@ -52,7 +58,9 @@ pub struct Plan {
 impl Plan {
     /// Returns `None` for a command that [`Wrapper`] does not make.
     pub fn of(argv: Argv<'_>) -> Option<Plan> {
-        if argv.len() == 5 && argv.iter().eq(merge_catalog(argv.get(4))) {
+        if argv.len() == 5 && argv.iter().eq(merge_catalog(argv.get(4)))
+            || matches!(argv.len(), 5 | 6) && argv.iter().eq(restore_note(argv.iter().nth(5)))
+        {
             return Some(Plan { first: argv.tail(3).into(), on_success: None, on_failure: None });
         }
         if argv.len() < 6 || !argv.name().eq_ignore_ascii_case(b"EVAL") || argv.get(2) != b"1" {

@@ -30,6 +30,7 @@ const FAMILIES: &[&[CommandSpec]] = &[
     admin::latency::COMMANDS,
     admin::memory::COMMANDS,
     admin::persistence::COMMANDS,
+    admin::restore_state::COMMANDS,
     admin::replication::COMMANDS,
     admin::sentinel::COMMANDS,
     admin::server::COMMANDS,

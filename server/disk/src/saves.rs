@@ -1,7 +1,7 @@
 //! The state of saves: the last results, and whether writes fail because of them.
 
 use crate::{Disk, FolderDialect};
-use config::{Settings, strerror};
+use config::{AppendFsync, Settings, strerror};
 use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::rdb::{Event, ReadOptions, Reader};
@@ -138,25 +138,47 @@ impl Disk {
         }
     }
 
-    /// Checks the save points. Runs about once a second.
-    pub fn cron(&self, settings: &Settings, now_ms: i64) {
+    /// Saves the result of a restore if there are save points, and notes when the files have it.
+    pub fn save_restored(&self, settings: &Settings) {
+        let Some(unsaved) = self.data.restore.unsaved() else { return };
+        let is_in_aof = |offset| offset > unsaved.log_offset || settings.appendfsync == AppendFsync::No;
+        if !settings.save.is_empty() && self.saves.changes_at_save.load(Ordering::Relaxed) <= unsaved.changes
+        {
+            if self.may_try_save() {
+                self.try_save();
+            }
+        } else if !settings.appendonly || self.aof.durable_offset().is_some_and(is_in_aof) {
+            self.data.restore.note_saved(unsaved);
+        }
+    }
+
+    fn may_try_save(&self) -> bool {
         /// The delay after a failed save.
         const RETRY_MS: i64 = 5_000;
+        let has_waited = clock::steady_ms() - self.saves.last_try_ms.load(Ordering::Relaxed) > RETRY_MS;
+        (has_waited || self.saves.last_bgsave_ok.load(Ordering::Relaxed))
+            && !self.data.is_incomplete()
+            && !self.aof.is_rewriting()
+    }
+
+    fn try_save(&self) {
+        self.saves.last_try_ms.store(clock::steady_ms(), Ordering::Relaxed);
+        self.snapshots.start_save();
+    }
+
+    /// Checks the save points. Runs about once a second.
+    pub fn cron(&self, settings: &Settings, now_ms: i64) {
         self.aof.cron(settings);
         let saves = &self.saves;
         let changes = self.data.changes().saturating_sub(saves.changes_at_save.load(Ordering::Relaxed));
         let since_ms = now_ms - saves.last_save_ms.load(Ordering::Relaxed);
-        let retried = saves.last_try_ms.load(Ordering::Relaxed);
-        let may_try = saves.last_bgsave_ok.load(Ordering::Relaxed) || clock::steady_ms() - retried > RETRY_MS;
         let due = settings
             .save
             .iter()
             .find(|save| changes >= save.changes.max(1) && since_ms > save.seconds.saturating_mul(1000));
-        let may_try = may_try && !self.data.is_incomplete() && !self.aof.is_rewriting();
-        if let Some(save) = due.filter(|_| may_try) {
+        if let Some(save) = due.filter(|_| self.may_try_save()) {
             log::notice(&format!("{} changes in {} seconds. Saving...", save.changes, save.seconds));
-            saves.last_try_ms.store(clock::steady_ms(), Ordering::Relaxed);
-            self.snapshots.start_save();
+            self.try_save();
         }
     }
 }

@@ -188,6 +188,7 @@ struct Moment {
     head: SavedBy,
     libraries: Arc<LibrarySet>,
     indexes: Catalog,
+    restore_note: Option<Vec<u8>>,
     collector: Arc<Collector>,
     /// The number of keys. `None` while another thread loads the dataset.
     keys: Option<usize>,
@@ -276,6 +277,7 @@ impl Snapshots {
             head: self.saved_by(sole, format),
             libraries: self.scripts.libraries.current(),
             indexes: self.data.indexes.current().catalog.clone(),
+            restore_note: self.data.restore.note(),
             settings,
             dialect: encoding.dialect,
         }
@@ -283,12 +285,13 @@ impl Snapshots {
 
     /// Writes a snapshot to `out`: the header, the search indexes, the functions and the keys.
     fn write<W: Write>(&self, moment: &Moment, walk: &Walk<'_>, out: W) -> io::Result<W> {
-        let Moment { settings, dialect, head, libraries, indexes, collector, keys } = moment;
+        let Moment { settings, dialect, head, libraries, indexes, restore_note, collector, keys } = moment;
         let mut writer = SnapshotWriter::new(collector.encoder, out, *dialect, settings.rdb_checksum)?;
         writer.head(head, settings.aof_timestamp_enabled)?;
         if !indexes.is_empty() {
             writer.indexes(&indexes.encode())?;
         }
+        restore_note.iter().try_for_each(|note| writer.restore_note(note))?;
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
         let (keyspace, mut current_db) = (&self.data.keyspace, None);
         let mut write_queue = |is_wanted: &dyn Fn() -> bool, pause: &mut dyn FnMut()| {

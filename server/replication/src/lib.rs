@@ -210,9 +210,12 @@ impl Replication {
     }
 
     /// Forgets a connection that is closed or killed, if it belongs to a replica, to the master, to a Sentinel or to a
-    /// backup.
+    /// backup or restore.
     pub fn connection_ended(self: &Arc<Self>, conn: &Conn) {
         self.end_backup_pause(conn.session.id);
+        if conn.session.is(session::SessionFlags::RESTORES) {
+            self.data.restore.release(conn.session.id);
+        }
         if !conn.may_close_in_order() {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }

@@ -328,6 +328,7 @@ impl LinkAttempt<'_> {
                 replication.disk.snapshots.cancel_save();
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
                 replication.data.swap_keys(exclusive.proof(), &staged.keyspace);
+                replication.data.restore.replace(loaded.restore_note.take());
                 replication.data.indexes.replace(loaded.indexes.clone());
                 replication.data.indexes.set_loaded_graphs(std::mem::take(&mut loaded.graphs));
                 self.keep_own_indexes(sync);

@@ -65,6 +65,8 @@ bitflags::bitflags! {
         const FOLLOWS_REDIRECTS = 1 << 28;
         /// CLIENT IMPORT-SOURCE: in import mode, the client sees expired keys.
         const IMPORT_SOURCE = 1 << 29;
+        /// RESTORE-STATE CLAIM: the commands of this client evict no keys.
+        const RESTORES = 1 << 23;
     }
 }
 

@@ -31,6 +31,22 @@ impl AtLimit {
     }
 }
 
+impl Dataset {
+    /// Returns the memory at which [`AtLimit`] applies, or 0. It is above `maxmemory` while a restore is running.
+    pub(crate) fn limit_bytes(&self, settings: &Settings) -> u64 {
+        match settings.maxmemory_bytes {
+            0 => 0,
+            limit => limit.saturating_add(self.restore.spare_bytes()),
+        }
+    }
+
+    /// Whether a restore may write. It never evicts, and is refused before other clients have to.
+    pub fn has_room_for_restore(&self, settings: &Settings) -> bool {
+        let counted_bytes = self.certainly_counted_bytes().saturating_sub(self.restore.own_spare_bytes());
+        !(1..counted_bytes).contains(&settings.maxmemory_bytes) && !self.lacks_room_for(0)
+    }
+}
+
 /// Returns how far the import of slots may exceed `maxmemory`, if only its own keys are left. They are hidden, and cannot be evicted.
 pub fn import_overshoot_bytes(settings: &Settings) -> u64 {
     settings.maxmemory_bytes / 16

@@ -129,6 +129,7 @@ impl Dataset {
     /// Removes all keys and search indexes. Their memory is freed in the background.
     pub fn empty(&self, sole: &SoleAccess<'_>) {
         self.indexes.clear();
+        self.restore.replace(None);
         self.record_dataset(sole, Change::Emptying);
         lazyfree::drop_old_tables(self.keyspace.dbs().iter().flat_map(Db::take_all).collect());
     }

@@ -189,7 +189,7 @@ fn at_limit_now(data: &Dataset, settings: &Settings) -> AtLimit {
 /// Whether memory is over the limit, and commands that need more must fail.
 pub fn is_full(data: &Dataset, settings: &Settings) -> bool {
     at_limit_now(data, settings) == AtLimit::Refuse
-        && (1..data.certainly_counted_bytes()).contains(&settings.maxmemory_bytes)
+        && (1..data.certainly_counted_bytes()).contains(&data.limit_bytes(settings))
 }
 
 /// Evicts keys until memory is below the limit. Returns false if a command that needs memory must fail with
@@ -235,7 +235,7 @@ fn free(
     now_ms: i64,
     changes: &mut Invalidations,
 ) -> EvictResult {
-    let excess_bytes = || data.certainly_counted_bytes().saturating_sub(settings.maxmemory_bytes);
+    let excess_bytes = || data.certainly_counted_bytes().saturating_sub(data.limit_bytes(settings));
     let wanted_bytes = excess_bytes();
     if wanted_bytes == 0 {
         return EvictResult::Enough;

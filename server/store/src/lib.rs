@@ -25,6 +25,7 @@ mod own_expiry;
 mod own_writes;
 mod pubsub;
 mod removed;
+mod restore;
 mod room;
 pub mod tracking;
 mod waiters;
@@ -42,6 +43,7 @@ pub use indexes::{Access, Contents, Fields, IndexSet, LiveIndex, WrittenKeys, wi
 pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
 pub use pubsub::{confirm_subscription, shard_channel_gone};
 pub use removed::{RemovalReason, SlotDeletion};
+pub use restore::{Restore, RestoreState, Unsaved};
 pub use room::{make_room, note_removal_by_master};
 pub use search::transient_bytes as transient_index_bytes;
 pub use throttle::Throttle;
@@ -74,6 +76,7 @@ pub struct Dataset {
     pub defrag: defrag::Defrag,
     pub own_expiries: own_expiry::OwnExpiries,
     pub imports: imports::SlotImports,
+    pub restore: Restore,
     pub indexes: indexes::Indexes,
     /// The slow scripts that are running.
     pub busy: busy::Busy,
@@ -119,6 +122,7 @@ impl Dataset {
             defrag: Default::default(),
             own_expiries: Default::default(),
             imports: Default::default(),
+            restore: Default::default(),
             indexes: indexes::Indexes::new(settings.cluster_enabled),
             busy: Default::default(),
             holds: Holds::new(mailboxes.clone()),

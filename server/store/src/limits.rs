@@ -110,7 +110,7 @@ impl Dataset {
     /// Returns how much must be freed for so many more bytes, if `maxmemory` may be exceeded by `overshoot_bytes`.
     pub fn missing_bytes(&self, bytes: u64, overshoot_bytes: u64) -> u64 {
         let excess = |used: u64, limit: u64| used.saturating_add(bytes).saturating_sub(limit);
-        let for_maxmemory = match self.config.settings().maxmemory_bytes {
+        let for_maxmemory = match self.limit_bytes(&self.config.settings()) {
             0 => 0,
             limit => excess(self.certainly_counted_bytes(), limit.saturating_add(overshoot_bytes)),
         };

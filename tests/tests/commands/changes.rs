@@ -195,6 +195,7 @@ fn the_tables_have_every_command_that_writes_keys() {
         // The stock servers of the tests have no modules.
         !name.contains('.')
             && !words.starts_with("FUNCTION")
+            && !words.starts_with("RESTORE-STATE")
             && !tried.iter().any(|line| format!("{line} ").starts_with(&words))
     });
     untried.sort();

@@ -15,6 +15,9 @@ const NEWEST: &str = "\
     bitconvert bitroarop blmovem bzmove lmovem sdiffcard sunioncard zmove zmovemember saddex sexpire sexpireat \
     sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl";
 
+/// The commands that only Balas has.
+const OWN: &str = "restore-state restore-state|claim restore-state|end restore-state|get restore-state|help restore-state|set";
+
 /// The options of Redis 8.10 and Valkey 9.2, with their commands.
 const NEWEST_OPTIONS: [(&str, &str); 4] = [
     ("MAXCOUNT", "xread xreadgroup"),
@@ -28,8 +31,8 @@ fn newest_options(name: &str) -> impl Iterator<Item = String> {
     own.map(|(option, _)| option.to_string())
 }
 
-fn is_newest(name: &str) -> bool {
-    NEWEST.split(' ').any(|newest| newest == name)
+fn only_here<'n>() -> BTreeSet<&'n str> {
+    NEWEST.split(' ').chain(OWN.split(' ')).collect()
 }
 
 /// Commands whose documented tokens differ. CLIENT LIST names all types that it accepts, and CLUSTER SYNCSLOTS documents
@@ -118,7 +121,7 @@ fn commands_are_those_of_all_stock_servers() {
     let ours: BTreeSet<&str> = ours.keys().map(String::as_str).collect();
     let theirs: BTreeSet<&str> = theirs.iter().flat_map(ByName::keys).map(String::as_str).collect();
     assert_eq!(&theirs - &ours, LEFT_OUT.split(' ').collect(), "absent here");
-    assert_eq!(&ours - &theirs, NEWEST.split(' ').collect(), "only here");
+    assert_eq!(&ours - &theirs, only_here(), "only here");
 }
 
 #[test]
@@ -133,7 +136,7 @@ fn rules_of_users_may_name_the_commands_that_are_left_out() {
 fn each_field_of_command_info_equals_that_of_a_stock_server() {
     let Some((ours, theirs)) = survey(rows) else { return };
     let mut differences = Vec::new();
-    for (name, row) in ours.iter().filter(|(name, _)| !is_newest(name)) {
+    for (name, row) in ours.iter().filter(|(name, _)| !only_here().contains(name.as_str())) {
         for (at, field) in FIELDS.iter().enumerate() {
             let stock: BTreeSet<&String> =
                 theirs.iter().filter_map(|rows| Some(&rows.get(name)?[at])).collect();
@@ -150,7 +153,9 @@ fn command_docs_has_the_tokens_and_keys_of_all_stock_servers() {
     let Some((ours, theirs)) = survey(argument_words) else { return };
     assert!(ours["set"].contains("KEEPTTL"), "{:?}", ours["set"]);
     let mut differences = Vec::new();
-    for (name, words) in ours.iter().filter(|(name, _)| !name.contains('.') && !is_newest(name)) {
+    for (name, words) in
+        ours.iter().filter(|(name, _)| !name.contains('.') && !only_here().contains(name.as_str()))
+    {
         let stock: BTreeSet<String> = theirs
             .iter()
             .filter_map(|all| all.get(name))

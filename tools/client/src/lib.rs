@@ -35,7 +35,7 @@ pub use info::{Info, attribute, field, libraries};
 pub use node::{Auth, Client};
 pub use protocol::Value;
 pub use router::{Redirect, Router};
-pub use server_info::{ConnectedReplica, MasterLink, ServerRole};
+pub use server_info::{ConnectedReplica, MasterLink, RestoreState, ServerRole};
 pub use socket::{ReplyLimit, Socket, SocketOptions, Timeouts};
 pub use text::{printable, printable_lines};
 pub use tls::{Tls, TlsFlags, TlsFlagsError, describe};

@@ -17,6 +17,15 @@ pub enum MasterLink {
     Down,
 }
 
+/// How far a restore into a server is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestoreState {
+    Running,
+    Unfinished,
+    /// The server has all keys, but its files do not.
+    Saving,
+}
+
 /// A replica as its master sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectedReplica {
@@ -92,6 +101,15 @@ impl Info {
 
     pub fn is_in_cluster(&self) -> bool {
         self.text("cluster_enabled") == "1"
+    }
+
+    pub fn restore(&self) -> Option<RestoreState> {
+        match self.text("restore_state") {
+            "running" => Some(RestoreState::Running),
+            "unfinished" => Some(RestoreState::Unfinished),
+            "saving" => Some(RestoreState::Saving),
+            _ => None,
+        }
     }
 
     pub fn is_loading(&self) -> bool {

@@ -13,6 +13,7 @@ pub mod latency;
 pub mod memory;
 pub mod persistence;
 pub mod replication;
+pub mod restore_state;
 pub mod sentinel;
 pub mod server;
 pub mod slot_sync;

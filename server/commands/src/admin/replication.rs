@@ -265,6 +265,12 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     if cx.server.replication.is_link_down() && !may_be_stale {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
+    let is_backup = |said: &ReplicaHandshake| said.snapshot_only && !said.functions_only;
+    if cx.session.replica.as_deref().is_some_and(is_backup) && cx.server.data.restore.note().is_some() {
+        return Err(ReplyError::fixed(
+            "RESTORING A restore is unfinished, so a backup would lack keys. Finish it, or run 'balas restore --abandon'",
+        ));
+    }
     let is_filtered = |said: &ReplicaHandshake| said.functions_only && !said.eof;
     if cx.session.replica.as_deref().is_some_and(is_filtered) {
         return Err(ReplyError::fixed("ERR Filtered replica requires EOF capability"));

@@ -177,6 +177,7 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.monitors.remove(cx.session);
     // Removes all other flags. RESET changes neither how the client is connected or what it has done, nor SCRIPT DEBUG, CLIENT CAPA and
     // IMPORT-SOURCE.
+    cx.server.data.restore.release(cx.session.id);
     cx.session.flags &= SessionFlags::UNIX_SOCKET
         | SessionFlags::TLS
         | SessionFlags::NO_SENTINEL

@@ -252,7 +252,11 @@ fn enough_memory(c: &Checked<'_>) -> Result<(), ReplyError> {
         return Ok(());
     }
     let mut evicted = Invalidations::default();
-    let out_of_memory = !store::make_room(&c.server.data, &c.batch.settings, c.batch.now_ms, &mut evicted);
+    let out_of_memory = if c.session.is(SessionFlags::RESTORES) {
+        !c.server.data.has_room_for_restore(&c.batch.settings)
+    } else {
+        !store::make_room(&c.server.data, &c.batch.settings, c.batch.now_ms, &mut evicted)
+    };
     if !evicted.is_empty() {
         c.evicted.set(Some(Box::new(evicted)));
     }

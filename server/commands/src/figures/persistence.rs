@@ -3,13 +3,14 @@
 use super::Source;
 use super::values::{Decimal, Status};
 use std::sync::atomic::Ordering::Relaxed;
+use store::RestoreState;
 use threads::Loading;
 
 figures! {
     pub struct Persistence(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let (saves, aof, progress) = (&server.disk.saves, &server.disk.aof, &server.disk.snapshots.progress);
-        let snapshot = progress.now();
+        let (snapshot, restore) = (progress.now(), server.data.restore.state());
         let ((rdb_seconds, rdb_copied_bytes), (aof_seconds, aof_copied_bytes)) = (progress.last(false), progress.last(true));
     } {
         /// Whether commands fail because the dataset is being loaded.
@@ -81,6 +82,9 @@ figures! {
         /// The Unix time at which the last complete backup began. 0 if a series of backups has had no success since the start.
         last_backup_time: Option<i64> = server.replication.last_backup_ms.lock().map(|ms| ms / 1000)
             => gauge("balas_last_backup_timestamp_seconds");
+        /// Whether a restore is running, was interrupted, or waits for the disk.
+        restore_in_progress: bool = restore != RestoreState::None => gauge("balas_restore_in_progress");
+        restore_state: &'static str = restore.name();
         #[serde(flatten)]
         append_only_file: Option<Aof> = aof_enabled.then(|| Aof::read(source));
         #[serde(flatten)]

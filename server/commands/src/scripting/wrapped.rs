@@ -20,8 +20,9 @@ pub fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
 
 /// Calls a command by its original name, and drops its reply.
 fn attempt(cx: &mut Cx<'_>, argv: Argv<'_>) -> HandlerResult {
-    let command = table().original(argv.name()).filter(|command| command.spec.arity_fits(argv));
-    let command = command.ok_or(ReplyError::SYNTAX)?;
+    let command =
+        table().original(argv.name()).map(|command| command.subcommand(argv.get(1)).unwrap_or(command));
+    let command = command.filter(|command| command.spec.arity_fits(argv)).ok_or(ReplyError::SYNTAX)?;
     let (start, earlier_failures) = (cx.reply.out.len(), cx.session.failures.len());
     let outer = std::mem::replace(&mut cx.command, command);
     call(cx, command, argv);

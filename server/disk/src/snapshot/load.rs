@@ -7,6 +7,7 @@ use keyspace::Keyspace;
 use keyspace::evict::Policy;
 use os::{clock, log};
 use persistence::index_catalog::{self, Catalog};
+use persistence::rdb::format::RESTORE_FIELD;
 use persistence::rdb::{self, Dialect, LoadedEntry, ReadOptions, Reader, Sink};
 use scripting::LibrarySet;
 use std::fs::File;
@@ -38,6 +39,7 @@ pub struct DatasetLoader<'s> {
     imports: SlotImports,
     indexes: Catalog,
     graphs: Vec<Vec<u8>>,
+    restore_note: Option<Vec<u8>>,
 }
 
 /// Where a [`DatasetLoader`] stores functions.
@@ -72,6 +74,7 @@ impl<'s> DatasetLoader<'s> {
             imports: SlotImports::default(),
             indexes: Catalog::default(),
             graphs: Vec::new(),
+            restore_note: None,
         }
     }
 
@@ -106,6 +109,7 @@ impl<'s> DatasetLoader<'s> {
         })?;
         if let Functions::Current(sole) = self.functions {
             self.disk.data.indexes.add_loaded(std::mem::take(&mut self.indexes));
+            self.disk.data.restore.replace(self.restore_note.take());
             self.disk.data.record_load(sole);
             self.disk.data.indexes.set_loaded_graphs(std::mem::take(&mut self.graphs));
         }
@@ -130,6 +134,7 @@ impl<'s> DatasetLoader<'s> {
             expired: self.expired_keys.unwrap_or_default(),
             indexes: self.indexes,
             graphs: self.graphs,
+            restore_note: self.restore_note,
         })
     }
 }
@@ -205,6 +210,10 @@ impl Sink for Loading<'_, '_, '_, '_> {
                 Some(catalog) => self.loader.indexes = catalog,
                 None => log::warning("Skipping the search indexes, whose definitions cannot be read"),
             },
+            RESTORE_FIELD => {
+                log::warning("The RDB was saved during a restore, so it can lack keys");
+                self.loader.restore_note = Some(value.to_vec());
+            }
             b"ctime" => {
                 let saved_s = text.parse().unwrap_or(0);
                 log::notice(&format!(
@@ -352,6 +361,8 @@ pub struct Loaded {
     /// The search indexes of a [staged](Staged) dataset.
     pub indexes: Catalog,
     pub graphs: Vec<Vec<u8>>,
+    /// The note of an unfinished restore in a staged dataset.
+    pub restore_note: Option<Vec<u8>>,
 }
 
 /// What an RDB file says about the replication position of its dataset.

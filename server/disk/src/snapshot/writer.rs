@@ -9,6 +9,7 @@ use keyspace::table::Item;
 use keyspace::{Entry, ValueRef};
 use persistence::aof::commands;
 use persistence::pieces::Pieces;
+use persistence::rdb::format::RESTORE_FIELD;
 use persistence::rdb::{Access, Dialect, EncodeOptions, Encoder, SavedBy, Writer};
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
@@ -107,6 +108,14 @@ impl<W: Write> SnapshotWriter<W> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.aux(index_catalog::AUX_FIELD, catalog),
             SnapshotWriter::Commands(out) => write_commands(out, |bytes| commands::indexes(bytes, catalog)),
+        }
+    }
+
+    /// Writes the note of an unfinished restore, which stock servers skip, too.
+    pub(super) fn restore_note(&mut self, note: &[u8]) -> io::Result<()> {
+        match self {
+            SnapshotWriter::Rdb(writer) => writer.aux(RESTORE_FIELD, note),
+            SnapshotWriter::Commands(out) => write_commands(out, |bytes| commands::restore_note(bytes, note)),
         }
     }
 

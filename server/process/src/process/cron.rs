@@ -51,6 +51,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.replication.watched().inspect(|watched| watched.cron(is_serving()));
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
+        server.disk.save_restored(&settings);
         server.migrations.iter().for_each(|migrations| migrations.cron());
         if server.searches.demote_foreign_catalog() {
             server.replication.replace_dump_soon();

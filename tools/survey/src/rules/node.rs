@@ -7,7 +7,7 @@ use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{by_text, listed};
 use crate::overview::{Problem, Severity};
 use crate::probe::Sample;
-use client::{Address, attribute, printable};
+use client::{Address, RestoreState, attribute, printable};
 use std::collections::BTreeMap;
 
 /// From this share of `maxmemory` or `maxclients` on, there is a warning.
@@ -103,6 +103,7 @@ impl Sample {
             replied("CLUSTERDOWN", "commands were refused", "the cluster was down a moment ago")
                 .filter(|_| !has_outage),
             self.pause(),
+            self.restore(),
             self.clients(),
             self.evictions(),
             has_failed("aof_last_bgrewrite_status")
@@ -163,6 +164,15 @@ impl Sample {
         }
         let cause = format!("{name} is nearly reached, and {obstacle}");
         (share >= NEARLY_FULL).then(|| finding(Severity::Warning, "writes will soon be refused", &cause))
+    }
+
+    fn restore(&self) -> Option<Rated> {
+        let cause = match self.info.restore().filter(|_| self.is_master())? {
+            RestoreState::Running => "it is running, and backups are refused",
+            RestoreState::Unfinished => "backups are refused. Run it again, or 'balas restore --abandon'",
+            RestoreState::Saving => "its keys are not on disk",
+        };
+        Some(finding(Severity::Warning, "a restore is unfinished", cause))
     }
 
     fn disk(&self) -> Option<Rated> {

@@ -1,0 +1,123 @@
+//! RESTORE-STATE, with which `balas restore` tells a master that it [is being restored](store::Restore).
+
+use crate::common::help::help;
+use crate::common::prelude::*;
+use os::log;
+use persistence::aof::wrapped;
+use store::{Restore, Unsaved};
+
+const TEXT_BYTES_MAX: usize = 1 << 20;
+
+fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
+    Some(args.bytes()?)
+        .filter(|text| text.len() <= TEXT_BYTES_MAX)
+        .ok_or(ReplyError::fixed("ERR The text is too long"))
+}
+
+fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+    cx.reply.map(2);
+    cx.reply.text("note");
+    match cx.server.data.restore.note() {
+        Some(note) => cx.reply.bulk(&note),
+        None => cx.reply.null(),
+    }
+    cx.reply.text("claimable-bytes");
+    cx.reply.integer(Restore::claimable_bytes(cx.settings) as i64);
+    Ok(())
+}
+
+fn claim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (run, bytes) = (text(args)?, args.u64()?);
+    let claimed = cx.server.data.restore.claim(cx.session.id, run, bytes, cx.settings);
+    claimed.map_err(|other| {
+        ReplyError::new(format!("RESTORING Another restore is running, as client {other}"))
+    })?;
+    cx.session.flags.insert(SessionFlags::RESTORES);
+    cx.reply.ok();
+    Ok(())
+}
+
+fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (note, restore) = (text(args)?, &cx.server.data.restore);
+    if !cx.session.must_obey() && !restore.is_claimed_by(cx.session.id) {
+        return Err(ReplyError::fixed("ERR The restore was abandoned, or this client has not claimed it"));
+    }
+    if restore.set_note(note) && !cx.session.is(SessionFlags::AOF_REPLAY) {
+        log::notice("A restore has begun. Backups are refused until it has ended.");
+    }
+    propagate(cx, Some(note));
+    cx.reply.ok();
+    Ok(())
+}
+
+fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+    let data = &cx.server.data;
+    if cx.session.is(SessionFlags::AOF_REPLAY) {
+        data.restore.replace(None);
+    } else if data.restore.end(cx.session.id, Unsaved { changes: data.changes(), log_offset: data.log.end() })
+    {
+        log::notice("The restore has ended.");
+        propagate(cx, None);
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+fn propagate(cx: &mut Cx<'_>, note: Option<&[u8]>) {
+    cx.keys.effects.dirty += 1;
+    cx.keys.effects.rewrite(cx.session.db, &wrapped::restore_note(note));
+}
+
+fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+    help(
+        cx,
+        &[
+            "GET",
+            "    Shows the note of an unfinished restore, and the most bytes for CLAIM.",
+            "CLAIM <run> <bytes>",
+            "    Keeps other runs out, and lets this connection exceed maxmemory instead of evicting.",
+            "SET <note>",
+            "    Marks the dataset as being restored, after CLAIM.",
+            "END",
+            "    Ends or abandons the restore, and saves the dataset as the settings ask.",
+        ],
+    )
+}
+
+/// The subcommands have the categories of RESTORE, so that they need no further rule.
+const SUBCOMMANDS: &[CommandSpec] = &[
+    row::server("get", 2, flags!(NOSCRIPT | CHANGES_NOTHING), get)
+        .all_keys(key!(UPDATE))
+        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
+        .since("8.2.0")
+        .summary("Shows the note of an unfinished restore.")
+        .complexity("O(1)"),
+    row::server("claim", 4, flags!(NOSCRIPT), claim)
+        .all_keys(key!(UPDATE))
+        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
+        .since("8.2.0")
+        .summary("Reserves the server for one restore.")
+        .complexity("O(1)")
+        .syntax("run bytes:integer"),
+    row::server("set", 3, flags!(WRITE | NOSCRIPT | EXCLUSIVE), set)
+        .all_keys(key!(UPDATE))
+        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
+        .since("8.2.0")
+        .summary("Marks the dataset as being restored.")
+        .complexity("O(1)")
+        .syntax("note"),
+    row::server("end", 2, flags!(WRITE | NOSCRIPT | EXCLUSIVE), end)
+        .all_keys(key!(UPDATE))
+        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
+        .since("8.2.0")
+        .summary("Ends or abandons a restore.")
+        .complexity("O(1)"),
+    row::server("help", 2, flags!(LOADING | STALE), restore_state_help)
+        .since("8.2.0")
+        .summary("Explains the subcommands.")
+        .complexity("O(1)"),
+];
+
+pub const COMMANDS: &[CommandSpec] = &[row::container("restore-state", flags!(), SUBCOMMANDS)
+    .since("8.2.0")
+    .summary("Internal commands for the restore of a backup.")];

@@ -1,0 +1,156 @@
+//! Whether the dataset is being restored.
+//!
+//! The *note* belongs to the dataset, so it is saved and replicated. The *claim* belongs to the connections of one run of
+//! `balas restore`, and lets memory exceed `maxmemory`.
+//!
+//! **Invariant:** other clients are never refused or held for a restore. Without a claim, all limits are the normal ones.
+
+use config::Settings;
+use config::container::usable_memory_bytes;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Other clients may exceed the limit of the restore by at least this much, which covers its running command.
+const MARGIN_BYTES: u64 = 4 << 20;
+
+/// ```text
+///  None ── note ──▶ Running ── end ──▶ Saving ── the files have the data ──▶ None
+///                     ▲ │ disconnect     ▲
+///               claim │ ▼                │
+///                  Unfinished ── end ────╯
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestoreState {
+    None,
+    Running,
+    Unfinished,
+    Saving,
+}
+
+impl RestoreState {
+    pub fn name(self) -> &'static str {
+        match self {
+            RestoreState::None => "none",
+            RestoreState::Running => "running",
+            RestoreState::Unfinished => "unfinished",
+            RestoreState::Saving => "saving",
+        }
+    }
+}
+
+/// The point just before the end of a restore. The files must get beyond it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Unsaved {
+    /// By [`Dataset::changes`](crate::Dataset::changes).
+    pub changes: u64,
+    pub log_offset: u64,
+}
+
+#[derive(Default)]
+struct Inner {
+    note: Option<Vec<u8>>,
+    unsaved: Option<Unsaved>,
+    /// The name of the run that has the claim, and its clients. It has two while it replaces its connection.
+    run: Vec<u8>,
+    clients: BTreeSet<u64>,
+}
+
+#[derive(Default)]
+pub struct Restore {
+    inner: Mutex<Inner>,
+    own_spare_bytes: AtomicU64,
+    spare_bytes: AtomicU64,
+}
+
+impl Restore {
+    pub fn state(&self) -> RestoreState {
+        match &*self.inner.lock() {
+            Inner { unsaved: Some(_), .. } => RestoreState::Saving,
+            Inner { note: None, .. } => RestoreState::None,
+            Inner { clients, .. } if clients.is_empty() => RestoreState::Unfinished,
+            Inner { .. } => RestoreState::Running,
+        }
+    }
+
+    pub fn note(&self) -> Option<Vec<u8>> {
+        self.inner.lock().note.clone()
+    }
+
+    /// Returns whether a restore begins with this note.
+    pub fn set_note(&self, note: &[u8]) -> bool {
+        self.inner.lock().note.replace(note.to_vec()).is_none()
+    }
+
+    /// Takes the state of a dataset that is loaded.
+    pub fn replace(&self, note: Option<Vec<u8>>) {
+        let mut inner = self.inner.lock();
+        (inner.note, inner.unsaved) = (note, None);
+    }
+
+    /// Removes the note, and returns whether there was one. Only the claim of this client stays.
+    pub fn end(&self, client: u64, unsaved: Unsaved) -> bool {
+        self.keep_clients(|other| *other == client);
+        let mut inner = self.inner.lock();
+        inner.note.take().inspect(|_| inner.unsaved = Some(unsaved)).is_some()
+    }
+
+    pub fn unsaved(&self) -> Option<Unsaved> {
+        self.inner.lock().unsaved
+    }
+
+    pub fn note_saved(&self, saved: Unsaved) {
+        self.inner.lock().unsaved.take_if(|unsaved| *unsaved == saved);
+    }
+
+    /// Lets a client exceed `maxmemory` by `bytes`, as far as the machine allows. The error is a client of another run.
+    pub fn claim(&self, client: u64, run: &[u8], bytes: u64, settings: &Settings) -> Result<(), u64> {
+        let bytes_max = Restore::claimable_bytes(settings);
+        let own = bytes.min(bytes_max);
+        let margin = if own == 0 { 0 } else { own.max(settings.maxmemory_bytes / 4) + MARGIN_BYTES };
+        let mut inner = self.inner.lock();
+        if let Some(other) = inner.clients.first().filter(|_| inner.run != run) {
+            return Err(*other);
+        }
+        inner.run = run.to_vec();
+        inner.clients.insert(client);
+        self.own_spare_bytes.store(own, Relaxed);
+        self.spare_bytes.store((own + margin).min(bytes_max / 3 * 4), Relaxed);
+        Ok(())
+    }
+
+    /// With the margin for other clients, a claim takes at most half of what the container or machine has beyond `maxmemory`.
+    pub fn claimable_bytes(settings: &Settings) -> u64 {
+        match settings.maxmemory_bytes {
+            0 => 0,
+            limit => usable_memory_bytes().saturating_sub(limit) / 8 * 3,
+        }
+    }
+
+    pub fn is_claimed_by(&self, client: u64) -> bool {
+        self.inner.lock().clients.contains(&client)
+    }
+
+    pub fn release(&self, client: u64) {
+        self.keep_clients(|other| *other != client);
+    }
+
+    fn keep_clients(&self, stays: impl FnMut(&u64) -> bool) {
+        let mut inner = self.inner.lock();
+        inner.clients.retain(stays);
+        if inner.clients.is_empty() {
+            self.own_spare_bytes.store(0, Relaxed);
+            self.spare_bytes.store(0, Relaxed);
+        }
+    }
+
+    /// Returns how far memory may exceed `maxmemory` before the writes of the restore fail.
+    pub(crate) fn own_spare_bytes(&self) -> u64 {
+        self.own_spare_bytes.load(Relaxed)
+    }
+
+    /// Returns how far it may do so before [`AtLimit`](crate::AtLimit) applies.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.spare_bytes.load(Relaxed)
+    }
+}
