@@ -1,33 +1,91 @@
 //! Encodes a key as the commands that create it, for the base of an AOF with `aof-use-rdb-preamble no`.
 
+use std::io::Read;
+use std::ops::Range;
+
 use keyspace::table::Item;
-use keyspace::{Entry, Type, ValueRef, with_value};
+use keyspace::{Entry, Object, ValueRef, with_value};
+use protocol::request::{Limits, Progress, Step};
 
 use crate::aof::commands::command;
 use crate::pieces::Pieces;
+use crate::rdb::types::stream::rebuild::StreamRebuild;
 use crate::rdb::types::{Codec, string};
-use crate::rdb::{RawForm, RdbError};
+use crate::rdb::{Body, RawKey, RdbError, Value};
 
 /// Appends the commands that create an entry.
 pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
     parts_in_pieces(&mut Pieces::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
 }
 
-/// Appends the commands that add a part of [`RawForm::for_each_part`] to its collection. Returns its type and the
-/// number of its elements that have not expired by `at_ms`, unless it is empty.
-pub fn raw_part(
+/// Passes the commands that create a large collection or stream to `send`, a part at a time and with their number. `open`
+/// reads a range of its file. Returns the number of elements that have not expired by `at_ms`.
+pub fn raw_parts<R: Read, E: From<RdbError>>(
+    raw: &RawKey<'_>,
+    open: impl Fn(Range<u64>) -> R,
+    at_ms: i64,
+    mut send: impl FnMut(&[u8], usize) -> Result<(), E>,
+) -> Result<usize, E> {
+    let (mut items, mut tail) = (raw.range.clone(), (0, None));
+    if let Body::Stream { tail_at } = raw.body {
+        let mut bytes = Vec::new();
+        open(tail_at..items.end)
+            .read_to_end(&mut bytes)
+            .map_err(|source| RdbError::Io { offset: tail_at, source })?;
+        (items.end, tail) = (tail_at, raw.form.decode_tail(&bytes, &raw.supplement)?);
+    }
+    let mut stream = match &tail {
+        (len, Some(Value::Object(Object::Stream(groups)))) => {
+            Some(StreamRebuild::new(&raw.key, groups, *len))
+        }
+        _ => None,
+    };
+    let mut send = |mut out: Vec<u8>| {
+        // A partial key must expire, too.
+        if let Some(at_ms) = raw.expire_at_ms {
+            command(&mut out, &[b"PEXPIREAT", &raw.key, at_ms.to_string().as_bytes()]);
+        }
+        send(&out, count_commands(&out))
+    };
+    let mut elements = 0;
+    raw.form.for_each_part(&mut open(items), &mut |part| {
+        let mut out = Vec::new();
+        elements += raw_part(&mut out, &raw.key, part, stream.as_mut(), at_ms);
+        send(out)
+    })?;
+    if let Some(stream) = stream {
+        let mut out = Vec::new();
+        stream.finish(&mut Pieces::whole(&mut out));
+        send(out)?;
+    }
+    Ok(elements)
+}
+
+fn count_commands(mut bytes: &[u8]) -> usize {
+    let limits = Limits { bulk_max: bytes.len() as i64, unauthenticated: false };
+    let (mut progress, mut count) = (Progress::default(), 0);
+    while let Ok(Step::Command { consumed }) = progress.advance(bytes, &limits) {
+        (bytes, count) = (&bytes[consumed..], count + 1);
+        progress.reset();
+    }
+    count
+}
+
+fn raw_part(
     out: &mut Vec<u8>,
     key: &[u8],
-    form: RawForm,
-    part: &[u8],
+    part: Value,
+    stream: Option<&mut StreamRebuild<'_>>,
     at_ms: i64,
-) -> Result<Option<(Type, usize)>, RdbError> {
-    let Some(made) = form.decode(part, &[])?.map(|value| value.into_entry(key, None)) else {
-        return Ok(None);
-    };
+) -> usize {
+    if let (Some(stream), Value::Object(Object::Stream(entries))) = (stream, &part) {
+        stream.entries(&mut Pieces::whole(out), entries);
+        return entries.marks().len as usize;
+    }
+    let made = part.into_entry(key, None);
     entry(out, &made);
     let expired = made.timed_fields().map_or(0, |fields| fields.overdue_len(at_ms));
-    Ok(made.value().object().map(|object| (object.type_of(), object.len() - expired)))
+    made.value().object().map_or(0, |object| object.len() - expired)
 }
 
 /// Like [`entry`], for the parts of a large entry whose slot is no longer locked.

@@ -44,6 +44,11 @@ impl<R: Read> Input<R> {
         self.crc
     }
 
+    /// Counts bytes of the file that the reader leaves out at this offset.
+    pub fn note_gap(&mut self, len: u64) {
+        self.base += len;
+    }
+
     pub fn corrupt(&self, what: &'static str) -> RdbError {
         RdbError::Corrupt { offset: self.offset(), what }
     }

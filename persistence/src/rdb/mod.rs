@@ -48,5 +48,5 @@ pub use keyspace::listpack::Backlens;
 pub use load::{LoadError, LoadReport, Sink, load};
 pub use raw::{Footprint, RawForm, Recipient};
 pub use reader::{Checksum, Doing, Event, LoadedEntry, ReadOptions, Reader, Usage, has_magic};
-pub use scan::{Body, RawKey, Scanned, Scanner};
+pub use scan::{Body, Large, Pass, RawKey, Scanned, Scanner};
 pub use writer::{ReplicationInfo, SavedBy, Writer};

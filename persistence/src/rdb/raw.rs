@@ -22,7 +22,7 @@ use super::walk::{Layout, Walk};
 use crate::crc64::crc64;
 
 /// A part of a large collection gets no further item when it has this size.
-const PART_BYTES: u64 = 128 << 10;
+pub(super) const PART_BYTES: u64 = 128 << 10;
 const COPY_BYTES: usize = 64 << 10;
 
 /// The server that gets a value.
@@ -51,6 +51,16 @@ pub struct Footprint {
 }
 
 impl Footprint {
+    pub(super) fn of(key: &[u8], value: Value) -> Footprint {
+        let unpacked_elements = match &value {
+            Value::Object(object) if matches!(object.encoding_name(), "hashtable" | "skiplist") => {
+                object.len() as u64
+            }
+            _ => 0,
+        };
+        Footprint { bytes: value.into_entry(key, None).memory_bytes() as u64, unpacked_elements }
+    }
+
     pub fn include(&mut self, other: Footprint) {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.unpacked_elements += other.unpacked_elements;
@@ -128,28 +138,55 @@ impl RawForm {
         Ok(self.decode(value, supplement)?.map(|value| value.into_entry(key, None)))
     }
 
-    /// Validates a value or a part of one. Returns `None` for an empty collection, which no server loads.
+    /// Validates a value. Returns `None` for an empty collection, which no server loads.
     ///
     /// Requires: the form [is supported](RawForm::is_supported).
-    pub fn check(self, key: &[u8], value: &[u8], supplement: &[u8]) -> Result<Option<Footprint>, RdbError> {
-        let Some(value) = self.decode(value, supplement)? else { return Ok(None) };
-        let unpacked_elements = match &value {
-            Value::Object(object) if matches!(object.encoding_name(), "hashtable" | "skiplist") => {
-                object.len() as u64
-            }
-            _ => 0,
-        };
-        Ok(Some(Footprint { bytes: value.into_entry(key, None).memory_bytes() as u64, unpacked_elements }))
+    pub(super) fn check(
+        self,
+        key: &[u8],
+        value: &[u8],
+        supplement: &[u8],
+    ) -> Result<Option<Footprint>, RdbError> {
+        Ok(self.decode(value, supplement)?.map(|value| Footprint::of(key, value)))
     }
 
-    /// Reads a [large collection](super::Body::Parts), and passes it to `take` as small values of the same form.
-    pub fn for_each_part<E: From<RdbError>>(
+    /// Decodes `count` items of a large value as a value of their own. `head` is what precedes the count in the file.
+    pub(super) fn decode_part(
+        self,
+        head: &[u8],
+        count: u64,
+        items: &[u8],
+    ) -> Result<Option<Value>, RdbError> {
+        let mut part = head.to_vec();
+        put_len(&mut part, count);
+        part.extend_from_slice(items);
+        if self.value_type() != Some(Type::Stream) {
+            return self.decode(&part, &[]);
+        }
+        // The oldest form needs only a length, which is ignored, a last ID and the number of groups.
+        [0, u64::MAX, u64::MAX, 0].into_iter().for_each(|number| put_len(&mut part, number));
+        RawForm { form: Form { kind: kind::STREAM_LISTPACKS, ..self.form }, ..self }.decode(&part, &[])
+    }
+
+    /// Decodes what follows the nodes of a stream. Returns its length, and the stream without its entries.
+    pub(crate) fn decode_tail(
+        self,
+        tail: &[u8],
+        supplement: &[u8],
+    ) -> Result<(u64, Option<Value>), RdbError> {
+        let mut input = Input::with_buffer(tail, 0);
+        let len = input.len()?;
+        Ok((len, self.decode(&[&[0, 0], &tail[input.offset() as usize..]].concat(), supplement)?))
+    }
+
+    /// Reads a large collection or the nodes of a stream, and passes them to `take` as small values.
+    pub(crate) fn for_each_part<E: From<RdbError>>(
         self,
         value: &mut dyn Read,
-        take: &mut dyn FnMut(&[u8]) -> Result<(), E>,
+        take: &mut dyn FnMut(Value) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut input = Input::new(value);
-        let Some(Layout::Items { head: fields, item }) = Layout::of(self.form.kind, self.dialect) else {
+        let Some((fields, item)) = Layout::of(self.form.kind, self.dialect).and_then(Layout::items) else {
             return Err(input.corrupt("The value has no parts").into());
         };
         let (mut head, mut items) = (Vec::new(), Vec::new());
@@ -163,10 +200,7 @@ impl RawForm {
                 count += 1;
             }
             left -= count;
-            let mut part = head.clone();
-            put_len(&mut part, count);
-            part.extend_from_slice(&items);
-            take(&part)?;
+            self.decode_part(&head, count, &items)?.map_or(Ok(()), &mut *take)?;
         }
         Ok(())
     }

@@ -3,23 +3,49 @@
 use std::io::Read;
 use std::ops::Range;
 
-use super::decode::Form;
+use super::decode::{Form, Value};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
+use super::format::kind;
 use super::input::Input;
-use super::raw::RawForm;
+use super::raw::{Footprint, PART_BYTES, RawForm};
 use super::reader::{Attributes, Event, Head, ReadOptions, Reader, Usage};
 use super::types::hash::TEMPLATE_KINDS;
-use super::walk::{Layout, Walk};
+use super::walk::{Field, Layout, Walk};
 
 /// A larger value is not kept in memory, if it can be read again from its place in the file.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 /// A collection with a larger item is not read in parts.
 const ITEM_BYTES_MAX: u64 = 4 << 20;
+/// A larger value of a module is not decoded. A JSON document can need several times the length of its text.
+const MODULE_BYTES_MAX: u64 = 16 << 20;
 
 pub struct Scanner<'r> {
     reader: Reader<'r>,
+    pass: Pass<'r>,
     value: Vec<u8>,
+    /// The result of [`Pass::Checking`] for the present value, if it is large and could be decoded in little memory.
+    checked: Option<Checked>,
+}
+
+type Checked = Result<Option<Footprint>, RdbError>;
+
+/// What a scanner does with large values.
+#[derive(Clone, Copy)]
+pub enum Pass<'r> {
+    Skipping,
+    /// It decodes them on the way, for [`RawKey::check`].
+    Checking,
+    /// An earlier pass has found these, in this order. The input leaves their bytes out.
+    Without(&'r [Large]),
+}
+
+/// What a later pass needs to know of a large value.
+pub struct Large {
+    pub range: Range<u64>,
+    form: RawForm,
+    body: Body<'static>,
+    bytes: u64,
 }
 
 pub enum Scanned<'s> {
@@ -40,21 +66,51 @@ pub struct RawKey<'s> {
     pub bytes: u64,
     /// Empty if the value has no [supplement](super::supplement).
     pub supplement: Vec<u8>,
+    checked: Option<&'s Checked>,
+}
+
+impl RawKey<'_> {
+    /// Validates the value as far as Balas can, and returns its memory, or `None` for an empty collection, which no server
+    /// loads. `damaged` makes the error.
+    pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<Footprint>, E> {
+        match (self.body, self.checked) {
+            (Body::Small(value), _) if self.form.is_supported() => {
+                self.form.check(&self.key, value, &self.supplement).map_err(|error| damaged(&error))
+            }
+            (_, Some(checked)) => checked.as_ref().copied().map_err(damaged),
+            _ => Ok(Some(Footprint { bytes: self.bytes, unpacked_elements: 0 })),
+        }
+    }
+
+    pub fn large(&self) -> Option<Large> {
+        let body = match self.body {
+            Body::Small(_) => return None,
+            Body::Parts => Body::Parts,
+            Body::Stream { tail_at } => Body::Stream { tail_at },
+            Body::Whole => Body::Whole,
+        };
+        Some(Large { range: self.range.clone(), form: self.form, body, bytes: self.bytes })
+    }
 }
 
 #[derive(Clone, Copy)]
 pub enum Body<'s> {
     Small(&'s [u8]),
-    /// A large collection, which [`RawForm::for_each_part`] can read.
+    /// A large collection, which [`raw_parts`](crate::rebuild::raw_parts) can read.
     Parts,
+    /// A large stream, which it can read, too. Its nodes end at this offset of the file.
+    Stream {
+        tail_at: u64,
+    },
     /// Any other large value.
     Whole,
 }
 
 impl<'r> Scanner<'r> {
-    pub fn new(file: &'r mut dyn Read) -> Scanner<'r> {
-        let options = ReadOptions { skip_unsupported: true, ..ReadOptions::default() };
-        Scanner { reader: Reader::new(file, options), value: Vec::new() }
+    pub fn new(file: &'r mut dyn Read, pass: Pass<'r>) -> Scanner<'r> {
+        let verify_checksum = !matches!(pass, Pass::Without([_, ..]));
+        let options = ReadOptions { skip_unsupported: true, verify_checksum, ..ReadOptions::default() };
+        Scanner { reader: Reader::new(file, options), pass, value: Vec::new(), checked: None }
     }
 
     /// Returns the number of bytes read so far.
@@ -72,36 +128,106 @@ impl<'r> Scanner<'r> {
         let supplement = supplement.and_then(|field| supplement_of(&key, &field)).unwrap_or_default();
         let start = self.reader.input.offset();
         self.value.clear();
-        if TEMPLATE_KINDS.contains(&kind) {
-            let form =
-                RawForm { form: Form { kind: self.copy_without_template(kind)?, module_id: None }, dialect };
-            let (body, bytes) = (Body::Small(&self.value), self.value.len() as u64);
-            let range = start..self.reader.input.offset();
-            return Ok(Scanned::Key(RawKey {
-                key,
-                expire_at_ms,
-                usage,
-                form,
-                body,
-                range,
-                bytes,
-                supplement,
-            }));
-        }
-        let small_bytes_max = if self.reader.is_compressed() { u64::MAX } else { SMALL_BYTES_MAX };
-        let input = &mut self.reader.input;
-        let mut walk = Walk::new(input, &mut self.value, small_bytes_max);
-        walk.value(kind, dialect)?;
-        let (is_small, bytes) = (walk.is_copied(), walk.bytes);
-        let form = RawForm { form: Form { kind, module_id: walk.module_id }, dialect };
-        let has_small_items = walk.item_bytes_max <= ITEM_BYTES_MAX;
-        let body = match Layout::of(kind, dialect) {
-            _ if is_small => Body::Small(&self.value),
-            Some(Layout::Items { .. }) if has_small_items => Body::Parts,
-            _ => Body::Whole,
+        self.checked = None;
+        let mut form = RawForm { form: Form { kind, module_id: None }, dialect };
+        let (large, bytes) = if let Pass::Without([next, rest @ ..]) = self.pass
+            && next.range.start == start
+        {
+            self.reader.input.note_gap(next.range.end - start);
+            (self.pass, form) = (Pass::Without(rest), next.form);
+            (Some(next.body), next.bytes)
+        } else if TEMPLATE_KINDS.contains(&kind) {
+            form.form.kind = self.copy_without_template(kind)?;
+            (None, self.value.len() as u64)
+        } else {
+            // The groups of the oldest form of streams cannot be decoded without the entries.
+            let has_parts = !self.reader.is_compressed() && kind != kind::STREAM_LISTPACKS;
+            match Layout::of(kind, dialect).and_then(Layout::items).filter(|_| has_parts) {
+                Some((head, item)) => self.walk_items(form, head, item, &supplement)?,
+                None => self.walk_whole(&mut form, &supplement)?,
+            }
         };
-        let range = start..input.offset();
-        Ok(Scanned::Key(RawKey { key, expire_at_ms, usage, form, body, range, bytes, supplement }))
+        let (body, checked) = (large.unwrap_or(Body::Small(&self.value)), self.checked.as_ref());
+        let range = start..self.reader.input.offset();
+        Ok(Scanned::Key(RawKey { key, expire_at_ms, usage, form, body, range, bytes, supplement, checked }))
+    }
+
+    /// Returns the body unless the value is small, and its size.
+    fn walk_whole(
+        &mut self,
+        form: &mut RawForm,
+        supplement: &[u8],
+    ) -> Result<(Option<Body<'static>>, u64), RdbError> {
+        let small_bytes_max = if self.reader.is_compressed() { u64::MAX } else { SMALL_BYTES_MAX };
+        let is_decoded = form.form.kind == kind::MODULE_2 && matches!(self.pass, Pass::Checking);
+        let copied_bytes_max = small_bytes_max.max(if is_decoded { MODULE_BYTES_MAX } else { 0 });
+        let mut walk = Walk::new(&mut self.reader.input, &mut self.value, copied_bytes_max);
+        walk.value(form.form.kind, form.dialect)?;
+        form.form.module_id = walk.module_id;
+        let (bytes, is_large) = (walk.bytes, walk.bytes > small_bytes_max);
+        if is_large && walk.is_copied() && form.is_supported() {
+            self.check(|value| form.decode(value, supplement));
+        }
+        Ok((is_large.then_some(Body::Whole), bytes))
+    }
+
+    /// Like [`Scanner::walk_whole`]. Of a large value, `value` keeps only the items that are not checked yet.
+    fn walk_items(
+        &mut self,
+        form: RawForm,
+        head: &[Field],
+        item: &[Field],
+        supplement: &[u8],
+    ) -> Result<(Option<Body<'static>>, u64), RdbError> {
+        let mut walk = Walk::new(&mut self.reader.input, &mut self.value, u64::MAX);
+        walk.fields(head)?;
+        let (count_at, total) = (walk.copy.len(), walk.len()?);
+        let (items_at, mut bytes) = (walk.copy.len(), walk.bytes);
+        let part = |value: &[u8], count| form.decode_part(&value[..count_at], count, &value[items_at..]);
+        let (mut count, mut part_end, mut has_small_items) = (0, SMALL_BYTES_MAX, true);
+        for _ in 0..total {
+            if bytes > part_end {
+                if has_small_items {
+                    self.check(|value| part(value, count));
+                }
+                self.value.truncate(items_at);
+                (count, part_end) = (0, bytes.saturating_add(PART_BYTES));
+            }
+            let mut walk = Walk::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
+            walk.fields(item)?;
+            (count, bytes) = (count + 1, bytes.saturating_add(walk.bytes));
+            has_small_items &= walk.is_copied();
+        }
+        let (items_end, tail_at) = (self.value.len(), self.reader.input.offset());
+        let is_stream = matches!(Layout::of(form.form.kind, form.dialect), Some(Layout::Stream));
+        if is_stream {
+            let mut walk = Walk::new(&mut self.reader.input, &mut self.value, ITEM_BYTES_MAX);
+            walk.stream_tail(form.form.kind)?;
+            bytes = bytes.saturating_add(walk.bytes);
+            has_small_items &= walk.is_copied();
+        }
+        if bytes <= SMALL_BYTES_MAX || !has_small_items {
+            self.checked = None;
+            return Ok(((!has_small_items).then_some(Body::Whole), bytes));
+        }
+        self.check(|value| part(&value[..items_end], count));
+        if is_stream {
+            self.check(|value| Ok(form.decode_tail(&value[items_end..], supplement)?.1));
+        }
+        Ok((Some(if is_stream { Body::Stream { tail_at } } else { Body::Parts }), bytes))
+    }
+
+    /// Adds a part to `checked`. An error is kept there, because it matters only if the key is wanted.
+    fn check(&mut self, decode: impl FnOnce(&[u8]) -> Result<Option<Value>, RdbError>) {
+        if matches!(self.pass, Pass::Checking)
+            && let Ok(sum) = self.checked.get_or_insert(Ok(None))
+        {
+            match decode(&self.value) {
+                Ok(Some(part)) => sum.get_or_insert_default().include(Footprint::of(&[], part)),
+                Ok(None) => {}
+                Err(error) => self.checked = Some(Err(error)),
+            }
+        }
     }
 
     /// Reads a hash with a template, and copies it as a plain one, which is valid outside its file. Returns its type byte.

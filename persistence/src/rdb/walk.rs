@@ -35,8 +35,18 @@ pub enum Layout {
 
 const TIME: Field = Field::Bytes(8);
 const RAW_STREAM_ID: Field = Field::Bytes(16);
+const STREAM_NODE: &[Field] = &[Field::String; 2];
 
 impl Layout {
+    /// Returns the fields before the count and those of an item, if the value can be read in parts.
+    pub fn items(self) -> Option<(&'static [Field], &'static [Field])> {
+        match self {
+            Layout::Items { head, item } => Some((head, item)),
+            Layout::Stream => Some((&[], STREAM_NODE)),
+            _ => None,
+        }
+    }
+
     /// Returns `None` for the one type whose end cannot be found.
     ///
     /// Requires: `kind` is the type of a value in `dialect`, and not that of a hash with a template.
@@ -78,14 +88,12 @@ pub struct Walk<'w, R> {
     copied_bytes_max: u64,
     /// The size of what was read, with strings at their uncompressed length.
     pub bytes: u64,
-    /// The greatest size of an item.
-    pub item_bytes_max: u64,
     pub module_id: Option<u64>,
 }
 
 impl<'w, R: Read> Walk<'w, R> {
     pub fn new(input: &'w mut Input<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
-        Walk { input, copy, copied_bytes_max, bytes: 0, item_bytes_max: 0, module_id: None }
+        Walk { input, copy, copied_bytes_max, bytes: 0, module_id: None }
     }
 
     pub fn is_copied(&self) -> bool {
@@ -96,7 +104,7 @@ impl<'w, R: Read> Walk<'w, R> {
         match Layout::of(kind, dialect) {
             Some(Layout::Fields(fields)) => self.fields(fields),
             Some(Layout::Items { head, item }) => self.fields(head).and_then(|()| self.items(item)),
-            Some(Layout::Stream) => self.stream(kind),
+            Some(Layout::Stream) => self.items(STREAM_NODE).and_then(|()| self.stream_tail(kind)),
             Some(Layout::Module) => self.module(),
             Some(Layout::Array) => self.array(),
             Some(Layout::PathHash) => (0..self.len()?)
@@ -123,12 +131,7 @@ impl<'w, R: Read> Walk<'w, R> {
 
     /// Reads a count, and so many items.
     fn items(&mut self, item: &[Field]) -> Result<(), RdbError> {
-        for _ in 0..self.len()? {
-            let before = self.bytes;
-            self.fields(item)?;
-            self.item_bytes_max = self.item_bytes_max.max(self.bytes - before);
-        }
-        Ok(())
+        (0..self.len()?).try_for_each(|_| self.fields(item))
     }
 
     fn note(&mut self, bytes: &[u8]) {
@@ -177,11 +180,10 @@ impl<'w, R: Read> Walk<'w, R> {
         self.stored(len, decoded_len)
     }
 
-    /// The codec of streams describes the parts.
-    fn stream(&mut self, kind: u8) -> Result<(), RdbError> {
+    /// Reads what follows the nodes of a stream. The codec of streams describes it.
+    pub fn stream_tail(&mut self, kind: u8) -> Result<(), RdbError> {
         use Field::{Len, String};
         let has_marks = kind >= kind::STREAM_LISTPACKS_2;
-        self.items(&[String, String])?;
         self.fields(if has_marks { &[Len; 8] } else { &[Len; 3] })?;
         for _ in 0..self.len()? {
             self.fields(if has_marks { &[String, Len, Len, Len] } else { &[String, Len, Len] })?;

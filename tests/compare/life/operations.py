@@ -232,7 +232,10 @@ class Operator:
         before = checks.nothing_is_lost(cluster)
         eventually(lambda: checks.replicas_are_equal(cluster))
         line = f"restore {source} {{any}} {'--merge' if is_merge else '--replace'}"
-        with self._without_limit(cluster.members):
+        # A full cache has room only for its own backup, in place of its keys.
+        is_own = all(list(master.slots) in backup.files.values() for master in self._view.masters)
+        fits = is_own and not is_merge and not cluster.settings.has(Feature.LAST_RELEASE)
+        with self._without_limit([] if fits else cluster.members):
             output = self._terminal.run(line, self._masters)
         for key in cluster.keys:
             if any(key.slot in each for each in slots):

@@ -109,6 +109,7 @@ QUICK = Scenario(
     ),
     steps=(
         Step(Operation.BACKUP),
+        Step(Operation.RESTORE, Fault.TOOL_KILL),
         Step(Operation.REBALANCE, Fault.TOOL_KILL),
         Step(Operation.RESTORE, Fault.KILL),
         Step(Operation.GROW),

@@ -22,6 +22,7 @@ mod resizing;
 mod restore;
 mod restore_limits;
 mod restore_scope;
+mod restore_state;
 mod restore_unfinished;
 mod roles;
 mod secrets;

@@ -1,6 +1,6 @@
 //! `balas restore`: its checks, its options, values of all forms and sizes, and interruptions.
 
-use super::backup::{LIBRARY, Tool, formed};
+use super::backup::{LIBRARY, formed};
 use super::manager::balas;
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, cluster_dataset, dataset, fill_server};
@@ -9,6 +9,9 @@ use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
+
+/// Makes the tool treat a server like one of an earlier release.
+pub const WITHOUT_STATE: &str = "ACL SETUSER default -restore-state";
 
 /// Returns the directory of a new backup.
 pub fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
@@ -114,7 +117,9 @@ fn evicted_keys_are_an_error_and_expired_ones_are_none() {
     let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
     let line = format!("restore {directory} {} --replace --no-memory-check", target.address());
     assert_output(balas(&line), 0, "Restored 500 keys; 1 more has expired");
-    target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") - 2_500_000).to_string()]);
+    target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") - 3_000_000).to_string()]);
+    assert_output(balas(&line), 1, "more than its maxmemory");
+    run_all(&target, &[WITHOUT_STATE]);
     assert_output(balas(&line), 1, "It has evicted them");
 }
 
@@ -176,41 +181,54 @@ fn values_of_all_forms_and_sizes_reach_all_servers() {
 }
 
 #[test]
-fn a_killed_restore_continues_unless_a_master_has_lost_its_keys() {
+fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
     let (source, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
     let mut cluster = formed(Kind::Balas, 2);
     // The second master gets keys only from the last file, and the first one has the checkpoint.
     let first = cluster.owner_of("balas:restore");
     let tag = |master| ["{a}", "{b}"].into_iter().find(|tag| cluster.owner_of(tag) == master).unwrap();
-    let files = [(first, 9000), (1 - first, 10)].map(|(master, count)| {
+    let first_tag = tag(first);
+    let files = [(first, 90), (1 - first, 10)].map(|(master, count)| {
         source.ok(&["FLUSHALL"]);
         populate(&source, tag(master), count);
         save(&source, &folder, &master.to_string()) + "/shard-1.rdb"
     });
     let line = format!("restore {} {}", files.join(" "), cluster.nodes[first].address());
-    for (restarts, expected) in
-        [(false, "Continuing an unfinished restore after 9000 keys"), (true, "begins again")]
+    let continues = "Continuing an unfinished restore after 90 keys";
+    for (event, expected) in
+        [("", continues), ("flush", continues), ("restart", "begins again"), ("mixed", continues)]
     {
         cluster.nodes.iter().for_each(|node| node.ok(&["FLUSHALL"]));
-        cluster.nodes[1 - first].ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
-        let tool = Tool::start(&line);
-        wait_until("the restore waits", SOON, || cluster.nodes[1 - first].info("blocked_clients") == "1");
-        drop(tool);
-        cluster.nodes[1 - first].ok(&["CLIENT", "UNPAUSE"]);
+        if event == "mixed" {
+            run_all(&cluster.nodes[1 - first], &[WITHOUT_STATE]);
+        }
+        // The checks try only the first key, and that of the checkpoint.
+        run_all(
+            &cluster.nodes[1 - first],
+            &[&format!(
+                "ACL SETUSER default resetkeys ~balas:* ~{first_tag}* (~* +@all -restore{})",
+                if event == "mixed" { " -restore-state" } else { "" }
+            )],
+        );
+        assert_output(balas(&line), 1, "The restore is unfinished");
+        run_all(&cluster.nodes[1 - first], &["ACL SETUSER default ~* clearselectors"]);
+        assert_eq!(cluster.nodes[first].ask_line("EXISTS balas:restore") == "1", event == "mixed");
         assert_output(
             balas(&format!("{line} --match *")),
             1,
             "an unfinished restore with other files or options",
         );
-        if restarts {
+        if event == "flush" {
+            cluster.nodes[first].ok(&["FLUSHALL"]);
+        } else if event == "restart" {
             cluster.nodes[1 - first].restart();
             cluster.wait_ok();
         }
         let output = balas(&line);
         assert_output(output.clone(), 0, expected);
-        assert_output(output, 0, "Restored 9010 keys. The target has 9010 keys.");
+        assert_output(output, 0, "Restored 100 keys. The target has 100 keys.");
     }
-    assert_eq!(cluster_dataset(&cluster).len(), 9010);
+    assert_eq!(cluster_dataset(&cluster).len(), 100);
 }
 
 #[test]
@@ -238,7 +256,7 @@ fn a_restore_is_not_complete_while_a_failover_would_undo_it() {
 fn a_target_that_cannot_take_all_keys_keeps_its_own() {
     let (server, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
     run_all(&server, &["DEBUG POPULATE 5000 key 1000", "ACL SETUSER few on nopass ~* +@all -restore"]);
-    run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall -config"]);
+    run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall -config -restore-state"]);
     let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
     assert_output(
         balas(&format!("restore {} --dry-run", folder.file("b"))),
@@ -258,121 +276,12 @@ fn a_target_that_cannot_take_all_keys_keeps_its_own() {
 }
 
 #[test]
-fn a_full_server_takes_its_own_backup() {
-    for kind in [Kind::Balas, Kind::Stock].into_iter().filter(|kind| kind.is_installed()) {
-        let server = Server::start(kind, &["enable-debug-command yes", "repl-diskless-sync-delay 0"]);
-        let folder = TempFolder::new();
-        // The allocator adds almost a quarter to this size.
-        run_all(
-            &server,
-            &["DEBUG POPULATE 6000 key 4100", "CONFIG SET slowlog-max-len 8 slowlog-log-slower-than 0"],
-        );
-        server.call(&["FUNCTION", "LOAD", LIBRARY]);
-        let limit = server.info_number("used_memory");
-        let backup = save(&server, &folder, "b");
-        for (db, limit, code, text) in [
-            ("", limit, 0, "The target has 6000 keys."),
-            ("/0", limit, 0, "The target has 6000 keys."),
-            ("", limit / 6 * 5, 1, "maxmemory"),
-        ] {
-            let line = format!("restore {backup} redis://{}{db} --replace", server.address());
-            server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
-            assert_output(balas(&line), code, text);
-            if code == 0 {
-                let last = server.ask_line("SLOWLOG GET 1");
-                assert!(last.contains("balas:restore"), "the checkpoint outlasts the raised limit: {last}");
-            }
-            assert_eq!(server.info_number("maxmemory"), limit);
-            assert_eq!(server.ask_line("DBSIZE"), "6000");
-        }
-    }
-}
-
-#[test]
-fn the_next_run_lowers_a_limit_that_a_killed_restore_has_raised() {
-    let (cluster, folder) = (formed(Kind::Balas, 2), TempFolder::new());
-    let other = 1 - cluster.owner_of("balas:restore");
-    let key = ["a", "b"].into_iter().find(|key| cluster.owner_of(key) == other).unwrap();
-    let full = &cluster.nodes[other];
-    full.call(&["SETRANGE", key, "900000", "x"]);
-    // The checks try RESTORE for the first key, which must not be on the paused master.
-    cluster.nodes[1 - other].ok(&["SET", "{balas:restore}first", "x"]);
-    let directory = save(full, &folder, "b");
-    let files = [2 - other, 1 + other].map(|shard| format!("{directory}/shard-{shard}.rdb"));
-    let line = format!("restore {} {}", files.join(" "), full.address());
-    cluster.nodes.iter().for_each(|node| node.ok(&["FLUSHALL", "SYNC"]));
-    let limit = full.info_number("used_memory") + 1_500_000;
-    run_all(full, &[&format!("CONFIG SET maxmemory {limit}"), "CLIENT PAUSE 60000 WRITE"]);
-    let tool = Tool::start(&line);
-    wait_until("the restore waits", SOON, || full.info("blocked_clients") == "1");
-    drop(tool);
-    assert!(full.info_number("maxmemory") > limit);
-    full.ok(&["CLIENT", "UNPAUSE"]);
-    run_all(full, &[&format!("SETRANGE {{{key}}}new 900000 x")]);
-    assert_output(balas(&line), 1, "Raise the limit");
-    run_all(full, &[&format!("DEL {{{key}}}new")]);
-    assert_output(balas(&line), 0, "Restored 2 keys");
-    assert_eq!(full.info_number("maxmemory"), limit);
-
-    // The limit is normal while the old keys are deleted, and while the libraries are loaded.
-    let source = Server::start(Kind::Balas, &[]);
-    source.call(&["FUNCTION", "LOAD", LIBRARY]);
-    let with_library = format!("restore {}/shard-1.rdb ", save(&source, &folder, "library"));
-    for line in [line.clone(), line.replacen("restore ", &with_library, 1)] {
-        let line = format!("{line} --replace");
-        full.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
-        let tool = Tool::start(&line);
-        wait_until("the restore waits", SOON, || full.info("blocked_clients") == "1");
-        drop(tool);
-        assert_eq!(full.info_number("maxmemory"), limit);
-        full.ok(&["CLIENT", "UNPAUSE"]);
-        assert_output(balas(&line), 0, "Restored 2 keys");
-        assert_eq!(full.info_number("maxmemory"), limit);
-    }
-}
-
-#[test]
-fn a_replica_that_takes_over_gets_the_raised_limit() {
-    let (source, folder) = (Server::start(Kind::Balas, &["enable-debug-command yes"]), TempFolder::new());
-    let cluster = Cluster::start(&[Kind::Balas; 4], &["cluster-node-timeout 600000"]);
-    cluster.form(2);
-    let first = cluster.owner_of("balas:restore");
-    let tag = ["{a}", "{b}"].into_iter().find(|tag| cluster.owner_of(tag) != first).unwrap();
-    // The checks try RESTORE for the first key, which must not be on the paused master.
-    let files = [("{balas:restore}", 1), (tag, 100)].map(|(prefix, count)| {
-        run_all(&source, &["FLUSHALL", &format!("DEBUG POPULATE {count} {prefix} 60000")]);
-        save(&source, &folder, &count.to_string()) + "/shard-1.rdb"
-    });
-    let line = format!("restore {} {}", files.join(" "), cluster.nodes[first].address());
-    let (mut master, mut replica) = (&cluster.nodes[1 - first], &cluster.nodes[3 - first]);
-    let limit = master.info_number("used_memory") + 11_000_000;
-    for is_killed in [false, true] {
-        [master, &cluster.nodes[first]].iter().for_each(|node| node.ok(&["FLUSHALL", "SYNC"]));
-        replica.wait_until_in_sync(master);
-        // The keys exceed the limit of the replica by a little.
-        let tight = replica.info_number("used_memory") + 6_000_000;
-        replica.ok(&["CONFIG", "SET", "maxmemory", &tight.to_string()]);
-        run_all(master, &[&format!("CONFIG SET maxmemory {limit}"), "CLIENT PAUSE 600000 WRITE"]);
-        let tool = Tool::start(&line);
-        wait_until("the restore waits", SOON, || master.info("blocked_clients") == "1");
-        let tool = (!is_killed).then_some(tool);
-        replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
-        wait_until("the master steps down", SOON, || !master.is_master());
-        master.ok(&["CLIENT", "UNPAUSE"]);
-        cluster.wait_ok();
-        wait_until("it is a replica", SOON, || replica.ask_line("INFO replication").contains("state=online"));
-        assert_output(tool.map_or_else(|| balas(&line), Tool::finish), 0, "Restored 101 keys");
-        assert_eq!([master, replica].map(|node| node.info_number("maxmemory")), [limit, tight]);
-        (master, replica) = (replica, master);
-    }
-}
-
-#[test]
 fn a_collection_that_is_evicted_half_way_is_an_error() {
     let (source, folder) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempFolder::new());
     let mut client = source.client();
     (0..600).for_each(|n| drop(client.call(&["SADD", "large", &format!("{n:10000}")])));
     let target = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lru"]);
+    run_all(&target, &[WITHOUT_STATE]);
     target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") + 4_000_000).to_string()]);
     let line = format!("restore {} {} --no-memory-check", save(&source, &folder, "b"), target.address());
     assert_output(balas(&line), 1, "of the 600 elements of 'large'");
@@ -383,4 +292,38 @@ fn a_collection_that_is_evicted_half_way_is_an_error() {
         format!("restore {} {} --merge --no-memory-check", save(&source, &folder, "timed"), target.address());
     assert_output(balas(&line), 1, "of the 600 elements of 'large'");
     assert_eq!(target.ask_line("EXISTS large"), "0");
+}
+
+#[test]
+fn a_stream_that_exceeds_one_command_arrives_with_its_groups() {
+    let (source, folder) = (Server::start(Kind::Balas, &["rdbcompression no"]), TempFolder::new());
+    let mut client = source.client();
+    (1..=300).for_each(|n| drop(client.call(&["XADD", "s", &n.to_string(), "f", &format!("{n:5000}")])));
+    run_all(
+        &source,
+        &["XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XACK s g 9 200", "XGROUP CREATE s h 7"],
+    );
+    run_all(&source, &["XTRIM s MINID 4", "XDEL s 150 200 300", "PEXPIREAT s 9999999999999"]);
+    let backup = save(&source, &folder, "b");
+    let state = |server: &Server| {
+        [
+            "XRANGE s - +",
+            "XPENDING s g",
+            "PEXPIRETIME s",
+            "XADD s 300 a b",
+            "XREADGROUP GROUP h c COUNT 1 STREAMS s >",
+        ]
+        .map(|line| server.ask_line(line))
+    };
+    let expected = state(&source);
+    for kind in balas_tests::server::both() {
+        // Without XADD, it must fit into one command.
+        for (limit, right) in [("1mb", "+xadd"), ("2mb", "-xadd")] {
+            let target = Server::start(kind, &[&format!("proto-max-bulk-len {limit}")]);
+            target.ok(&["ACL", "SETUSER", "default", right]);
+            assert_output(balas(&format!("restore {backup} {}", target.address())), 0, "Restored 1 key");
+            target.ok(&["ACL", "SETUSER", "default", "+xadd"]);
+            assert!(state(&target) == expected, "{kind:?} {right}");
+        }
+    }
 }

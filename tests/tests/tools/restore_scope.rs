@@ -367,3 +367,23 @@ fn a_function_that_has_moved_returns_to_its_library() {
         assert_eq!(server.ask_line("FCALL moved 0"), "a");
     }
 }
+
+#[test]
+fn replacing_restores_the_options_that_ft_info_omits() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    let create = |ef: u32, phonetic: &str| {
+        run_all(&server, &["FLUSHALL", &format!("FT.CREATE t SCHEMA t TEXT{phonetic}")]);
+        run_all(
+            &server,
+            &[&format!(
+                "FT.CREATE v SCHEMA v VECTOR HNSW 8 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 EF_RUNTIME {ef}"
+            )],
+        );
+    };
+    create(77, " PHONETIC dm:en");
+    let backup = save(&server, &folder, "b");
+    create(10, "");
+    assert_output(restore(&backup, &server, "--replace"), 0, "the index 'v'");
+    assert!(server.ask_line("FT._SHARD DEFINITION v").contains("77"));
+    assert!(server.ask_line("FT._SHARD DEFINITION t").contains("dm:en"));
+}

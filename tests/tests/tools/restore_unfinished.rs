@@ -2,7 +2,7 @@
 
 use super::backup::{Tool, formed};
 use super::manager::balas;
-use super::restore::{run_all, save};
+use super::restore::{WITHOUT_STATE, run_all, save};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
@@ -21,6 +21,7 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
     let cluster = formed(Kind::Balas, 2);
     // The first master has the checkpoint.
     let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    cluster.nodes.iter().for_each(|node| run_all(node, &[WITHOUT_STATE]));
     first.ok(&["SET", "b", "saved"]);
     for (options, limit) in
         [("--replace", "0"), ("--replace --match *", "0"), ("--replace --no-memory-check", "1")]

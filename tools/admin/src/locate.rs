@@ -39,7 +39,12 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
             args.access.node = any_node(&args.place, &mut args.access.login.servers)?;
         }
         Command::Restore(args) => {
-            let place = Place::after(&mut args.sources, args.place.clone())?;
+            let place = if args.abandon {
+                Place::instead_of(&args.sources, args.place.clone())?
+                    .ok_or_else(|| Error::Usage("--abandon takes only an address".into()))?
+            } else {
+                Place::after(&mut args.sources, args.place.clone())?
+            };
             args.access.node = any_node(&place, &mut args.access.login.servers)?;
             // An empty variable of a script must not send a restore to the usual port.
             let named = &args.access.login.servers.defaults;

@@ -5,9 +5,11 @@ use crate::manifest::{self, Listed, Manifest};
 use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
 use common::progress::counted;
+use persistence::rdb::{Large, Pass};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, End, ReadError, Record};
+use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -177,9 +179,44 @@ impl RdbFile {
     pub fn read(
         &self,
         input: &mut dyn Read,
+        visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+    ) -> Result<End, Error> {
+        self.scan(input, Pass::Checking, visit)
+    }
+
+    /// Like [`RdbFile::read`], but does not fetch the large values that it has found.
+    pub fn read_without(
+        &self,
+        large: &[Large],
+        visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+    ) -> Result<End, Error> {
+        let starts = [0].into_iter().chain(large.iter().map(|value| value.range.end));
+        let ends = large.iter().map(|value| value.range.start).chain([self.bytes]);
+        let sections = starts.zip(ends).map(|(start, end)| self.section(start..end));
+        self.scan(&mut Joined(sections.collect()), Pass::Without(large), visit)
+    }
+
+    fn scan(
+        &self,
+        input: &mut dyn Read,
+        pass: Pass<'_>,
         mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
     ) -> Result<End, Error> {
         let mut visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
-        records::read(input, self.slots(), &mut visit).map_err(|error| self.error(error))
+        records::read(input, pass, self.slots(), &mut visit).map_err(|error| self.error(error))
+    }
+}
+
+struct Joined<'f>(VecDeque<Section<'f>>);
+
+impl Read for Joined<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(section) = self.0.front_mut() {
+            match section.read(buffer)? {
+                0 if !buffer.is_empty() => self.0.pop_front(),
+                len => return Ok(len),
+            };
+        }
+        Ok(0)
     }
 }

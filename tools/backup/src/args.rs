@@ -107,11 +107,16 @@ impl Retention {
 }
 
 #[derive(Args)]
-#[command(override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>")]
+#[command(
+    override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>\n       balas restore --abandon [OPTIONS] <HOST:PORT>"
+)]
 pub struct Restore {
     /// The directory of a backup, or RDB files, also as s3://BUCKET/PREFIX. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
-    #[arg(required = true, value_name = "DIRECTORY|FILE")]
+    #[arg(required_unless_present = "abandon", value_name = "DIRECTORY|FILE")]
     pub sources: Vec<PathBuf>,
+    /// Give up an unfinished restore, so that backups work again. The keys stay as they are
+    #[arg(long, conflicts_with_all = ["latest", "map_db", "replace", "merge", "pattern", "slots"])]
+    pub abandon: bool,
     /// Restore the newest complete backup in the subdirectories of DIRECTORY, or the one from before a loss of data
     #[arg(long)]
     pub latest: bool,

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use keyspace::Type;
 use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::{Body, Checksum, Footprint, RawForm, library};
+use persistence::rdb::{Body, Checksum, Footprint, Large, RawForm, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{Key, ReadError, Record, Selection};
@@ -31,6 +31,9 @@ pub struct SlotUse {
     pub memory: Footprint,
     /// What the allocator adds to the strings.
     pub rounding_bytes: u64,
+    /// The size of the largest value that has no parts, and that of the largest stream. Small ones do not count.
+    pub whole_bytes: u64,
+    pub stream_bytes: u64,
 }
 
 /// Unless a field says otherwise, it is about the selected keys that have not expired.
@@ -55,6 +58,8 @@ pub struct Contents {
     pub indexes: Catalog,
     /// A file can have indexes of Redis or Valkey, whose definitions cannot be read.
     pub has_stock_indexes: bool,
+    /// The large values of each file, selected or not.
+    pub large: Vec<Vec<Large>>,
     /// The checksum of each file.
     pub sha256s: Vec<String>,
     /// What the user should know about the files.
@@ -88,14 +93,19 @@ impl Contents {
         bar: &ProgressBar,
     ) -> Result<(), Error> {
         let (mut input, mut keys) = (Hashing { inner: file.whole(), hash: Sha256::new(), bar }, 0);
+        self.large.push(Vec::new());
         let end = file.read(&mut input, |record| {
             match record {
                 Record::Key(key) => {
                     keys += 1;
+                    self.large[number].extend(key.raw.large());
                     self.add_key(number, file, &key, selection)?;
                 }
                 Record::Library(code) => self.add_library(code),
                 Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
+                Record::UnfinishedRestore => {
+                    self.notes.insert("A file was saved during a restore, and can lack keys.".into());
+                }
                 Record::ModuleData(name) => {
                     self.has_stock_indexes |= index_catalog::is_of_stock(&name);
                     self.notes.insert(format!(
@@ -156,6 +166,11 @@ impl Contents {
         slot.keys += 1;
         slot.expiring_keys += u64::from(raw.expire_at_ms.is_some());
         slot.memory.include(memory);
+        match raw.body {
+            Body::Whole => slot.whole_bytes = slot.whole_bytes.max(raw.bytes),
+            Body::Stream { .. } => slot.stream_bytes = slot.stream_bytes.max(raw.bytes),
+            Body::Small(_) | Body::Parts => {}
+        }
         if raw.form.value_type() == Some(Type::String) && memory.bytes < LARGE_BYTES as u64 {
             slot.rounding_bytes += allocated(memory.bytes as usize) as u64 - memory.bytes;
         }
@@ -165,7 +180,7 @@ impl Contents {
             self.forms.push((raw.form, raw.key.clone()));
         }
         let len = RawForm::payload_len(raw.range.end - raw.range.start, &raw.supplement);
-        if len > self.longest_payload.0 && !matches!(raw.body, Body::Parts) {
+        if len > self.longest_payload.0 && matches!(raw.body, Body::Small(_) | Body::Whole) {
             self.longest_payload = (len, raw.key.clone());
         }
         Ok(())
@@ -184,38 +199,10 @@ impl Contents {
 
 /// Decodes a value if Balas has its type, and if it needs little memory for that. Returns `None` if it is empty.
 pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
-    const MODULE_BYTES_MAX: u64 = 16 << 20;
-    let check = |value: &[u8], supplement: &[u8]| {
-        raw.form.check(&raw.key, value, supplement).map_err(|error| {
-            let (key, offset) = (printable(&raw.key), raw.range.start);
-            ReadError::from(
-                file.fault(format!("the value of '{key}' at offset {offset} is damaged ({error})")),
-            )
-        })
-    };
-    match raw.body {
-        Body::Small(value) if raw.form.is_supported() => check(value, &raw.supplement),
-        Body::Parts => {
-            let mut sum: Option<Footprint> = None;
-            raw.form.for_each_part(&mut file.section(raw.range.clone()), &mut |part| {
-                check(part, &[]).map(|memory| {
-                    memory.into_iter().for_each(|part| sum.get_or_insert_default().include(part))
-                })
-            })?;
-            Ok(sum)
-        }
-        // A JSON document can need several times the length of its text.
-        Body::Whole
-            if raw.form.module().is_some() && raw.form.is_supported() && raw.bytes <= MODULE_BYTES_MAX =>
-        {
-            let mut value = Vec::new();
-            file.section(raw.range.clone())
-                .read_to_end(&mut value)
-                .map_err(|error| file.fault(error.to_string()))?;
-            check(&value, &raw.supplement)
-        }
-        _ => Ok(Some(Footprint { bytes: raw.bytes, unpacked_elements: 0 })),
-    }
+    raw.check(|error| {
+        let (key, offset) = (printable(&raw.key), raw.range.start);
+        file.fault(format!("the value of '{key}' at offset {offset} is damaged ({error})")).into()
+    })
 }
 
 struct Hashing<'h> {

@@ -1,13 +1,14 @@
 //! Reads the keys and functions of an RDB file, and tells which keys are wanted.
 
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::{Checksum, Event, RawKey, RdbError, Scanned, Scanner};
+use persistence::rdb::format::RESTORE_FIELD;
+use persistence::rdb::{Checksum, Event, Pass, RawKey, RdbError, Scanned, Scanner};
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use std::io::Read;
 use survey::Error;
 
-/// While a restore is unfinished, its target has this key in database 0. It is never restored itself.
+/// While a restore is unfinished, a target without RESTORE-STATE has this key in database 0. It is never restored itself.
 pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";
 
 pub struct Key<'k> {
@@ -36,6 +37,8 @@ pub enum Record<'k> {
     Indexes(Catalog),
     /// The name of a module with data that belongs to no key.
     ModuleData(String),
+    /// The file was saved during a restore.
+    UnfinishedRestore,
 }
 
 impl Record<'_> {
@@ -80,10 +83,11 @@ pub struct End {
 /// Passes the records of a file to `visit`. Leaves out the keys of other slots, and of those that Valkey was importing.
 pub fn read(
     file: &mut dyn Read,
+    pass: Pass<'_>,
     mut slots: SlotSet,
     visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
 ) -> Result<End, ReadError> {
-    let (mut scanner, mut db) = (Scanner::new(file), 0);
+    let (mut scanner, mut db) = (Scanner::new(file, pass), 0);
     let checksum = loop {
         match scanner.scan()? {
             Scanned::Key(raw) => {
@@ -96,6 +100,9 @@ pub fn read(
             Scanned::Other(Event::Function(code)) => visit(Record::Library(code))?,
             Scanned::Other(Event::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
                 Catalog::decode(&value).map(Record::Indexes).map(&mut *visit).transpose()?;
+            }
+            Scanned::Other(Event::Aux { name, .. }) if name == RESTORE_FIELD => {
+                visit(Record::UnfinishedRestore)?
             }
             Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
             Scanned::Other(Event::SlotImport { ranges, .. }) => {

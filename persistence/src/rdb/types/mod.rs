@@ -5,7 +5,7 @@ pub mod hash;
 mod json;
 mod list;
 pub mod set;
-mod stream;
+pub(crate) mod stream;
 pub(crate) mod string;
 mod timed;
 mod zset;

@@ -81,7 +81,7 @@ impl Changes {
             let names = job.contents.libraries.keys();
             allowed.extend(names.map(|name| (Effect::Overwrite, Data::Library(name.clone()))));
         }
-        if job.mode == Mode::Replace && job.has_all_documents() {
+        if job.replaces_documents() {
             allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
         }
         let advice = if job.mode == Mode::Replace {

@@ -1,11 +1,13 @@
-//! How far a restore has come. It is a key in the target, so it needs no writable backup, is found from any machine, and is lost
-//! together with the keys.
+//! How far a restore has come. The target keeps it, so it needs no writable backup, and is found from any machine. It is the
+//! note of RESTORE-STATE on each master that is restored, and a key if one of them lacks that command.
 
-use super::headroom::Limit;
-use super::target::Target;
+use super::Job;
+use super::raised_limit::Limit;
+use super::target::{Master, Target};
 use crate::contents::Position;
-use client::Value;
-use common::print_error;
+use crate::deployment::impatient;
+use client::{Client, Value};
+use common::parallel::in_parallel;
 use protocol::Slot;
 use records::{Batch, CHECKPOINT_KEY};
 use serde::{Deserialize, Serialize};
@@ -26,48 +28,75 @@ pub struct Checkpoint {
     pub keys: u64,
     /// When that was, by the clock of the target.
     pub unix_ms: i64,
-    /// The limits that the restore has raised.
     #[serde(default)]
     pub limits: Vec<Limit>,
+    /// An unfinished restore of other keys, which stays unfinished after this one.
+    pub other: Option<Box<Checkpoint>>,
 }
 
 impl Checkpoint {
+    /// Returns the checkpoints that a restore of the claimed masters overwrites.
+    pub fn read(target: &mut Target) -> Result<Vec<Checkpoint>, Error> {
+        let in_key = Checkpoint::in_key(target)?;
+        Ok(target.claimed().filter_map(|master| master.checkpoint.clone()).chain(in_key).collect())
+    }
+
     /// A key with another content counts as an ordinary one.
-    pub fn read(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
+    pub fn in_key(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
         // Unlike GET, MGET accepts every type.
         let reply = call(target, &[b"MGET", CHECKPOINT_KEY])?;
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    /// Returns false if the master of the key is full and refuses scripts. That must not stop the restore of other shards.
-    pub fn write(&mut self, target: &mut Target) -> Result<bool, Error> {
+    /// Returns what is still unfinished after a job, without its progress: its keys may have changed.
+    pub fn left_by(&self, job: &Job) -> Option<Box<Checkpoint>> {
+        let other = self.other.as_ref().and_then(|other| other.left_by(job));
+        if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
+            return other;
+        }
+        Some(Box::new(Checkpoint { done: Position::default(), keys: 0, other, ..self.clone() }))
+    }
+
+    pub fn write(&mut self, target: &mut Target) -> Result<(), Error> {
         self.unix_ms = target.now_ms();
-        self.write_with(|command| call(target, command))
+        let text = self.text();
+        let set = |master: &mut Master| Ok(master.client.request(&["RESTORE-STATE", "SET", &text])?);
+        target.retry(|target| in_parallel(target.claimed().filter(|master| master.has_state()), set))?;
+        if target.needs_key() { self.write_key(|command| call(target, command)) } else { Ok(()) }
     }
 
-    /// Like [`Checkpoint::write`], but keeps the time. `run` sends a command to the master of the key.
-    pub fn write_with(&self, mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>) -> Result<bool, Error> {
+    fn text(&self) -> String {
+        serde_json::to_string(self).expect("the fields are texts and numbers")
+    }
+
+    /// `run` sends a command to the master of the key. If that is full and refuses scripts, other shards are still restored.
+    pub fn write_key(&self, mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>) -> Result<(), Error> {
         const SET_IF_FULL: &[u8] = b"#!lua flags=allow-oom\nreturn redis.call('SET', KEYS[1], ARGV[1])";
-        let text = serde_json::to_vec(self).expect("the fields are texts and numbers");
-        match run(&[b"SET", CHECKPOINT_KEY, &text]) {
-            Err(error) if super::is_out_of_memory(&error) => {}
-            reply => return reply.map(|_| true),
+        match run(&[b"SET", CHECKPOINT_KEY, self.text().as_bytes()]) {
+            Err(Error::Node(error)) if error.cause.code() == "OOM" => {}
+            reply => return reply.map(drop),
         }
-        match run(&[b"EVAL", SET_IF_FULL, b"1", CHECKPOINT_KEY, &text]) {
-            Err(error) if error.is_reply() => Ok(false),
-            reply => reply.map(|_| true),
+        match run(&[b"EVAL", SET_IF_FULL, b"1", CHECKPOINT_KEY, self.text().as_bytes()]) {
+            Err(error) if !error.is_reply() => Err(error),
+            _ => Ok(()),
         }
     }
 
-    /// Deletes the key, or puts back the checkpoint of an `other` restore without its progress: its keys may have changed.
-    pub fn remove(target: &mut Target, other: Option<Checkpoint>) -> Result<(), Error> {
-        let Some(other) = other else { return call(target, &[b"DEL", CHECKPOINT_KEY]).map(drop) };
-        print_error!(
-            "Warning: an earlier restore is unfinished. Finish it, or delete the key balas:restore."
-        );
-        Checkpoint { done: Position::default(), keys: 0, ..other }
-            .write_with(|command| call(target, command))
-            .map(drop)
+    /// Removes the key, and each note that is claimed or `is_over`. Slots can have left a master since it got its note.
+    pub fn remove(target: &mut Target, is_over: impl Fn(&Checkpoint) -> bool) -> Result<(), Error> {
+        const END: [&str; 2] = ["RESTORE-STATE", "END"];
+        if Checkpoint::in_key(target)?.is_some() {
+            call(target, &[b"DEL", CHECKPOINT_KEY])?;
+        }
+        for node in &target.without_slots {
+            let _ = Client::open(node, &impatient(target.auth())).and_then(|mut client| client.request(&END));
+        }
+        target.retry(|target| {
+            let mut masters = target.masters.iter_mut().filter(|master| {
+                master.checkpoint.as_ref().is_some_and(|own| master.is_claimed || is_over(own))
+            });
+            Ok(masters.try_for_each(|master| master.client.request(&END).map(drop))?)
+        })
     }
 }
 

@@ -1,10 +1,9 @@
 //! The reasons to refuse a restore before it changes anything.
 
-use super::census::Census;
 use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::contents::Contents;
-use client::{Info, printable};
+use client::printable;
 use common::progress::counted;
 use persistence::rdb::{Recipient, library};
 use protocol::Slot;
@@ -46,23 +45,15 @@ pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
 }
 
 /// If one master refused writes, `--replace` would empty the others and then fail to fill them.
-pub fn accepts_writes(target: &mut Target, job: &Job, lost: &Census) -> Result<(), Error> {
-    let clears_slots = job.mode == Mode::Replace && job.scope.pattern.is_none();
-    let is_written = |slot: Slot| {
-        job.contents.slots[slot.index()].keys > 0
-            || slot == Slot::of(CHECKPOINT_KEY)
-            || clears_slots && job.scope.slots.contains(slot)
-    };
+pub fn accepts_writes(target: &mut Target) -> Result<(), Error> {
     let may_refuse = |Master { info, .. }: &Master| {
         info.number("min_slaves_good_slaves").is_some()
             || InSync::of(info).status == InSyncStatus::TooFew
             || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
     };
-    let is_cluster = target.is_cluster();
-    let is_needed = |master: &Master| {
-        lost.of(master.slots.numbers()).keys > 0
-            || Slot::all().any(|slot| master.slots.contains(slot) && is_written(slot))
-    };
+    let (is_cluster, needs_key) = (target.is_cluster(), target.needs_key());
+    let is_needed =
+        |master: &Master| master.is_claimed || needs_key && master.slots.contains(Slot::of(CHECKPOINT_KEY));
     for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
         if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
             return Err(Error::not_ready(
@@ -133,16 +124,6 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
         }
         selected => selected?,
     }
-    for name in ["proto-max-bulk-len", "client-query-buffer-limit"] {
-        // The user may not be allowed to ask.
-        let limit = master
-            .client
-            .request(&["CONFIG", "GET", name])
-            .ok()
-            .and_then(|reply| Info::from_pairs(&reply).number(name));
-        if limit.is_some_and(|limit| limit < *len) {
-            return Ok(Some(format!("the key '{}' needs a {name} above {len}", printable(longest))));
-        }
-    }
-    Ok(None)
+    let (limit, name) = master.command_limit();
+    Ok((limit < *len).then(|| format!("the key '{}' needs a {name} above {len}", printable(longest))))
 }

@@ -5,7 +5,7 @@ use super::checkpoint::Checkpoint;
 use super::target::{Master, Target};
 use crate::patience::sleep;
 use client::Info;
-use common::approval::{Approval, Data, Effect, Loss};
+use common::approval::{Approval, Effect};
 use common::parallel::in_parallel;
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
@@ -22,17 +22,11 @@ pub fn run(
     may_flush: bool,
     approval: &Approval,
 ) -> Result<(), Error> {
-    let mut parts = Vec::new();
-    for master in &mut target.masters {
-        let keys = job.scope.keys_in(&job.scope.slots.and(&master.slots));
-        if !keys.slots.is_empty() {
-            let (node, data) = (master.address().clone(), Data::Keys(keys.clone()));
-            approval.require(&[Loss { node, effect: Effect::Delete, data, keys: None }])?;
-            parts.push((master, keys));
-        }
-    }
-    in_parallel(parts, |(master, keys)| {
-        if !(job.replaces_all() && may_flush && flush(master, checkpoint)?) {
+    job.require(target, Effect::Delete, approval)?;
+    let in_key = target.needs_key().then_some(checkpoint);
+    in_parallel(target.claimed(), |master| {
+        if !(job.replaces_all() && may_flush && flush(master, in_key)?) {
+            let keys = job.scope.keys_in(&job.scope.slots.and(&master.slots));
             master.call_for_keys(&keys, &[b"UNLINK"], |_, _, _| {})?;
         }
         wait_until_freed(master)
@@ -41,14 +35,14 @@ pub fn run(
 }
 
 /// Returns false if FLUSHALL is renamed or forbidden.
-fn flush(master: &mut Master, checkpoint: &Checkpoint) -> Result<bool, Error> {
+fn flush(master: &mut Master, in_key: Option<&Checkpoint>) -> Result<bool, Error> {
     master.select(0)?;
     match master.client.request(&["FLUSHALL", "ASYNC"]) {
         Err(error) if error.cause.is_unavailable() => return Ok(false),
         reply => reply?,
     };
-    if master.slots.contains(Slot::of(CHECKPOINT_KEY)) {
-        checkpoint.write_with(|command| Ok(master.client.request(command)?))?;
+    if let Some(checkpoint) = in_key.filter(|_| master.slots.contains(Slot::of(CHECKPOINT_KEY))) {
+        checkpoint.write_key(|command| Ok(master.client.request(command)?))?;
     }
     Ok(true)
 }

@@ -19,7 +19,7 @@ struct Absent {
 /// Looks for each key, unless the numbers show that all are there.
 pub fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
-    let checkpoints = u64::from(Checkpoint::read(target)?.is_some());
+    let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());
     let (sent, present) = (job.contents.keys, target.keys().saturating_sub(checkpoints));
     let was_empty = job.mode == Mode::Refuse && job.scope.db.is_none() || job.replaces_all();
     let absent = if was_empty && sent == present { Absent::default() } else { look_for_keys(target, job)? };

@@ -61,7 +61,7 @@ impl Indexes {
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
-            // FT.INFO does not show TEMPORARY. Where the target does not tell it, only `--replace` assumes a difference.
+            // FT.INFO does not show TEMPORARY, EF_RUNTIME and PHONETIC. So `--replace` keeps only an index with the same words.
             let idle_max_ms =
                 match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
                     Some(Ok(reply)) => reply.integer(),
@@ -69,15 +69,17 @@ impl Indexes {
                     Some(Err(error)) if !is_forbidden(&error) => Some(0),
                     _ => None,
                 };
-            let has_same_idle_time = |saved: &Definition| {
-                idle_max_ms.map_or(job.mode != Mode::Replace || !job.has_all_documents(), |ms| {
-                    ms == saved.idle_max_ms.unwrap_or(0)
-                })
-            };
             let is_equal = match (missing.get(name), &info) {
-                (Some(Some(saved)), Some(info)) if is_balas => {
-                    Some(index_info::describes(info, saved) && has_same_idle_time(saved))
+                (Some(Some(saved)), _) if is_balas && job.replaces_documents() => {
+                    let words = call(target, &[b"FT._SHARD", b"DEFINITION", name])?;
+                    Some(words.is_ok_and(|words| {
+                        words.items().iter().filter_map(Value::bytes).eq(saved.arguments())
+                    }))
                 }
+                (Some(Some(saved)), Some(info)) if is_balas => Some(
+                    index_info::describes(info, saved)
+                        && idle_max_ms.is_none_or(|ms| ms == saved.idle_max_ms.unwrap_or(0)),
+                ),
                 _ => None,
             };
             if let Some(effect) = Indexes::effect_on(name, is_equal, drops_others, job) {
@@ -117,7 +119,7 @@ impl Indexes {
                 indexes.resulting.push(new);
             }
         }
-        if job.mode == Mode::Replace && job.has_all_documents() {
+        if job.replaces_documents() {
             indexes.losses.extend(replaced_aliases(target, job)?);
         }
         Ok(indexes)
@@ -160,7 +162,7 @@ impl Indexes {
             return Ok(());
         }
         approval.require(&self.losses)?;
-        let (saved, replaces) = (&job.contents.indexes, job.mode == Mode::Replace && job.has_all_documents());
+        let (saved, replaces) = (&job.contents.indexes, job.replaces_documents());
         // An alias can have the name of a saved index. FLUSHALL or an earlier attempt may have removed each name.
         for (name, _) in saved.iter(Kind::Index).filter(|_| replaces) {
             let _ = call(target, &[b"FT.ALIASDEL", name])?;
@@ -216,7 +218,7 @@ impl Indexes {
 
     /// Fails if a target with search lacks a saved index, or has kept another one that it should have replaced.
     pub fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
-        let replaces = job.mode == Mode::Replace && job.has_all_documents();
+        let replaces = job.replaces_documents();
         let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);
         for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {
             let saved = definition_in(&job.contents.indexes, name);

@@ -4,9 +4,9 @@ use super::load::UNREPLICATED_BYTES_MAX;
 use super::target::{CLOCK_MARGIN_MS, Master, Target};
 use crate::archive::RdbFile;
 use client::{Value, printable};
+use keyspace::Type;
 use persistence::rdb::{Body, RawForm, RawKey};
 use persistence::rebuild;
-use protocol::reply::write_command;
 use protocol::{Reply, Resp};
 use records::{Key, PAYLOAD_AT, ReadError, with_command};
 use std::io::{self, Read, Write};
@@ -14,62 +14,73 @@ use survey::Error;
 
 /// Fields that expire within this time may be missing when their collection is complete.
 const SENDING_MS_MAX: i64 = 600_000;
+/// A stream up to this size is kept in memory. In one piece, it is faster, and keeps the idle times of its consumers.
+pub const BUFFERED_BYTES_MAX: u64 = 16 << 20;
 
-pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), ReadError> {
-    let owner = target.owner_of(key.slot)?;
-    let master = &mut target.masters[owner];
-    master.select(key.db)?;
+type Way = fn(&mut Master, &RdbFile, &RawKey<'_>) -> Result<(), ReadError>;
+
+pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Error> {
+    let send_by = |target: &mut Target, way: Way| {
+        target.retry(|target| {
+            let owner = target.owner_of(key.slot)?;
+            target.masters[owner].select(key.db)?;
+            way(&mut target.masters[owner], file, &key.raw).map_err(|error| file.error(error))
+        })
+    };
     match key.raw.body {
-        Body::Parts => send_parts(master, file, &key.raw),
-        _ => send_whole(master, file, &key.raw),
+        Body::Parts => send_by(target, send_parts),
+        Body::Stream { .. } if key.raw.bytes > target.room.stream_bytes_max => {
+            match send_by(target, send_parts) {
+                // A client has added a newer entry, or the user lacks a command.
+                Err(Error::Node(error))
+                    if error.cause.is_unavailable() || error.cause.code() == "BUSYGROUP" =>
+                {
+                    send_by(target, |master, file, raw| {
+                        unlink(master, raw).and_then(|()| send_whole(master, file, raw))
+                    })
+                }
+                sent => sent,
+            }
+        }
+        _ => send_by(target, send_whole),
     }
+}
+
+fn unlink(master: &mut Master, raw: &RawKey<'_>) -> Result<(), ReadError> {
+    Ok(master.client.request(&[&b"UNLINK"[..], &raw.key]).map(drop).map_err(Error::from)?)
 }
 
 /// Builds a collection with many short commands, so that the server goes on serving, and no limit for one command applies.
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
-    master.client.request(&[&b"UNLINK"[..], &raw.key[..]]).map_err(Error::from)?;
-    let (mut commands, mut is_running, mut unreplicated_bytes) = (Vec::new(), false, 0);
-    let (mut type_name, mut elements) = ("", 0);
-    let counted_at_ms = master.now_ms() + SENDING_MS_MAX;
-    raw.form.for_each_part::<ReadError>(&mut file.section(raw.range.clone()), &mut |part| {
-        commands.clear();
-        if let Some((of, len)) = rebuild::raw_part(&mut commands, &raw.key, raw.form, part, counted_at_ms)? {
-            (type_name, elements) = (of.name(), elements + len);
-        }
-        // A partial key must expire too, because a later run skips expired keys.
-        if let Some(at_ms) = raw.expire_at_ms {
-            write_command(
-                &mut commands,
-                [&b"PEXPIREAT"[..], &raw.key, at_ms.to_string().as_bytes()].into_iter(),
-            );
-        }
-        write_command(&mut commands, [&b"PING"[..]].into_iter());
-        if std::mem::replace(&mut is_running, true) {
-            read_until_pong(master)?;
-        }
+    unlink(master, raw)?;
+    let (mut running, mut unreplicated_bytes) = (0, 0);
+    let (open, counted_at_ms) = (|range| file.section(range), master.now_ms() + SENDING_MS_MAX);
+    let elements = rebuild::raw_parts::<_, ReadError>(raw, open, counted_at_ms, |commands, count| {
+        read_replies(master, std::mem::replace(&mut running, count))?;
         unreplicated_bytes += commands.len();
         if unreplicated_bytes >= UNREPLICATED_BYTES_MAX {
             unreplicated_bytes = 0;
             master.wait_for_replicas()?;
         }
-        Ok(master.write(&commands)?)
+        Ok(master.write(commands)?)
     })?;
-    read_until_pong(master)?;
+    read_replies(master, running)?;
     let now_ms = master.now_ms() + CLOCK_MARGIN_MS;
     let may_have_expired = raw.form.has_expiring_fields() && counted_at_ms <= now_ms
         || raw.expire_at_ms.is_some_and(|at_ms| at_ms <= now_ms);
     if !may_have_expired {
-        check_complete(master, &raw.key, type_name, elements)?;
+        check_complete(master, &raw.key, raw.form.value_type(), elements)?;
     }
     Ok(())
 }
 
 /// A collection that is evicted between two parts would be created again, without its earlier elements.
-fn check_complete(master: &mut Master, key: &[u8], type_name: &str, elements: usize) -> Result<(), Error> {
-    let command = match type_name {
+fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: usize) -> Result<(), Error> {
+    let command = match of.map_or("", |of| of.name()) {
         "list" => "LLEN",
         "set" => "SCARD",
         "zset" => "ZCARD",
+        "stream" => "XLEN",
         _ => "HLEN",
     };
     match master.client.request(&[command.as_bytes(), key])? {
@@ -86,18 +97,25 @@ fn check_complete(master: &mut Master, key: &[u8], type_name: &str, elements: us
     }
 }
 
-fn read_until_pong(master: &mut Master) -> Result<(), Error> {
-    while !matches!(master.reply()?, Value::Status(text) if text == b"PONG") {}
-    Ok(())
+/// Reads the replies to so many commands, also after an error reply, so that none of them runs later.
+fn read_replies(master: &mut Master, count: usize) -> Result<(), Error> {
+    let mut outcome = Ok(());
+    for _ in 0..count {
+        match master.reply() {
+            Err(error) if !error.is_reply() => return Err(error),
+            reply => outcome = outcome.and(reply.map(drop)),
+        }
+    }
+    outcome
 }
 
 /// Sends one RESTORE, whose payload comes straight from the file unless it must be converted.
 fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
-    let conversion = raw.form.conversion(master.recipient, file.section(raw.range.clone()), &raw.supplement);
-    let (mut value, unread) =
-        (file.section(raw.range.clone()), |error| Error::file("read", &file.path, error));
-    if let Some(dialect) = conversion {
-        let mut bytes = Vec::new();
+    let (mut value, mut bytes) = (file.section(raw.range.clone()), Vec::new());
+    let unread = |error| Error::file("read", &file.path, error);
+    value.by_ref().take(BUFFERED_BYTES_MAX).read_to_end(&mut bytes).map_err(unread)?;
+    let rest = file.section(raw.range.start + bytes.len() as u64..raw.range.end);
+    if let Some(dialect) = raw.form.conversion(master.recipient, bytes.chain(rest), &raw.supplement) {
         value.read_to_end(&mut bytes).map_err(unread)?;
         let payload = raw.form.converted_payload(&bytes, &raw.supplement, dialect)?;
         with_command(raw, &payload, |command| master.client.request(command)).map_err(Error::from)?;
@@ -114,7 +132,7 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     master.write(&head)?;
     let mut out = ToMaster { master, error: None };
     raw.form
-        .write_payload(&mut out, &mut value, &raw.supplement)
+        .write_payload(&mut out, &mut bytes.chain(value), &raw.supplement)
         .map_err(|error| out.error.take().unwrap_or_else(|| unread(error)))?;
     master.write(&tail)?;
     Ok(master.reply().map(drop)?)

@@ -1,7 +1,6 @@
 //! Restores function libraries. All keys share them, so a restore of only some keys replaces none.
 
 use super::Job;
-use super::headroom::{self, Headroom};
 use super::target::{Master, Target};
 use client::printable;
 use common::approval::{Approval, Data, Effect, Loss, Plan};
@@ -65,13 +64,7 @@ impl Libraries {
         (self.codes.len() - self.kept.len()) as u64
     }
 
-    pub fn load(
-        &self,
-        target: &mut Target,
-        job: &Job,
-        headrooms: &[Headroom],
-        approval: &Approval,
-    ) -> Result<(), Error> {
+    pub fn load(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let all = functions::dump(self.codes.iter().map(Vec::as_slice));
         // They are replaced together, because a function can have moved from one to another.
@@ -85,9 +78,9 @@ impl Libraries {
                 for master in
                     target.masters.iter_mut().filter(|master| !master.slots.and(&self.slots).is_empty())
                 {
-                    match headroom::request(master, headrooms, &command) {
+                    match master.client.request(&command) {
                         Err(error) if !job.scope.is_whole && error.cause.is_name_taken() => {}
-                        reply => reply?,
+                        reply => drop(reply?),
                     }
                 }
                 Ok(())

@@ -2,9 +2,10 @@
 
 use super::checkpoint::Checkpoint;
 use super::target::{Sent, Target};
-use super::{Job, large};
+use super::{Job, Mode, large};
 use crate::archive::RdbFile;
 use crate::contents::Position;
+use common::approval::{Approval, Effect};
 use common::progress;
 use indicatif::ProgressBar;
 use persistence::rdb::Body;
@@ -25,14 +26,22 @@ struct Loader<'l> {
     payload: Vec<u8>,
 }
 
-pub fn run(target: &mut Target, job: &Job, checkpoint: &mut Checkpoint) -> Result<(), Error> {
+pub fn run(
+    target: &mut Target,
+    job: &Job,
+    checkpoint: &mut Checkpoint,
+    approval: &Approval,
+) -> Result<(), Error> {
+    if job.mode == Mode::Merge {
+        job.require(target, Effect::Overwrite, approval)?;
+    }
     target.patience.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
     let done = checkpoint.done;
     let (batch, payload) = (Batch::default(), Vec::new());
     let mut loader =
         Loader { target, checkpoint, batch, last: done, running: None, unreplicated_bytes: 0, payload };
     let result = job.archive.files.iter().enumerate().skip(done.0).try_for_each(|(number, file)| {
-        file.read(&mut file.whole(), |record| match record {
+        file.read_without(&job.contents.large[number], |record| match record {
             Record::Key(key)
                 if (number, key.raw.range.start) > done && job.contents.has(number, &key, &job.selection) =>
             {
@@ -50,7 +59,7 @@ impl Loader<'_> {
     fn add(&mut self, file: &RdbFile, key: &Key<'_>, position: Position) -> Result<(), ReadError> {
         let (raw, Body::Small(value)) = (&key.raw, key.raw.body) else {
             self.drain()?;
-            self.target.retry(|target| large::send(target, file, key).map_err(|error| file.error(error)))?;
+            large::send(self.target, file, key)?;
             return Ok(self.note_done(position, 1, key.raw.bytes as usize)?);
         };
         if self.batch.is_due(key.db) {

@@ -2,8 +2,8 @@
 
 use super::changes::Changes;
 use super::checkpoint::Checkpoint;
-use super::headroom::{Headroom, Limit};
 use super::index_size;
+use super::large::BUFFERED_BYTES_MAX;
 use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::contents::SlotUse;
@@ -11,36 +11,61 @@ use client::Info;
 use persistence::Dialect;
 use persistence::rdb::Recipient;
 use protocol::Slot;
+use protocol::slot_set::SlotSet;
 use records::CHECKPOINT_KEY;
 use survey::{Error, table};
 
 /// What a master needs for the commands that wait, and for its replicas and its AOF.
-pub const BUFFER_BYTES: u64 = 4 << 20;
+const BUFFER_BYTES: u64 = 4 << 20;
+/// What the connection of the tool needs.
+const QUERY_BYTES: u64 = 256 << 10;
 /// MEMORY USAGE omits a key's share of its table.
 const TABLE_BYTES_PER_KEY: u64 = 18;
 const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 
-/// Returns the masters whose `maxmemory` is raised. `earlier` are the limits in the checkpoint.
-pub fn check(
-    target: &mut Target,
-    job: &Job,
-    changes: &Changes,
-    earlier: &[Limit],
-) -> Result<Vec<Headroom>, Error> {
-    let indexes = index_size::measure(target, job, &changes.indexes)?;
-    let has_checkpoint = Checkpoint::read(target)?.is_some();
-    let mut headrooms = Vec::new();
+/// How far the masters may exceed `maxmemory` during a restore.
+#[derive(Default)]
+pub struct Room {
+    /// For the value that is on its way.
+    value_bytes: u64,
+    /// The slots of the masters that keep no keys of their own, which an excess could evict afterwards.
+    emptied: SlotSet,
+    is_unchecked: bool,
+    /// A larger stream is sent in parts.
+    pub stream_bytes_max: u64,
+}
+
+impl Room {
+    pub fn spare_bytes(&self, master: &Master) -> u64 {
+        let limit = master.info.number("maxmemory").filter(|_| self.is_unchecked || self.empties(master));
+        self.value_bytes.saturating_add(limit.map_or(0, overshoot_bytes))
+    }
+
+    fn empties(&self, master: &Master) -> bool {
+        master.slots.without(&self.emptied).is_empty()
+    }
+}
+
+/// The keys of a full server leave no room for the buffers through which they arrive.
+pub fn overshoot_bytes(limit: u64) -> u64 {
+    limit / 4 + BUFFER_BYTES
+}
+
+pub fn check(target: &mut Target, job: &Job, changes: &Changes, is_unchecked: bool) -> Result<Room, Error> {
+    let indexes =
+        if is_unchecked { Default::default() } else { index_size::measure(target, job, &changes.indexes)? };
+    let has_checkpoint = Checkpoint::in_key(target)?.is_some();
+    let mut room = Room { is_unchecked, stream_bytes_max: BUFFERED_BYTES_MAX, ..Room::default() };
     for master in &mut target.masters {
-        let Some((name, limit)) = lowest_limit(&master.info, &LIMITS) else { continue };
-        let left = Headroom::left_on(master.address(), &master.info, earlier);
-        let limit = left.as_ref().map_or(limit, Headroom::normal_bytes);
+        let (name, limit) = lowest_limit(&master.info, &LIMITS).unwrap_or(("", u64::MAX));
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
         let lost_keys = changes.census.of(master.slots.numbers()).keys;
         let keeps_keys = !job.empties(master) && master.info.keys() > lost_keys + checkpoints;
         // The freed memory of single keys is known only without the rounding.
         let is_rounded = !keeps_keys && master.recipient == Recipient::Balas;
-        let slots = master.slots.numbers().map(|slot| &job.contents.slots[usize::from(slot)]);
+        let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
         let added = slots
+            .iter()
             .map(|slot| needed_bytes(slot, master, is_rounded))
             .chain(master.slots.numbers().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
             .fold(0, u64::saturating_add);
@@ -52,19 +77,16 @@ pub fn check(
             Mode::Merge => (freed_bytes(master, changes), BUFFER_BYTES / 4),
             _ => (freed_bytes(master, changes).min(all), BUFFER_BYTES),
         };
-        let needed = added.saturating_add(added.min(margin));
-        let free = limit.saturating_add(freed).saturating_sub(used);
-        // The estimate can be too low by a third, or too high by an eighth. Keys that stay must not risk an eviction.
-        let may_be_full = !keeps_keys && needed > free / 3 * 2 && added - added / 8 <= free;
-        if may_be_full
-            && let Some(mut headroom) = Headroom::of(master, earlier)
-            && needed.saturating_sub(free) <= headroom.raised_bytes - headroom.normal_bytes()
-        {
-            headroom.is_required = needed > free;
-            headrooms.push(headroom);
-        } else if needed <= free {
-            headrooms.extend(left);
-        } else {
+        let (free, claimable) =
+            (limit.saturating_add(freed).saturating_sub(used), master.claimable_bytes.unwrap_or(0));
+        // A value without parts arrives while the one that it overwrites is still there.
+        let whole = slots.iter().map(|slot| slot.whole_bytes).max().unwrap_or(0);
+        let arriving = if keeps_keys { whole.saturating_sub(claimable) } else { 0 };
+        let needed = added.saturating_add(added.min(margin)).saturating_add(arriving);
+        // The estimate can be too high by an eighth.
+        let may_overshoot = !keeps_keys && added - added / 8 <= free;
+        let spare = if may_overshoot { overshoot_bytes(limit).min(claimable) } else { 0 };
+        if needed > free.saturating_add(spare) && !is_unchecked {
             return Err(Error::Usage(format!(
                 "{} needs about {} while it gets its keys{}, and has {} free ({name}). Raise the limit until the restore has ended, \
                  add shards, or give --no-memory-check",
@@ -74,12 +96,34 @@ pub fn check(
                 table::bytes(free),
             )));
         }
+        let stream = slots.iter().map(|slot| slot.stream_bytes.min(BUFFERED_BYTES_MAX)).max().unwrap_or(0);
+        if stream > 0 {
+            let fitting = free.saturating_sub(needed).max(claimable).min(master.command_limit().0);
+            room.stream_bytes_max = room.stream_bytes_max.min(fitting / 2);
+        }
+        room.value_bytes = room.value_bytes.max(whole.max(stream).saturating_add(QUERY_BYTES));
+        room.emptied.extend(master.slots.iter().filter(|_| !keeps_keys));
     }
-    Ok(headrooms)
+    Ok(room)
+}
+
+/// Fails if the restored keys need clearly more than `maxmemory`.
+pub fn check_result(target: &Target) -> Result<(), Error> {
+    for master in target.masters.iter().filter(|master| master.is_claimed && target.room.empties(master)) {
+        let limit = master.info.number("maxmemory").unwrap_or(0);
+        let excess = used_bytes(&master.info).saturating_sub(limit);
+        if limit > 0 && excess > limit / 32 + BUFFER_BYTES / 2 {
+            let (node, excess) = (master.address(), table::bytes(excess));
+            return Err(Error::Unhealthy(format!(
+                "{node} needs {excess} more than its maxmemory, so it evicts keys or refuses writes"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the memory that counts towards `maxmemory`.
-pub fn used_bytes(info: &Info) -> u64 {
+fn used_bytes(info: &Info) -> u64 {
     let number = |name| info.number(name).unwrap_or(0);
     number("used_memory").saturating_sub(number("mem_not_counted_for_evict"))
 }

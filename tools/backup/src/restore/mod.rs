@@ -8,13 +8,14 @@ mod checkpoint;
 mod checks;
 mod clear;
 mod compare;
-mod headroom;
+mod disks;
 mod index_size;
 mod indexes;
 mod large;
 mod libraries;
 mod load;
 mod memory;
+mod raised_limit;
 mod replicas;
 mod scope;
 mod target;
@@ -27,10 +28,11 @@ use crate::manifest::hex;
 use crate::series;
 use changes::Changes;
 use checkpoint::Checkpoint;
-use common::approval::Approval;
+use client::RestoreState;
+use common::approval::{Approval, Data, Effect, Loss, Permit, Plan};
 use common::progress::counted;
 use common::{print_error, print_line};
-use headroom::Headroom;
+use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, Key, ReadError, Record, Selection};
 use scope::Scope;
@@ -104,9 +106,23 @@ impl Job {
         self.scope.pattern.is_none() && self.scope.with_doubtful().is_all() && self.scope.has_db(0)
     }
 
+    fn replaces_documents(&self) -> bool {
+        self.mode == Mode::Replace && self.has_all_documents()
+    }
+
+    /// Fails unless the plan has declared this effect on the keys of the scope.
+    fn require(&self, target: &Target, effect: Effect, approval: &Approval) -> Result<(), Error> {
+        for master in target.masters.iter().filter(|master| master.slots.count_common(&self.scope.slots) > 0)
+        {
+            let data = Data::Keys(self.scope.keys_in(&self.scope.slots.and(&master.slots)));
+            approval.require(&[Loss { node: master.address().clone(), effect, data, keys: None }])?;
+        }
+        Ok(())
+    }
+
     /// Whether a new index can cover keys that are not from the files.
     fn may_keep_documents(&self, target: &Target) -> bool {
-        target.keys_in(Some(0)) > 0 && !(self.mode == Mode::Replace && self.has_all_documents())
+        target.keys_in(Some(0)) > 0 && !self.replaces_documents()
     }
 
     /// Reads the keys of the files. `visit` also learns whether each one is restored.
@@ -115,7 +131,7 @@ impl Job {
         mut visit: impl FnMut(Key<'_>, bool) -> Result<(), ReadError>,
     ) -> Result<(), Error> {
         for (number, file) in self.archive.files.iter().enumerate() {
-            file.read(&mut file.whole(), |record| match record {
+            file.read_without(&self.contents.large[number], |record| match record {
                 Record::Key(key) => {
                     let is_restored = self.contents.has(number, &key, &self.selection);
                     visit(key, is_restored)
@@ -171,153 +187,179 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
         _ => Mode::Refuse,
     };
     // Verifying can take long.
-    if Checkpoint::read(&mut target)?.is_none() {
+    if Checkpoint::read(&mut target)?.is_empty() {
         checks::no_keys(&target, db, mode, false)?;
     }
     let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
     let selection = Selection { db, slots, pattern, now_ms: target.now_ms() };
     let contents = Contents::verify(&archive, &selection)?;
     contents.notes.iter().for_each(|note| print_line!("{note}"));
+    let written = match mode {
+        Mode::Refuse | Mode::Merge if contents.keys > 0 => {
+            Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0).collect()
+        }
+        _ => archive.slots().and(&selection.slots),
+    };
     target.reconnect()?;
+    target.claim(written, args.consent.dry_run)?;
     let scope = Scope::new(&archive, &contents, &selection, args, &target);
     Ok((target, Job { archive, selection, contents, scope, mode, map: args.map_db }))
 }
 
 pub fn run(args: &Restore) -> Result<(), Error> {
+    if args.abandon {
+        return abandon(args);
+    }
     let watch = Stopwatch::start();
     let (mut target, job) = prepare(args)?;
-    let found = Checkpoint::read(&mut target)?;
-    let earlier = found.as_ref().map(|checkpoint| checkpoint.limits.clone()).unwrap_or_default();
-    let other = found.clone().filter(|checkpoint| {
-        checkpoint.job != job.id() && checkpoint.scope != job.scope.id() && !job.scope.has_all_keys()
-    });
-    let (is_unfinished, found) = (found.is_some(), found.filter(|checkpoint| job.continues(checkpoint)));
-    if found.is_none() {
-        checks::no_keys(&target, job.selection.db, job.mode, is_unfinished)?;
+    let earlier = Checkpoint::read(&mut target)?;
+    let own = earlier.iter().filter(|found| job.continues(found)).min_by_key(|found| found.keys);
+    if own.is_none() {
+        checks::no_keys(&target, job.selection.db, job.mode, !earlier.is_empty())?;
     }
     checks::can_hold(&mut target, &job)?;
     let changes = Changes::find(&mut target, &job)?;
-    target.retry(|target| checks::accepts_writes(target, &job, &changes.census))?;
-    let mut headrooms = Vec::new();
-    if args.no_memory_check {
-        headroom::add_masters(&mut target, &mut headrooms, &earlier);
-    } else {
-        headrooms = memory::check(&mut target, &job, &changes, &earlier)?;
-    }
-    let mut plan = changes.plan(&target, &job);
-    plan.steps.extend(headrooms.iter().map(Headroom::step));
-    let Some(approval) = plan.approve(&changes.permit(&job), args.consent)? else {
+    target.retry(checks::accepts_writes)?;
+    let room = memory::check(&mut target, &job, &changes, args.no_memory_check)?;
+    let Some(approval) = changes.plan(&target, &job).approve(&changes.permit(&job), args.consent)? else {
         return Ok(());
     };
     // The user can have taken long to answer.
+    target.room = room;
     target.reconnect()?;
-    target.retry(|target| checks::accepts_writes(target, &job, &changes.census))?;
-    headroom::check_allowed(&mut target, &headrooms)?;
-    headrooms.extend(headroom::left_on_replicas(&target, &earlier));
-    let written = write(&mut target, &job, found, &mut headrooms, |target, headrooms| {
-        begin(target, &job, &changes, headrooms, &approval)
-    });
-    let is_written = written.is_ok();
-    let outcome = written
-        .inspect_err(|_| print_error!("The restore is unfinished. The same command finishes it."))
-        .and_then(|()| compare::run(&mut target, &job, changes.libraries.restored()))
-        .and_then(|()| target.retry(|target| changes.indexes.check_created(target, &job)));
-    let lowered = headroom::lower(&target, &headrooms);
-    // The checkpoint has the normal limits, so it stays until they are set.
-    let removed = if is_written { Checkpoint::remove(&mut target, other) } else { Ok(()) };
-    outcome.and(lowered).and(removed)?;
+    target.retry(checks::accepts_writes)?;
+    let checkpoint = Checkpoint {
+        job: job.id(),
+        scope: job.scope.id(),
+        limits: earlier.iter().map(|found| found.limits.clone()).max_by_key(Vec::len).unwrap_or_default(),
+        other: earlier.iter().find_map(|found| found.left_by(&job)),
+        ..own.cloned().unwrap_or_default()
+    };
+    Run { target, job, changes, approval, checkpoint }.complete()?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
 }
 
-/// Writes all keys. A master that has restarted or was replaced can have lost writes, so then it begins again.
-fn write(
-    target: &mut Target,
-    job: &Job,
-    mut found: Option<Checkpoint>,
-    headrooms: &mut Vec<Headroom>,
-    begin: impl Fn(&mut Target, &[Headroom]) -> Result<Checkpoint, Error>,
-) -> Result<(), Error> {
-    for _ in 0..PASSES_MAX {
-        let limits = headroom::limits(headrooms);
-        headroom::add_masters(target, headrooms, &limits);
-        let mut checkpoint = match found.take() {
-            Some(checkpoint) if target.has_masters(&checkpoint.masters) => {
-                print_line!(
-                    "Continuing an unfinished restore after {}.",
-                    counted(checkpoint.keys, "key", "keys")
-                );
-                checkpoint
-            }
-            earlier => {
-                if earlier.is_some() {
-                    print_line!("A master has restarted or was replaced, so the restore begins again.");
-                }
-                begin(target, headrooms)?
-            }
-        };
-        checkpoint.limits = headroom::limits(headrooms);
-        let sent = send(target, job, &mut checkpoint, headrooms);
-        // A new master has its normal limit until the next pass.
-        if sent.as_ref().is_err_and(|error| !is_out_of_memory(error)) {
-            return sent;
-        }
-        target.reconnect()?;
-        if sent.is_ok() {
-            replicas::wait_for_copies(target, &checkpoint.masters)?;
-        }
-        if target.has_masters(&checkpoint.masters) {
-            return sent;
-        }
-        found = Some(checkpoint);
+fn abandon(args: &Restore) -> Result<(), Error> {
+    let mut deployment = Deployment::find(&args.access)?;
+    deployment.enter_cluster()?;
+    let mut target = Target::open(deployment, args.access.wait)?;
+    if let Some(master) =
+        target.claimed().find(|master| !master.has_state() && master.info.restore().is_some())
+    {
+        return Err(Error::refused(master.address(), "does not let this user run RESTORE-STATE"));
     }
-    Err(Error::Unhealthy("the masters of the target keep changing".into()))
-}
-
-fn send(
-    target: &mut Target,
-    job: &Job,
-    checkpoint: &mut Checkpoint,
-    headrooms: &[Headroom],
-) -> Result<(), Error> {
-    let is_noted = checkpoint.write(target)?;
-    target.retry(|target| headroom::raise(target, headrooms))?;
-    // A master that an earlier pass has filled takes the checkpoint only with the raised limit.
-    if !is_noted {
-        checkpoint.write(target)?;
-    }
-    load::run(target, job, checkpoint)?;
-    target.wait_for_replicas()
-}
-
-fn is_out_of_memory(error: &Error) -> bool {
-    matches!(error, Error::Node(error) if error.cause.code() == "OOM")
-}
-
-/// The libraries come before the deletion, because a server can refuse them.
-fn begin(
-    target: &mut Target,
-    job: &Job,
-    changes: &Changes,
-    headrooms: &[Headroom],
-    approval: &Approval,
-) -> Result<Checkpoint, Error> {
-    let mut checkpoint = Checkpoint {
-        job: job.id(),
-        scope: job.scope.id(),
-        masters: target.run_ids(),
-        limits: headroom::limits(headrooms),
-        ..Checkpoint::default()
+    let earlier = Checkpoint::read(&mut target)?;
+    let step = if earlier.is_empty() {
+        "No restore is unfinished."
+    } else {
+        "Abandons the unfinished restore. The keys stay as they are."
     };
-    changes.libraries.load(target, job, headrooms, approval)?;
-    if job.mode == Mode::Replace {
-        if job.replaces_all() {
-            headroom::suspend(target, headrooms);
+    if Plan::of_steps([step.into()]).approve(&Permit::of(&[]), args.consent)?.is_some() {
+        earlier.iter().try_for_each(|found| raised_limit::set_back(&target, &found.limits))?;
+        Checkpoint::remove(&mut target, |_| true)?;
+        target.wait_for_replicas()?;
+    }
+    Ok(())
+}
+
+/// An approved restore.
+struct Run {
+    target: Target,
+    job: Job,
+    changes: Changes,
+    approval: Approval,
+    checkpoint: Checkpoint,
+}
+
+impl Run {
+    fn complete(mut self) -> Result<(), Error> {
+        for _ in 0..PASSES_MAX {
+            let is_continued = !self.checkpoint.masters.is_empty() && self.has_same_masters();
+            match self.write(is_continued).map(|()| self.has_same_masters().then(|| self.compare())) {
+                Ok(None) => {}
+                // Keys can have been evicted or deleted between the two runs.
+                Ok(Some(Err(Error::Unhealthy(_)))) if is_continued => self.checkpoint.masters.clear(),
+                Ok(Some(outcome @ (Ok(()) | Err(Error::Unhealthy(_))))) => {
+                    if self.has_same_masters() && self.end()? {
+                        return outcome;
+                    }
+                }
+                Ok(Some(Err(error))) | Err(error) => {
+                    print_error!(
+                        "The restore is unfinished. The same command finishes it, and --abandon gives it up."
+                    );
+                    return Err(error);
+                }
+            }
+        }
+        Err(Error::Unhealthy("the masters of the target keep changing".into()))
+    }
+
+    /// A master that has restarted or was replaced can have lost writes.
+    fn has_same_masters(&self) -> bool {
+        self.target.has_masters(&self.checkpoint.masters)
+    }
+
+    fn write(&mut self, is_continued: bool) -> Result<(), Error> {
+        let Run { target, job, changes, approval, checkpoint } = self;
+        if is_continued {
+            print_line!(
+                "Continuing an unfinished restore after {}.",
+                counted(checkpoint.keys, "key", "keys")
+            );
+        } else {
+            if !checkpoint.masters.is_empty() {
+                print_line!("A master has restarted or was replaced, so the restore begins again.");
+            }
+            let masters = target.run_ids();
+            // The libraries come before the deletion, because a server can refuse them.
+            changes.libraries.load(target, job, approval)?;
+            // Without masters, the checkpoint is not continued.
+            (checkpoint.masters, checkpoint.done, checkpoint.keys) = Default::default();
+            checkpoint.write(target)?;
+            if job.mode == Mode::Replace {
+                target.retry(|target| {
+                    clear::run(target, job, checkpoint, !changes.indexes.forbid_flush, approval)
+                })?;
+            }
+            target.retry(|target| changes.indexes.create(target, job, approval))?;
+            checkpoint.masters = masters;
         }
         checkpoint.write(target)?;
-        target
-            .retry(|target| clear::run(target, job, &checkpoint, !changes.indexes.forbid_flush, approval))?;
+        load::run(target, job, checkpoint, approval)?;
+        target.wait_for_replicas()?;
+        target.reconnect()?;
+        replicas::wait_for_copies(target, &checkpoint.masters)
     }
-    target.retry(|target| changes.indexes.create(target, job, approval))?;
-    Ok(checkpoint)
+
+    /// [`Error::Unhealthy`] means that the result differs from the files, although all was written.
+    fn compare(&mut self) -> Result<(), Error> {
+        compare::run(&mut self.target, &self.job, self.changes.libraries.restored())?;
+        self.target.retry(|target| self.changes.indexes.check_created(target, &self.job))?;
+        memory::check_result(&self.target)
+    }
+
+    /// Returns false if a master was lost before it had saved the keys.
+    fn end(&mut self) -> Result<bool, Error> {
+        let Run { target, job, checkpoint, .. } = self;
+        if let Err(error) = raised_limit::set_back(target, &checkpoint.limits) {
+            print_error!("Warning: maxmemory may still be raised on {error}");
+        }
+        Checkpoint::remove(target, |found| found.left_by(job).is_none())?;
+        if let Some(other) = &mut checkpoint.other {
+            other.write(target)?;
+        }
+        target.wait_for_replicas()?;
+        target.retry(disks::wait_until_saved)?;
+        target.reconnect()?;
+        if checkpoint.other.is_some()
+            || target.masters.iter().any(|master| master.info.restore() == Some(RestoreState::Unfinished))
+        {
+            print_error!(
+                "Warning: an earlier restore is unfinished. Finish it, or run 'balas restore --abandon'."
+            );
+        }
+        Ok(self.has_same_masters())
+    }
 }

@@ -1,10 +1,12 @@
 //! The masters into which keys are restored. Commands go to the owners of their slots in batches, and are repeated after a
 //! redirect, a failover or a lost connection.
 
-use crate::deployment::{Deployment, Kind, check_is_master, check_no_open_slot, online_replicas};
+use super::checkpoint::Checkpoint;
+use super::memory::Room;
+use crate::deployment::{Deployment, Kind, Layout, check_is_master, check_no_open_slot, online_replicas};
 use crate::patience::{Patience, unix_ms};
 use client::topology::SlotRange;
-use client::{Address, Auth, Client, ClientError, Info, Value};
+use client::{Address, Auth, Client, ClientError, Info, Value, field};
 use common::approval::Keys;
 use common::parallel::in_parallel;
 use operations::cluster::view_of;
@@ -14,6 +16,7 @@ use protocol::reply::write_command;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use records::{Batch, CHECKPOINT_KEY};
+use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::time::Duration;
 use survey::Error;
@@ -30,6 +33,12 @@ pub struct Master {
     pub info: Info,
     pub slots: SlotSet,
     pub recipient: Recipient,
+    /// The restore writes to it.
+    pub is_claimed: bool,
+    /// How far a restore may exceed its `maxmemory`. `None` if it lacks RESTORE-STATE, or the user may not run that.
+    pub claimable_bytes: Option<u64>,
+    /// Its note at the time of connecting.
+    pub checkpoint: Option<Checkpoint>,
     /// How far its clock is ahead of that of the tool.
     ahead_ms: i64,
     db: u64,
@@ -50,7 +59,17 @@ impl Master {
             Err(error) if !error.is_reply() => return Err(error),
             _ => {}
         }
+        let state = match info.is_balas().then(|| client.request(&["RESTORE-STATE", "GET"])).transpose() {
+            Err(error) if error.cause.is_unavailable() => None,
+            state => state?,
+        };
+        let told = |name| field(state.as_ref()?, name);
         Ok(Master {
+            is_claimed: true,
+            claimable_bytes: told("claimable-bytes").and_then(Value::integer).map(i64::unsigned_abs),
+            checkpoint: told("note")
+                .and_then(Value::bytes)
+                .map(|note| serde_json::from_slice(note).unwrap_or_default()),
             recipient: recipient(address, &info)?,
             client,
             info,
@@ -60,8 +79,33 @@ impl Master {
         })
     }
 
+    pub fn has_state(&self) -> bool {
+        self.claimable_bytes.is_some()
+    }
+
+    fn claim(&mut self, slots: &SlotSet, run: Option<&str>, room: &Room) -> Result<(), Error> {
+        self.is_claimed = self.slots.count_common(slots) > 0;
+        if let Some(run) = run.filter(|_| self.is_claimed && self.has_state()) {
+            let bytes = room.spare_bytes(self).to_string();
+            self.client.request(&["RESTORE-STATE", "CLAIM", run, &bytes])?;
+        }
+        Ok(())
+    }
+
     pub fn address(&self) -> &Address {
         self.client.address()
+    }
+
+    /// Returns the lowest limit for the length of a command, with its name. The user may not be allowed to ask.
+    pub fn command_limit(&mut self) -> (u64, &'static str) {
+        let limit = |name| {
+            Some((Info::from_pairs(&self.client.request(&["CONFIG", "GET", name]).ok()?).number(name)?, name))
+        };
+        ["proto-max-bulk-len", "client-query-buffer-limit"]
+            .into_iter()
+            .filter_map(limit)
+            .min()
+            .unwrap_or((u64::MAX, ""))
     }
 
     /// Returns the Unix time by its clock.
@@ -168,6 +212,11 @@ pub struct Target {
     pub patience: Patience,
     /// The most replicas that a master has had since the start of the tool.
     pub replicas_seen: usize,
+    pub without_slots: Vec<Address>,
+    /// Each new connection claims the masters of these slots, with this name and this room. A dry run has no name.
+    slots: SlotSet,
+    run: Option<String>,
+    pub room: Room,
 }
 
 impl Target {
@@ -179,17 +228,61 @@ impl Target {
             owners: Vec::new(),
             patience: Patience::new(wait_s),
             replicas_seen: 0,
+            without_slots: Vec::new(),
+            slots: SlotSet::all(),
+            run: None,
+            room: Room::default(),
         };
         target.connect()?;
         Ok(target)
     }
 
-    fn connect(&mut self) -> Result<(), Error> {
-        self.masters.clear();
-        let shards = self.deployment.layout()?.shards;
-        self.masters = in_parallel(&shards, |shard| {
-            Master::connect(&shard.master, &shard.slots, self.deployment.auth())
+    /// Waits until no other restore writes to the masters of these slots, and keeps others out from then on.
+    pub fn claim(&mut self, slots: SlotSet, is_dry_run: bool) -> Result<(), Error> {
+        let run = (!is_dry_run).then(|| RandomState::new().hash_one(unix_ms()).to_string());
+        self.retry(|Target { masters, room, .. }| {
+            masters.iter_mut().try_for_each(|master| match master.claim(&slots, run.as_deref(), room) {
+                Err(Error::Node(error)) if error.cause.code() == "RESTORING" => {
+                    Err(Error::not_ready(master.address(), format!("is busy: {}", error.cause)))
+                }
+                claimed => claimed,
+            })
         })?;
+        (self.slots, self.run) = (slots, run);
+        self.reconnect()
+    }
+
+    pub fn claimed(&mut self) -> impl Iterator<Item = &mut Master> {
+        self.masters.iter_mut().filter(|master| master.is_claimed)
+    }
+
+    /// Whether the checkpoint must be a key.
+    pub fn needs_key(&self) -> bool {
+        self.masters.iter().any(|master| master.is_claimed && !master.has_state())
+    }
+
+    /// The old connections keep the claims until the new ones have them, unless a server refuses a second connection.
+    fn connect(&mut self) -> Result<(), Error> {
+        match self.connect_beside() {
+            Err(Error::Node(error)) if error.cause.code() == "ERR" && !self.masters.is_empty() => {
+                self.masters.clear();
+                self.connect_beside()
+            }
+            connected => connected,
+        }
+    }
+
+    fn connect_beside(&mut self) -> Result<(), Error> {
+        let Layout { shards, view } = self.deployment.layout()?;
+        self.masters = in_parallel(&shards, |shard| {
+            let mut master = Master::connect(&shard.master, &shard.slots, self.deployment.auth())?;
+            master.claim(&self.slots, self.run.as_deref(), &self.room).map(|()| master)
+        })?;
+        let nodes = view.iter().flat_map(|view| view.members());
+        self.without_slots = nodes
+            .filter(|node| node.is("master") && node.slots.is_empty())
+            .map(|node| node.address.clone())
+            .collect();
         let replicas = self.masters.iter().map(|master| online_replicas(&master.info).len());
         self.replicas_seen = replicas.fold(self.replicas_seen, usize::max);
         self.owners = vec![None; SLOT_COUNT];

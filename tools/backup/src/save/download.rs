@@ -9,7 +9,7 @@ use client::snapshot::{self, Payload};
 use client::topology::SlotRange;
 use client::{Address, ClientError, Connection, printable};
 use indicatif::ProgressBar;
-use persistence::rdb::RdbError;
+use persistence::rdb::{Pass, RdbError};
 use protocol::slot_set::SlotSet;
 use records::{ReadError, Record};
 use sha2::{Digest, Sha256};
@@ -166,7 +166,8 @@ impl Copying<'_> {
     fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<u64>, bool), Error> {
         let mut has_checkpoint = false;
         let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);
-        let end = records::read(self, slots, &mut |record| {
+        let end = records::read(self, Pass::Skipping, slots, &mut |record| {
+            has_checkpoint |= matches!(record, Record::UnfinishedRestore);
             if let Record::Key(key) = record {
                 keys += 1;
                 has_checkpoint |= key.is_checkpoint();

@@ -4,7 +4,7 @@ use super::pause;
 use crate::args::Backup;
 use crate::deployment::{Deployment, Kind, Shard, impatient, online_replicas};
 use crate::patience::sleep;
-use client::{Address, Auth, Client, Info, MasterLink};
+use client::{Address, Auth, Client, Info, MasterLink, RestoreState};
 use common::print_line;
 use operations::restarted;
 use std::collections::BTreeSet;
@@ -121,7 +121,9 @@ impl Choice {
         }
         let needed = Position::of(&info);
         let mut replicas = online_replicas(&info);
-        replicas.retain(|_| self.uses_replicas && info.is_master());
+        // Such a master refuses the backup. A replica of another version would not.
+        let is_restored = info.restore().is_some_and(|state| state != RestoreState::Saving);
+        replicas.retain(|_| self.uses_replicas && info.is_master() && !is_restored);
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
         let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });

@@ -11,7 +11,7 @@
 //! An ID consists of two lengths. A raw ID, and the ID of a node, consists of two big-endian 64-bit integers. -1
 //! stands for an unknown number. The parts of the types 26 and 27 are in [`state`].
 
-mod rebuild;
+pub(crate) mod rebuild;
 mod state;
 mod wrapped;
 

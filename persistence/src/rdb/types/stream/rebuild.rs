@@ -6,65 +6,87 @@ use crate::pieces::Pieces;
 use keyspace::types::stream::{StreamId, StreamValue};
 use std::collections::BTreeSet;
 
+pub(super) fn stream(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
+    let mut rebuild = StreamRebuild::new(key, stream, stream.marks().len);
+    rebuild.entries(out, stream);
+    rebuild.finish(out);
+}
+
 /// XCLAIM ignores IDs that are not in the stream. So pending entries that were deleted or trimmed get a
 /// placeholder, which is removed after they are claimed.
-pub(super) fn stream(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
-    let placeholders = removed_but_pending(stream);
-    stream_entries(out, key, stream, &placeholders);
-    stream_groups(out, key, stream);
-    stream_state(out, key, stream);
-    let (trimmed, deleted): (Vec<_>, Vec<_>) = placeholders.iter().partition(|&&id| is_trimmed(stream, id));
-    batches(out, b"XDEL", key, deleted.iter().map(|id: &StreamId| [id.to_string().into_bytes()]));
-    if !trimmed.is_empty() {
-        command(out, &[b"XTRIM", key, b"MAXLEN", stream.len().to_string().as_bytes()]);
-    }
+pub(crate) struct StreamRebuild<'s> {
+    key: &'s [u8],
+    stream: &'s StreamValue,
+    len: u64,
+    /// The pending IDs behind the entries so far that may need a placeholder.
+    pending: BTreeSet<StreamId>,
+    placeholders: Vec<StreamId>,
 }
 
-/// Whether an ID is before all entries.
-fn is_trimmed(stream: &StreamValue, id: StreamId) -> bool {
-    stream.is_empty() || id < stream.marks().first_id
-}
-
-/// Returns the IDs that are pending, but not in the stream, in order. Leaves out those that the stream cannot
-/// have had according to its metadata, which XSETID can change.
-fn removed_but_pending(stream: &StreamValue) -> Vec<StreamId> {
-    let marks = stream.marks();
-    let mut ids = BTreeSet::new();
-    for (_, group) in stream.groups() {
-        let mut entries = stream.finder();
-        let pending = group.pending_in(StreamId::MIN..=marks.last_id).map(|(id, _)| id);
-        ids.extend(pending.filter(|&id| id != StreamId::MIN && entries.find(id).is_none()));
-    }
-    let removed = marks.entries_added.saturating_sub(marks.len) as usize;
-    ids.into_iter().filter(|&id| is_trimmed(stream, id) || id <= marks.max_deleted_id).take(removed).collect()
-}
-
-/// Appends the commands that create the entries and the metadata of a stream.
-fn stream_entries(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue, placeholders: &[StreamId]) {
-    let add_placeholder = |out: &mut Pieces<'_, '_>, id: &StreamId| {
-        command(out, &[b"XADD", key, id.to_string().as_bytes(), b"x", b"y"]);
-        out.pass_on();
-    };
-    let mut placeholders = placeholders.iter().peekable();
-    if stream.is_empty() && placeholders.peek().is_none() {
-        // XADD with MAXLEN 0 creates an empty stream.
-        command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
-    }
-    for entry in stream.range(StreamId::MIN, StreamId::MAX) {
-        while let Some(id) = placeholders.next_if(|&&id| id < entry.id) {
-            add_placeholder(out, id);
+impl<'s> StreamRebuild<'s> {
+    /// `stream` has the metadata and the groups. It need not have its `len` entries.
+    pub(crate) fn new(key: &'s [u8], stream: &'s StreamValue, len: u64) -> Self {
+        let mut pending = BTreeSet::new();
+        for (_, group) in stream.groups() {
+            let mut entries = stream.finder();
+            let ids = group.pending_in(StreamId::MIN..=stream.marks().last_id).map(|(id, _)| id);
+            pending.extend(ids.filter(|&id| id != StreamId::MIN && entries.find(id).is_none()));
         }
-        let mut words = vec![b"XADD".to_vec(), key.to_vec(), entry.id.to_string().into_bytes()];
-        words.extend(entry.fields().flat_map(|(field, value)| [field.to_vec(), value.to_vec()]));
-        command(out, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        out.pass_on();
+        StreamRebuild { key, stream, len, pending, placeholders: Vec::new() }
     }
-    placeholders.for_each(|id| add_placeholder(out, id));
-    let marks = stream.marks();
-    let (last, added, deleted) =
-        (marks.last_id.to_string(), marks.entries_added.to_string(), marks.max_deleted_id.to_string());
-    let [last, added, deleted] = [&last, &added, &deleted].map(|text| text.as_bytes());
-    command(out, &[b"XSETID", key, last, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
+
+    /// Appends the commands that add the next entries.
+    pub(crate) fn entries(&mut self, out: &mut Pieces<'_, '_>, part: &StreamValue) {
+        for entry in part.range(StreamId::MIN, StreamId::MAX) {
+            self.pending.remove(&entry.id);
+            self.placeholders_up_to(out, entry.id);
+            let mut words = vec![b"XADD".to_vec(), self.key.to_vec(), entry.id.to_string().into_bytes()];
+            words.extend(entry.fields().flat_map(|(field, value)| [field.to_vec(), value.to_vec()]));
+            command(out, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+            out.pass_on();
+        }
+    }
+
+    /// Leaves out the IDs that the stream cannot have had according to its metadata, which XSETID can change.
+    fn placeholders_up_to(&mut self, out: &mut Pieces<'_, '_>, end: StreamId) {
+        while let Some(&id) = self.pending.first().filter(|&&id| id <= end) {
+            self.pending.pop_first();
+            let marks = self.stream.marks();
+            let removed = marks.entries_added.saturating_sub(self.len) as usize;
+            if (self.is_trimmed(id) || id <= marks.max_deleted_id) && self.placeholders.len() < removed {
+                self.placeholders.push(id);
+                command(out, &[b"XADD", self.key, id.to_string().as_bytes(), b"x", b"y"]);
+                out.pass_on();
+            }
+        }
+    }
+
+    /// Whether an ID is before all entries.
+    fn is_trimmed(&self, id: StreamId) -> bool {
+        self.len == 0 || id < self.stream.marks().first_id
+    }
+
+    /// Appends the commands for the metadata and the groups.
+    pub(crate) fn finish(mut self, out: &mut Pieces<'_, '_>) {
+        self.placeholders_up_to(out, StreamId::MAX);
+        let (key, marks) = (self.key, self.stream.marks());
+        if self.len == 0 && self.placeholders.is_empty() {
+            // XADD with MAXLEN 0 creates an empty stream.
+            command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
+        }
+        let (last, added, deleted) =
+            (marks.last_id.to_string(), marks.entries_added.to_string(), marks.max_deleted_id.to_string());
+        let [last, added, deleted] = [&last, &added, &deleted].map(|text| text.as_bytes());
+        command(out, &[b"XSETID", key, last, b"ENTRIESADDED", added, b"MAXDELETEDID", deleted]);
+        stream_groups(out, key, self.stream);
+        stream_state(out, key, self.stream);
+        let (trimmed, deleted): (Vec<_>, Vec<_>) =
+            self.placeholders.iter().partition(|&&id| self.is_trimmed(id));
+        batches(out, b"XDEL", key, deleted.iter().map(|id: &StreamId| [id.to_string().into_bytes()]));
+        if !trimmed.is_empty() {
+            command(out, &[b"XTRIM", key, b"MAXLEN", self.len.to_string().as_bytes()]);
+        }
+    }
 }
 
 fn stream_groups(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {

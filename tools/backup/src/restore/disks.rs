@@ -1,0 +1,66 @@
+//! The wait for the files of the masters at the end of a restore. After FLUSHALL, a dump is empty until the next save.
+
+use super::target::{Master, Target};
+use crate::patience::sleep;
+use client::{Info, RestoreState};
+use common::print_error;
+use survey::Error;
+use survey::clock::POLL_MS;
+
+/// Stock masters save one after the other, because a machine may have memory for only one fork.
+pub fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
+    for master in target.claimed() {
+        let saved = if master.has_state() {
+            wait_while(master, |info| info.restore() == Some(RestoreState::Saving) && !has_failed(info))
+                .map(|info| info.restore() != Some(RestoreState::Saving))
+        } else {
+            save(master)
+        };
+        match saved {
+            Ok(true) => {}
+            Ok(false) => {
+                return Err(Error::not_ready(master.address(), "has the keys, but cannot save them"));
+            }
+            Err(Error::Node(error)) if error.cause.is_unavailable() => {
+                print_error!("Warning: a restart before the next save can undo the restore of {error}");
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn save(master: &mut Master) -> Result<bool, Error> {
+    if Info::from_pairs(&master.client.request(&["CONFIG", "GET", "save"])?).text("save").is_empty() {
+        return Ok(true);
+    }
+    wait_while(master, is_busy)?;
+    // A save point can have been faster.
+    if let Err(error) = master.client.request(&["BGSAVE"])
+        && master.client.info()?.text("rdb_bgsave_in_progress") != "1"
+    {
+        return Err(error.into());
+    }
+    Ok(!has_failed(&wait_while(master, is_busy)?))
+}
+
+fn is_busy(info: &Info) -> bool {
+    [info.text("rdb_bgsave_in_progress"), info.text("aof_rewrite_in_progress")].contains(&"1")
+}
+
+fn has_failed(info: &Info) -> bool {
+    let lacks_aof =
+        info.text("aof_rewrite_scheduled") == "1" && info.text("aof_last_bgrewrite_status") == "err";
+    !is_busy(info)
+        && (lacks_aof
+            || [info.text("rdb_last_bgsave_status"), info.text("aof_last_write_status")].contains(&"err"))
+}
+
+fn wait_while(master: &mut Master, goes_on: impl Fn(&Info) -> bool) -> Result<Info, Error> {
+    loop {
+        match master.client.info()? {
+            info if goes_on(&info) => sleep(POLL_MS),
+            info => return Ok(info),
+        }
+    }
+}

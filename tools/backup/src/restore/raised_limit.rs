@@ -1,0 +1,36 @@
+//! The tool of an earlier release raised `maxmemory`, and left it so if it was interrupted.
+
+use super::memory::{overshoot_bytes, usable_bytes};
+use super::target::Target;
+use crate::deployment::online_replicas;
+use client::Client;
+use serde::{Deserialize, Serialize};
+use survey::Error;
+
+/// The normal limit of a node, from the checkpoint of that tool.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Limit {
+    node: String,
+    bytes: u64,
+    is_percentage: bool,
+}
+
+/// Clients can write a checkpoint. So a limit must belong to a node of the target, which must have exactly the raised value.
+pub fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
+    let replicas = target.masters.iter().flat_map(|master| online_replicas(&master.info));
+    for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {
+        let Some(limit) = limits.iter().find(|limit| limit.node == node.to_string()) else { continue };
+        let mut client = Client::open(&node, target.auth())?;
+        let (info, normal) = (client.info()?, limit.bytes);
+        let raise = overshoot_bytes(normal).min(usable_bytes(&info).saturating_sub(normal) / 2);
+        if normal > 0 && info.number("maxmemory") == Some(normal + raise) {
+            let percent = normal.saturating_mul(100).div_ceil(usable_bytes(&info));
+            let value = if limit.is_percentage { format!("{percent}%") } else { normal.to_string() };
+            client.request(&["CONFIG", "SET", "maxmemory", &value])?;
+            common::print_line!(
+                "Set maxmemory of {node} back to {value}, which an earlier restore has raised."
+            );
+        }
+    }
+    Ok(())
+}
