@@ -1,4 +1,4 @@
-"""docs/backup.md."""
+"""docs/backup.md and docs/restore.md."""
 
 import re
 
@@ -8,6 +8,7 @@ from manual import section
 from support import KEYS, PEERS, GroupRecipe, Protection, Recipe
 
 PAGE = "docs/backup.md"
+RESTORE = "docs/restore.md"
 
 
 class Cluster(GroupRecipe):
@@ -15,7 +16,7 @@ class Cluster(GroupRecipe):
         nodes = self.cluster()
         node = nodes["10.0.0.1:6379"]
         self.follow(*section(PAGE, "Make a backup"), at=node)
-        replace, merge = section(PAGE, "Restore a backup")
+        replace, merge = section(RESTORE, "Restore a backup")
 
         self.write(node, {"user:1": "changed", "order:1": "changed", "later": "write"})
         self.follow(merge, at=node)
@@ -27,7 +28,7 @@ class Cluster(GroupRecipe):
         self.write(node, {"b": "write"})
         self.must("balas cli -e cluster failover", nodes["10.0.0.3:6380"])
         self.wait_for(node, role="slave", master_link_status="up")
-        self.follow(*section(PAGE, "Restore by replacing files"), at=node)
+        self.follow(*section(RESTORE, "Restore by replacing files"), at=node)
         self.wait_for(nodes["10.0.0.3:6380"], role="slave", master_link_status="up")
         self.wait_for_cluster(node)
         self.assert_keys(node, KEYS | {"b": ""})
@@ -38,7 +39,7 @@ class OneServer(Recipe):
         node = self.server('appendonly yes\nsave ""')
         self.follow(*section(PAGE, "Make a backup"), at=node)
         self.must("balas cli -e flushall", node)
-        self.follow(*section(PAGE, "Restore by replacing files"), at=node)
+        self.follow(*section(RESTORE, "Restore by replacing files"), at=node)
         self.wait_for(node, loading="0")
         self.assert_keys(node)
 
@@ -52,8 +53,9 @@ class InStore(Recipe):
         self.variables |= store.environment
         node = self.server()
         store.wait_until_ready()
-        for heading in ["Keep backups in S3", "List and prune backups", "Restore into another database"]:
+        for heading in ["Keep backups in S3", "List and prune backups"]:
             self.follow(*section(PAGE, heading), at=node)
+        self.follow(*section(RESTORE, "Restore into another database"), at=node)
         self.assert_keys(node)
         self.assertEqual(self.must("balas cli -n 5 dbsize", node), str(len(KEYS)))
 
