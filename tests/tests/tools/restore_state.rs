@@ -191,3 +191,16 @@ fn the_limit_that_an_earlier_release_has_left_raised_is_set_back() {
         assert_eq!((server.info_number("maxmemory"), &*server.ask_line("DBSIZE")), (left << 20, "0"));
     }
 }
+
+#[test]
+fn the_aof_of_a_server_without_eval_stays_readable_for_stock() {
+    let mut server = Server::start(Kind::Balas, &["appendonly yes", "rename-command EVAL hidden"]);
+    let folder = TempFolder::new();
+    server.ok(&["SET", "a", "saved"]);
+    let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
+    assert_output(balas(&line), 0, "is complete");
+    for kind in both() {
+        server.restart_as(kind);
+        assert_eq!(server.ask_line("GET a"), "saved");
+    }
+}

@@ -15,9 +15,14 @@ fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
 }
 
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+    let note = cx.server.data.restore.note();
+    // With the same `rename-command`, another version would fail at the logged note. The tool then uses a key.
+    if note.is_none() && command_table::table().find(b"eval").is_none() {
+        return Err(ReplyError::fixed("ERR The state of a restore needs EVAL, which is renamed"));
+    }
     cx.reply.map(2);
     cx.reply.text("note");
-    match cx.server.data.restore.note() {
+    match note {
         Some(note) => cx.reply.bulk(&note),
         None => cx.reply.null(),
     }
