@@ -18,8 +18,9 @@ use protocol::number::parse_u64;
 use protocol::reply::write_command;
 use protocol::{Decoder, Limits};
 use protocol::{Reply, Resp, Value};
-use std::collections::BTreeMap;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::sync::Arc;
+use twox_hash::XxHash3_64;
 
 /// The name of the AUX field of an RDB file that has the catalog.
 pub const AUX_FIELD: &[u8] = b"balas-indexes";
@@ -80,24 +81,54 @@ pub struct Record {
     pub words: Vec<Vec<u8>>,
 }
 
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Catalog(BTreeMap<(Kind, Vec<u8>), Arc<Record>>);
+type Name = (Kind, Vec<u8>);
+
+/// Clones share their memory, so the time of a change hardly depends on the number of records.
+#[derive(Clone, Default, Debug)]
+pub struct Catalog {
+    records: RedBlackTreeMapSync<Name, Arc<Record>>,
+    /// The versions and names of the empty records.
+    dropped: RedBlackTreeSetSync<(u64, Name)>,
+    last_version: u64,
+    checksum: u64,
+}
+
+impl PartialEq for Catalog {
+    fn eq(&self, other: &Catalog) -> bool {
+        self.records == other.records
+    }
+}
+
+impl Eq for Catalog {}
+
+fn checksum_of((kind, name): &Name, record: &Record) -> u64 {
+    let head = [&[*kind as u8][..], &record.version.to_le_bytes(), name];
+    head.into_iter().chain(record.words.iter().map(Vec::as_slice)).fold(0, XxHash3_64::oneshot_with_seed)
+}
 
 impl Catalog {
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.records.is_empty()
     }
 
     /// Returns the record of a name, unless it was dropped.
     pub fn get(&self, kind: Kind, name: &[u8]) -> Option<&Record> {
-        self.0.get(&(kind, name.to_vec())).map(Arc::as_ref).filter(|record| !record.words.is_empty())
+        self.records.get(&(kind, name.to_vec())).map(Arc::as_ref).filter(|record| !record.words.is_empty())
     }
 
     /// Returns the names of one kind that were not dropped.
     pub fn iter(&self, wanted: Kind) -> impl Iterator<Item = (&[u8], &Record)> {
-        let found =
-            self.0.iter().filter(move |((kind, _), record)| *kind == wanted && !record.words.is_empty());
+        let found = self.records_of(wanted).filter(|(_, record)| !record.words.is_empty());
         found.map(|((_, name), record)| (&name[..], &**record))
+    }
+
+    /// Returns the names of one kind, also the dropped ones.
+    pub fn names(&self, kind: Kind) -> impl Iterator<Item = &[u8]> {
+        self.records_of(kind).map(|((_, name), _)| &name[..])
+    }
+
+    fn records_of(&self, wanted: Kind) -> impl Iterator<Item = (&Name, &Arc<Record>)> {
+        self.records.range((wanted, Vec::new())..).take_while(move |((kind, _), _)| *kind == wanted)
     }
 
     /// Returns the names of one kind that belong to an index.
@@ -114,47 +145,75 @@ impl Catalog {
         edits
     }
 
+    /// Returns the greatest version that the catalog has had.
     pub fn last_version(&self) -> u64 {
-        self.0.values().map(|record| record.version).max().unwrap_or(0)
+        self.last_version
+    }
+
+    /// Returns a hash of all records, without reading them.
+    pub fn checksum(&self) -> u64 {
+        self.checksum
     }
 
     pub fn of_edits(edits: impl IntoIterator<Item = Edit>, version: u64) -> Catalog {
-        let record = |(kind, name, words)| ((kind, name), Arc::new(Record { version, words }));
-        Catalog(edits.into_iter().map(record).collect())
+        let mut catalog = Catalog::default();
+        for (kind, name, words) in edits {
+            catalog.insert((kind, name), Arc::new(Record { version, words }));
+        }
+        catalog
     }
 
     /// Returns the words that this catalog has for the names of `names`, with another version.
     pub fn with_version(&self, names: &Catalog, version: u64) -> Catalog {
-        let words = |key| self.0.get(key).map(|record| record.words.clone()).unwrap_or_default();
-        Catalog::of_edits(names.0.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
+        let words = |key| self.records.get(key).map(|record| record.words.clone()).unwrap_or_default();
+        Catalog::of_edits(names.records.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
     }
 
-    fn insert(&mut self, kind: Kind, name: &[u8], record: Record) {
-        self.0.insert((kind, name.to_vec()), Arc::new(record));
+    fn insert(&mut self, name: Name, record: Arc<Record>) {
+        self.remove(&name);
+        if record.words.is_empty() {
+            self.dropped.insert_mut((record.version, name.clone()));
+        }
+        self.last_version = self.last_version.max(record.version);
+        self.checksum ^= checksum_of(&name, &record);
+        self.records.insert_mut(name, record);
+    }
+
+    fn remove(&mut self, name: &Name) {
+        let Some(record) = self.records.get(name) else { return };
+        self.dropped.remove_mut(&(record.version, name.clone()));
+        self.checksum ^= checksum_of(name, record);
+        self.records.remove_mut(name);
     }
 
     /// Takes the records of `other` that are newer, and returns them.
-    pub fn merge(&mut self, mut other: Catalog) -> Catalog {
-        other.0.retain(|name, record| self.0.get(name).is_none_or(|own| own < record));
-        self.0.extend(other.0.clone());
-        let dropped = self.0.iter().filter(|(_, record)| record.words.is_empty());
-        let mut dropped: Vec<_> = dropped.map(|(name, record)| (record.version, name.clone())).collect();
-        dropped.sort_unstable();
-        for (_, name) in dropped.iter().rev().skip(DROPPED_MAX) {
-            self.0.remove(name);
+    pub fn merge(&mut self, other: Catalog) -> Catalog {
+        let mut taken = Catalog::default();
+        for (name, record) in &other.records {
+            if self.records.get(name).is_none_or(|own| own < record) {
+                self.insert(name.clone(), record.clone());
+                taken.insert(name.clone(), record.clone());
+            }
         }
-        other
+        self.keep_last_dropped(DROPPED_MAX);
+        taken
     }
 
     /// Removes the records of dropped names. Only the nodes of a cluster need them.
     pub fn forget_dropped(&mut self) {
-        self.0.retain(|_, record| !record.words.is_empty());
+        self.keep_last_dropped(0);
+    }
+
+    fn keep_last_dropped(&mut self, count: usize) {
+        while let Some((_, name)) = self.dropped.first().filter(|_| self.dropped.size() > count).cloned() {
+            self.remove(&name);
+        }
     }
 
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        Reply::new(&mut out, Resp::V2).array(self.0.len());
-        for ((kind, name), record) in &self.0 {
+        Reply::new(&mut out, Resp::V2).array(self.records.size());
+        for ((kind, name), record) in &self.records {
             let version = record.version.to_string();
             let (word, prefix) = kind.marks();
             let name = [prefix, name].concat();
@@ -175,7 +234,7 @@ impl Catalog {
             let [kind, name, version, words @ ..] = &words[..] else { return None };
             let (kind, name) = Kind::read(kind, name)?;
             let words = words.iter().map(|word| word.to_vec()).collect();
-            catalog.insert(kind, name, Record { version: parse_u64(version)?, words });
+            catalog.insert((kind, name.to_vec()), Arc::new(Record { version: parse_u64(version)?, words }));
         }
         bytes.is_empty().then_some(catalog)
     }
@@ -186,10 +245,8 @@ mod tests {
     use super::*;
 
     fn one(name: &str, version: u64, words: &str) -> Catalog {
-        let mut catalog = Catalog::default();
         let words = words.split_whitespace().map(Vec::from).collect();
-        catalog.insert(Kind::Index, name.as_bytes(), Record { version, words });
-        catalog
+        Catalog::of_edits([(Kind::Index, name.into(), words)], version)
     }
 
     fn merged(parts: impl IntoIterator<Item = Catalog>) -> Catalog {
@@ -207,7 +264,9 @@ mod tests {
             one("b", 3, "SCHEMA y TAG"),
         ];
         let catalog = merged(parts.clone());
-        assert_eq!(catalog, merged(parts.into_iter().rev()));
+        assert_ne!(catalog.checksum(), merged(parts[..3].to_vec()).checksum());
+        let reversed = merged(parts.into_iter().rev());
+        assert_eq!((&catalog, catalog.checksum()), (&reversed, reversed.checksum()));
         assert_eq!(catalog.iter(Kind::Index).map(|(name, _)| name).collect::<Vec<_>>(), [b"b"]);
         assert!(
             catalog.clone().merge(one("a", 1, "SCHEMA x TAG")).is_empty(),
@@ -219,7 +278,7 @@ mod tests {
     #[test]
     fn only_the_last_dropped_names_are_kept() {
         let catalog = merged((0..DROPPED_MAX as u64 + 5).map(|n| one(&n.to_string(), n, "")));
-        assert_eq!(catalog.0.values().map(|record| record.version).min(), Some(5));
+        assert_eq!(catalog.records.values().map(|record| record.version).min(), Some(5));
     }
 
     #[test]

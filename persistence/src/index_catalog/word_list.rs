@@ -37,7 +37,7 @@ impl Catalog {
     pub fn list(&self, kind: Kind, name: &[u8]) -> WordList {
         let [first, end] = [0, PARTS].map(|part| (kind, [name, &[part]].concat()));
         let parts = self
-            .0
+            .records
             .range(first..end)
             .filter(|((_, own), record)| own.len() == name.len() + 1 && !record.words.is_empty());
         let parts = parts.map(|((_, own), record)| (own[name.len()], record.clone())).collect();

@@ -81,9 +81,11 @@ impl Dataset {
     pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
         // The keys that a load adds are not recorded as changes.
         let (is_loading, has_keys) = (self.loading.is_alone(), !self.keyspace.dbs()[0].is_empty());
-        self.indexes.merge(catalog, |definition, is_altered| match is_loading {
+        self.indexes.merge(catalog, |definition, earlier| match is_loading {
             true => Some(Scan::Again),
-            false => (has_keys && (is_altered || !definition.skips_initial_scan())).then_some(Scan::New),
+            false => {
+                (has_keys && (earlier.is_some() || !definition.skips_initial_scan())).then_some(Scan::New)
+            }
         })
     }
 
@@ -231,7 +233,9 @@ impl Dataset {
             position = Some(ScanPosition { slot: slot.index() + usize::from(cursor == 0), cursor })
                 .filter(|next| next.slot < protocol::SLOT_COUNT);
         }
-        set.iter().filter(goes_along).for_each(|other| *other.scan.lock() = position);
+        if !index.is_new {
+            set.iter().filter(goes_along).for_each(|other| *other.scan.lock() = position);
+        }
         *index.scan.lock() = position;
     }
 

@@ -27,6 +27,7 @@ use live::Scan;
 use os::log;
 use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Kind, Record};
+use rpds::{ListSync, RedBlackTreeMapSync};
 use search::Definition;
 use sha1::{Digest, Sha1};
 use std::collections::BTreeMap;
@@ -37,28 +38,63 @@ use std::thread::Thread;
 /// A high estimate of what a vector needs in its graph, beyond the memory that is reserved for it.
 const LINK_BYTES: u64 = 128;
 
-/// The indexes at one moment.
+type ByBytes<T> = RedBlackTreeMapSync<Vec<u8>, T>;
+
+/// The indexes at one moment. The next set shares all that does not change.
 #[derive(Default)]
 pub struct IndexSet {
     pub catalog: Catalog,
     digest: OnceLock<[u8; 20]>,
-    live: BTreeMap<Vec<u8>, Arc<LiveIndex>>,
+    live: ByBytes<Arc<LiveIndex>>,
     /// The indexes by the length of each of their prefixes, and by the prefix.
-    by_prefix: BTreeMap<usize, BTreeMap<Vec<u8>, Vec<Arc<LiveIndex>>>>,
+    by_prefix: BTreeMap<usize, ByBytes<ListSync<Arc<LiveIndex>>>>,
+}
+
+/// Without prefixes, an index has the empty one.
+fn prefixes_of(index: &LiveIndex) -> impl Iterator<Item = &[u8]> {
+    let prefixes = index.definition.prefixes();
+    prefixes.iter().map(Vec::as_slice).chain(prefixes.is_empty().then_some(&b""[..]))
 }
 
 impl IndexSet {
-    fn new(catalog: Catalog, live: BTreeMap<Vec<u8>, Arc<LiveIndex>>) -> IndexSet {
-        let mut set = IndexSet { catalog, live, ..IndexSet::default() };
-        for index in set.live.values() {
-            let synonyms = set.catalog.list(Kind::Synonyms, index.definition.name());
-            index.definition.synonyms.set(move |word| synonyms.synonyms_of(word));
-            let prefixes = index.definition.prefixes();
-            for prefix in prefixes.iter().cloned().chain(prefixes.is_empty().then(Vec::new)) {
-                set.by_prefix.entry(prefix.len()).or_default().entry(prefix).or_default().push(index.clone());
-            }
+    fn insert(&mut self, index: Arc<LiveIndex>) {
+        self.update_synonyms(&index);
+        for prefix in prefixes_of(&index) {
+            self.change_prefix(prefix, |indexes| indexes.push_front(index.clone()));
         }
-        set
+        self.live.insert_mut(index.definition.name().to_vec(), index);
+    }
+
+    fn remove(&mut self, name: &[u8]) -> Option<Arc<LiveIndex>> {
+        let index = self.get(name)?.clone();
+        for prefix in prefixes_of(&index) {
+            self.change_prefix(prefix, |indexes| {
+                indexes.iter().filter(|other| !Arc::ptr_eq(other, &index)).cloned().collect()
+            });
+        }
+        self.live.remove_mut(name);
+        Some(index)
+    }
+
+    fn change_prefix(
+        &mut self,
+        prefix: &[u8],
+        change: impl FnOnce(ListSync<Arc<LiveIndex>>) -> ListSync<Arc<LiveIndex>>,
+    ) {
+        let prefixes = self.by_prefix.entry(prefix.len()).or_default();
+        let indexes = change(prefixes.get(prefix).cloned().unwrap_or_default());
+        if !indexes.is_empty() {
+            return prefixes.insert_mut(prefix.to_vec(), indexes);
+        }
+        prefixes.remove_mut(prefix);
+        if prefixes.is_empty() {
+            self.by_prefix.remove(&prefix.len());
+        }
+    }
+
+    fn update_synonyms(&self, index: &LiveIndex) {
+        let synonyms = self.catalog.list(Kind::Synonyms, index.definition.name());
+        index.definition.synonyms.set(move |word| synonyms.synonyms_of(word));
     }
 
     /// Returns the SHA-1 of the catalog, by which nodes compare theirs.
@@ -121,18 +157,34 @@ impl Indexes {
         queue::GROWTH.bytes() + LINK_BYTES * unlinked as u64
     }
 
-    /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and whether it replaces an index.
+    /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and the index that it replaces.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
-    fn merge(&self, other: Catalog, scan: impl Fn(&Definition, bool) -> Option<Scan>) -> Catalog {
+    fn merge(
+        &self,
+        other: Catalog,
+        scan: impl Fn(&Definition, Option<&LiveIndex>) -> Option<Scan>,
+    ) -> Catalog {
         let _changing = self.changing.lock();
-        let old = self.current();
-        let mut catalog = old.catalog.clone();
-        let taken = catalog.merge(other);
-        self.install(catalog, |name, record| match old.get(name) {
-            Some(index) if old.catalog.get(Kind::Index, name) == Some(record) => Some(index.clone()),
-            earlier => build(name, record, earlier, |definition| scan(definition, earlier.is_some())),
-        });
+        let mut set = {
+            let old = self.set.load();
+            let (catalog, live, by_prefix) = (old.catalog.clone(), old.live.clone(), old.by_prefix.clone());
+            IndexSet { catalog, live, by_prefix, digest: OnceLock::new() }
+        };
+        let (taken, mut gone) = (set.catalog.merge(other), Vec::new());
+        for name in taken.names(Kind::Index) {
+            let earlier = set.remove(name);
+            let scan = |definition: &Definition| scan(definition, earlier.as_deref());
+            let new =
+                taken.get(Kind::Index, name).and_then(|record| build(name, record, earlier.as_ref(), scan));
+            gone.extend(
+                earlier.filter(|earlier| !new.as_ref().is_some_and(|new| new.shares_contents(earlier))),
+            );
+            new.into_iter().for_each(|index| set.insert(index));
+        }
+        let with_synonyms = taken.names(Kind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
+        with_synonyms.for_each(|index| set.update_synonyms(index));
+        self.install(set, gone);
         taken
     }
 
@@ -148,7 +200,13 @@ impl Indexes {
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn replace(&self, catalog: Catalog) {
         let _changing = self.changing.lock();
-        self.install(catalog, |name, record| build(name, record, None, |_| Some(Scan::Again)));
+        let mut set = IndexSet { catalog: catalog.clone(), ..IndexSet::default() };
+        let built = catalog
+            .iter(Kind::Index)
+            .filter_map(|(name, record)| build(name, record, None, |_| Some(Scan::Again)));
+        built.for_each(|index| set.insert(index));
+        let gone = self.set.load().iter().cloned().collect();
+        self.install(set, gone);
     }
 
     /// Drops all indexes, and forgets the dropped ones.
@@ -167,21 +225,12 @@ impl Indexes {
         }
     }
 
-    fn install(&self, mut catalog: Catalog, index_for: impl Fn(&[u8], &Record) -> Option<Arc<LiveIndex>>) {
+    fn install(&self, mut set: IndexSet, gone: Vec<Arc<LiveIndex>>) {
         if !self.is_in_cluster {
-            catalog.forget_dropped();
+            set.catalog.forget_dropped();
         }
-        let records = catalog.iter(Kind::Index);
-        let live: BTreeMap<_, _> =
-            records.filter_map(|(name, record)| Some((name.to_vec(), index_for(name, record)?))).collect();
-        self.is_any.store(!live.is_empty(), Relaxed);
-        let old = self.set.swap(Arc::new(IndexSet::new(catalog, live)));
-        let set = self.set.load();
-        let is_gone = |(name, index): &(&Vec<u8>, &Arc<LiveIndex>)| {
-            !set.get(name).is_some_and(|new| new.shares_contents(index))
-        };
-        let gone: Vec<_> = old.live.iter().filter(is_gone).map(|(_, index)| index.clone()).collect();
-        drop(old);
+        self.is_any.store(!set.live.is_empty(), Relaxed);
+        self.set.store(Arc::new(set));
         gone.into_iter().for_each(lazyfree::drop_index);
         self.wake();
     }
