@@ -145,6 +145,20 @@ impl Catalog {
         edits
     }
 
+    /// Returns the edit that goes with FT.ALTER SKIPINITIALSCAN of an index with so many fields. It drops a reserved alias, so
+    /// earlier releases pass it on and show nothing.
+    pub fn skipping_scan(index: &[u8], fields: usize) -> Edit {
+        let name = [FIRST_RESERVED_ALIAS, format!("altered:{fields}:").as_bytes(), index].concat();
+        (Kind::Alias, name, Vec::new())
+    }
+
+    /// Whether the last change of an index has had [`Catalog::skipping_scan`].
+    pub fn skips_scan(&self, index: &[u8], fields: usize) -> bool {
+        let (kind, name, _) = Catalog::skipping_scan(index, fields);
+        let both = self.records.get(&(kind, name)).zip(self.get(Kind::Index, index));
+        both.is_some_and(|(mark, record)| mark.version == record.version)
+    }
+
     /// Returns the greatest version that the catalog has had.
     pub fn last_version(&self) -> u64 {
         self.last_version

@@ -133,12 +133,9 @@ impl Definition {
         self.rules.resolve(&self.fields, self.key_type)
     }
 
-    /// Returns the definition with more fields. `args` follow `FT.ALTER name`.
+    /// Returns the definition with more fields. `args` are those of FT.ALTER, from SCHEMA on.
     pub fn altered(&self, args: Args<'_>) -> Result<Definition, Error> {
         let mut cursor = Cursor(args);
-        if cursor.flag("SKIPINITIALSCAN") {
-            return Err(Error::Unsupported("SKIPINITIALSCAN of FT.ALTER".into()));
-        }
         if !cursor.flag("SCHEMA") {
             return Err(Error::AlterWithoutSchema);
         }

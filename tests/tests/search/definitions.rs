@@ -1,6 +1,6 @@
 //! The order of changes in a cluster, TEMPORARY indexes, and FT.CONFIG.
 
-use super::{CREATE, figure, run, start};
+use super::{CREATE, figure, found, run, start};
 use balas_tests::cluster::Cluster;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
@@ -240,4 +240,20 @@ fn an_outdated_or_foreign_definition_deletes_no_keys() {
     plant(second, &["index", "idx", FUTURE, "PREFIX", "1", "other", "SCHEMA", "n", "TAG"]);
     first.ask_line("FT.DROPINDEX idx DD");
     assert_eq!(first.ask_line("DBSIZE"), "1");
+}
+
+#[test]
+fn each_shard_skips_the_scan_for_new_fields() {
+    let cluster = masters(2, &[]);
+    let [first, second] = &mut [0, 1].map(|at| cluster.nodes[at].client());
+    run(first, &format!("{CREATE}\n HSET doc:{{b}} n 1 t old m x"));
+    run(second, "HSET doc:{a} n 1 t old m 1");
+    run(first, "FT.ALTER idx SKIPINITIALSCAN SCHEMA ADD t TEXT SORTABLE m NUMERIC\n HSET doc:{b}2 t new m 2");
+    assert_eq!(found(first, "idx", "old|new"), "1 doc:{b}2");
+    for field in ["t", "m"] {
+        let sorted = first.ask(&["FT.SEARCH", "idx", "*", "NOCONTENT", "SORTBY", field]);
+        assert!(sorted.starts_with("3\ndoc:{b}2") && sorted.lines().count() == 4, "{sorted}");
+    }
+    run(first, "FT.ALTER idx SCHEMA ADD more TAG");
+    assert_eq!(found(first, "idx", "old|@more:{x}"), "1 doc:{a}");
 }

@@ -8,7 +8,7 @@ use super::rights::{self, Use};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use indexing::{Reach, SearchError};
-use persistence::index_catalog::{Edit, FIRST_RESERVED_ALIAS, Kind};
+use persistence::index_catalog::{Catalog, Edit, FIRST_RESERVED_ALIAS, Kind};
 use protocol::{ArgVec, Reply, Resp};
 use search::Definition;
 
@@ -34,9 +34,13 @@ fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn alter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let words = ArgVec::from(args.argv().tail(2));
+    let (_index, skips_scan) = (args.bytes()?, args.flag("SKIPINITIALSCAN"));
+    let words = ArgVec::from_iter(args.rest());
     change_index(cx, args, move |_, definition| {
-        Ok(defining(&definition.altered(&Vec::from_iter(words.as_argv().iter())).map_err(refusal)?))
+        let mut edits =
+            defining(&definition.altered(&Vec::from_iter(words.as_argv().iter())).map_err(refusal)?);
+        edits.extend(skips_scan.then(|| Catalog::skipping_scan(definition.name(), definition.field_count())));
+        Ok(edits)
     })
 }
 
@@ -169,7 +173,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .since("1.0.0")
         .summary("Adds fields to an index.")
         .complexity("O(1). The index is built again in the background")
-        .syntax("index SCHEMA ADD=field..."),
+        .syntax("index [SKIPINITIALSCAN] SCHEMA ADD=field..."),
     row::search("ft.dropindex", -2, flags!(WRITE | EXCLUSIVE), dropindex)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("2.0.0")

@@ -81,11 +81,13 @@ impl Dataset {
     pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
         // The keys that a load adds are not recorded as changes.
         let (is_loading, has_keys) = (self.loading.is_alone(), !self.keyspace.dbs()[0].is_empty());
-        self.indexes.merge(catalog, |definition, earlier| match is_loading {
-            true => Some(Scan::Again),
-            false => {
-                (has_keys && (earlier.is_some() || !definition.skips_initial_scan())).then_some(Scan::New)
-            }
+        self.indexes.merge(catalog.clone(), |definition, earlier| {
+            let skips = earlier.map_or(definition.skips_initial_scan(), |earlier| {
+                catalog.skips_scan(definition.name(), earlier.definition.field_count())
+                    && definition.extends(&earlier.definition)
+                    && earlier.scan.lock().is_none()
+            });
+            if is_loading { Some(Scan::Again) } else { (has_keys && !skips).then_some(Scan::New) }
         })
     }
 
