@@ -117,6 +117,7 @@ impl Task<'_> {
             }
             self.stats.changes.add(garbage.len() as u64);
             self.leave(step);
+            self.data.help_indexes(&self.data.indexes.lagging());
         }
     }
 }

@@ -8,7 +8,7 @@
 
 use crate::Task;
 use crate::job::{Failure, State};
-use crate::link::{BYTES, Link, Message, TICK_MS, VOLATILE_BYTES};
+use crate::link::{BYTES, CATALOG, Link, Message, TICK_MS, VOLATILE_BYTES};
 use crate::readers::Backoff;
 use crate::room::Size;
 use crate::writes::{PIECE_BYTES, Writes};
@@ -87,9 +87,12 @@ impl Task<'_> {
     fn establish(&self) -> Result<Export<'_>, Failure> {
         let size: Size = self.sizes(self.job.slots.iter()).take_while(|_| self.job.failure().is_none()).sum();
         let mut link = Link::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
+        let indexes = &self.data.indexes;
+        let catalog_version = if indexes.is_any() { indexes.current().catalog.last_version() } else { 0 };
         link.introduce(&[
             &format!("{BYTES}{}", size.bytes),
             &format!("{VOLATILE_BYTES}{}", size.volatile_bytes),
+            &format!("{CATALOG}{catalog_version}"),
         ])?;
         link.send(Message::Ack)?;
         let (log, exclusive) = (&self.data.log, self.data.gate.enter_exclusive());

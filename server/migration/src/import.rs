@@ -12,11 +12,16 @@ use protocol::{Argv, Slot};
 use replication::{EntryKind, LogEntry};
 use scripting::LibrarySet;
 use session::ExclusiveAccess;
+use std::cmp::Reverse;
+use std::sync::Weak;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
-use store::{Fate, Reprieve};
+use store::{Fate, LiveIndex, Reprieve};
 
 /// How often the keys that have arrived are counted.
 const COUNT_INTERVAL_MS: i64 = 100;
+/// After so many bytes, the import helps the search indexes that are behind. If it did after each command, the writes of clients
+/// could nearly stop it.
+const INDEXING_INTERVAL_BYTES: usize = 8 << 10;
 
 /// Runs the commands of a migration.
 pub trait Applier {
@@ -33,6 +38,9 @@ pub trait Applier {
 
     fn select_first_db(&mut self);
 
+    /// Returns the search indexes that the commands since the last call have left behind.
+    fn take_lagging(&mut self) -> Vec<Weak<LiveIndex>>;
+
     /// Completes the statistics of the commands.
     fn end_batch(&mut self);
 }
@@ -45,6 +53,14 @@ pub enum Applied {
     Failed(Vec<u8>),
 }
 
+/// How far the target's shard has come with the snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Progress {
+    /// The sum of the offsets of the replicas.
+    replicas: u64,
+    indexes: (u64, Reverse<usize>),
+}
+
 struct Import<'t> {
     task: &'t Task<'t>,
     link: Link<'t>,
@@ -52,8 +68,12 @@ struct Import<'t> {
     has_keys: bool,
     /// Set while the import has keys and this node cannot evict: if memory is short, the import fails, and no write of a client.
     reprieve: Option<Reprieve<'t>>,
-    /// The end of the snapshot in the write log, and until when the replicas can take to reach it, by the steady clock.
-    snapshot_end: Option<(u64, i64)>,
+    /// The end of the snapshot in the write log.
+    snapshot_end: Option<u64>,
+    /// The greatest progress after the snapshot, and its time by the steady clock.
+    progress: Option<(Progress, i64)>,
+    /// The bytes of the commands since the last look at the search indexes.
+    unindexed_bytes: usize,
     /// The replicas that have not reached it in time.
     lagging: Vec<String>,
     /// The count of changes at the end of the snapshot, and whether a save has been started for them.
@@ -78,6 +98,8 @@ impl Task<'_> {
             has_keys: false,
             reprieve: None,
             snapshot_end: None,
+            progress: None,
+            unindexed_bytes: 0,
             lagging: Vec::new(),
             changes_to_save: 0,
             is_saving: false,
@@ -177,9 +199,7 @@ impl Import<'_> {
                     self.applier.select_first_db();
                     self.sync_aof(true)?;
                     self.changes_to_save = data.changes();
-                    let until_ms = clock::steady_ms()
-                        + data.settings().cluster_node_timeout_ms.min(u32::MAX.into()) as i64;
-                    self.snapshot_end = Some((self.request_acks(), until_ms));
+                    self.snapshot_end = Some(self.request_acks());
                 }
                 (State::WaitingForPaused, Some(Message::Paused)) => {
                     job.set_state(State::FailoverRequested);
@@ -240,11 +260,11 @@ impl Import<'_> {
         }
     }
 
-    /// Asks for the hold when the replicas and the files have the snapshot, so that it is short.
+    /// Asks for the hold when the replicas, the search indexes and the files have the snapshot, so that it is short.
     fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
-        let Some((offset, until_ms)) = self.snapshot_end else { return Ok(()) };
+        let Some(offset) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
-        if !self.lagging.is_empty() && clock::steady_ms() < until_ms
+        if (!self.lagging.is_empty() || !self.can_search(has_more)) && self.makes_progress(offset)
             || self.awaits_indexes()?
             || self.awaits_save()?
         {
@@ -258,6 +278,25 @@ impl Import<'_> {
         }
         self.task.job.set_state(State::WaitingForPaused);
         self.link.send(Message::RequestPause)
+    }
+
+    /// Whether the search indexes have the keys. `has_more` input would reach them only after the handover.
+    fn can_search(&self, has_more: bool) -> bool {
+        let indexes = &self.task.data.indexes;
+        let has_definitions = indexes.current().catalog.last_version() >= self.link.peer.catalog_version;
+        let has_work = indexes.is_any() && (has_more || indexes.are_building());
+        !self.has_keys || has_definitions && !has_work
+    }
+
+    /// Whether the replicas or the search indexes have come closer to the end of the snapshot within the node timeout.
+    fn makes_progress(&mut self, offset: u64) -> bool {
+        let (Task { data, cluster, .. }, now_ms) = (self.task, clock::steady_ms());
+        let replicas =
+            cluster.replication.replicas().iter().map(|replica| replica.acked_offset.min(offset)).sum();
+        let progress = Progress { replicas, indexes: data.indexes.progress() };
+        self.progress.take_if(|(greatest, _)| *greatest < progress);
+        let (_, since_ms) = *self.progress.get_or_insert((progress, now_ms));
+        now_ms.abs_diff(since_ms) < data.settings().cluster_node_timeout_ms
     }
 
     /// Whether the keys may still turn out not to fit into the search indexes.
@@ -361,6 +400,8 @@ impl Import<'_> {
     fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
         let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
         let (mut step, mut last_slot) = (None, None);
+        // Once the hold is requested, the clients of the source wait for these commands.
+        let is_paced = task.data.indexes.is_any() && task.job.status().state == State::ReceivingSnapshot;
         let result = loop {
             let (argv, _) = match input.next() {
                 Ok(Some(command)) => command,
@@ -410,6 +451,16 @@ impl Import<'_> {
             }
             if let Applied::Failed(error) = applied {
                 break Err(refused(argv, &error));
+            }
+            self.unindexed_bytes += if is_paced { argv.iter().map(<[u8]>::len).sum() } else { 0 };
+            if self.unindexed_bytes >= INDEXING_INTERVAL_BYTES {
+                self.unindexed_bytes = 0;
+                let lagging = self.applier.take_lagging();
+                if !lagging.is_empty() {
+                    self.applier.end_batch();
+                    step.take().into_iter().for_each(|step| task.leave(step));
+                    task.data.help_indexes(&lagging);
+                }
             }
         };
         self.applier.end_batch();

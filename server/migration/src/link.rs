@@ -28,6 +28,8 @@ pub(crate) const USAGE: &str = "balas-usage";
 /// With a number behind them, these tell the [`Size`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
+/// This one tells the last version in the source's catalog of search indexes.
+pub(crate) const CATALOG: &str = "balas-catalog=";
 
 /// The subcommands of CLUSTER SYNCSLOTS that follow the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumString)]
@@ -62,6 +64,8 @@ pub(crate) struct Introduction {
     pub wants_usage: bool,
     /// The keys of a source. Zero if it has not told it.
     pub size: Size,
+    /// Zero if a source has no search index, or has not told it.
+    pub catalog_version: u64,
 }
 
 impl Introduction {
@@ -77,6 +81,7 @@ impl Introduction {
             self.wants_usage |= (3..argv.len()).any(|at| is(at, USAGE.as_bytes()));
             let number =
                 |name: &str| argv.iter().find_map(|word| parse_u64(word.strip_prefix(name.as_bytes())?));
+            self.catalog_version = number(CATALOG).unwrap_or(self.catalog_version);
             if let (Some(bytes), Some(volatile_bytes)) = (number(BYTES), number(VOLATILE_BYTES)) {
                 self.size = Size { bytes, volatile_bytes };
             }

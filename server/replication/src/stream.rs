@@ -4,7 +4,7 @@ use crate::Replication;
 use command_table::Flags;
 use os::{clock, log, thread_state};
 use protocol::{Argv, ReplyError};
-use session::{Conn, LargeArguments, MasterLink, SessionFlags};
+use session::{Conn, LargeArguments, MasterLink, SessionFlags, Wait};
 use std::sync::atomic::Ordering::Relaxed;
 use write_log::{Audience, Part, WriteLog};
 
@@ -33,8 +33,13 @@ impl Replication {
         let (now_ms, unapplied_bytes) = (clock::steady_ms(), master.unread_bytes());
         self.master_io_ms.store(now_ms, Relaxed);
         self.unapplied_bytes.store(unapplied_bytes as u64, Relaxed);
-        let goes_on = master.waiting.is_none() && (unapplied_bytes > 0 || master.session.multi.is_some());
-        self.in_sync.applies_until_ms.store(if goes_on { now_ms + NEXT_PART_MS } else { 0 }, Relaxed);
+        let patience_ms = match master.waiting.as_ref().map(|waiting| waiting.wait) {
+            // The indexing of a write is a part of it.
+            Some(Wait::Indexing) => self.data.settings().cluster_node_timeout_ms.min(u32::MAX.into()) as i64,
+            None if unapplied_bytes > 0 || master.session.multi.is_some() => NEXT_PART_MS,
+            _ => 0,
+        };
+        self.in_sync.applies_until_ms.store(now_ms + patience_ms, Relaxed);
     }
 
     /// Whether this replica is receiving or running a write. A synchronous master waits for that, however long it takes.

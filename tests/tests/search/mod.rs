@@ -6,6 +6,7 @@ mod commands;
 mod copy_indexes;
 mod definitions;
 mod memory;
+mod pace;
 mod random;
 mod storage;
 mod suggestions;

@@ -6,6 +6,7 @@ use super::call::call_in_run;
 use super::commit::hold_output;
 use super::cx::BusyServer;
 use super::ending::{end_asking, end_command};
+use super::indexes::await_indexes;
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
 use super::{Batch, Cx, reply_limit};
@@ -402,16 +403,6 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         if server.data.indexes.is_any() {
             await_indexes(cx);
         }
-    }
-}
-
-/// Slows a client down that writes faster than the search indexes follow.
-#[cold]
-fn await_indexes(cx: &mut Cx<'_>) {
-    let lagging = std::mem::take(&mut cx.keys.effects.lagging);
-    let may_wait = cx.may_wait() && !cx.is_retry && cx.wait.is_none() && cx.session.request.is_none();
-    if may_wait && (!lagging.is_empty() || cx.server.data.has_too_much_garbage()) {
-        cx.session.request = Some(Box::new(cx.server.searches.await_indexes(lagging, cx.session)));
     }
 }
 

@@ -7,7 +7,8 @@ use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
 use session::{ExclusiveAccess, Mail, Session, SessionFlags};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use store::LiveIndex;
 
 /// Closes the connection of the source when it is dropped.
 pub struct Importer {
@@ -70,6 +71,10 @@ impl Applier for Importer {
 
     fn select_first_db(&mut self) {
         self.session.db = 0;
+    }
+
+    fn take_lagging(&mut self) -> Vec<Weak<LiveIndex>> {
+        std::mem::take(&mut self.executor.effects.lagging)
     }
 
     fn end_batch(&mut self) {

@@ -15,6 +15,7 @@ pub mod checks;
 pub mod cx;
 mod commit;
 mod dispatch;
+mod indexes;
 mod ending;
 pub mod handlers;
 pub mod import;

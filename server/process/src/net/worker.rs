@@ -450,13 +450,17 @@ impl Worker {
             // Beside a slow script, nothing is delayed or counted for users.
             Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(Conditions::BUSY) => {}
             Some(Request::AwaitIndexes(_)) if conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) => {}
+            // A successor of the master needs the rest of its stream at once.
+            Some(Request::AwaitIndexes(_)) if conn.master.is_some() && conn.peer_closed => {}
             Some(Request::LoginFailed { delay_ms }) => {
                 login::delay_reply(conn, out.split_off(start), delay_ms)
             }
             Some(Request::AwaitIndexes(resume)) => {
-                // Later messages must not overtake the reply.
-                let is_held =
-                    !conn.session.flags.intersects(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
+                // Later messages must not overtake the reply. The master gets none.
+                let is_held = !conn
+                    .session
+                    .flags
+                    .intersects(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED | SessionFlags::MASTER);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(Wait::Indexing);
                 conn.is_interrupted = true;

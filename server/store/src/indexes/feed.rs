@@ -2,7 +2,7 @@
 
 use super::LiveIndex;
 use super::live::{Scan, ScanPosition};
-use super::queue::{GARBAGE, GROWTH};
+use super::queue::{BEHIND_BYTES, GARBAGE, GROWTH};
 use crate::{Dataset, evict};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
@@ -12,15 +12,16 @@ use os::{clock, memory};
 use persistence::index_catalog::Catalog;
 use protocol::Slot;
 use search::{Definition, Document, KeyType, Source};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A step of the scan visits about so many keys.
 const STEP_KEYS: usize = 128;
+/// It also ends after so many [`Document::growth_bytes`], so that the scan makes no writer wait.
+const STEP_BYTES: usize = BEHIND_BYTES / 4;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
-/// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
-const BEHIND_BYTES: usize = 768 << 10;
 /// With full memory, all indexes together may lag by 1/20 of `maxmemory`: in deleted keys that they keep, and in new ones that
 /// they lack.
 const LAG_DIVISOR: u64 = 20;
@@ -112,7 +113,7 @@ impl Dataset {
         for index in self.indexes.set.load().covering(key) {
             index.note_use();
             self.queue_key(index, key, slot.get(key), clock::now_ms());
-            let is_behind = index.queue.lock().growth_bytes() > BEHIND_BYTES || self.will_outgrow_memory();
+            let is_behind = index.is_behind() || self.will_outgrow_memory();
             if is_behind && !lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {
                 lagging.push(Arc::downgrade(index));
             }
@@ -128,7 +129,7 @@ impl Dataset {
     pub fn help_indexes(&self, lagging: &[Weak<LiveIndex>]) {
         for index in lagging.iter().filter_map(Weak::upgrade) {
             let count = index.changes();
-            while index.apply_some(count) {}
+            while !index.queue.lock().has_only_backlog() && index.apply_some(count) {}
         }
         for index in self.indexes.current().iter().take_while(|_| self.has_too_much_garbage()) {
             while index.garbage_bytes() > 0 && index.free_some() && self.has_too_much_garbage() {}
@@ -160,15 +161,18 @@ impl Dataset {
         }
     }
 
-    fn queue_key(&self, index: &LiveIndex, key: &[u8], entry: Option<&Entry>, now_ms: i64) {
+    /// Returns the [`Document::growth_bytes`], or `None` if the key is no document.
+    fn queue_key(&self, index: &LiveIndex, key: &[u8], entry: Option<&Entry>, now_ms: i64) -> Option<usize> {
         let definition = &index.schema.load();
         let extract =
             |entry| with_source(definition, entry, now_ms, |source| Document::extract(definition, source));
         let document = entry.and_then(extract);
         let expiry_ms = entry.filter(|_| document.is_some()).and_then(|entry| next_expiry_ms(entry, now_ms));
+        let bytes = document.as_ref().map(Document::growth_bytes);
         if index.push(key.into(), document, expiry_ms) {
             self.indexes.wake();
         }
+        bytes
     }
 
     /// Runs `work` while no flush or load can begin. Returns `None` after a short wait if the dataset is being loaded.
@@ -213,11 +217,14 @@ impl Dataset {
     fn scan_step(&self, index: &LiveIndex, now_ms: i64) {
         let (census, mut position, mut visited) =
             (self.keyspace.dbs()[0].keys_census(), *index.scan.lock(), 0);
-        let (set, start) = (self.indexes.current(), position);
+        let (set, start, mut bytes) = (self.indexes.current(), position, 0);
+        self.indexes.scan_steps.fetch_add(1, Relaxed);
         let goes_along = |other: &&Arc<LiveIndex>| {
             !index.is_new && !other.is_new && !std::ptr::eq(index, &***other) && *other.scan.lock() == start
         };
-        while let Some(ScanPosition { slot: first, cursor }) = position.filter(|_| visited < STEP_KEYS) {
+        while let Some(ScanPosition { slot: first, cursor }) =
+            position.filter(|_| visited < STEP_KEYS && bytes < STEP_BYTES)
+        {
             let Some(slot) = census.and_then(|census| census.next(first)) else {
                 position = None;
                 break;
@@ -228,7 +235,7 @@ impl Dataset {
                 let own = index.definition.covers(entry.key()).then_some(index);
                 for index in set.covering(entry.key()).filter(goes_along).map(Arc::as_ref).chain(own) {
                     if with_source(&index.definition, entry, now_ms, |_| ()).is_some() {
-                        self.queue_key(index, entry.key(), Some(entry), now_ms);
+                        bytes += self.queue_key(index, entry.key(), Some(entry), now_ms).unwrap_or(0);
                     }
                 }
             });

@@ -70,6 +70,21 @@ impl LiveIndex {
         Arc::ptr_eq(&self.contents, &other.contents)
     }
 
+    /// Whether those who change its keys must wait.
+    pub fn is_behind(&self) -> bool {
+        self.queue.lock().is_behind()
+    }
+
+    /// Lets no writer wait for the changes so far, up to a limit.
+    pub fn allow_backlog(&self) {
+        self.queue.lock().allow_backlog();
+    }
+
+    /// Whether a search would wait for keys that were loaded, or that a replica has got while it caught up.
+    pub fn has_backlog(&self) -> bool {
+        !self.is_new && self.scan.lock().is_some() || self.queue.lock().has_backlog()
+    }
+
     /// Returns the share of the slots whose existing keys have been scanned.
     pub fn scanned(&self) -> f64 {
         self.scan.lock().map_or(1.0, |position| position.slot as f64 / SLOT_COUNT as f64)

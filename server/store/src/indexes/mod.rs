@@ -30,13 +30,16 @@ use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Kind, Record};
 use rpds::{ListSync, RedBlackTreeMapSync};
 use search::Definition;
 use sha1::{Digest, Sha1};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::Thread;
 
 /// A high estimate of what a vector needs in its graph, beyond the memory that is reserved for it.
 const LINK_BYTES: u64 = 128;
+/// A search measures so many vectors outside the graph in about the time that the graph takes.
+const UNLINKED_FEW: usize = 1000;
 
 type ByBytes<T> = RedBlackTreeMapSync<Vec<u8>, T>;
 
@@ -134,6 +137,7 @@ pub struct Indexes {
     /// Held while `set` is replaced.
     changing: Mutex<()>,
     loaded_graphs: Mutex<Option<Arc<graphs::LoadedGraphs>>>,
+    scan_steps: AtomicU64,
     indexer: OnceLock<Thread>,
 }
 
@@ -153,8 +157,29 @@ impl Indexes {
 
     /// Returns a high estimate of the memory that all indexes will still need for the changes so far.
     pub fn growth_bytes(&self) -> u64 {
-        let unlinked: usize = self.set.load().iter().map(|index| index.unlinked_vectors()).sum();
-        queue::GROWTH.bytes() + LINK_BYTES * unlinked as u64
+        queue::GROWTH.bytes() + LINK_BYTES * self.unlinked_vectors() as u64
+    }
+
+    fn unlinked_vectors(&self) -> usize {
+        self.set.load().iter().map(|index| index.unlinked_vectors()).sum()
+    }
+
+    /// Returns the indexes that are behind.
+    pub fn lagging(&self) -> Vec<Weak<LiveIndex>> {
+        self.set.load().iter().filter(|index| index.is_behind()).map(Arc::downgrade).collect()
+    }
+
+    /// Whether searches are slow, because an index lacks existing keys or much of a graph.
+    pub fn are_building(&self) -> bool {
+        self.set
+            .load()
+            .iter()
+            .any(|index| index.scan.lock().is_some() || index.unlinked_vectors() > UNLINKED_FEW)
+    }
+
+    /// Returns a value that grows while the building comes closer to its end.
+    pub fn progress(&self) -> (u64, Reverse<usize>) {
+        (self.scan_steps.load(Relaxed), Reverse(self.unlinked_vectors()))
     }
 
     /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and the index that it replaces.

@@ -11,6 +11,12 @@ use std::sync::Arc;
 const LARGE_BYTES: usize = 256 << 10;
 /// For so many large documents, a further change counts only by its growth. That is too little if it brings new words.
 const RECENT: usize = 4;
+/// A removal takes about as long as a change with so many [`Document::growth_bytes`].
+const REMOVAL_BYTES: usize = 1024;
+/// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
+pub(super) const BEHIND_BYTES: usize = 768 << 10;
+/// The limit of the backlog, which is about 64 MB of text.
+const BACKLOG_MAX_BYTES: usize = 1536 << 20;
 /// An empty queue keeps its tables if they have room for at most so many changes.
 const KEPT_CHANGES: usize = 1024;
 
@@ -56,6 +62,8 @@ pub(super) struct Queue {
     deleted: Charge,
     garbage: Charge,
     growth: Charge,
+    /// The part of [`Queue::work_bytes`] for which no writer waits. A replica gets it while it must catch up with its master.
+    backlog_bytes: usize,
     /// The large documents that were applied last, with their [`Document::growth_bytes`].
     recent: VecDeque<(Key, usize)>,
 }
@@ -77,6 +85,7 @@ impl Default for Queue {
             deleted: QUEUED.charge(0),
             garbage: GARBAGE.charge(0),
             growth: GROWTH.charge(0),
+            backlog_bytes: 0,
             recent: VecDeque::new(),
         }
     }
@@ -120,6 +129,7 @@ impl Queue {
             self.removal_key_bytes -= memory_bytes_of(key);
         }
         self.growth.set(self.growth.bytes() - growth_bytes);
+        self.backlog_bytes = self.backlog_bytes.min(self.work_bytes());
     }
 
     /// Takes the oldest change, if it is one of the first `count`.
@@ -152,8 +162,26 @@ impl Queue {
         self.taken.or(self.order.front().map(|(number, _)| *number)).is_some_and(|number| number <= count)
     }
 
-    pub(super) fn growth_bytes(&self) -> usize {
-        self.growth.bytes()
+    /// Returns a measure of the time that the pending changes will take.
+    fn work_bytes(&self) -> usize {
+        self.growth.bytes() + self.removals * REMOVAL_BYTES
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.work_bytes() > self.backlog_bytes + BEHIND_BYTES
+    }
+
+    pub(super) fn allow_backlog(&mut self) {
+        self.backlog_bytes = self.work_bytes().min(BACKLOG_MAX_BYTES);
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        self.backlog_bytes > 0
+    }
+
+    /// Whether as much has been applied as writers have added to a backlog.
+    pub(super) fn has_only_backlog(&self) -> bool {
+        self.has_backlog() && self.work_bytes() <= self.backlog_bytes
     }
 
     pub(super) fn len(&self) -> usize {
@@ -211,6 +239,34 @@ mod tests {
         let mut hash = HashValue::new();
         hash.set(b"t", &vec![b'x'; len], &Limits::default());
         Document::extract(&Definition::parse(&words).unwrap(), Source::Hash { hash: &hash, now_ms: 0 })
+    }
+
+    #[test]
+    fn writers_wait_only_for_what_they_add_to_a_backlog() {
+        let (mut queue, mut numbers) = (Queue::default(), 0u32..);
+        let mut fill = |queue: &mut Queue, change: Option<Document>| {
+            while !queue.is_behind() {
+                queue.push(numbers.next().unwrap().to_le_bytes().into(), change.clone(), None);
+            }
+        };
+        fill(&mut queue, None);
+        let bound = queue.len();
+        queue.allow_backlog();
+        fill(&mut queue, None);
+        assert_eq!(queue.len(), 2 * bound);
+        while !queue.has_only_backlog() {
+            queue.pop(u64::MAX);
+        }
+        assert_eq!(queue.len(), bound);
+        while queue.pop(u64::MAX).is_some() {}
+        assert!(!queue.has_backlog());
+
+        let large = document(1 << 20);
+        while !queue.is_behind() {
+            fill(&mut queue, Some(large.clone()));
+            queue.allow_backlog();
+        }
+        assert_eq!(queue.len(), 65);
     }
 
     #[test]
