@@ -1,10 +1,14 @@
 //! The CPU time of a search on all nodes.
 
-use os::clock::thread_cpu_nanos;
 use std::cell::Cell;
 
 thread_local! {
     static NANOS_OF_OTHER_NODES: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Returns the CPU time of this thread, without the indexing that it has done for writers.
+fn thread_cpu_nanos() -> u64 {
+    os::clock::thread_cpu_nanos() - store::nanos_of_writers()
 }
 
 /// Runs a job. Also returns its CPU time in nanoseconds, with that of the shards that have answered it.

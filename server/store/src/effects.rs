@@ -76,6 +76,8 @@ pub struct Effects {
     pub ready: VecDeque<(usize, Box<[u8]>)>,
     /// The search indexes that the changes have left behind. The client waits for them.
     pub lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
+    /// The user for whom the indexing of the changes counts.
+    pub payer: crate::Payer,
 }
 
 impl Effects {

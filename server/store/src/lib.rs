@@ -39,7 +39,9 @@ pub use evict::{AccessClock, Reprieve, is_full};
 pub use expire::Cycles;
 pub use history::{Files, History, Position};
 pub use imports::{SlotImports, encode_syncslots};
-pub use indexes::{Access, Contents, Fields, IndexSet, LiveIndex, WrittenKeys, with_source};
+pub use indexes::{
+    Access, Contents, Fields, IndexSet, LiveIndex, Payer, WrittenKeys, nanos_of_writers, with_source,
+};
 pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
 pub use pubsub::{confirm_subscription, shard_channel_gone};
 pub use removed::{RemovalReason, SlotDeletion};

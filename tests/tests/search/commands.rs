@@ -302,3 +302,19 @@ fn a_dictionary_is_shown_only_to_readers_of_its_prefix() {
         assert!(client.call_line(&format!("{command} bob:words")).to_string().contains("NOPERM"));
     }
 }
+
+#[test]
+fn indexing_counts_for_the_writer() {
+    let (server, mut client) = start(&["user ann on nopass ~* +@all limit:cpu=100%"]);
+    let used_seconds = || -> f64 {
+        ["used_cpu_user", "used_cpu_sys"].iter().map(|name| server.info(name).parse::<f64>().unwrap()).sum()
+    };
+    let (tags, before) = (Vec::from_iter((0..20_000).map(|tag| tag.to_string())).join(","), used_seconds());
+    run(&mut client, "AUTH ann x");
+    (0..10).for_each(|n| drop(client.call(&["HSET", &format!("doc:{n}"), "tag", &tags])));
+    let (used, users) = (used_seconds() - before, server.ask_line("INFO users"));
+    let ann = users.lines().find(|line| line.starts_with("user_ann")).unwrap();
+    let micros: f64 =
+        ann.split(',').find_map(|field| field.strip_prefix("cpu_usec=")).unwrap().parse().unwrap();
+    assert!(micros / 1e6 > used / 3.0, "{ann} of {used} s");
+}

@@ -6,7 +6,7 @@ use super::call::call_in_run;
 use super::commit::hold_output;
 use super::cx::BusyServer;
 use super::ending::{end_asking, end_command};
-use super::indexes::await_indexes;
+use super::indexes::{await_indexes, note_writer};
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
 use super::{Batch, Cx, reply_limit};
@@ -235,6 +235,10 @@ impl Executor {
         let logged = batch.logged && is_own && !batch.role_is_replica;
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
+        // A transaction with exclusive access can create the first index.
+        if is_exclusive || self.server.data.indexes.is_any() {
+            note_writer(&mut self.effects, session);
+        }
         let db = session.db;
         let locked = match target {
             _ if is_exclusive => Ok(Guards::none()),

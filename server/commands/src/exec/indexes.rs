@@ -1,7 +1,14 @@
 //! What the executor does for the search indexes around each command.
 
 use super::Cx;
-use session::SessionFlags;
+use session::{Session, SessionFlags};
+use store::Effects;
+
+/// Tells the indexes whose changes the next command makes.
+#[cold]
+pub(super) fn note_writer(effects: &mut Effects, session: &Session) {
+    effects.payer.set(session.metered_usage());
+}
 
 /// Slows a client or the master down that writes faster than the search indexes follow.
 #[cold]

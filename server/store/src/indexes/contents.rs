@@ -2,6 +2,7 @@
 //!
 //! A search takes a snapshot, and holds no lock. Documents are analyzed and segments are merged outside the lock too.
 
+use super::cost::{Payer, Shares, Stopwatch};
 use super::journal::Journal;
 use super::queue::{Key, Queue, Size};
 use arc_swap::ArcSwap;
@@ -33,6 +34,9 @@ pub struct Contents {
     may_merge: AtomicBool,
     /// The [`Document::growth_bytes`] since the last step of merging.
     unmerged_bytes: AtomicUsize,
+    /// Who pays for merges, by the time of their changes, and for the graphs, by the number of their changes of vectors.
+    merge_shares: Shares,
+    graph_shares: Shares,
     pub(super) queue: Mutex<Queue>,
     pub journal: Journal,
     readers: Mutex<Readers>,
@@ -70,6 +74,8 @@ impl Contents {
             merges: Mutex::default(),
             may_merge: AtomicBool::new(false),
             unmerged_bytes: AtomicUsize::new(0),
+            merge_shares: Shares::default(),
+            graph_shares: Shares::default(),
             queue: Mutex::default(),
             journal: Journal::default(),
             readers: Mutex::new(Readers { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
@@ -119,9 +125,15 @@ impl Contents {
     }
 
     /// Adds a change. Returns whether it is the only pending one.
-    pub(super) fn push(&self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) -> bool {
+    pub(super) fn push(
+        &self,
+        key: Key,
+        document: Option<Document>,
+        expiry_ms: Option<i64>,
+        payer: Payer,
+    ) -> bool {
         let mut queue = self.queue.lock();
-        queue.push(key.clone(), document, expiry_ms);
+        queue.push(key.clone(), document, expiry_ms, payer);
         self.journal.note(&key);
         queue.len() == 1
     }
@@ -136,20 +148,25 @@ impl Contents {
             return false;
         }
         let Some(applying) = self.applying.try_lock_for(PATIENCE) else { return true };
-        let mut bytes = 0;
-        for (key, document) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
+        let (mut bytes, mut stopwatch) = (0, Stopwatch::new(&self.merge_shares));
+        let graph_work = |index: &Index| (index.unlinked_vectors(), index.orphan_bytes());
+        for (key, document, payer) in std::iter::from_fn(|| self.queue.lock().pop(count)).take(BATCH) {
+            stopwatch.work_for(&payer);
             bytes += document.as_ref().map_or(0, Document::growth_bytes);
             let analysis = document.map(|document| self.snapshot().analyze(&key, document));
             let mut index = self.index.lock();
+            let before = graph_work(&index);
             match analysis {
                 Some(analysis) => Arc::make_mut(&mut index).apply(&key, analysis),
                 None => Arc::make_mut(&mut index).remove(&key),
             }
+            self.graph_shares.add(&payer, (graph_work(&index) != before).into());
             if bytes > BATCH_BYTES {
                 break;
             }
         }
         self.publish(self.index.lock());
+        stopwatch.stop();
         self.queue.lock().mark_applied();
         self.may_merge.store(true, Relaxed);
         self.unmerged_bytes.fetch_add(bytes, Relaxed);
@@ -169,6 +186,7 @@ impl Contents {
         let (mut merges, join_bytes) = (self.merges.lock(), MERGE_STEP_BYTES.max(spare_bytes / 2));
         let budget = self.unmerged_bytes.swap(0, Relaxed).clamp(MERGE_STEP_BYTES, MERGE_STEP_MAX_BYTES);
         if !self.merge(&mut merges, budget, usize::MAX, join_bytes) {
+            self.merge_shares.settle();
             // A change after this look sets the flag again.
             self.may_merge.store(false, Relaxed);
             self.may_merge.fetch_or(merges.begin(&self.snapshot(), usize::MAX, join_bytes), Relaxed);
@@ -179,17 +197,23 @@ impl Contents {
     /// Reads `budget` bytes for merges within the limits of [`Merges::begin`]. Returns false if there was less to do.
     fn merge(&self, merges: &mut Merges, mut budget: usize, limit_bytes: usize, join_bytes: usize) -> bool {
         while budget > 0 && merges.begin(&self.snapshot(), limit_bytes, join_bytes) {
-            if let Some(complete) = merges.advance(&mut budget) {
-                self.change(complete);
-            }
+            self.merge_shares.charge(|| {
+                if let Some(complete) = merges.advance(&mut budget) {
+                    self.change(complete);
+                }
+            });
         }
         budget == 0
     }
 
     /// Adds a vector to its graph or removes one. Returns whether there was one.
     pub fn update_graph(&self) -> bool {
-        (self.unlinked_vectors() > 0 || self.orphan_bytes.load(Relaxed) > 0)
-            && self.change(Index::update_graph)
+        let has_work = || self.unlinked_vectors() > 0 || self.orphan_bytes.load(Relaxed) > 0;
+        let has_worked = has_work() && self.graph_shares.charge(|| self.change(Index::update_graph));
+        if has_worked && !has_work() {
+            self.graph_shares.settle();
+        }
+        has_worked
     }
 
     /// Does a step of the work that frees [`Contents::garbage_bytes`]. Returns false if there is none.

@@ -1,8 +1,10 @@
 //! How keys get into the queues of indexes: by their changes, by the scan of existing keys, and when they expire.
 
 use super::LiveIndex;
+use super::cost::Payer;
 use super::live::{Scan, ScanPosition};
 use super::queue::{BEHIND_BYTES, GARBAGE, GROWTH};
+use crate::effects::Effects;
 use crate::{Dataset, evict};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
@@ -103,19 +105,19 @@ impl Dataset {
         index.is_new && index.scan.lock().is_some() && evict::is_full(self, &self.settings())
     }
 
-    /// Tells the indexes that a key of database 0 has changed. Adds those that are behind to `lagging`.
+    /// Tells the indexes that a key of database 0 has changed. Adds those that are behind to `effects`.
     #[cold]
-    pub(crate) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8], lagging: &mut Vec<Weak<LiveIndex>>) {
+    pub(crate) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
         // A scan follows each load.
         if self.loading.is_alone() {
             return;
         }
         for index in self.indexes.set.load().covering(key) {
             index.note_use();
-            self.queue_key(index, key, slot.get(key), clock::now_ms());
+            self.queue_key(index, key, slot.get(key), clock::now_ms(), effects.payer.clone());
             let is_behind = index.is_behind() || self.will_outgrow_memory();
-            if is_behind && !lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {
-                lagging.push(Arc::downgrade(index));
+            if is_behind && !effects.lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {
+                effects.lagging.push(Arc::downgrade(index));
             }
         }
     }
@@ -162,14 +164,21 @@ impl Dataset {
     }
 
     /// Returns the [`Document::growth_bytes`], or `None` if the key is no document.
-    fn queue_key(&self, index: &LiveIndex, key: &[u8], entry: Option<&Entry>, now_ms: i64) -> Option<usize> {
+    fn queue_key(
+        &self,
+        index: &LiveIndex,
+        key: &[u8],
+        entry: Option<&Entry>,
+        now_ms: i64,
+        payer: Payer,
+    ) -> Option<usize> {
         let definition = &index.schema.load();
         let extract =
             |entry| with_source(definition, entry, now_ms, |source| Document::extract(definition, source));
         let document = entry.and_then(extract);
         let expiry_ms = entry.filter(|_| document.is_some()).and_then(|entry| next_expiry_ms(entry, now_ms));
         let bytes = document.as_ref().map(Document::growth_bytes);
-        if index.push(key.into(), document, expiry_ms) {
+        if index.push(key.into(), document, expiry_ms, payer) {
             self.indexes.wake();
         }
         bytes
@@ -205,7 +214,7 @@ impl Dataset {
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
             let slot = self.lock_indexed(Slot::of(&key))?;
-            self.queue_key(index, &key, slot.get(&key), now_ms.max(clock::now_ms()));
+            self.queue_key(index, &key, slot.get(&key), now_ms.max(clock::now_ms()), Payer::default());
             Some(())
         });
         true
@@ -235,7 +244,9 @@ impl Dataset {
                 let own = index.definition.covers(entry.key()).then_some(index);
                 for index in set.covering(entry.key()).filter(goes_along).map(Arc::as_ref).chain(own) {
                     if with_source(&index.definition, entry, now_ms, |_| ()).is_some() {
-                        bytes += self.queue_key(index, entry.key(), Some(entry), now_ms).unwrap_or(0);
+                        bytes += self
+                            .queue_key(index, entry.key(), Some(entry), now_ms, Payer::default())
+                            .unwrap_or(0);
                     }
                 }
             });

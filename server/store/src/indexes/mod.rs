@@ -9,6 +9,7 @@
 //! **Invariant:** a thread that holds the lock of an index waits neither for the gate nor for a slot.
 
 mod contents;
+mod cost;
 mod feed;
 mod graphs;
 mod journal;
@@ -17,6 +18,7 @@ mod queue;
 mod temporary;
 
 pub use contents::Contents;
+pub use cost::{Payer, nanos_of_writers};
 pub use feed::{Access, Fields, with_source};
 pub use journal::WrittenKeys;
 pub use live::LiveIndex;

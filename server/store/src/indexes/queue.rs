@@ -1,5 +1,6 @@
 //! The changes that an index has not applied yet, and the times at which its documents change without a write.
 
+use super::cost::Payer;
 use foldhash::HashMap;
 use os::Shrink;
 use os::work_memory::{Account, Charge, QUEUED};
@@ -41,7 +42,7 @@ pub(super) struct Size {
 /// Has one change for each key, so it is never longer than the index is or will be.
 pub(super) struct Queue {
     /// `None` removes the key. The number is the change's part of `growth`.
-    pending: HashMap<Key, (Option<Document>, usize)>,
+    pending: HashMap<Key, (Option<Document>, usize, Payer)>,
     /// The keys in the order of their first pending change, with its number.
     order: VecDeque<(u64, Key)>,
     /// The number of the first change that has been taken and is being applied.
@@ -97,7 +98,13 @@ fn memory_bytes_of(key: &[u8]) -> usize {
 
 impl Queue {
     /// Adds a change. `expiry_ms` is when the key or one of its fields expires.
-    pub(super) fn push(&mut self, key: Key, document: Option<Document>, expiry_ms: Option<i64>) {
+    pub(super) fn push(
+        &mut self,
+        key: Key,
+        document: Option<Document>,
+        expiry_ms: Option<i64>,
+        payer: Payer,
+    ) {
         self.pushed += 1;
         if let Some(at_ms) = self.expiry_of.remove(&key) {
             self.expiries.remove(&(at_ms, key.clone()));
@@ -115,9 +122,9 @@ impl Queue {
             self.recent.iter().find(|(other, _)| *other == key).map_or(0, |(_, bytes)| *bytes);
         let growth_bytes = document.as_ref().map_or(0, Document::growth_bytes).saturating_sub(applied_bytes);
         self.growth.add(growth_bytes);
-        match self.pending.insert(key.clone(), (document, growth_bytes)) {
+        match self.pending.insert(key.clone(), (document, growth_bytes, payer)) {
             None => self.order.push_back((self.pushed, key)),
-            Some((replaced, growth_bytes)) => self.uncount(&key, replaced.as_ref(), growth_bytes),
+            Some((replaced, growth_bytes, _)) => self.uncount(&key, replaced.as_ref(), growth_bytes),
         }
         self.pending_capacity = self.pending_capacity.max(self.pending.capacity());
         self.estimate_garbage();
@@ -133,11 +140,11 @@ impl Queue {
     }
 
     /// Takes the oldest change, if it is one of the first `count`.
-    pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>)> {
+    pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>, Payer)> {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (number, key) = self.order.pop_front()?;
         self.taken.get_or_insert(number);
-        let (document, growth_bytes) = self.pending.remove(&key)?;
+        let (document, growth_bytes, payer) = self.pending.remove(&key)?;
         self.uncount(&key, document.as_ref(), growth_bytes);
         self.taken_removals += usize::from(document.is_none());
         self.recent.retain(|(other, _)| *other != key);
@@ -149,7 +156,7 @@ impl Queue {
             (self.order, self.pending, self.pending_capacity) = Default::default();
             self.estimate_garbage();
         }
-        Some((key, document))
+        Some((key, document, payer))
     }
 
     /// Notes that the index has all changes that were taken.
@@ -207,7 +214,7 @@ impl Queue {
         if self.order.capacity() <= KEPT_CHANGES {
             return 0;
         }
-        let bucket_bytes = size_of::<(Key, (Option<Document>, usize))>() + 1;
+        let bucket_bytes = size_of::<(Key, (Option<Document>, usize, Payer))>() + 1;
         self.pending_capacity.next_power_of_two() * bucket_bytes
             + self.order.capacity() * size_of::<(u64, Key)>()
     }
@@ -246,7 +253,12 @@ mod tests {
         let (mut queue, mut numbers) = (Queue::default(), 0u32..);
         let mut fill = |queue: &mut Queue, change: Option<Document>| {
             while !queue.is_behind() {
-                queue.push(numbers.next().unwrap().to_le_bytes().into(), change.clone(), None);
+                queue.push(
+                    numbers.next().unwrap().to_le_bytes().into(),
+                    change.clone(),
+                    None,
+                    Payer::default(),
+                );
             }
         };
         fill(&mut queue, None);
@@ -273,7 +285,8 @@ mod tests {
     fn a_change_of_a_large_document_counts_only_by_its_growth() {
         let mut queue = Queue::default();
         let mut growth_for = |lens: &[Option<usize>]| {
-            lens.iter().for_each(|len| queue.push(b"key"[..].into(), len.map(document), None));
+            lens.iter()
+                .for_each(|len| queue.push(b"key"[..].into(), len.map(document), None, Payer::default()));
             let bytes = queue.growth.bytes();
             queue.pop(u64::MAX);
             assert_eq!(queue.growth.bytes(), 0);
