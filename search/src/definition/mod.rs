@@ -149,6 +149,12 @@ impl Definition {
         if !Definition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
             return Err(Error::AmbiguousField(cursor.0[0].into()));
         }
+        // A new field can change what FILTER reads. The keys that it has rejected so far must not be deleted.
+        let may_widen = self.rules.filter.is_some() && self.rules.inputs != altered.rules.inputs;
+        if may_widen && self.idle_max_ms.is_some() && !self.skips_initial_scan {
+            altered.arguments.insert(1, b"SKIPINITIALSCAN".into());
+            altered.skips_initial_scan = true;
+        }
         Ok(altered)
     }
 
@@ -187,6 +193,11 @@ impl Definition {
 
     pub fn skips_initial_scan(&self) -> bool {
         self.skips_initial_scan
+    }
+
+    /// Whether the index deletes only keys that clients have written during its life. A later scan also finds those that it has skipped.
+    pub fn deletes_only_written_keys(&self) -> bool {
+        self.idle_max_ms.is_some() && self.skips_initial_scan
     }
 
     pub(crate) fn has_option(&self, option: &str) -> bool {

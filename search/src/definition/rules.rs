@@ -7,7 +7,7 @@ use crate::limits;
 use crate::words::Language;
 
 /// A value that the rules read.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Input {
     /// That of a field of the schema, or else an identifier.
     pub name: Vec<u8>,

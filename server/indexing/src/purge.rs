@@ -72,17 +72,26 @@ impl Searches {
         let mut must_be_overdue = why == RemovalReason::Expired;
         // An unfinished index that lacks memory gets it from the keys that it has found so far.
         let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
-        os::memory::as_data(|| {
+        // No scan finds a key that such an index deletes.
+        let fields = if index.definition.deletes_only_written_keys() { Fields::Old } else { Fields::All };
+        let mut deleted = 0;
+        let result = os::memory::as_data(|| {
             loop {
                 let is_complete =
-                    self.data.catch_up(index, Fields::All, Access::Background, &stops_scan).is_some();
+                    self.data.catch_up(index, fields, Access::Background, &stops_scan).is_some();
                 let mut numbers = None;
                 while !numbers.as_ref().is_some_and(Range::<u32>::is_empty) {
                     self.write_for(index, || {
-                        if std::mem::take(&mut must_be_overdue) && !index.is_overdue() {
-                            return Err(SearchError::Unsettled);
+                        if std::mem::take(&mut must_be_overdue) {
+                            if !index.is_overdue() {
+                                return Err(SearchError::Unsettled);
+                            }
+                            index.log(&format!(
+                                "is TEMPORARY, and expires after {} seconds without a use on a master",
+                                index.idle_ms() / 1000
+                            ));
                         }
-                        self.purge_step(index, &mut numbers, why);
+                        deleted += self.purge_step(index, &mut numbers, why);
                         Ok(Catalog::default())
                     })?;
                     self.data.catch_up(index, Fields::Old, Access::Background, &|| false);
@@ -92,11 +101,13 @@ impl Searches {
                     return Ok(());
                 }
             }
-        })
+        });
+        index.log_deletion(deleted);
+        result
     }
 
-    /// Removes the keys of the next document `numbers`, which the first step sets. Requires: exclusive access.
-    fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) {
+    /// Removes the keys of the next document `numbers`, which the first step sets, and counts them. Requires: exclusive access.
+    fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) -> usize {
         // A key must stay if a write since the last step has taken it out of the index.
         self.data.catch_up(live, Fields::Old, Access::Exclusive, &|| false);
         let next_keys = |index: &Index| -> Vec<Box<[u8]>> {
@@ -104,12 +115,14 @@ impl Searches {
             numbers.filter_map(|number| index.key_of(number)).take(STEP_KEYS).map(Box::from).collect()
         };
         let mut keys = live.read(&|| false, next_keys).unwrap_or_default();
+        keys.retain(|key| live.may_delete(key));
         if let Some(routing) = self.routing() {
             keys.retain(|key| !routing.hidden.contains(Slot::of(key)));
         }
         keys.iter().for_each(|key| self.data.remove_document(key, why));
         self.count_changes(keys.len() as u64);
         self.data.mailboxes.post_all(|| Mail::LogMoved);
+        keys.len()
     }
 
     fn drop_everywhere(&self, index: &LiveIndex) -> Result<()> {

@@ -55,7 +55,7 @@ impl Dataset {
             Change::Key(_, ChangeKind::Quiet) => {}
             Change::Key(key, kind) => {
                 if db == 0 && self.indexes.is_any() {
-                    self.index_change(slot, key, effects);
+                    self.index_change(slot, key, kind, effects);
                 }
                 self.tracking.changed(slot, key, kind == ChangeKind::Written, &mut effects.tracked);
                 let Some(side) = slot.side() else { return };

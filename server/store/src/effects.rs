@@ -78,6 +78,8 @@ pub struct Effects {
     pub lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
     /// The user for whom the indexing of the changes counts.
     pub payer: crate::Payer,
+    /// The changes may be copies of older keys: they come from another node, or from RESTORE.
+    pub is_copying: bool,
 }
 
 impl Effects {

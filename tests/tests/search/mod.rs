@@ -10,6 +10,7 @@ mod pace;
 mod random;
 mod storage;
 mod suggestions;
+mod temporary;
 
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};

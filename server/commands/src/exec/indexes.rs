@@ -8,6 +8,7 @@ use store::Effects;
 #[cold]
 pub(super) fn note_writer(effects: &mut Effects, session: &Session) {
     effects.payer.set(session.metered_usage());
+    effects.is_copying = session.must_obey();
 }
 
 /// Slows a client or the master down that writes faster than the search indexes follow.

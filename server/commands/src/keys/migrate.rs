@@ -98,6 +98,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // MIGRATE of Redis sends a time that overflows here if a key has the latest possible expiry.
         ttl_ms => Some(cx.now_ms.saturating_add(ttl_ms)),
     };
+    cx.keys.effects.is_copying = true;
     let old = cx.keys.remove(key);
     let old_type = old.as_ref().map(Entry::type_of);
     old.into_iter().for_each(store::lazyfree::drop_entry);

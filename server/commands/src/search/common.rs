@@ -167,9 +167,11 @@ pub fn deletes_in_steps(cx: &Cx<'_>, index: &LiveIndex) -> bool {
 pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     cx.keys.unlock();
     let mut keys = cx.server.searches.indexed_keys(index);
+    keys.retain(|key| index.may_delete(key));
     if let Some(routing) = &cx.batch.routing {
         keys.retain(|key| !routing.hidden.contains(protocol::Slot::of(key)));
     }
+    index.log_deletion(keys.len());
     for key in &keys {
         delete_document(cx, key);
         // One by one, because a transaction in the log of a cluster has one slot.

@@ -6,6 +6,7 @@ use super::cost::{Payer, Shares, Stopwatch};
 use super::journal::Journal;
 use super::queue::{Key, Queue, Size};
 use arc_swap::ArcSwap;
+use foldhash::HashSet;
 use os::work_memory::{Charge, QUEUED};
 use parking_lot::{Mutex, MutexGuard};
 use search::{Definition, Document, Index, Merges};
@@ -28,6 +29,8 @@ pub struct Contents {
     /// The newest one, with which keys are read.
     pub(super) schema: ArcSwap<Definition>,
     index: Mutex<Arc<Index>>,
+    /// The keys for [`Definition::deletes_only_written_keys`].
+    pub(super) written: Mutex<HashSet<Box<[u8]>>>,
     /// Held while changes are taken from the queue, analyzed and applied.
     applying: Mutex<()>,
     merges: Mutex<Merges>,
@@ -70,6 +73,7 @@ impl Contents {
         Contents {
             index: Mutex::new(Arc::new(Index::new(definition.clone(), os::random::seed()))),
             schema: ArcSwap::new(definition),
+            written: Mutex::default(),
             applying: Mutex::default(),
             merges: Mutex::default(),
             may_merge: AtomicBool::new(false),

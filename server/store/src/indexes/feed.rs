@@ -4,6 +4,7 @@ use super::LiveIndex;
 use super::cost::Payer;
 use super::live::{Scan, ScanPosition};
 use super::queue::{BEHIND_BYTES, GARBAGE, GROWTH};
+use crate::changes::ChangeKind;
 use crate::effects::Effects;
 use crate::{Dataset, evict};
 use keyspace::table::Item;
@@ -107,14 +108,23 @@ impl Dataset {
 
     /// Tells the indexes that a key of database 0 has changed. Adds those that are behind to `effects`.
     #[cold]
-    pub(crate) fn index_change(&self, slot: &SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
+    pub(crate) fn index_change(
+        &self,
+        slot: &SlotGuard<'_>,
+        key: &[u8],
+        kind: ChangeKind,
+        effects: &mut Effects,
+    ) {
         // A scan follows each load.
         if self.loading.is_alone() {
             return;
         }
         for index in self.indexes.set.load().covering(key) {
             index.note_use();
-            self.queue_key(index, key, slot.get(key), clock::now_ms(), effects.payer.clone());
+            let queued = self.queue_key(index, key, slot.get(key), clock::now_ms(), effects.payer.clone());
+            if queued.is_none() || kind == ChangeKind::Written {
+                index.set_written(key, queued.is_some() && !effects.is_copying);
+            }
             let is_behind = index.is_behind() || self.will_outgrow_memory();
             if is_behind && !effects.lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {
                 effects.lagging.push(Arc::downgrade(index));

@@ -3,7 +3,7 @@
 use super::LiveIndex;
 use crate::Dataset;
 use crate::effects::Effects;
-use os::clock;
+use os::{Shrink, clock, log};
 use protocol::Slot;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -29,6 +29,36 @@ impl LiveIndex {
 
     pub fn idle_ms(&self) -> i64 {
         clock::steady_ms() - self.last_use.0.load(Relaxed)
+    }
+
+    /// Notes whether a client of this node has written the present value of a key.
+    pub(super) fn set_written(&self, key: &[u8], is_written: bool) {
+        if !self.definition.deletes_only_written_keys() {
+            return;
+        }
+        let mut written = self.written.lock();
+        if is_written {
+            written.insert(key.into());
+        } else if written.remove(key) {
+            written.shrink_if_sparse();
+        }
+    }
+
+    /// Whether the index takes this key of its own along.
+    pub fn may_delete(&self, key: &[u8]) -> bool {
+        !self.definition.deletes_only_written_keys() || self.written.lock().contains(key)
+    }
+
+    /// Logs a sentence whose subject is the index.
+    pub fn log(&self, predicate: &str) {
+        let name = self.definition.name().escape_ascii().to_string();
+        log::notice(&format!("The search index '{}' {predicate}.", log::user_data(&name)));
+    }
+
+    pub fn log_deletion(&self, keys: usize) {
+        if keys > 0 {
+            self.log(&format!("has deleted {keys} of this node's keys"));
+        }
     }
 
     pub fn is_overdue(&self) -> bool {
