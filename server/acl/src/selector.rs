@@ -224,11 +224,30 @@ impl Selector {
 
     fn change_category(&mut self, category: &[u8], allow: bool) -> Result<(), RuleError> {
         let wanted = super::category(&category[1..]).ok_or(RuleError::UnknownCommand)?;
-        self.note_rule(&String::from_utf8_lossy(category), allow);
-        for command in table().each().filter(|command| command.spec.acl_categories().intersects(wanted)) {
-            self.change_command(command, allow);
+        let rule = String::from_utf8_lossy(category).to_ascii_lowercase();
+        let ends_denial = allow && self.command_rules.contains(&(false, rule.clone()));
+        self.note_rule(&rule, allow);
+        if ends_denial {
+            // The rule that is gone may have denied more than this one allows.
+            return self.apply_command_rules_again();
+        }
+        for command in table().each() {
+            let categories =
+                if allow { command.spec.acl_categories() } else { command.spec.denying_categories() };
+            if categories.intersects(wanted) {
+                self.change_command(command, allow);
+            }
         }
         Ok(())
+    }
+
+    /// Allows the same commands as after ACL SAVE and ACL LOAD.
+    fn apply_command_rules_again(&mut self) -> Result<(), RuleError> {
+        let rules = std::mem::take(&mut self.command_rules);
+        self.set_all_commands(self.starts_with_all);
+        rules.iter().try_for_each(|(allow, rule)| {
+            self.apply([if *allow { "+" } else { "-" }, rule].concat().as_bytes())
+        })
     }
 
     /// Changes a command and all its subcommands.

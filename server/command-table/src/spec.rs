@@ -418,6 +418,12 @@ impl Spec {
         may_change && (categories.intersects(Acl::ADMIN | Acl::DANGEROUS | Acl::WRITE) || stops_script)
     }
 
+    /// Returns the categories whose removal denies the command. `-@write` denies each change of an index, also those that
+    /// `+@write` does not allow.
+    pub fn denying_categories(&self) -> Acl {
+        self.acl_categories() | if self.flags.contains(Flags::WRITE) { Acl::WRITE } else { Acl::empty() }
+    }
+
     /// Returns the ACL categories, including those that follow from the flags.
     pub fn acl_categories(&self) -> Acl {
         let mut acl = self.acl;

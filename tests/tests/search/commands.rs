@@ -154,7 +154,7 @@ fn a_user_who_reads_and_writes_can_search_but_not_manage_indexes() {
 
 #[test]
 fn a_user_who_only_reads_cannot_delete_keys_with_a_temporary_index() {
-    let (_server, mut client) = start(&["user ann on nopass ~* +@all -@write"]);
+    let (_server, mut client) = start(&["user ann on nopass ~* +@all -@write +ft.create"]);
     let create = "FT.CREATE temporary TEMPORARY 1 SCHEMA n NUMERIC";
     run(&mut client, "AUTH ann x\n FT.CREATE lasting SCHEMA n NUMERIC");
     for rule in ["+xadd", "(~tmp:* +@all)", "(db=1 ~* +@all)", "(%R~* +@all)"] {

@@ -99,6 +99,26 @@ fn a_user_of_another_database_reaches_nothing() {
 }
 
 #[test]
+fn a_user_without_the_category_write_changes_nothing() {
+    let user = User { rules: "~* -@write", may_read: true, may_write: false };
+    walk(&mut Stage::standalone(&[]), &user, WHOLE_SERVER, &sections(&["keys", "server"]), true);
+}
+
+#[test]
+fn a_user_without_the_category_dangerous_changes_no_setting() {
+    let mut stage = Stage::standalone(&[]);
+    stage.admin.ok(&split_line("ACL SETUSER user on nopass ~* &* +@all -@dangerous"));
+    let before = stage.admin.call_line("CONFIG GET *");
+    for call in sections(&["keys", "server"]) {
+        let mut client = stage.server.client();
+        client.ok(&["AUTH", "user", "a"]);
+        // In a transaction, no command blocks.
+        Way::ALL[1].run(&mut client, &stage.arguments(call.line));
+    }
+    assert_eq!(stage.admin.call_line("CONFIG GET *"), before);
+}
+
+#[test]
 fn the_necessary_rights_are_sufficient() {
     let mut stage = Stage::standalone(&[]);
     for (rules, lines) in [
@@ -111,6 +131,7 @@ fn the_necessary_rights_are_sufficient() {
         ("~k:* -@all +ft.info +json.debug|memory +ft.search|idx", "JSON.DEBUG MEMORY k:j; FT.SEARCH idx *"),
         ("~k:* -json.debug|help", "JSON.DEBUG MEMORY k:j"),
         ("~k:* -json.debug|memory +@json", "JSON.DEBUG MEMORY k:j"),
+        ("~k:* -@write +@write", "FT.DICTADD k:words a"),
         ("%W~* &**", "SET '' a; PUBLISH '' a"),
         ("-ft.config +ft.config|get", "FT.CONFIG GET *"),
         (
@@ -142,6 +163,7 @@ fn each_of_the_necessary_rights_is_checked() {
         ("~* &* -json.debug|memory", "JSON.DEBUG MEMORY k:j"),
         ("~* -@all +ft.search|idx", "FT.SEARCH misfit *"),
         ("~* -@admin", "FT.CONFIG SET TIMEOUT 1; FT.CONFIG GET *"),
+        ("~* -@all -@write +@write", "FT.DICTADD words b"),
         ("~* -@slow", "FT.DROPINDEX idx DD; FT.DROP idx; FT.TAGVALS idx tag"),
         ("~* -@blocking", "WAIT 0 1"),
         (

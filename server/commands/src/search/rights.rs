@@ -62,7 +62,7 @@ fn denied_prefix<'p>(
         .find(|prefix| !rules.allows_prefix(&call, prefix, flags))
 }
 
-/// FT.CREATE is not in `@write`, but a temporary index deletes its keys. This also shows which of them match its FILTER.
+/// A user who may run FT.CREATE need not have `@write`, but a temporary index deletes its keys. This also shows which of them match its FILTER.
 pub fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
     if definition.idle_max_ms.is_none() {
         return check_prefixes(cx, args, definition.prefixes(), Use::Change);

@@ -64,6 +64,7 @@ pub const COMMANDS: &[CommandSpec] = &[
     .complexity("O(N) where N is the number of synonyms")
     .syntax("index group [SKIPINITIALSCAN] term..."),
     row::search("ft.syndump", 2, flags!(READONLY), syndump)
+        .acl(acl!(SEARCH | READ))
         .since("1.2.0")
         .summary("Lists the synonyms of an index with their groups.")
         .complexity("O(N) where N is the number of synonyms")
@@ -81,6 +82,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(N) where N is the number of terms in the dictionary")
         .syntax("dict term..."),
     row::search("ft.dictdump", 2, flags!(READONLY), dictdump)
+        .acl(acl!(SEARCH | READ))
         .since("1.4.0")
         .summary("Lists the terms of a dictionary.")
         .complexity("O(N) where N is the number of terms in the dictionary")

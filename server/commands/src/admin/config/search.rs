@@ -59,7 +59,10 @@ const CONFIG: &[CommandSpec] = &[
     subcommand("help", |cx, args| get(cx, args, true))
         .summary("Shows parameters of search with their directives.")
         .syntax("option"),
-    subcommand("set", set).summary("Changes a parameter of search.").syntax("option value"),
+    subcommand("set", set)
+        .acl(acl!(SEARCH | ADMIN | DANGEROUS))
+        .summary("Changes a parameter of search.")
+        .syntax("option value"),
 ];
 
 pub const COMMANDS: &[CommandSpec] =
