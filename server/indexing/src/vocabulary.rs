@@ -5,59 +5,39 @@ use crate::{Result, Searches};
 use search::{Args, Definition, SpellCheck, TagValues, TermCounts};
 use store::Access;
 
-impl Question for TagValues {
-    const NAME: &str = "TAGVALS";
-    type Part = TermCounts;
+/// Implements [`Question`] for a type whose method `count` returns [`TermCounts`].
+macro_rules! counts_terms {
+    ($request:ty, name: $name:literal, has_dialect: $has_dialect:literal) => {
+        impl Question for $request {
+            const NAME: &str = $name;
+            const HAS_DIALECT: bool = $has_dialect;
+            type Part = TermCounts;
 
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error> {
-        TagValues::parse(definition, args)
-    }
+            fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error> {
+                <$request>::parse(definition, args)
+            }
 
-    fn answer(
-        searches: &Searches,
-        query: &Query<Self>,
-        scope: Option<&Scope<'_>>,
-        access: Access,
-    ) -> Result<TermCounts> {
-        searches.read_index(query, scope, access, |index, is_visible, is_late| {
-            query.request.count(index, is_visible, is_late)
-        })
-    }
+            fn answer(
+                searches: &Searches,
+                query: &Query<Self>,
+                scope: Option<&Scope<'_>>,
+                access: Access,
+            ) -> Result<TermCounts> {
+                searches.read_index(query, scope, access, |index, is_visible, is_late| {
+                    query.request.count(index, is_visible, is_late)
+                })
+            }
 
-    fn encode(&self, counts: &TermCounts) -> Vec<u8> {
-        counts.encode()
-    }
+            fn encode(&self, counts: &TermCounts) -> Vec<u8> {
+                counts.encode()
+            }
 
-    fn decode(&self, bytes: &[u8]) -> Option<TermCounts> {
-        TermCounts::decode(bytes)
-    }
+            fn decode(&self, bytes: &[u8]) -> Option<TermCounts> {
+                TermCounts::decode(bytes)
+            }
+        }
+    };
 }
 
-impl Question for SpellCheck {
-    const NAME: &str = "SPELLCHECK";
-    const HAS_DIALECT: bool = true;
-    type Part = TermCounts;
-
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error> {
-        SpellCheck::parse(definition, args)
-    }
-
-    fn answer(
-        searches: &Searches,
-        query: &Query<Self>,
-        scope: Option<&Scope<'_>>,
-        access: Access,
-    ) -> Result<TermCounts> {
-        searches.read_index(query, scope, access, |index, is_visible, is_late| {
-            query.request.count(index, is_visible, is_late)
-        })
-    }
-
-    fn encode(&self, counts: &TermCounts) -> Vec<u8> {
-        counts.encode()
-    }
-
-    fn decode(&self, bytes: &[u8]) -> Option<TermCounts> {
-        TermCounts::decode(bytes)
-    }
-}
+counts_terms!(TagValues, name: "TAGVALS", has_dialect: false);
+counts_terms!(SpellCheck, name: "SPELLCHECK", has_dialect: true);
