@@ -120,9 +120,10 @@ impl WordList {
         self.changing(terms.iter().map(|term| [term.clone(), Vec::new()]), adds)
     }
 
+    /// A part that needs no change is written too. It may come from a change that no majority has, and lose against another such one.
     fn changing(&self, pairs: impl Iterator<Item = Pair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
         let (mut parts, mut count) = (BTreeMap::new(), 0);
-        for pair in pairs.filter(|pair| self.pairs_of(&pair[0]).binary_search(pair).is_ok() != adds) {
+        for pair in pairs.filter(|pair| adds || self.parts.contains_key(&part_of(&pair[0]))) {
             let part = parts
                 .entry(part_of(&pair[0]))
                 .or_insert_with_key(|&part| BTreeSet::from_iter(self.part(part).to_vec()));

@@ -21,6 +21,7 @@ mod claim;
 mod messages;
 mod calls;
 mod spread;
+mod order;
 mod turns;
 mod purge;
 mod shards;
@@ -75,7 +76,7 @@ pub struct Searches {
     idle: IdleConnections<Socket>,
     claims: claim::Claims,
     cursors: cursors::Cursors,
-    sent: spread::SentDigests,
+    sent: spread::SentChecksums,
     turns: turns::Turns,
     started: Once,
 }
@@ -100,7 +101,7 @@ impl Searches {
             claims: Default::default(),
             cursors: Default::default(),
             sent: Default::default(),
-            turns: Default::default(),
+            turns: turns::Turns::new(),
             started: Once::new(),
             data,
             cluster,
@@ -110,6 +111,9 @@ impl Searches {
     /// Starts the threads for indexes when there has been an index. A node without one has none of them.
     pub fn cron(self: &Arc<Self>) {
         self.expire_cursors();
+        if self.data.is_replica() {
+            self.turns.follow_master();
+        }
         [&self.searching, &self.gathering].into_iter().for_each(Pool::cron);
         if self.started.is_completed()
             || self.data.indexes.current().catalog.is_empty() && !self.data.indexes.has_loaded_graphs()

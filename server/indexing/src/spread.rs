@@ -20,8 +20,8 @@ const TICKS_PER_COMPARISON: usize = 5;
 /// A master that does not answer in this time gets the catalog later.
 pub(crate) const TIMEOUT_MS: u64 = 1000;
 
-/// The digest of the last catalog that each master has got or refused.
-pub(crate) type SentDigests = Mutex<BTreeMap<NodeId, [u8; 20]>>;
+/// The checksum of the last catalog that each master has got or refused.
+pub(crate) type SentChecksums = Mutex<BTreeMap<NodeId, u64>>;
 
 fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone {
     routing.nodes.iter().filter(|node| node.is_master && node.id != routing.myself().id)
@@ -49,11 +49,13 @@ impl Searches {
     pub(crate) fn spread_catalog(&self) {
         let Some(routing) = self.routing() else { return };
         let set = self.data.indexes.current();
-        let lacks = |node: &&RouteNode| !node.failed && self.sent.lock().get(&node.id) != Some(set.digest());
+        let lacks = |node: &&RouteNode| {
+            !node.failed && self.sent.lock().get(&node.id) != Some(&set.catalog.checksum())
+        };
         for node in other_masters(&routing).filter(lacks) {
             let result = self.send_catalog(node, &set, &Deadline::after(TIMEOUT_MS));
             if let Ok(()) | Err(SearchError::Refused { .. } | SearchError::NoSearch { .. }) = result {
-                self.sent.lock().insert(node.id, *set.digest());
+                self.sent.lock().insert(node.id, set.catalog.checksum());
             }
         }
     }

@@ -1,14 +1,15 @@
-//! Gives the changes of the catalog one order. A master changes it only during its *turn*, which the owners of slots grant.
+//! The messages and the clocks for the [order](crate::order) of changes.
 //!
 //! ```text
-//! FT._SHARD DIGEST sender BEGIN version digest  ─▶ [the last version so far, the catalog if it differs]
-//! FT._MERGE records                                the change, made from all these catalogs
-//! FT._SHARD DIGEST sender END version           ─▶ 1, unless a later turn has begun
+//! FT._SHARD DIGEST sender BEGIN version checksum  ─▶ [the last version so far, the catalog or "" if it is equal]
+//! FT._MERGE records                                  the change, made from all these catalogs
+//! FT._SHARD DIGEST sender END version             ─▶ 1, unless a later turn has begun
 //! ```
 //!
-//! A node grants only a version above all that it knows. So if a majority answers END with 1, each later turn sees the change, and
-//! each earlier one has a lower version. An earlier release answers BEGIN with its digest, and only stores the change.
+//! Earlier releases send a digest in place of the checksum, so whole catalogs are exchanged with them. Release 0.1.0 answers BEGIN
+//! with its digest.
 
+use crate::order::{Action, Turn, Vote, Voter};
 use crate::spread::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, Searches, messages};
 use cluster::Routing;
@@ -24,109 +25,82 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::IndexSet;
 
-/// After this time, another master may begin a turn. The first one then gets no confirmation.
-const TURN_MS: i64 = 3000;
-/// A change waits this long for its turn, and again for the nodes that have granted it.
+/// A change waits this long for the nodes that have granted its turn.
 const PATIENCE_MS: u64 = 5000;
 const RETRY: Duration = Duration::from_millis(2);
 
-#[derive(Default)]
 pub(crate) struct Turns {
     /// Held while this node makes a change.
     own: Mutex<()>,
-    last: Mutex<Grant>,
+    voter: Mutex<Voter>,
     /// Counts the changes for the save points. It is written with exclusive access.
     stats: OnceLock<Arc<ThreadStats>>,
 }
 
-#[derive(Default)]
-struct Grant {
-    version: u64,
-    /// The master whose turn has not ended, and a time of the steady clock until which others wait for it.
-    holder: Option<(NodeId, i64)>,
-}
-
-impl Grant {
-    /// Returns the last version so far. The turn is granted if `version` is greater.
-    fn begin(&mut self, sender: NodeId, version: u64, catalog: &Catalog) -> Result<u64> {
-        let (now_ms, last) = (clock::steady_ms(), self.version.max(catalog.last_version()));
-        if self.holder.is_some_and(|(holder, until_ms)| holder != sender && now_ms < until_ms) {
-            return Err(SearchError::Unsettled);
+impl Turns {
+    pub(crate) fn new() -> Turns {
+        Turns {
+            own: Mutex::default(),
+            voter: Mutex::new(Voter::new(clock::now_ms())),
+            stats: OnceLock::new(),
         }
-        if version > last {
-            *self = Grant { version, holder: Some((sender, now_ms + TURN_MS)) };
-        }
-        Ok(last)
     }
 
-    fn end(&mut self, version: u64) -> bool {
-        self.holder.take_if(|_| self.version == version);
-        self.version == version
+    /// Notes that the master of this replica may have granted turns until now.
+    pub(crate) fn follow_master(&self) {
+        *self.voter.lock() = Voter::new(clock::now_ms());
     }
 }
 
-/// One attempt of this node.
-struct Turn<'t> {
-    searches: &'t Searches,
-    routing: &'t Routing,
-    version: u64,
-    /// The number of owners that have search, or do not answer.
-    voters: usize,
-    /// Those that have taken part in each step so far.
-    granting: Vec<&'t RouteNode>,
-    of_earlier_release: Vec<&'t RouteNode>,
+/// Carries out the actions of one attempt.
+struct Attempt<'a> {
+    searches: &'a Searches,
+    turn: &'a mut Turn,
+    routing: Arc<Routing>,
+    /// The indexes from which the change is made, and its records.
+    before: Arc<IndexSet>,
+    records: Catalog,
 }
 
 impl Searches {
-    /// Returns a version above all known ones. The time only keeps versions from being used again after all nodes have lost them.
+    /// Returns a version above all known ones.
     pub fn next_version(&self) -> u64 {
-        let lowest = if self.is_unattached() {
-            0
-        } else {
-            FIRST_CLUSTER_VERSION
-                .max(clock::now_ms().max(0) as u64)
-                .max(self.turns.last.lock().version.saturating_add(1))
-        };
-        self.data.indexes.current().catalog.last_version().saturating_add(1).max(lowest)
+        let catalog = &self.data.indexes.current().catalog;
+        if self.is_unattached() {
+            return catalog.last_version().saturating_add(1);
+        }
+        self.turns.voter.lock().next_version(catalog, clock::now_ms()).max(FIRST_CLUSTER_VERSION)
+    }
+
+    /// Whether a master has read this node's catalog for a change that may not have arrived yet.
+    pub fn has_open_turn(&self) -> bool {
+        self.turns.voter.lock().has_open_turn(clock::steady_ms())
     }
 
     /// Calls `edit` with all confirmed changes, and brings its edits to all masters that answer.
     pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
-        let (deadline, own, mut last_version) = (Deadline::after(PATIENCE_MS), self.turns.own.lock(), 0u64);
-        loop {
-            let claim = self.claims.of(self.routing().ok_or(SearchError::ClusterDown)?);
-            let routing = &claim.routing;
-            let mut owners: Vec<_> = claim.owners.iter().map(|&owner| routing.node(owner)).collect();
-            if owners.is_empty() {
-                owners.extend(routing.nodes.iter().filter(|node| node.is_master));
+        let (mut turn, own) = (Turn::new(clock::steady_ms()), self.turns.own.lock());
+        let (mut edit, mut value) = (Some(edit), None);
+        let result = loop {
+            let (routing, before) =
+                (self.routing().ok_or(SearchError::ClusterDown)?, self.data.indexes.current());
+            let attempt =
+                Attempt { searches: self, turn: &mut turn, routing, before, records: Catalog::default() };
+            let result = attempt.run(|set| {
+                let (edits, made) = edit.take().expect("a turn has one edit")(set)?;
+                value = Some(made);
+                Ok(edits)
+            });
+            match result {
+                Some(result) => break result,
+                None => std::thread::sleep(RETRY),
             }
-            // All masters ask in the same order, so that one of them succeeds.
-            owners.sort_by_key(|node| node.id);
-            last_version = last_version.saturating_add(1).max(self.next_version());
-            let mut turn = Turn {
-                searches: self,
-                routing,
-                version: last_version,
-                voters: owners.len(),
-                granting: Vec::new(),
-                of_earlier_release: Vec::new(),
-            };
-            if let Err(error) = turn.begin(&owners, &mut last_version) {
-                turn.end();
-                if deadline.has_passed() || !matches!(error, SearchError::Unsettled) {
-                    return Err(error);
-                }
-                std::thread::sleep(RETRY);
-                continue;
-            }
-            let before = self.data.indexes.current();
-            let result =
-                edit(&before).and_then(|(edits, value)| turn.commit(&before.catalog, edits).map(|()| value));
-            let is_confirmed = turn.end();
-            drop(own);
+        };
+        drop(own);
+        if edit.is_none() {
             self.spread_catalog();
-            return result.and_then(|value| is_confirmed.then_some(value).ok_or(SearchError::Unconfirmed));
         }
+        result.map(|()| value.expect("a confirmed turn has made its edit"))
     }
 
     /// Answers `FT._SHARD DIGEST [sender [question]]`. A sender must be known: after a reset, the old cluster still calls.
@@ -141,23 +115,28 @@ impl Searches {
         match (sender.transpose()?, args.next_opt()) {
             (_, None) => reply.bulk(self.data.indexes.current().digest()),
             (Some(sender), Some(b"BEGIN")) => {
-                let (version, digest, mut grant) = (args.u64()?, args.bytes()?, self.turns.last.lock());
-                let set = self.data.indexes.current();
-                let last_version = grant.begin(sender, version, &set.catalog)?;
+                let (version, checksum) = (args.u64()?, args.bytes()?);
+                let (last_version, catalog) = self.vote(sender, version)?;
+                let is_equal = checksum == catalog.checksum().to_be_bytes();
                 reply.array(2);
                 reply.text(&last_version.to_string());
-                reply.bulk(&if digest == set.digest() {
-                    Catalog::default().encode()
-                } else {
-                    set.catalog.encode()
-                });
+                reply.bulk(&if is_equal { Vec::new() } else { catalog.encode() });
             }
-            (_, Some(b"END")) => reply.integer(self.turns.last.lock().end(args.u64()?).into()),
+            (Some(sender), Some(b"END")) => {
+                reply.integer(self.turns.voter.lock().end(sender, args.u64()?).into())
+            }
             (_, Some(b"IDLE")) => reply
                 .integer(self.data.indexes.current().get(args.bytes()?).map_or(0, |index| index.idle_ms())),
             _ => return Err(ReplyError::SYNTAX.into()),
         }
         Ok(())
+    }
+
+    /// Returns the answer to BEGIN. Requires: no other thread has exclusive access, with which a transaction changes the catalog.
+    fn vote(&self, sender: NodeId, version: u64) -> Result<(u64, Catalog)> {
+        let mut voter = self.turns.voter.lock();
+        let catalog = self.data.indexes.current().catalog.clone();
+        Ok((voter.begin(sender, version, &catalog, clock::steady_ms())?, catalog))
     }
 
     /// Counts changes for the save points. Requires: exclusive access.
@@ -180,123 +159,141 @@ impl Searches {
     }
 }
 
-impl<'t> Turn<'t> {
-    fn is_other(&self, node: &RouteNode) -> bool {
-        node.id != self.routing.myself().id
-    }
-
-    fn has_majority(&self) -> bool {
-        self.voters == 0 || 2 * (self.granting.len() + self.of_earlier_release.len()) > self.voters
-    }
-
-    /// Asks each owner, and takes the records that this node lacks. Raises `last_version` if an owner knows a later one.
-    fn begin(&mut self, owners: &[&'t RouteNode], last_version: &mut u64) -> Result<()> {
-        let mut shortage = SearchError::ClusterDown;
-        for &node in owners.iter().filter(|node| !node.failed) {
-            match self.ask(node) {
-                Ok(Some((last, _))) if last >= self.version => {
-                    *last_version = last;
-                    return Err(SearchError::Unsettled);
+impl Attempt<'_> {
+    /// Returns `None` if another attempt must follow.
+    fn run(mut self, mut edit: impl FnMut(&IndexSet) -> Result<Vec<Edit>>) -> Option<Result<()>> {
+        let mut action = self.start();
+        loop {
+            action = match action {
+                Action::Begin(node) => self.turn.voted(self.ask(node)),
+                Action::Learn(catalogs) => self.learn(catalogs),
+                Action::Edit => {
+                    let records = edit(&self.before).and_then(|edits| self.store_here(edits));
+                    self.turn.edited(records)
                 }
-                Ok(Some((_, catalog))) => {
-                    self.granting.push(node);
-                    if !catalog.is_empty() {
-                        self.searches.write_here(|| Ok(catalog))?;
-                    }
-                }
-                Ok(None) => self.of_earlier_release.push(node),
-                Err(SearchError::NoSearch { .. }) => self.voters -= 1,
-                Err(error @ SearchError::Silent { .. }) => shortage = error,
-                Err(error) => return Err(error),
-            }
+                Action::Store(parts) => self.store(&parts),
+                Action::End(nodes) => self.end(&nodes),
+                Action::Start => return None,
+                Action::Finish(result) => return Some(result),
+            };
         }
-        if self.has_majority() { Ok(()) } else { Err(shortage) }
     }
 
-    /// Returns the answer to BEGIN, or `None` from an earlier release.
-    fn ask(&self, node: &RouteNode) -> Result<Option<(u64, Catalog)>> {
-        let (searches, version) = (self.searches, self.version.to_string());
-        let set = searches.data.indexes.current();
-        if !self.is_other(node) {
-            return Ok(Some((
-                searches.turns.last.lock().begin(node.id, self.version, &set.catalog)?,
-                Catalog::default(),
-            )));
+    /// Returns `None` for this node.
+    fn other(&self, id: NodeId) -> Option<&RouteNode> {
+        self.routing.nodes.iter().find(|node| node.id == id && id != self.routing.myself().id)
+    }
+
+    fn start(&mut self) -> Action {
+        let claim = self.searches.claims.of(self.routing.clone());
+        let mut owners: Vec<_> = claim.owners.iter().map(|&owner| self.routing.node(owner)).collect();
+        if owners.is_empty() {
+            owners.extend(self.routing.nodes.iter().filter(|node| node.is_master));
         }
-        let deadline = Deadline::after(2 * TIMEOUT_MS);
-        searches.ask_about_catalog(node, &[b"BEGIN", version.as_bytes(), set.digest()], &deadline).reply(
-            |value| match value.items() {
-                [last, catalog] => {
-                    Some(Some((parse_u64(last.bytes()?)?, Catalog::decode(catalog.bytes()?)?)))
-                }
-                _ => value.bytes().map(|_| None),
+        let reachable = owners.iter().filter(|node| !node.failed).map(|node| node.id).collect();
+        self.turn.start(owners.len(), reachable, self.searches.next_version())
+    }
+
+    fn ask(&self, id: NodeId) -> Result<Vote> {
+        let (searches, version, own) = (self.searches, self.turn.version(), &self.before.catalog);
+        let Some(node) = self.other(id) else {
+            let _no_exclusive = searches.data.gate.enter_background();
+            return searches
+                .vote(id, version)
+                .map(|(last_version, catalog)| Vote::Cast { last_version, catalog });
+        };
+        let (version, checksum, deadline) =
+            (version.to_string(), own.checksum().to_be_bytes(), Deadline::after(2 * TIMEOUT_MS));
+        searches.ask_about_catalog(node, &[b"BEGIN", version.as_bytes(), &checksum], &deadline).reply(
+            |value| {
+                let [last, catalog] = value.items() else {
+                    return value.bytes().map(|_| Vote::OfEarlierRelease);
+                };
+                let catalog = match catalog.bytes()? {
+                    b"" => own.clone(),
+                    bytes => Catalog::decode(bytes)?,
+                };
+                Some(Vote::Cast { last_version: parse_u64(last.bytes()?)?, catalog })
             },
         )
     }
 
-    /// Stores the edits, unless an owner could not search with them.
-    fn commit(&mut self, before: &Catalog, edits: Vec<Edit>) -> Result<()> {
-        let records = Catalog::of_edits(edits, self.version);
-        if let Some(node) = self.of_earlier_release.first()
-            && records.iter(Kind::Synonyms).next().is_some()
+    fn learn(&mut self, catalogs: Vec<Catalog>) -> Action {
+        let indexes = &self.searches.data.indexes;
+        let mut others =
+            catalogs.into_iter().filter(|other| other.checksum() != indexes.current().catalog.checksum());
+        let result = others.try_for_each(|other| self.searches.write_here(|| Ok(other)));
+        self.before = indexes.current();
+        self.turn.learned(result.map(|()| self.before.catalog.clone()))
+    }
+
+    fn store_here(&mut self, edits: Vec<Edit>) -> Result<Catalog> {
+        self.records = Catalog::of_edits(edits, self.turn.version());
+        if let Some(&node) = self.turn.of_earlier_release().first()
+            && self.records.iter(Kind::Synonyms).next().is_some()
         {
-            return Err(SearchError::Outdated(node.id));
+            return Err(SearchError::Outdated(node));
         }
-        self.store(&records)?;
-        // Only the node itself can tell whether its release has all options of a definition.
+        if !self.records.is_empty() {
+            self.searches.write_here(|| Ok(self.records.clone()))?;
+        }
+        Ok(self.records.clone())
+    }
+
+    fn store(&mut self, parts: &[(NodeId, Catalog)]) -> Action {
+        let (mut failures, mut after) = (self.send_records(parts), self.before.catalog.clone());
+        after.merge(self.records.clone());
+        let (earlier, complete): (Vec<_>, Vec<_>) = parts
+            .iter()
+            .map(|(id, _)| *id)
+            .filter(|id| failures.iter().all(|(failed, _)| failed != id))
+            .partition(|id| self.turn.of_earlier_release().contains(id));
+        self.searches.sent.lock().extend(complete.into_iter().map(|id| (id, after.checksum())));
+        if let Some(outdated) = earlier.into_iter().find(|&id| self.cannot_search(id)) {
+            let undone =
+                self.before.catalog.with_version(&self.records, self.turn.version().saturating_add(1));
+            // If this node may not write any more, it gets the records from the others.
+            let _ = self.searches.write_here(|| Ok(undone.clone()));
+            self.send_records(&Vec::from_iter(parts.iter().map(|(id, _)| (*id, undone.clone()))));
+            failures.push((outdated, SearchError::Outdated(outdated)));
+        }
+        self.turn.stored(failures)
+    }
+
+    /// Returns the calls that have failed.
+    fn send_records(&self, parts: &[(NodeId, Catalog)]) -> Vec<(NodeId, SearchError)> {
+        let deadline = Deadline::after(PATIENCE_MS);
+        let send = |(id, records): &(NodeId, Catalog)| {
+            let node = self.other(*id)?;
+            Some((
+                *id,
+                self.searches.send(node, &peers::command(&[b"FT._MERGE", &records.encode()]), &deadline),
+            ))
+        };
+        let calls: Vec<_> = parts.iter().filter_map(send).collect();
+        calls.into_iter().filter_map(|(id, call)| Some((id, call.reply(|_| Some(())).err()?))).collect()
+    }
+
+    /// Only a node itself can tell whether its release has all options of a new definition.
+    fn cannot_search(&self, id: NodeId) -> bool {
+        let Some(node) = self.other(id) else { return false };
         let (set, deadline) = (self.searches.data.indexes.current(), Deadline::after(PATIENCE_MS));
-        for index in records.iter(Kind::Index).filter_map(|(name, _)| set.get(name)) {
-            let ask =
-                |node| self.searches.send(node, &messages::ask_info(index), &deadline).reply(|_| Some(()));
-            if let Some(&node) =
-                self.of_earlier_release.iter().find(|node| matches!(ask(node), Err(SearchError::OtherIndex)))
-            {
-                self.store(&before.with_version(&records, self.version.saturating_add(1)))?;
-                return Err(SearchError::Outdated(node.id));
-            }
-        }
-        Ok(())
+        self.records.iter(Kind::Index).filter_map(|(name, _)| set.get(name)).any(|index| {
+            let call = self.searches.send(node, &messages::ask_info(index), &deadline);
+            matches!(call.reply(|_| Some(())), Err(SearchError::OtherIndex))
+        })
     }
 
-    fn store(&mut self, records: &Catalog) -> Result<()> {
-        if records.is_empty() {
-            return Ok(());
-        }
-        let searches = self.searches;
-        searches.write_here(|| Ok(records.clone()))?;
-        let (command, deadline) =
-            (peers::command(&[b"FT._MERGE", &records.encode()]), Deadline::after(PATIENCE_MS));
-        let others = self.granting.iter().chain(&self.of_earlier_release).filter(|node| self.is_other(node));
-        let calls: Vec<_> = others.map(|node| (node.id, searches.send(node, &command, &deadline))).collect();
-        let mut result = Ok(());
-        for (id, call) in calls {
-            match call.reply(|_| Some(())) {
-                Ok(()) => {}
-                Err(error @ SearchError::Refused { .. }) => result = Err(error),
-                Err(_) => {
-                    self.granting.retain(|node| node.id != id);
-                    self.of_earlier_release.retain(|node| node.id != id);
-                }
-            }
-        }
-        result
-    }
-
-    /// Returns whether a majority has confirmed the turn.
-    fn end(mut self) -> bool {
+    fn end(&mut self, nodes: &[NodeId]) -> Action {
         let (searches, version, deadline) =
-            (self.searches, self.version.to_string(), Deadline::after(PATIENCE_MS));
-        let ask = |node| searches.ask_about_catalog(node, &[b"END", version.as_bytes()], &deadline);
-        let calls: Vec<_> =
-            self.granting.iter().map(|&node| (node, self.is_other(node).then(|| ask(node)))).collect();
-        self.granting.clear();
-        for (node, call) in calls {
-            let is_confirmed = match call {
-                Some(call) => matches!(call.reply(Value::integer), Ok(1)),
-                None => searches.turns.last.lock().end(self.version),
-            };
-            self.granting.extend(is_confirmed.then_some(node));
-        }
-        self.has_majority()
+            (self.searches, self.turn.version(), Deadline::after(PATIENCE_MS));
+        let ask =
+            |node| searches.ask_about_catalog(node, &[b"END", version.to_string().as_bytes()], &deadline);
+        let calls: Vec<_> = nodes.iter().map(|&id| (id, self.other(id).map(ask))).collect();
+        let answers = calls.into_iter().map(|(id, call)| match call {
+            Some(call) => matches!(call.reply(Value::integer), Ok(1)),
+            None => searches.turns.voter.lock().end(id, version),
+        });
+        self.turn.ended(answers.map(usize::from).sum(), clock::steady_ms())
     }
 }

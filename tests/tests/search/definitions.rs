@@ -43,8 +43,18 @@ fn race(cluster: &Cluster, line: &str) -> Vec<usize> {
 
 #[test]
 fn concurrent_changes_get_one_order() {
+    race_changes(2);
+}
+
+#[test]
+fn concurrent_changes_get_one_order_in_many_rounds() {
+    balas_tests::missing::takes_long();
+    race_changes(10);
+}
+
+fn race_changes(rounds: usize) {
     let cluster = masters(3, &[]);
-    for _ in 0..2 {
+    for _ in 0..rounds {
         let [creator] = race(&cluster, "FT.CREATE idx SCHEMA first# TAG")[..] else { panic!("one must win") };
         assert_eq!(race(&cluster, "FT.ALTER idx SCHEMA ADD more# TAG").len(), 3);
         assert_eq!(race(&cluster, "FT.SYNUPDATE idx g word#").len(), 3);
@@ -73,6 +83,16 @@ fn a_turn_that_does_not_end_is_superseded() {
     plant(first, &["index", "idx", FUTURE]);
     assert_eq!(first.ask_line(&format!("FT._SHARD DIGEST {} END {FUTURE}", second.id())), "0");
     assert_eq!(first.ask_line("FT._LIST"), "idx");
+}
+
+#[test]
+fn a_transaction_does_not_overwrite_the_change_of_a_turn() {
+    let cluster = masters(2, &[]);
+    let (client, other) = (&mut cluster.nodes[0].client(), cluster.nodes[1].id());
+    run(client, &format!("MULTI\n FT._SHARD DIGEST {other} BEGIN {FUTURE} x\n FT.DICTADD words a"));
+    run(client, &format!("FT._SHARD DIGEST {other} END {FUTURE}\n FT.DICTADD words b"));
+    assert!(client.ask(&["EXEC"]).contains("TRYAGAIN"));
+    assert_eq!(client.ask(&["FT.DICTDUMP", "words"]), "b");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::common::{merge, unknown_index};
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use indexing::{Reach, SearchError};
-use persistence::index_catalog::{Catalog, Edit};
+use persistence::index_catalog::{Catalog, Edit, Kind};
 use protocol::{Reply, Resp};
 use search::Definition;
 use session::Wait;
@@ -30,7 +30,15 @@ pub fn change(
     };
     // A transaction cannot wait for a turn. Its change reaches the other masters afterwards.
     if !cx.may_wait() || !cx.server.searches.has_other_masters() {
-        let (edits, count) = edit(&set)?;
+        if !cx.session.must_obey() && cx.server.searches.has_open_turn() {
+            // This change could replace that of the turn, which its master confirms.
+            return Err(SearchError::Unsettled.into());
+        }
+        let (mut edits, count) = edit(&set)?;
+        // Only a turn must write the parts of a list that do not change.
+        edits.retain(|(kind, name, words)| {
+            *kind == Kind::Alias || set.catalog.get(*kind, name).is_none_or(|own| own.words != *words)
+        });
         drop(set);
         merge(cx, Catalog::of_edits(edits, cx.server.searches.next_version()));
         reply(&mut cx.reply, count);

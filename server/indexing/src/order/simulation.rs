@@ -1,0 +1,283 @@
+//! Masters add words to one record of a dictionary, and create indexes with the same names. Meanwhile, messages are lost, late or
+//! repeated, masters pause and restart, and one gets its first slots or loses its last ones.
+//!
+//! `BALAS_SEEDS=first..end` chooses other seeds.
+
+use super::voter::TURN_MS;
+use super::{Action, Turn, Vote, Voter};
+use crate::{Result, SearchError};
+use cluster_bus::NodeId;
+use fastrand::Rng;
+use persistence::index_catalog::{Catalog, Edit, Kind};
+use std::io::ErrorKind;
+
+const STEPS: usize = 1000;
+/// The clocks differ by less than this, and a restart takes longer. In runs without restarts, they differ by hours.
+const RESTART_MS: i64 = 100;
+
+#[derive(Clone, Debug)]
+enum Change {
+    AddWord(Vec<u8>),
+    Create { name: Vec<u8>, schema: Vec<u8> },
+}
+
+impl Change {
+    fn edits(&self, catalog: &Catalog) -> Result<Vec<Edit>> {
+        match self.clone() {
+            Change::AddWord(word) => {
+                Ok(catalog.list(Kind::Dictionary, b"words").changing_terms(&[word], true).unwrap().0)
+            }
+            Change::Create { name, .. } if catalog.get(Kind::Index, &name).is_some() => {
+                Err(SearchError::OtherIndex)
+            }
+            Change::Create { name, schema } => Ok(vec![(Kind::Index, name, vec![schema])]),
+        }
+    }
+
+    fn is_in(&self, catalog: &Catalog) -> bool {
+        match self {
+            Change::AddWord(word) => catalog.list(Kind::Dictionary, b"words").contains(word),
+            Change::Create { name, schema } => {
+                catalog.get(Kind::Index, name).is_some_and(|record| record.words[0] == *schema)
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+enum Message {
+    Begin(NodeId, u64),
+    Merge(Catalog),
+    End(NodeId, u64),
+}
+
+/// A change in progress.
+struct Job {
+    change: Change,
+    turn: Turn,
+    learned: Catalog,
+    /// The results of an action that calls several owners, one in each step.
+    failures: Vec<(NodeId, SearchError)>,
+    confirmations: usize,
+}
+
+struct Master {
+    id: NodeId,
+    clock_offset_ms: i64,
+    catalog: Catalog,
+    voter: Voter,
+    /// In its view, the first so many masters own slots.
+    owners: usize,
+    paused_until_ms: i64,
+    job: Option<(Job, Action)>,
+    /// A change that has failed, which its client may repeat.
+    failed: Option<Change>,
+}
+
+struct World {
+    rng: Rng,
+    now_ms: i64,
+    masters: Vec<Master>,
+    has_restarts: bool,
+    loss_percent: u8,
+    /// The number of owners that the masters learn one by one.
+    later_owners: usize,
+    late: Vec<(NodeId, Message)>,
+    /// With the versions of their turns.
+    confirmed: Vec<(u64, Change)>,
+}
+
+impl World {
+    fn new(seed: u64) -> World {
+        let mut rng = Rng::with_seed(seed);
+        let (count, has_restarts, loss_percent) = (rng.usize(3..=5), rng.bool(), rng.u8(..40));
+        let [owners, later_owners] = [(); 2].map(|()| rng.usize(count - 1..=count));
+        let master = |_| Master {
+            id: NodeId::random(&mut rng),
+            clock_offset_ms: rng.i64(0..if has_restarts { RESTART_MS } else { 10_000_000 }),
+            catalog: Catalog::default(),
+            voter: Voter::new(0),
+            owners,
+            paused_until_ms: 0,
+            job: None,
+            failed: None,
+        };
+        let masters = (0..count).map(master).collect();
+        World {
+            rng,
+            now_ms: 0,
+            masters,
+            has_restarts,
+            loss_percent,
+            later_owners,
+            late: Vec::new(),
+            confirmed: Vec::new(),
+        }
+    }
+
+    /// Returns the number in the reply, and the receiver's catalog.
+    fn deliver(&mut self, to: NodeId, message: Message) -> Result<(u64, Catalog)> {
+        let Master { voter, catalog, .. } = self.masters.iter_mut().find(|master| master.id == to).unwrap();
+        let number = match message {
+            Message::Begin(sender, version) => voter.begin(sender, version, catalog, self.now_ms)?,
+            Message::Merge(records) => catalog.merge(records).last_version(),
+            Message::End(sender, version) => voter.end(sender, version).into(),
+        };
+        Ok((number, catalog.clone()))
+    }
+
+    fn call(&mut self, from: NodeId, to: NodeId, message: Message) -> Result<(u64, Catalog)> {
+        if from == to || self.rng.u8(..100) >= self.loss_percent {
+            return self.deliver(to, message);
+        }
+        if self.rng.u8(..4) == 0 {
+            let _ = self.deliver(to, message.clone());
+        }
+        match self.rng.u8(..8) {
+            0 => return self.deliver(to, message),
+            1 => self.late.push((to, message)),
+            _ => {}
+        }
+        Err(SearchError::Silent { address: String::new(), error: ErrorKind::TimedOut.into() })
+    }
+
+    /// Does one call of an action, and returns the rest of it or the next one.
+    fn act(&mut self, at: usize, job: &mut Job, action: Action) -> Action {
+        let (master, version) = (&mut self.masters[at], job.turn.version());
+        let id = master.id;
+        match action {
+            Action::Start => {
+                let lowest = master.voter.next_version(&master.catalog, self.now_ms + master.clock_offset_ms);
+                let owners = master.owners;
+                job.turn.start(owners, self.masters[..owners].iter().map(|owner| owner.id).collect(), lowest)
+            }
+            Action::Begin(to) => {
+                let reply = self.call(id, to, Message::Begin(id, version));
+                job.turn.voted(reply.map(|(last_version, catalog)| Vote::Cast { last_version, catalog }))
+            }
+            Action::Learn(catalogs) => {
+                catalogs.into_iter().for_each(|catalog| drop(master.catalog.merge(catalog)));
+                job.learned = master.catalog.clone();
+                job.turn.learned(Ok(master.catalog.clone()))
+            }
+            Action::Edit => {
+                for (_, change) in self.confirmed.iter().filter(|(earlier, _)| *earlier <= version) {
+                    assert!(change.is_in(&job.learned), "turn {version} does not see {change:?}");
+                }
+                let records = job.change.edits(&job.learned).map(|edits| Catalog::of_edits(edits, version));
+                job.turn.edited(records.inspect(|records| drop(master.catalog.merge(records.clone()))))
+            }
+            Action::Store(mut rest) => {
+                let Some((to, records)) = rest.pop() else {
+                    return job.turn.stored(std::mem::take(&mut job.failures));
+                };
+                job.failures
+                    .extend(self.call(id, to, Message::Merge(records)).err().map(|error| (to, error)));
+                Action::Store(rest)
+            }
+            Action::End(mut rest) => {
+                let Some(to) = rest.pop() else {
+                    return job.turn.ended(std::mem::take(&mut job.confirmations), self.now_ms);
+                };
+                job.confirmations +=
+                    usize::from(matches!(self.call(id, to, Message::End(id, version)), Ok((1, _))));
+                Action::End(rest)
+            }
+            Action::Finish(_) => unreachable!("the job has ended"),
+        }
+    }
+
+    fn submit(&mut self, at: usize, change: Change) {
+        let (turn, learned) = (Turn::new(self.now_ms), Catalog::default());
+        self.masters[at].job =
+            Some((Job { change, turn, learned, failures: Vec::new(), confirmations: 0 }, Action::Start));
+    }
+
+    fn advance(&mut self, at: usize) {
+        let Some((mut job, action)) = self.masters[at].job.take() else { return };
+        match self.act(at, &mut job, action) {
+            Action::Finish(Ok(())) => self.confirmed.push((job.turn.version(), job.change)),
+            Action::Finish(Err(_)) => self.masters[at].failed = Some(job.change),
+            action => self.masters[at].job = Some((job, action)),
+        }
+    }
+
+    /// The hash tag puts all words into one record.
+    fn new_word(&mut self) -> Vec<u8> {
+        format!("{{a}}{}", self.rng.u64(..)).into()
+    }
+
+    fn step(&mut self) {
+        self.now_ms += self.rng.i64(1..100);
+        let ([at, other], word) = ([(); 2].map(|()| self.rng.usize(..self.masters.len())), self.new_word());
+        let master = &mut self.masters[at];
+        match self.rng.u8(..100) {
+            0..4 if self.has_restarts => {
+                self.now_ms += RESTART_MS;
+                (master.voter, master.job) = (Voter::new(self.now_ms + master.clock_offset_ms), None);
+            }
+            4 => master.paused_until_ms = self.now_ms + self.rng.i64(0..2 * TURN_MS),
+            5 => master.owners = self.later_owners,
+            6 => {
+                let catalog = master.catalog.clone();
+                self.masters[other].catalog.merge(catalog);
+            }
+            7 if !self.late.is_empty() => {
+                let (to, message) = self.late.swap_remove(self.rng.usize(..self.late.len()));
+                let _ = self.deliver(to, message);
+            }
+            _ if self.now_ms < master.paused_until_ms => {}
+            _ if master.job.is_some() => (0..self.rng.u8(1..4)).for_each(|_| self.advance(at)),
+            draw => {
+                let change = match master.failed.take() {
+                    Some(change) if draw < 70 => change,
+                    _ if draw < 90 => Change::AddWord(word),
+                    _ => Change::Create { name: vec![self.rng.u8(..4)], schema: word },
+                };
+                self.submit(at, change);
+            }
+        }
+    }
+
+    /// Without faults, all masters make a change at once, and each must be confirmed.
+    fn heal(&mut self) {
+        (self.now_ms, self.loss_percent) = (self.now_ms + TURN_MS, 0);
+        let (before, count) = (self.confirmed.len(), self.masters.len());
+        for at in 0..count {
+            let word = self.new_word();
+            self.masters[at].owners = self.later_owners;
+            self.submit(at, Change::AddWord(word));
+        }
+        while self.masters.iter().any(|master| master.job.is_some()) {
+            self.now_ms += 1;
+            let at = self.rng.usize(..count);
+            self.advance(at);
+        }
+        assert_eq!(self.confirmed.len() - before, count, "a change has failed without a fault");
+    }
+}
+
+#[test]
+fn confirmed_changes_survive() {
+    let seeds = std::env::var("BALAS_SEEDS").unwrap_or_else(|_| "0..200".into());
+    let (first, end) = seeds.split_once("..").expect("first..end");
+    for seed in first.parse().unwrap()..end.parse::<u64>().unwrap() {
+        println!("seed {seed}");
+        let (mut world, mut merged) = (World::new(seed), Catalog::default());
+        (0..STEPS).for_each(|_| world.step());
+        world.heal();
+        world.masters.into_iter().for_each(|master| drop(merged.merge(master.catalog)));
+        for (_, change) in world.confirmed {
+            assert!(change.is_in(&merged), "{change:?} is lost");
+        }
+    }
+}
+
+#[test]
+fn a_restarted_owner_neither_grants_an_earlier_turn_nor_confirms_that_of_another_master() {
+    let [first, second] = [1, 2].map(|seed| NodeId::random(&mut Rng::with_seed(seed)));
+    let (mut voter, catalog) = (Voter::new(100), Catalog::default());
+    assert!(matches!(voter.begin(first, 99, &catalog, 0), Ok(100)) && !voter.end(first, 99));
+    assert!(matches!(voter.begin(second, 500, &catalog, 0), Ok(100)));
+    assert!(!voter.end(first, 500) && voter.end(second, 500));
+}

@@ -1,0 +1,203 @@
+//! The side of the master that makes a change.
+
+use crate::{Result, SearchError};
+use cluster_bus::NodeId;
+use persistence::index_catalog::Catalog;
+use std::collections::BTreeMap;
+
+/// A change waits this long for its turn.
+const PATIENCE_MS: i64 = 5000;
+
+/// What the master must do next. Each names the method that takes the result.
+pub(crate) enum Action {
+    /// Find the owners of slots: [`Turn::start`].
+    Start,
+    /// Ask an owner for the turn: [`Turn::voted`].
+    Begin(NodeId),
+    /// Merge these catalogs into the own one: [`Turn::learned`].
+    Learn(Vec<Catalog>),
+    /// Make the change from what was learned, and store it on this node: [`Turn::edited`].
+    Edit,
+    /// Send records to owners: [`Turn::stored`].
+    Store(Vec<(NodeId, Catalog)>),
+    /// Ask these owners to confirm the turn: [`Turn::ended`].
+    End(Vec<NodeId>),
+    Finish(Result<()>),
+}
+
+pub(crate) enum Vote {
+    /// The last version that the owner has known, and its catalog.
+    Cast { last_version: u64, catalog: Catalog },
+    /// Release 0.1.0 grants nothing, and only stores the change.
+    OfEarlierRelease,
+}
+
+/// ```text
+///  Idle ─▶ Asking ─▶ Learning ─▶ Editing ─▶ Storing ─▶ Ending ─▶ Idle, with a result
+///   ▲        ╰──────────┤           ╰── an error ───────▲
+///   ╰── Yielding ◀──────╯ no turn
+/// ```
+#[derive(Default)]
+enum Phase {
+    #[default]
+    Idle,
+    /// The last of `unanswered` is being asked. `shortage` is the error if too few answer.
+    Asking {
+        unanswered: Vec<NodeId>,
+        shortage: SearchError,
+    },
+    Learning,
+    Editing {
+        before: Catalog,
+    },
+    Storing,
+    Ending(Result<()>),
+    /// Nothing was changed, so another attempt can follow.
+    Yielding(SearchError),
+}
+
+/// One change, with all its attempts.
+#[derive(Default)]
+pub(crate) struct Turn {
+    phase: Phase,
+    /// By the steady clock.
+    began_ms: i64,
+    version: u64,
+    /// The greatest version that this change has tried or heard of.
+    last_version: u64,
+    /// The number of owners that have search, or do not answer.
+    voters: usize,
+    /// Those that have taken part in each step so far, with their catalogs.
+    granting: BTreeMap<NodeId, Catalog>,
+    of_earlier_release: Vec<NodeId>,
+}
+
+impl Turn {
+    /// The first action is [`Action::Start`].
+    pub(crate) fn new(now_ms: i64) -> Turn {
+        Turn { began_ms: now_ms, ..Turn::default() }
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn of_earlier_release(&self) -> &[NodeId] {
+        &self.of_earlier_release
+    }
+
+    /// Begins an attempt. `reachable` are those of the `owners` that have not failed.
+    pub(crate) fn start(&mut self, owners: usize, mut reachable: Vec<NodeId>, lowest_version: u64) -> Action {
+        debug_assert!(matches!(self.phase, Phase::Idle) && reachable.len() <= owners);
+        let version = self.last_version.saturating_add(1).max(lowest_version);
+        *self = Turn { version, last_version: version, voters: owners, ..Turn::new(self.began_ms) };
+        // All masters ask in the same order, so that one of them succeeds.
+        reachable.sort_unstable_by(|a, b| b.cmp(a));
+        self.ask_next(reachable, SearchError::ClusterDown)
+    }
+
+    fn ask_next(&mut self, unanswered: Vec<NodeId>, shortage: SearchError) -> Action {
+        if let Some(&node) = unanswered.last() {
+            self.phase = Phase::Asking { unanswered, shortage };
+            return Action::Begin(node);
+        }
+        if !self.is_majority(self.granting.len()) {
+            return self.end(Phase::Yielding(shortage));
+        }
+        self.phase = Phase::Learning;
+        Action::Learn(self.granting.values().cloned().collect())
+    }
+
+    pub(crate) fn voted(&mut self, vote: Result<Vote>) -> Action {
+        let Phase::Asking { mut unanswered, mut shortage } = std::mem::take(&mut self.phase) else {
+            unreachable!("no owner was asked")
+        };
+        let node = unanswered.pop().expect("it was asked");
+        match vote {
+            Ok(Vote::Cast { last_version, .. }) if last_version >= self.version => {
+                return self.yield_to(last_version);
+            }
+            Ok(Vote::Cast { catalog, .. }) => _ = self.granting.insert(node, catalog),
+            Ok(Vote::OfEarlierRelease) => self.of_earlier_release.push(node),
+            Err(SearchError::NoSearch { .. }) => self.voters -= 1,
+            Err(error @ SearchError::Silent { .. }) => shortage = error,
+            Err(error) => return self.end(Phase::Yielding(error)),
+        }
+        self.ask_next(unanswered, shortage)
+    }
+
+    /// Takes the merged catalog.
+    pub(crate) fn learned(&mut self, catalog: Result<Catalog>) -> Action {
+        debug_assert!(matches!(self.phase, Phase::Learning));
+        match catalog {
+            Ok(before) if before.last_version() >= self.version => self.yield_to(before.last_version()),
+            Ok(before) => {
+                self.phase = Phase::Editing { before };
+                Action::Edit
+            }
+            Err(error) => self.end(Phase::Yielding(error)),
+        }
+    }
+
+    /// Takes the records of the change. Each owner also gets the older ones that it lacks, because the change can depend on one
+    /// that no majority has.
+    pub(crate) fn edited(&mut self, records: Result<Catalog>) -> Action {
+        let Phase::Editing { before } = std::mem::replace(&mut self.phase, Phase::Storing) else {
+            unreachable!("there is no turn")
+        };
+        let records = match records {
+            Ok(records) => records,
+            Err(error) => return self.end(Phase::Ending(Err(error))),
+        };
+        debug_assert!(records.is_empty() || records.last_version() == self.version);
+        let granting = self.granting.iter().map(|(&node, theirs)| {
+            let mut missing = records.clone();
+            if theirs.checksum() != before.checksum() {
+                missing.merge(theirs.clone().merge(before.clone()));
+            }
+            (node, missing)
+        });
+        let all = granting.chain(self.of_earlier_release.iter().map(|&node| (node, records.clone())));
+        Action::Store(all.filter(|(_, records)| !records.is_empty()).collect())
+    }
+
+    /// Takes the owners that may lack their records.
+    pub(crate) fn stored(&mut self, failures: Vec<(NodeId, SearchError)>) -> Action {
+        debug_assert!(matches!(self.phase, Phase::Storing));
+        let mut result = Ok(());
+        for (node, error) in failures {
+            if let SearchError::Refused { .. } | SearchError::Outdated(_) = error {
+                result = Err(error);
+            } else {
+                self.granting.remove(&node);
+                self.of_earlier_release.retain(|&other| other != node);
+            }
+        }
+        self.end(Phase::Ending(result))
+    }
+
+    pub(crate) fn ended(&mut self, confirmations: usize, now_ms: i64) -> Action {
+        debug_assert!(confirmations <= self.granting.len());
+        match std::mem::take(&mut self.phase) {
+            Phase::Yielding(SearchError::Unsettled) if now_ms - self.began_ms <= PATIENCE_MS => Action::Start,
+            Phase::Yielding(error) | Phase::Ending(Err(error)) => Action::Finish(Err(error)),
+            Phase::Ending(Ok(())) if self.is_majority(confirmations) => Action::Finish(Ok(())),
+            Phase::Ending(Ok(())) => Action::Finish(Err(SearchError::Unconfirmed)),
+            _ => unreachable!("the turn is not ending"),
+        }
+    }
+
+    fn is_majority(&self, granting: usize) -> bool {
+        self.voters == 0 || 2 * (granting + self.of_earlier_release.len()) > self.voters
+    }
+
+    fn yield_to(&mut self, later_version: u64) -> Action {
+        self.last_version = later_version;
+        self.end(Phase::Yielding(SearchError::Unsettled))
+    }
+
+    fn end(&mut self, phase: Phase) -> Action {
+        self.phase = phase;
+        Action::End(self.granting.keys().copied().collect())
+    }
+}
