@@ -47,6 +47,7 @@ use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
 use session::{Mail, Request, Session, Ticket};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
@@ -56,14 +57,12 @@ type Result<T> = std::result::Result<T, SearchError>;
 
 /// So many searches of an index can wait for other nodes at the same time.
 const GATHER_THREADS_MAX: usize = 32;
-/// Without changes, the indexer looks for expired keys this often.
+/// The indexer looks at all indexes this often, for expired keys and for scans that have lacked memory.
 const INDEXER_TICK: Duration = Duration::from_secs(1);
 /// After work, it lets changes collect for this long. Otherwise, each write would have to wake it.
 const INDEXER_NAP: Duration = Duration::from_millis(1);
-/// It does so many steps for one index before it looks at all others, which may be thousands.
+/// It does so many steps for one index before it turns to the next.
 const INDEXER_STEPS: usize = 32;
-/// A look at all indexes takes time. Unless one has more to do, it naps once for so many of them.
-const INDEXES_PER_NAP: usize = 200;
 
 pub struct Searches {
     data: Arc<Dataset>,
@@ -138,18 +137,19 @@ impl Searches {
     fn run_indexer(&self) {
         os::memory::use_own_counter();
         self.data.indexes.become_indexer();
-        let mut was_busy = false;
+        let (mut names, mut was_busy, mut last_tick) = (BTreeSet::new(), false, clock::monotonic());
         loop {
-            let mut has_worked = self.data.restore_graphs();
-            let (mut indexes, mut most_steps) = (0, 0);
-            for index in self.data.indexes.current().iter() {
-                indexes += 1;
-                most_steps = most_steps.max((0..INDEXER_STEPS).take_while(|_| self.work_on(index)).count());
+            names.extend(self.data.indexes.take_woken());
+            if self.data.restore_graphs() || clock::monotonic() >= last_tick + INDEXER_TICK {
+                last_tick = clock::monotonic();
+                names
+                    .extend(self.data.indexes.current().iter().map(|index| index.definition.name().to_vec()));
             }
-            has_worked |= most_steps > 0;
-            if most_steps < INDEXER_STEPS {
-                std::thread::sleep(INDEXER_NAP * (indexes / INDEXES_PER_NAP) as u32);
-            }
+            names.retain(|name| {
+                let index = self.data.indexes.current().get(name).cloned();
+                index.is_some_and(|index| (0..INDEXER_STEPS).take_while(|_| self.work_on(&index)).count() > 0)
+            });
+            let has_worked = !names.is_empty();
             match (has_worked, std::mem::replace(&mut was_busy, has_worked)) {
                 (true, _) => {}
                 (false, true) => std::thread::sleep(INDEXER_NAP),

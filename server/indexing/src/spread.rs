@@ -29,12 +29,18 @@ fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone 
 
 impl Searches {
     pub(crate) fn run_spread(&self) {
+        let mut last_version = 0;
         for tick in 0.. {
             std::thread::sleep(TICK);
             self.idle.close_old();
             self.drop_idle_indexes();
             let Some(routing) = self.routing() else { continue };
             if !routing.myself().is_master || self.data.loading.is_alone() {
+                continue;
+            }
+            // The master of a turn spreads its change. During a series of them, each comparison would find a difference.
+            let version = self.data.indexes.current().catalog.last_version();
+            if std::mem::replace(&mut last_version, version) != version && self.turns.has_granted(version) {
                 continue;
             }
             let masters: Vec<NodeId> = other_masters(&routing).map(|node| node.id).collect();

@@ -46,6 +46,10 @@ impl Turns {
         }
     }
 
+    pub(crate) fn has_granted(&self, version: u64) -> bool {
+        self.voter.lock().has_granted(version)
+    }
+
     /// Notes that the master of this replica may have granted turns until now.
     pub(crate) fn follow_master(&self) {
         *self.voter.lock() = Voter::new(clock::now_ms());

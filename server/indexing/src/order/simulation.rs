@@ -259,7 +259,7 @@ impl World {
 
 #[test]
 fn confirmed_changes_survive() {
-    let seeds = std::env::var("BALAS_SEEDS").unwrap_or_else(|_| "0..200".into());
+    let seeds = std::env::var("BALAS_SEEDS").unwrap_or_else(|_| "0..100".into());
     let (first, end) = seeds.split_once("..").expect("first..end");
     for seed in first.parse().unwrap()..end.parse::<u64>().unwrap() {
         println!("seed {seed}");

@@ -28,6 +28,11 @@ impl Voter {
         self.version.max(catalog.last_version()).saturating_add(1).max(unix_ms.max(0) as u64)
     }
 
+    /// Whether this node has granted this version or a later one.
+    pub(crate) fn has_granted(&self, version: u64) -> bool {
+        self.holder.is_some() && self.version >= version
+    }
+
     pub(crate) fn has_open_turn(&self, now_ms: i64) -> bool {
         self.open_until_ms.is_some_and(|until_ms| now_ms < until_ms)
     }

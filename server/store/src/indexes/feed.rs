@@ -189,7 +189,7 @@ impl Dataset {
         let expiry_ms = entry.filter(|_| document.is_some()).and_then(|entry| next_expiry_ms(entry, now_ms));
         let bytes = document.as_ref().map(Document::growth_bytes);
         if index.push(key.into(), document, expiry_ms, payer) {
-            self.indexes.wake();
+            self.indexes.wake_for(index.definition.name());
         }
         bytes
     }

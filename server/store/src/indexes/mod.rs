@@ -33,7 +33,7 @@ use rpds::{ListSync, RedBlackTreeMapSync};
 use search::Definition;
 use sha1::{Digest, Sha1};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::Thread;
@@ -139,6 +139,8 @@ pub struct Indexes {
     /// Held while `set` is replaced.
     changing: Mutex<()>,
     loaded_graphs: Mutex<Option<Arc<graphs::LoadedGraphs>>>,
+    /// The names of the indexes that have got work since the indexer has last asked.
+    woken: Mutex<BTreeSet<Vec<u8>>>,
     scan_steps: AtomicU64,
     indexer: OnceLock<Thread>,
 }
@@ -212,6 +214,7 @@ impl Indexes {
         let with_synonyms = taken.names(Kind::Synonyms).filter_map(|part| set.get(part.split_last()?.1));
         with_synonyms.for_each(|index| set.update_synonyms(index));
         self.install(set, gone);
+        taken.iter(Kind::Index).for_each(|(name, _)| self.wake_for(name));
         taken
     }
 
@@ -234,6 +237,7 @@ impl Indexes {
         built.for_each(|index| set.insert(index));
         let gone = self.set.load().iter().cloned().collect();
         self.install(set, gone);
+        catalog.iter(Kind::Index).for_each(|(name, _)| self.wake_for(name));
     }
 
     /// Drops all indexes, and forgets the dropped ones.
@@ -259,12 +263,21 @@ impl Indexes {
         self.is_any.store(!set.live.is_empty(), Relaxed);
         self.set.store(Arc::new(set));
         gone.into_iter().for_each(lazyfree::drop_index);
-        self.wake();
     }
 
     /// Makes the current thread the one that is unparked when there is work.
     pub fn become_indexer(&self) {
         let _ = self.indexer.set(std::thread::current());
+    }
+
+    /// Returns the names of the indexes that have got work since the last call.
+    pub fn take_woken(&self) -> BTreeSet<Vec<u8>> {
+        std::mem::take(&mut self.woken.lock())
+    }
+
+    fn wake_for(&self, name: &[u8]) {
+        self.woken.lock().insert(name.to_vec());
+        self.wake();
     }
 
     fn wake(&self) {
