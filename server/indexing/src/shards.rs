@@ -79,7 +79,10 @@ impl Searches {
         until_settled(&query.deadline, || {
             let is_moving =
                 || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
-            let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
+            let claim = self.claim()?;
+            let has_master = claim.routing.myself().master.is_some_and(|at| !claim.routing.node(at).failed);
+            let is_master_faster = has_master && query.index.has_backlog();
+            let reads_here = reads_here && !is_master_faster && !is_moving();
             let command = messages::ask(query, None, &KeySet::new());
             let here = || self.answer(query, None, &KeySet::new());
             let mut answers = self.ask_owners(&claim, reads_here, (&command, &query.deadline), read, here)?;

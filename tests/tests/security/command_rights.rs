@@ -12,7 +12,7 @@ const WHOLE_SERVER: &str = "-flushall -flushdb -swapdb -debug -monitor";
 /// As in Redis, these commands of `@read` need no right to read. They tell names, sizes, or whether something exists. Searches
 /// leave keys out instead.
 const WITHOUT_VALUES: &str = "strlen exists type touch object memory keys scan clusterscan randomkey dbsize llen sismember scard \
-    zcard hlen hexists hstrlen xlen lolwut ft.aggregate ft.cursor ft.hybrid ft.search ft.tagvals";
+    zcard hlen hexists hstrlen xlen lolwut ft.aggregate ft.cursor ft.hybrid ft.search ft.spellcheck ft.tagvals";
 
 /// A user, and what it may do with the dataset. Most can use the key `own`, to which commands can copy values.
 struct User {
@@ -105,6 +105,13 @@ fn a_user_without_the_category_write_changes_nothing() {
 }
 
 #[test]
+fn a_user_without_the_category_read_sees_nothing() {
+    // As in Redis, writes such as GETDEL show values.
+    let user = User { rules: "~* -@read -@write", may_read: false, may_write: false };
+    walk(&mut Stage::standalone(&[]), &user, WHOLE_SERVER, &sections(&["keys", "server"]), true);
+}
+
+#[test]
 fn a_user_without_the_category_dangerous_changes_no_setting() {
     let mut stage = Stage::standalone(&[]);
     stage.admin.ok(&split_line("ACL SETUSER user on nopass ~* &* +@all -@dangerous"));
@@ -113,7 +120,7 @@ fn a_user_without_the_category_dangerous_changes_no_setting() {
         let mut client = stage.server.client();
         client.ok(&["AUTH", "user", "a"]);
         // In a transaction, no command blocks.
-        Way::ALL[1].run(&mut client, &stage.arguments(call.line));
+        Way::InTransaction.run(&mut client, &stage.arguments(call.line));
     }
     assert_eq!(stage.admin.call_line("CONFIG GET *"), before);
 }

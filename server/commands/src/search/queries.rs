@@ -142,11 +142,13 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(N) where N is the number of matches")
         .syntax("index query [option...]"),
     row::search("ft.explain", -3, flags!(READONLY | WALKS), explain::<false>)
+        .acl(acl!(SEARCH | READ))
         .since("1.0.0")
         .summary("Shows how a query is read.")
         .complexity("O(N) where N is the length of the query")
         .syntax("index query [option...]"),
     row::search("ft.explaincli", -3, flags!(READONLY | WALKS), explain::<true>)
+        .acl(acl!(SEARCH | READ))
         .since("1.0.0")
         .summary("Shows how a query is read, as a list of lines.")
         .complexity("O(N) where N is the length of the query")
@@ -164,6 +166,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .complexity("O(N) where N is the number of tags")
         .syntax("index field"),
     row::search("ft.spellcheck", -3, flags!(READONLY | WALKS), spell_check)
+        .acl(acl!(SEARCH | READ))
         .since("1.4.0")
         .summary("Suggests corrections for the unknown words of a query.")
         .complexity("O(N) where N is the number of words in the index")
