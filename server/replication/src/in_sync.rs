@@ -10,7 +10,7 @@
 
 use crate::Replication;
 use cluster_bus::{Peer, Roster, RosterChange, Round};
-use config::{ReplicationMode, Settings};
+use config::ReplicationMode;
 use os::{clock, log};
 use parking_lot::Mutex;
 use session::Mail;
@@ -47,11 +47,10 @@ pub struct InSync {
     pub(crate) applying_thread: AtomicU32,
     /// On a replica: the master is Balas.
     pub(crate) tells_safe_offset: AtomicBool,
-    /// The next four are what the state machine of the bus says, in the methods of the same names.
+    /// The next three are what the state machine of the bus says, in the methods of the same names.
     pub is_synchronous: AtomicBool,
     pub is_intact: AtomicBool,
     pub must_keep_data: AtomicBool,
-    must_catch_up: AtomicBool,
     bell: Bell,
 }
 
@@ -272,17 +271,9 @@ impl Replication {
         Some(self.acknowledgement())
     }
 
-    /// Whether the shard needs this replica to apply the stream as fast as it can. Outside a cluster, a replica does not know
-    /// whether it is in the in-sync set.
-    pub fn must_catch_up(&self, settings: &Settings) -> bool {
-        self.in_sync.must_catch_up.load(Relaxed)
-            || !settings.cluster_enabled && settings.replication_mode == ReplicationMode::Sync
-    }
-
     /// Takes over what the state machine of the bus says about this node.
     pub fn set_standing_in_shard(&self, machine: &cluster_bus::Machine) {
         self.in_sync.is_synchronous.store(machine.is_synchronous(), Relaxed);
-        self.in_sync.must_catch_up.store(machine.must_catch_up(), Relaxed);
         self.in_sync.must_keep_data.store(machine.must_keep_data(), SeqCst);
         if self.in_sync.is_intact.swap(machine.is_intact(), Relaxed) != machine.is_intact() {
             self.recorder.ring();

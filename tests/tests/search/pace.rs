@@ -5,8 +5,8 @@ use balas_tests::cluster::Cluster;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
-const KEYS: i64 = 600;
-/// An index is behind with less than half as many changes of [`fill`].
+const KEYS: i64 = 300;
+/// An index is behind with about 24 changes of [`fill`], and a replica takes in 64 more.
 const PENDING_MAX: i64 = 100;
 
 /// Writes keys of slot 0, which take far longer to index than to send.
@@ -69,6 +69,6 @@ fn a_replica_catches_up_as_fast_as_the_index() {
     replica.resume();
     assert_short_queue(&replica);
     replica.wait_until_in_sync(&master);
-    assert_eq!(found(&mut replica.client(), "idx", "@tag:{599000}"), "1 doc:{06S}599");
+    assert_eq!(found(&mut replica.client(), "idx", "@tag:{299000}"), "1 doc:{06S}299");
     assert_eq!(["sync_full", "total_error_replies"].map(|name| master.info_number(name)), [1, 0]);
 }

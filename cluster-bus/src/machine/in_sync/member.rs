@@ -194,14 +194,6 @@ impl Machine {
         self.is_synchronous() && (self.election.is_candidate() || self.me().is_master())
     }
 
-    /// Whether the shard waits for this replica: to join the in-sync set, or to replace its master.
-    pub fn must_catch_up(&self) -> bool {
-        let Some(master) = self.me().master else { return false };
-        let is_lost =
-            self.nodes[master].is_failed() || self.nodes[master].is_pfail() || self.link_to(master).is_none();
-        is_lost || self.manual.is_active() || self.is_electable_member() == Some(false)
-    }
-
     /// Returns for how long the master has sent no beat, if that is too long.
     pub(crate) fn master_silent_ms(&self) -> Option<i64> {
         Some(self.in_sync.watch.silent_ms).filter(|silent_ms| *silent_ms >= self.patience_ms())

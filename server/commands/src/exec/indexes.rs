@@ -1,8 +1,21 @@
 //! What the executor does for the search indexes around each command.
 
 use super::Cx;
+use config::{ReplicationMode, Settings};
 use session::{Session, SessionFlags};
 use store::Effects;
+
+/// On a master, each waiting client has a key in the queue, and further writes to these keys cost no indexing. A replica gets all
+/// writes from one connection. It would fall behind for ever if that could not have as many keys in the queue.
+const STREAM_KEYS: usize = 64;
+
+/// Returns the most keys that a replica takes in without waiting for an index.
+fn backlog_keys(settings: &Settings) -> usize {
+    // A stream that waits loses writes in a failover, or holds those of a synchronous master. In a cluster, it would not even
+    // help the searches, which go to the master during a backlog.
+    let must_keep_up = settings.cluster_enabled || settings.replication_mode == ReplicationMode::Sync;
+    if must_keep_up { usize::MAX } else { STREAM_KEYS }
+}
 
 /// Tells the indexes whose changes the next command makes.
 #[cold]
@@ -23,9 +36,7 @@ pub(super) fn await_indexes(cx: &mut Cx<'_>) {
         // A lack of memory does not stop the stream.
         lagging.retain(|index| {
             let Some(index) = index.upgrade() else { return false };
-            if cx.server.replication.must_catch_up(cx.settings) {
-                index.allow_backlog();
-            }
+            index.allow_backlog(backlog_keys(cx.settings));
             index.is_behind()
         });
         !lagging.is_empty()

@@ -75,12 +75,12 @@ impl LiveIndex {
         self.queue.lock().is_behind()
     }
 
-    /// Lets no writer wait for the changes so far, up to a limit.
-    pub fn allow_backlog(&self) {
-        self.queue.lock().allow_backlog();
+    /// Lets no writer wait for the changes so far, up to a limit, unless more than `max_keys` are pending.
+    pub fn allow_backlog(&self, max_keys: usize) {
+        self.queue.lock().allow_backlog(max_keys);
     }
 
-    /// Whether a search would wait for keys that were loaded, or that a replica has got while it caught up.
+    /// Whether a search would wait for keys that were loaded, or that a replica has got faster than it indexes.
     pub fn has_backlog(&self) -> bool {
         !self.is_new && self.scan.lock().is_some() || self.queue.lock().has_backlog()
     }

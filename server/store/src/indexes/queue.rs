@@ -63,7 +63,7 @@ pub(super) struct Queue {
     deleted: Charge,
     garbage: Charge,
     growth: Charge,
-    /// The part of [`Queue::work_bytes`] for which no writer waits. A replica gets it while it must catch up with its master.
+    /// The part of [`Queue::work_bytes`] for which no writer waits. Only the stream of a master adds to it.
     backlog_bytes: usize,
     /// The large documents that were applied last, with their [`Document::growth_bytes`].
     recent: VecDeque<(Key, usize)>,
@@ -178,8 +178,10 @@ impl Queue {
         self.work_bytes() > self.backlog_bytes + BEHIND_BYTES
     }
 
-    pub(super) fn allow_backlog(&mut self) {
-        self.backlog_bytes = self.work_bytes().min(BACKLOG_MAX_BYTES);
+    pub(super) fn allow_backlog(&mut self, max_keys: usize) {
+        if self.len() <= max_keys {
+            self.backlog_bytes = self.work_bytes().min(BACKLOG_MAX_BYTES);
+        }
     }
 
     pub(super) fn has_backlog(&self) -> bool {
@@ -263,7 +265,7 @@ mod tests {
         };
         fill(&mut queue, None);
         let bound = queue.len();
-        queue.allow_backlog();
+        queue.allow_backlog(usize::MAX);
         fill(&mut queue, None);
         assert_eq!(queue.len(), 2 * bound);
         while !queue.has_only_backlog() {
@@ -276,9 +278,21 @@ mod tests {
         let large = document(1 << 20);
         while !queue.is_behind() {
             fill(&mut queue, Some(large.clone()));
-            queue.allow_backlog();
+            queue.allow_backlog(usize::MAX);
         }
         assert_eq!(queue.len(), 65);
+    }
+
+    #[test]
+    fn a_stream_does_not_wait_while_it_rewrites_a_few_keys() {
+        let (mut queue, large) = (Queue::default(), document(50_000));
+        let mut waits_for = |key: u8| {
+            queue.push([key].into(), Some(large.clone()), None, Payer::default());
+            queue.allow_backlog(8);
+            queue.is_behind()
+        };
+        assert!(!(0..100).any(|write| waits_for(write % 8)));
+        assert!(waits_for(8));
     }
 
     #[test]
