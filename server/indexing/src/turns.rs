@@ -76,11 +76,6 @@ impl Searches {
         self.turns.voter.lock().next_version(catalog, clock::now_ms()).max(FIRST_CLUSTER_VERSION)
     }
 
-    /// Whether a master has read this node's catalog for a change that may not have arrived yet.
-    pub fn has_open_turn(&self) -> bool {
-        self.turns.voter.lock().has_open_turn(clock::steady_ms())
-    }
-
     /// Calls `edit` with all confirmed changes, and brings its edits to all masters that answer.
     pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
         let (mut turn, own) = (Turn::new(clock::steady_ms()), self.turns.own.lock());
@@ -136,7 +131,7 @@ impl Searches {
         Ok(())
     }
 
-    /// Returns the answer to BEGIN. Requires: no other thread has exclusive access, with which a transaction changes the catalog.
+    /// Returns the answer to BEGIN.
     fn vote(&self, sender: NodeId, version: u64) -> Result<(u64, Catalog)> {
         let mut voter = self.turns.voter.lock();
         let catalog = self.data.indexes.current().catalog.clone();
@@ -201,7 +196,6 @@ impl Attempt<'_> {
     fn ask(&self, id: NodeId) -> Result<Vote> {
         let (searches, version, own) = (self.searches, self.turn.version(), &self.before.catalog);
         let Some(node) = self.other(id) else {
-            let _no_exclusive = searches.data.gate.enter_background();
             return searches
                 .vote(id, version)
                 .map(|(last_version, catalog)| Vote::Cast { last_version, catalog });

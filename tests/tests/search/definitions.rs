@@ -86,13 +86,13 @@ fn a_turn_that_does_not_end_is_superseded() {
 }
 
 #[test]
-fn a_transaction_does_not_overwrite_the_change_of_a_turn() {
+fn a_transaction_makes_its_change_during_the_turn_of_another_master() {
     let cluster = masters(2, &[]);
     let (client, other) = (&mut cluster.nodes[0].client(), cluster.nodes[1].id());
     run(client, &format!("MULTI\n FT._SHARD DIGEST {other} BEGIN {FUTURE} x\n FT.DICTADD words a"));
     run(client, &format!("FT._SHARD DIGEST {other} END {FUTURE}\n FT.DICTADD words b"));
-    assert!(client.ask(&["EXEC"]).contains("TRYAGAIN"));
-    assert_eq!(client.ask(&["FT.DICTDUMP", "words"]), "b");
+    assert!(!client.call(&["EXEC"]).items().iter().any(|reply| reply.is_error()));
+    assert_eq!(client.ask(&["FT.DICTDUMP", "words"]), "a\nb");
 }
 
 #[test]

@@ -30,10 +30,6 @@ pub fn change(
     };
     // A transaction cannot wait for a turn. Its change reaches the other masters afterwards.
     if !cx.may_wait() || !cx.server.searches.has_other_masters() {
-        if !cx.session.must_obey() && cx.server.searches.has_open_turn() {
-            // This change could replace that of the turn, which its master confirms.
-            return Err(SearchError::Unsettled.into());
-        }
         let (mut edits, count) = edit(&set)?;
         // Only a turn must write the parts of a list that do not change.
         edits.retain(|(kind, name, words)| {

@@ -33,7 +33,7 @@ impl Voter {
         self.holder.is_some() && self.version >= version
     }
 
-    pub(crate) fn has_open_turn(&self, now_ms: i64) -> bool {
+    fn has_open_turn(&self, now_ms: i64) -> bool {
         self.open_until_ms.is_some_and(|until_ms| now_ms < until_ms)
     }
 
