@@ -10,7 +10,7 @@
 
 use super::inputs::Found;
 use super::rows::Rows;
-use super::stage::{End, Stage};
+use super::stage::{End, Stage, Step};
 use super::syntax::{Clause, Round, Syntax};
 use super::table::{Column, Table};
 use super::top::{Selection, SortKey};
@@ -63,7 +63,10 @@ impl Aggregation {
         let (selections, loading) = (self.selections(), self.stages.len());
         let last = selections.get(loading - 1)?;
         let keeps_all = last.keys.is_empty() && (last.start, last.end) == (0, usize::MAX);
-        let selecting = loading - usize::from(keeps_all);
+        // The total reflects each FILTER, except in a plain export, whose first page must not wait until all keys are read.
+        let changes_total = self.args_for_keys.is_none()
+            && self.stages[loading - 1].steps.iter().any(|step| matches!(step, Step::Filter(_)));
+        let selecting = loading - usize::from(keeps_all && !changes_total);
         // What is loaded before SORTBY must stay in order, whatever is written until its page is read.
         let decisive = syntax
             .clauses

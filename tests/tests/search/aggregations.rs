@@ -35,6 +35,7 @@ const CALLS: &str = "
     FT.HYBRID idx SEARCH none VSIM @v AAAA LOAD 1 @n LIMIT 0 1 SORTBY 2 @n DESC -> total_results 3 results n 4
     FT.AGGREGATE idx * APPLY @n*2 AS n SORTBY 1 @n FILTER @n>2 LIMIT 1 1 LOAD 1 text -> 2 n 8 text cats,dog
     FT.AGGREGATE idx dog ADDSCORES SCORER DOCSCORE SORTBY 2 @n DESC LOAD 1 tag WITHCURSOR -> 2 __score 1 n 4 tag Blue __score 1 n 1 tag Red,Big 0
+    FT.AGGREGATE idx * SORTBY 1 @n LOAD 1 tag FILTER @n>2 WITHCURSOR -> 1 n 4 tag Blue 0
     FT.AGGREGATE idx * GROUPBY 0 LOAD 1 @n -> -LOAD cannot be applied after projectors or reducers
     FT.AGGREGATE idx * GROUPBY 0 REDUCE MEDIAN 1 @n -> -No such reducer: MEDIAN
     FT.HYBRID idx SEARCH @tag:{blue} VSIM @v $v COMBINE RRF 2 CONSTANT 1 LIMIT 0 2 PARAMS 2 v AAAA -> total_results 3 results __key a __score 0.75 __key b __score 0.5
