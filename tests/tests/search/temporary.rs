@@ -33,6 +33,13 @@ fn after_a_restart_or_a_change_of_the_schema() {
 }
 
 #[test]
+fn after_the_restore_of_a_value_in_pieces() {
+    let server = Server::start(Kind::Balas, &[]);
+    run(&mut server.client(), &format!("{SKIP}\n RESTORE-STATE CLAIM run 0\n HSET {{06S}}old n 2"));
+    assert_keeps_old_key(&server);
+}
+
+#[test]
 fn after_a_full_sync() {
     let (master, replica) =
         (Server::start_for_replication(Kind::Balas, &[]), Server::start(Kind::Balas, &[]));

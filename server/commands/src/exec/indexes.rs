@@ -21,7 +21,7 @@ fn backlog_keys(settings: &Settings) -> usize {
 #[cold]
 pub(super) fn note_writer(effects: &mut Effects, session: &Session) {
     effects.payer.set(session.metered_usage());
-    effects.is_copying = session.must_obey();
+    effects.is_copying = session.must_obey() || session.is(SessionFlags::RESTORES);
 }
 
 /// Slows a client or the master down that writes faster than the search indexes follow.
