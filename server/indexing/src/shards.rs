@@ -70,8 +70,24 @@ impl Searches {
     pub fn ask<Q: Question>(&self, query: &Query<Q>, place: Place) -> Result<Vec<Q::Part>> {
         match place {
             Place::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
+            Place::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
+                match self.gather(query, false) {
+                    // A late answer is better than none.
+                    Err(
+                        SearchError::Silent { .. } | SearchError::Refused { .. } | SearchError::Unsettled,
+                    ) => self.gather(query, true),
+                    result => result,
+                }
+            }
             Place::AllShards { reads_here } => self.gather(query, reads_here),
         }
+    }
+
+    fn is_master_faster(&self, index: &LiveIndex) -> bool {
+        index.has_backlog()
+            && self
+                .routing()
+                .is_some_and(|routing| routing.myself().master.is_some_and(|at| !routing.node(at).failed))
     }
 
     fn gather<Q: Question>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
@@ -79,10 +95,7 @@ impl Searches {
         until_settled(&query.deadline, || {
             let is_moving =
                 || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
-            let claim = self.claim()?;
-            let has_master = claim.routing.myself().master.is_some_and(|at| !claim.routing.node(at).failed);
-            let is_master_faster = has_master && query.index.has_backlog();
-            let reads_here = reads_here && !is_master_faster && !is_moving();
+            let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
             let command = messages::ask(query, None, &KeySet::new());
             let here = || self.answer(query, None, &KeySet::new());
             let mut answers = self.ask_owners(&claim, reads_here, (&command, &query.deadline), read, here)?;

@@ -72,3 +72,22 @@ fn a_replica_catches_up_as_fast_as_the_index() {
     assert_eq!(found(&mut replica.client(), "idx", "@tag:{299000}"), "1 doc:{06S}299");
     assert_eq!(["sync_full", "total_error_replies"].map(|name| master.info_number(name)), [1, 0]);
 }
+
+#[test]
+fn a_replica_with_a_backlog_answers_if_its_master_does_not() {
+    let cluster = Cluster::start(
+        &[Kind::Balas; 2],
+        &["cluster-node-timeout 60000", "user default on nopass ~* &* +@all -ft._shard"],
+    );
+    cluster.form(1);
+    let [master, replica] = &cluster.nodes[..] else { panic!("two nodes") };
+    run(&mut master.client(), CREATE);
+    replica.wait_until_in_sync(master);
+    replica.pause();
+    fill(master);
+    replica.resume();
+    replica.wait_until_in_sync(master);
+    let mut client = replica.client();
+    client.ok(&["READONLY"]);
+    assert_eq!(client.call_line("FT.SEARCH idx * LIMIT 0 0 TIMEOUT 0").to_string(), KEYS.to_string());
+}
