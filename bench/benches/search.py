@@ -198,7 +198,7 @@ class Bench:
         rate = statistics.mean(self.rates)
         is_valid = rate >= 0.9 * self.args.writes and min(ratios) > 0
         print(f"\n{rate:.0f} writes per second were reached.", "" if is_valid else "The machine is too busy to tell.")
-        return is_valid and max(ratios) <= GOAL
+        return is_valid and all(ratio <= GOAL for ratio in ratios)
 
 
 @contextmanager

@@ -258,6 +258,7 @@ impl World {
 }
 
 #[test]
+#[allow(clippy::print_stdout, reason = "the test runner shows the seed of a failure")]
 fn confirmed_changes_survive() {
     let seeds = std::env::var("BALAS_SEEDS").unwrap_or_else(|_| "0..100".into());
     let (first, end) = seeds.split_once("..").expect("first..end");
