@@ -126,7 +126,7 @@ fn a_full_server_takes_its_own_backup_without_a_changed_setting() {
     for kind in both() {
         let (server, folder) = (Server::start(kind, &QUICK), TempFolder::new());
         // The allocator adds almost a quarter to this size.
-        run_all(&server, &["DEBUG POPULATE 3000 key 4100", "ACL SETUSER plain on nopass ~* +@all -@admin"]);
+        run_all(&server, &["DEBUG POPULATE 3000 key 4100", "ACL SETUSER plain on nopass ~* +@all -config"]);
         server.call(&["FUNCTION", "LOAD", LIBRARY]);
         let (limit, backup) = (limit_to_present(&server, 0), save(&server, &folder, "b"));
         for (db, limit, fits) in [("", limit, true), ("/0", limit, true), ("", limit / 3 * 2, false)] {
@@ -203,4 +203,19 @@ fn the_aof_of_a_server_without_eval_stays_readable_for_stock() {
         server.restart_as(kind);
         assert_eq!(server.ask_line("GET a"), "saved");
     }
+}
+
+#[test]
+fn only_an_administrator_of_all_keys_changes_the_state() {
+    let server = Server::start(Kind::Balas, &[]);
+    let _tool = begin(&server);
+    for rules in ["~a:* +@all", "~* +@write +@keyspace", "~* +@all -@admin"] {
+        run_all(&server, &[&format!("ACL SETUSER app reset on nopass {rules}")]);
+        let mut client = server.client();
+        client.ok(&["AUTH", "app", "x"]);
+        for line in ["CLAIM run 1", "SET other", "END"] {
+            assert!(client.call_line(&format!("RESTORE-STATE {line}")).is_error(), "{rules}: {line}");
+        }
+    }
+    assert_eq!(server.info("restore_state"), "running");
 }

@@ -2,8 +2,10 @@
 
 use crate::common::help::help;
 use crate::common::prelude::*;
+use crate::exec::rights;
 use os::log;
 use persistence::aof::wrapped;
+use protocol::ArgVec;
 use store::{Restore, Unsaved};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
@@ -56,6 +58,9 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+    if !cx.session.must_obey() {
+        check_may_claim(cx)?;
+    }
     let data = &cx.server.data;
     if cx.session.is(SessionFlags::AOF_REPLAY) {
         data.restore.replace(None);
@@ -66,6 +71,13 @@ fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     }
     cx.reply.ok();
     Ok(())
+}
+
+/// Like each command that writes, END is also in `@write`.
+fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
+    let words = ArgVec::from_iter([&b"RESTORE-STATE"[..], b"CLAIM", b"", b"0"]);
+    let claim = command_table::table().original(b"restore-state").and_then(|all| all.subcommand(b"claim"));
+    rights::check_permission_now(cx.server, cx.session, claim.ok_or(ReplyError::SYNTAX)?, words.as_argv())
 }
 
 fn propagate(cx: &mut Cx<'_>, note: Option<&[u8]>) {
@@ -89,31 +101,27 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-/// The subcommands have the categories of RESTORE, so that they need no further rule.
+/// A claim lifts `maxmemory` and a note stops backups, so the right to write keys is not enough.
 const SUBCOMMANDS: &[CommandSpec] = &[
-    row::server("get", 2, flags!(NOSCRIPT | CHANGES_NOTHING), get)
+    row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .all_keys(key!(UPDATE))
-        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
         .since("8.2.0")
         .summary("Shows the note of an unfinished restore.")
         .complexity("O(1)"),
-    row::server("claim", 4, flags!(NOSCRIPT), claim)
+    row::server("claim", 4, flags!(ADMIN | NOSCRIPT), claim)
         .all_keys(key!(UPDATE))
-        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
         .since("8.2.0")
         .summary("Reserves the server for one restore.")
         .complexity("O(1)")
         .syntax("run bytes:integer"),
-    row::server("set", 3, flags!(WRITE | NOSCRIPT | EXCLUSIVE), set)
+    row::server("set", 3, flags!(WRITE | ADMIN | NOSCRIPT | EXCLUSIVE), set)
         .all_keys(key!(UPDATE))
-        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
         .since("8.2.0")
         .summary("Marks the dataset as being restored.")
         .complexity("O(1)")
         .syntax("note"),
-    row::server("end", 2, flags!(WRITE | NOSCRIPT | EXCLUSIVE), end)
+    row::server("end", 2, flags!(WRITE | ADMIN | NOSCRIPT | EXCLUSIVE), end)
         .all_keys(key!(UPDATE))
-        .acl(acl!(KEYSPACE | WRITE | DANGEROUS))
         .since("8.2.0")
         .summary("Ends or abandons a restore.")
         .complexity("O(1)"),

@@ -27,7 +27,7 @@ const HARMLESS: &[&str] = &[
     "cluster|getslotmigrations", "cluster|replicas", "cluster|slaves", "commandlog|get", "commandlog|len",
     "commandlog|reset", "config|get", "config|resetstat", "ft._list", "ft._shard", "lastsave", "latency|doctor",
     "latency|graph", "latency|histogram", "latency|history", "latency|latest", "latency|reset", "module|list",
-    "monitor", "replconf", "role", "slowlog|get", "slowlog|len", "slowlog|reset",
+    "monitor", "replconf", "restore-state|get", "role", "slowlog|get", "slowlog|len", "slowlog|reset",
 ];
 
 /// In a cluster, FLUSHALL keeps indexes and dictionaries.
