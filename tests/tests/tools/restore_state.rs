@@ -219,3 +219,29 @@ fn only_an_administrator_of_all_keys_changes_the_state() {
     }
     assert_eq!(server.info("restore_state"), "running");
 }
+
+#[test]
+fn a_node_that_is_reset_forgets_its_restore() {
+    for directive in ["save 3600 1", "appendonly yes"] {
+        let mut node = Server::start(Kind::Balas, &["cluster-enabled yes", directive]);
+        drop(begin(&node));
+        run_all(&node, &["FLUSHALL", "CLUSTER RESET"]);
+        wait_for(&node, "none");
+        node.kill();
+        node.restart();
+        assert_eq!(node.info("restore_state"), "none", "{directive}");
+    }
+}
+
+#[test]
+fn a_note_that_only_a_replica_has_stops_no_backup_and_can_be_abandoned() {
+    let ([master, replica], folder) =
+        ([(); 2].map(|()| Server::start(Kind::Balas, &QUICK)), TempFolder::new());
+    run_all(&replica, &[&format!("REPLICAOF 127.0.0.1 {}", master.port), "CONFIG SET replica-read-only no"]);
+    replica.wait_until_in_sync(&master);
+    drop(begin(&replica));
+    run_all(&replica, &["CONFIG SET replica-read-only yes"]);
+    save(&master, &folder, "b");
+    assert_output(balas(&format!("restore --abandon {}", master.address())), 0, "");
+    wait_for(&replica, "none");
+}

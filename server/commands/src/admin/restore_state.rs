@@ -16,10 +16,14 @@ fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
         .ok_or(ReplyError::fixed("ERR The text is too long"))
 }
 
+/// With the same `rename-command`, another version would fail at the logged note. The tool then uses a key.
+fn can_log_note() -> bool {
+    command_table::table().find(b"eval").is_some()
+}
+
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let note = cx.server.data.restore.note();
-    // With the same `rename-command`, another version would fail at the logged note. The tool then uses a key.
-    if note.is_none() && command_table::table().find(b"eval").is_none() {
+    if note.is_none() && !can_log_note() {
         return Err(ReplyError::fixed("ERR The state of a restore needs EVAL, which is renamed"));
     }
     cx.reply.map(2);
@@ -61,16 +65,32 @@ fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if !cx.session.must_obey() {
         check_may_claim(cx)?;
     }
-    let data = &cx.server.data;
     if cx.session.is(SessionFlags::AOF_REPLAY) {
-        data.restore.replace(None);
-    } else if data.restore.end(cx.session.id, Unsaved { changes: data.changes(), log_offset: data.log.end() })
-    {
-        log::notice("The restore has ended.");
+        cx.server.data.restore.replace(None);
+    } else if remove_note(cx) || can_log_note() {
+        // A replica can have a note that its master lacks, after a failover to a version that has skipped it.
         propagate(cx, None);
     }
     cx.reply.ok();
     Ok(())
+}
+
+/// Ends the restore of a node that leaves its cluster, so that it does not stop the backups of the next one.
+pub(super) fn abandon(cx: &mut Cx<'_>) {
+    if remove_note(cx) {
+        propagate(cx, None);
+    }
+}
+
+/// Returns whether there was one.
+fn remove_note(cx: &Cx<'_>) -> bool {
+    let data = &cx.server.data;
+    let had_note =
+        data.restore.end(cx.session.id, Unsaved { changes: data.changes(), log_offset: data.log.end() });
+    if had_note {
+        log::notice("The restore has ended.");
+    }
+    had_note
 }
 
 /// Like each command that writes, END is also in `@write`.

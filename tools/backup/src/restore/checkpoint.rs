@@ -93,7 +93,7 @@ impl Checkpoint {
         }
         target.retry(|target| {
             let mut masters = target.masters.iter_mut().filter(|master| {
-                master.checkpoint.as_ref().is_some_and(|own| master.is_claimed || is_over(own))
+                master.is_claimed && master.has_state() || master.checkpoint.as_ref().is_some_and(&is_over)
             });
             Ok(masters.try_for_each(|master| master.client.request(&END).map(drop))?)
         })

@@ -118,8 +118,8 @@ pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
     if manifest.is_during_restore() {
         print_error!(
-            "Warning: a restore into {seed} is unfinished, so this backup can lack keys. Finish the restore, or delete \
-             the key balas:restore."
+            "Warning: a restore into {seed} is unfinished, so this backup can lack keys. Finish the restore, or run \
+             'balas restore --abandon'."
         );
     } else {
         metric::report(&mut saver.deployment, args, created_unix_ms);

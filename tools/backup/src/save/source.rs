@@ -91,6 +91,10 @@ pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
     }
 }
 
+fn refuses_backups(info: &Info) -> bool {
+    info.restore().is_some_and(|state| state != RestoreState::Saving)
+}
+
 impl Choice {
     pub fn new(deployment: &Deployment, args: &Backup) -> Choice {
         Choice {
@@ -122,8 +126,7 @@ impl Choice {
         let needed = Position::of(&info);
         let mut replicas = online_replicas(&info);
         // Such a master refuses the backup. A replica of another version would not.
-        let is_restored = info.restore().is_some_and(|state| state != RestoreState::Saving);
-        replicas.retain(|_| self.uses_replicas && info.is_master() && !is_restored);
+        replicas.retain(|_| self.uses_replicas && info.is_master() && !refuses_backups(&info));
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
         let mut source = replica.unwrap_or(Source { client: master, info, is_replica: false, needed });
@@ -145,7 +148,11 @@ impl Choice {
         // A writable replica can have other keys than its master.
         let is_copy = info.is_linked() && info.text("slave_read_only") != "0";
         let mut source = Source { client, info, is_replica: true, needed: needed.clone() };
-        if !is_copy || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?) {
+        // A master of another version cannot tell its replica that a restore has ended.
+        if !is_copy
+            || refuses_backups(&source.info)
+            || is_paused && (source.is_busy() || !can_pause(&mut source.client, &source.info)?)
+        {
             return Ok(None);
         }
         source.catch_up(needed.clone(), Deadline::after(LAG_MS_MAX))?;

@@ -62,6 +62,9 @@ pub(super) fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let empty = cx.server.data.keyspace.is_empty();
     let has_catalog = !cx.server.data.indexes.current().catalog.is_empty();
     let result = step(cx, cluster, |machine, bus| machine.reset(bus, hard, empty));
+    if result.is_ok() {
+        crate::admin::restore_state::abandon(cx);
+    }
     if result.is_ok() && has_catalog {
         cx.server.searches.replace_catalog(&cx.proof().into(), Default::default());
         cx.server.replication.replace_dump_soon();
