@@ -225,7 +225,7 @@ fn writes_wait_only_briefly_for_a_tool_that_does_not_read() {
             plan.gives_up_snapshot
         })
     };
-    assert_eq!([true, false].map(given_up_at_ms), [Some(200), Some(2000)]);
+    assert_eq!([true, false].map(given_up_at_ms), [Some(800), Some(2000)]);
 }
 
 #[test]

@@ -16,8 +16,9 @@ const MIN_LINK_BYTES: u64 = 256 << 20;
 const CRITICAL_PERCENT: u64 = 97;
 /// A snapshot is given up when it has kept all writes waiting for this long.
 const MAX_WAIT_MS: i64 = 2000;
-/// The same for a snapshot that is sent only to tools. Their stores can stall, and no replica depends on it.
-const MAX_WAIT_FOR_TOOL_MS: i64 = 200;
+/// The same for a snapshot that is sent only to tools. Their stores can stall, and no replica depends on it. Less time
+/// would fail healthy stores, because a tool reads nothing until the upload of a whole part has ended.
+const MAX_WAIT_FOR_TOOL_MS: i64 = 800;
 
 #[derive(Default)]
 pub(super) struct WorkLimits {
