@@ -149,7 +149,7 @@ fn a_backup_that_was_killed_before_its_last_rename_can_be_repeated() {
 }
 
 #[test]
-fn pruning_spares_the_source_of_a_running_or_killed_restore() {
+fn pruning_spares_the_source_of_a_running_or_unfinished_restore() {
     let (store, server) = (MockStore::default(), Server::start(Kind::Balas, &[]));
     let (port, node) = (store.port(HEALTHY), server.address());
     let must = |line: &str, expected| assert_output(run(&mut tool(port, line)), 0, expected);
@@ -165,8 +165,15 @@ fn pruning_spares_the_source_of_a_running_or_killed_restore() {
     let running = stalled_at(&store, "GET /backups/old/shard", &restore);
     must(prune, "Deleted 0 backups");
     drop(running);
+    assert_output(run(&mut tool(port, &restore.replace(" --replace", ""))), 1, "the target has 1 key");
     must(prune, "old is the source of an unfinished restore");
     must(&restore, "is complete");
+    server.ok(&["ACL", "SETUSER", "default", "-flushall", "-unlink"]);
+    assert_output(run(&mut tool(port, &restore)), 1, "The restore is unfinished");
+    server.ok(&["ACL", "SETUSER", "default", "+@all"]);
+    must(prune, "old is the source of an unfinished restore");
+    must(&restore, "is complete");
+    assert_output(run(&mut tool(port, &restore.replace(" --replace", ""))), 1, "the target has 1 key");
     must(prune, "Deleted 1 backup");
     assert_eq!(store.keys().len(), 2);
 }

@@ -1,6 +1,6 @@
 //! The files to verify or restore: those of a backup, or plain RDB files.
 
-use crate::lease::Lease;
+use crate::lease::{Lease, Stage};
 use crate::manifest::{self, Listed, Manifest};
 use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
@@ -60,11 +60,15 @@ impl Archive {
         self.files.iter_mut().for_each(|file| file.map = map);
     }
 
-    /// Protects the files from pruning, for as long as the archive exists.
+    /// Protects the files from pruning.
     pub fn lease_for(&mut self, target: &Address) {
         let mut backups: Vec<Location> = self.files.iter().filter_map(|file| file.backup.clone()).collect();
         backups.dedup_by(|one, other| one.path == other.path);
         self.leases.extend(backups.into_iter().map(|backup| Lease::take(backup, target)));
+    }
+
+    pub fn tell_leases(&self, stage: Stage) {
+        self.leases.iter().for_each(|lease| lease.reach(stage));
     }
 
     pub fn bytes(&self) -> u64 {

@@ -6,11 +6,12 @@ use crate::storage::Location;
 use client::Address;
 use common::print_error;
 use sha2::{Digest, Sha256};
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use survey::Error;
 
-/// After a restore was killed, a person has this long to finish it.
+/// After a restore was killed or has failed, a person has this long to finish it.
 const TERM_MS: i64 = 24 * 3_600_000;
 const RENEWAL: Duration = Duration::from_secs(60);
 
@@ -19,44 +20,80 @@ pub fn end_ms(name: &str) -> Option<i64> {
     name.strip_prefix("in-use-")?.split_once('-')?.1.parse().ok()
 }
 
-pub struct Lease(Option<(Sender<()>, JoinHandle<()>)>);
+/// How far a restore has come, which decides what its lease leaves behind.
+#[derive(Clone, Copy)]
+pub enum Stage {
+    /// The target has not changed, so only the lease of an earlier run stays.
+    Planning,
+    /// The restore must be run again if it ends here, so the lease stays.
+    Writing,
+    /// No lease for this target stays.
+    Ended,
+}
+
+pub struct Lease(Option<(Sender<Stage>, JoinHandle<()>)>);
 
 impl Lease {
-    /// Only warns if the backup is read-only. Takes over the lease of a killed restore into the same target.
+    /// Only warns if the backup is read-only.
     pub fn take(backup: Location, target: &Address) -> Lease {
         let holder = Sha256::digest(format!("{target} {}", manifest::machine_of(target).unwrap_or_default()));
         let prefix = format!("in-use-{}-", hex(&holder[..8]));
-        let renew = |backup: &Location, prefix: &str| {
-            let name = format!("{prefix}{}", unix_ms() + TERM_MS);
-            backup.mark(&name).map(|()| name)
-        };
-        if let Err(error) = renew(&backup, &prefix) {
-            print_error!("Warning: {error}. Do not prune this backup until the restore is complete.");
-            return Lease(None);
-        }
-        let (stop, stopped) = mpsc::channel();
-        let thread = std::thread::spawn(move || {
-            let remove_others = |own: &str| {
-                let names = backup.list().unwrap_or_default().files.into_keys();
-                for name in names.filter(|name| name.starts_with(&prefix) && name != own) {
-                    // A file that stays expires.
-                    let _ = backup.join(&name).remove();
-                }
-            };
-            while stopped.recv_timeout(RENEWAL) == Err(RecvTimeoutError::Timeout) {
-                renew(&backup, &prefix).iter().for_each(|own| remove_others(own));
+        match write(&backup, &prefix) {
+            Ok(own) => {
+                let (sender, stages) = mpsc::channel();
+                Lease(Some((sender, std::thread::spawn(move || keep(&backup, &prefix, own, &stages)))))
             }
-            remove_others("");
-        });
-        Lease(Some((stop, thread)))
+            Err(error) => {
+                print_error!("Warning: {error}. Do not prune this backup until the restore is complete.");
+                Lease(None)
+            }
+        }
+    }
+
+    pub fn reach(&self, stage: Stage) {
+        if let Some((sender, _)) = &self.0 {
+            let _ = sender.send(stage);
+        }
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if let Some((stop, thread)) = self.0.take() {
-            drop(stop);
+        if let Some((sender, thread)) = self.0.take() {
+            drop(sender);
             let _ = thread.join();
+        }
+    }
+}
+
+/// Returns the name of the new file.
+fn write(backup: &Location, prefix: &str) -> Result<String, Error> {
+    let name = format!("{prefix}{}", unix_ms() + TERM_MS);
+    backup.mark(&name).map(|()| name)
+}
+
+/// Renews the file `own` until the lease is dropped.
+fn keep(backup: &Location, prefix: &str, mut own: String, stages: &Receiver<Stage>) {
+    // A file that stays expires.
+    let remove = |name: String| drop(backup.join(&name).remove());
+    let mut stage = Stage::Planning;
+    loop {
+        match stages.recv_timeout(RENEWAL) {
+            Ok(next) => stage = next,
+            Err(RecvTimeoutError::Timeout) => {
+                if let Ok(next) = write(backup, prefix) {
+                    remove(std::mem::replace(&mut own, next));
+                }
+            }
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+    }
+    match stage {
+        Stage::Planning => remove(own),
+        Stage::Writing => {}
+        Stage::Ended => {
+            let names = backup.list().unwrap_or_default().files.into_keys();
+            names.filter(|name| name.starts_with(prefix)).for_each(remove);
         }
     }
 }

@@ -24,6 +24,7 @@ use crate::archive::Archive;
 use crate::args::Restore;
 use crate::contents::Contents;
 use crate::deployment::Deployment;
+use crate::lease::Stage;
 use crate::manifest::hex;
 use crate::series;
 use changes::Changes;
@@ -274,6 +275,7 @@ struct Run {
 
 impl Run {
     fn complete(mut self) -> Result<(), Error> {
+        self.job.archive.tell_leases(Stage::Writing);
         for _ in 0..PASSES_MAX {
             let is_continued = !self.checkpoint.masters.is_empty() && self.has_same_masters();
             match self.write(is_continued).map(|()| self.has_same_masters().then(|| self.compare())) {
@@ -282,7 +284,7 @@ impl Run {
                 Ok(Some(Err(Error::Unhealthy(_)))) if is_continued => self.checkpoint.masters.clear(),
                 Ok(Some(outcome @ (Ok(()) | Err(Error::Unhealthy(_))))) => {
                     if self.has_same_masters() && self.end()? {
-                        return outcome;
+                        return outcome.inspect(|()| self.job.archive.tell_leases(Stage::Ended));
                     }
                 }
                 Ok(Some(Err(error))) | Err(error) => {
