@@ -178,6 +178,8 @@ fn the_backup_from_before_a_collapse_stays_until_it_is_released() {
     assert_output(restore(""), 0, "Restored 100 keys");
     (0..2).for_each(|_| assert_output(backup("shop"), 0, "Deleted 1 backup, and kept 2"));
     assert_output(restore(""), 1, "good is the last backup from before a loss");
+    let (code, text) = balas(&format!("backup --verify --latest {directory}"));
+    assert_eq!((code, text.matches("intact: 100 keys").count()), (Some(0), 2), "{text}");
     assert_output(balas(&format!("backup --release {directory}")), 0, "Released 1 backup");
     assert_output(backup("shop"), 0, "Deleted 2 backups, and kept 1");
 

@@ -31,7 +31,7 @@ pub struct Backup {
     /// Check the backup in DIRECTORY, without a server
     #[arg(long, group = "action", conflicts_with = "seed_address")]
     pub verify: bool,
-    /// With --verify: check the backup that 'restore --latest' would load
+    /// With --verify: check the backup that 'restore --latest' would load, or those that it offers after a loss of data
     #[arg(long)]
     pub latest: bool,
     /// Show the complete backups in the subdirectories

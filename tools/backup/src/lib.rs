@@ -49,7 +49,8 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     let directory = args.access.location(&args.directory)?;
     let name = args.access.series.as_deref();
     if args.verify {
-        return verify(&if args.latest { series::latest(&directory, name)? } else { directory });
+        let backups = if args.latest { series::to_verify(&directory, name)? } else { vec![directory] };
+        return backups.iter().try_for_each(verify);
     }
     if args.list {
         return series::list(&directory, name, args.json);

@@ -19,6 +19,10 @@ const COMPARED_MAX: usize = 100;
 /// A smaller loss is no collapse, unless no key is left at all.
 const LOST_KEYS_MIN: u128 = 10;
 const LOST_BYTES_MIN: u128 = 64 << 10;
+/// `--latest` goes back by itself only if the keys have shrunk by this factor, and at most this far. A smaller or older loss
+/// can be normal, and then the newer data is wanted.
+const EMPTIED_FACTOR: u64 = 10;
+const GOES_BACK_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
 /// A directory with a manifest.
 #[derive(Default)]
@@ -60,10 +64,11 @@ impl Entry {
             && (new.slot_count == protocol::SLOT_COUNT || old.slots().without(&new.slots()).is_empty())
     }
 
-    /// Whether all shards together have lost half of their data since `old`.
-    fn has_lost_most_of(&self, old: &Entry) -> bool {
-        let (new, old) = (&self.manifest, &old.manifest);
-        new.keys() == Some(0) && old.keys() != Some(0) || is_halved(size(&old.files), size(&new.files))
+    /// Whether this backup has almost none of the keys of a recent one.
+    fn is_emptied_since(&self, old: &Entry) -> bool {
+        let keys = self.manifest.keys().zip(old.manifest.keys());
+        keys.is_some_and(|(new, old)| new <= old / EMPTIED_FACTOR)
+            && self.time().saturating_sub(old.time()) <= GOES_BACK_MS_MAX
     }
 
     /// Compares each shard with all that have any of its slots, so a migration is no collapse.
@@ -74,7 +79,10 @@ impl Entry {
             let heirs = self.manifest.files.iter().filter(|file| file.slots.iter().any(overlaps));
             is_halved(size([shard]), size(heirs))
         };
-        self.has_lost_most_of(old) || old.manifest.files.iter().any(has_lost)
+        let (new, old) = (&self.manifest, &old.manifest);
+        new.keys() == Some(0) && old.keys() != Some(0)
+            || is_halved(size(&old.files), size(&new.files))
+            || old.files.iter().any(has_lost)
     }
 }
 
@@ -193,12 +201,14 @@ impl Series {
     /// Returns the backups that `--latest` can mean. With more than one, a person must choose.
     pub fn candidates(&self) -> Vec<&Entry> {
         let complete = || self.0.iter().filter(|entry| entry.is_complete());
-        // A held backup hides the later ones for as long as all of them lack most of its data.
-        let hides = |held: &&Entry| {
+        let hides_later = |held: &&Entry| {
             let mut later = complete().filter(|new| new.time() > held.time() && new.covers(held));
-            held.is_held && later.all(|new| new.has_lost_most_of(held))
+            later.all(|new| new.is_emptied_since(held))
         };
-        let Some(best) = complete().find(hides).or_else(|| complete().next_back()) else { return Vec::new() };
+        let first_held = complete().find(|entry| entry.is_held);
+        let Some(best) = first_held.filter(hides_later).or_else(|| complete().next_back()) else {
+            return Vec::new();
+        };
         let wider = complete().rfind(|other| !best.covers(other)).unwrap_or(best);
         let is_earlier_hold = |entry: &Entry| entry.is_held && entry.time() < best.time();
         complete()
@@ -244,11 +254,12 @@ mod tests {
             ("one shard", "50+50+50+50 50+0+50+50 60+1+60+60 70+2+70+70", "023", "03"),
             ("a migration", "80+80 40+40+40+40 160 80+80", "23", "3"),
             ("a refill", "100 0 60 100 120", "034", "04"),
-            ("a gradual loss", "100 70 49 40 35", "034", "0"),
-            ("repeated collapses", "50 0 90 0 60 0 70 0 0 0", "02689", "026"),
+            ("a gradual loss", "100 70 49 40 35", "034", "04"),
+            ("a peak of a queue", "300 900 300 400 350", "134", "14"),
+            ("repeated collapses", "50 0 90 0 60 0 70 0 0 0", "02689", "0269"),
             ("a release", "100 0 0 0! 0", "34", "4"),
             ("a collapse after a release", "100 40! 0 0 0", "134", "1"),
-            ("unknown keys", "9MB 1MB 1MB 1MB", "023", "0"),
+            ("unknown keys", "9MB 1MB 1MB 1MB", "023", "03"),
             ("a missing shard", "50+50 50+_ 50+_ 50+_", "023", "03"),
             ("one shard before a collapse", "50+50 50+_ 0+0 0+0 0+0", "0134", "0"),
         ] {
@@ -267,6 +278,14 @@ mod tests {
                 }
                 assert_eq!([names(&series.0), names(series.candidates())], [kept, latest], "{case}");
             }
+        }
+    }
+
+    #[test]
+    fn latest_does_not_go_far_back_by_itself() {
+        for (age_ms, candidates) in [(GOES_BACK_MS_MAX, 1), (GOES_BACK_MS_MAX + 1, 2)] {
+            let all = group(vec![entry(0, "100"), entry(age_ms as usize, "0")], age_ms);
+            assert_eq!(all[0].candidates().len(), candidates);
         }
     }
 

@@ -132,17 +132,32 @@ fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, 
     entries
 }
 
-/// Returns the only candidate for `--latest`, and names it on stderr.
-pub fn latest(directory: &Location, name: Option<&str>) -> Result<Location, Error> {
-    let (all, path) = (read(directory, name)?, directory.path.display());
-    match &select(&all, Series::candidates)[..] {
+/// Returns the backups for `--verify --latest`. It changes nothing, so it need not choose between held backups and the newest.
+pub fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
+    let all = read(directory, name)?;
+    if let [series] = &all[..]
+        && let candidates @ [earlier @ .., _] = &series.candidates()[..]
+        && earlier.iter().all(|entry| entry.is_held)
+    {
+        return Ok(candidates.iter().copied().map(announce).collect());
+    }
+    Ok(vec![latest(directory, &all)?])
+}
+
+/// Names a chosen backup on stderr, and returns its directory.
+fn announce(entry: &Entry) -> Location {
+    let which = if entry.is_held { "latest good" } else { "latest" };
+    print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
+    remark(entry).inspect(|remark| print_error!("{remark}"));
+    entry.location.clone()
+}
+
+/// Returns the only candidate for `--latest`.
+fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
+    let path = directory.path.display();
+    match &select(all, Series::candidates)[..] {
         [] => Err(Error::Usage(format!("{path} has no complete backup"))),
-        [(_, entry)] => {
-            let which = if entry.is_held { "latest good" } else { "latest" };
-            print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
-            remark(entry).inspect(|remark| print_error!("{remark}"));
-            Ok(entry.location.clone())
-        }
+        [(_, entry)] => Ok(announce(entry)),
         several => Err(Error::Usage(format!(
             "--latest can mean each of these backups:\n{}\nGive {path}/NAME without --latest{}",
             describe(several),
@@ -156,7 +171,7 @@ pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Res
     match sources {
         _ if !takes_latest && name.is_some() => Err(Error::Usage("--series needs --latest".into())),
         _ if !takes_latest => Archive::open(sources),
-        [directory] => Archive::of_backup(&latest(directory, name)?),
+        [directory] => Archive::of_backup(&latest(directory, &read(directory, name)?)?),
         _ => Err(Error::Usage("--latest needs one directory".into())),
     }
 }
