@@ -2,7 +2,7 @@
 
 use super::backup::{LIBRARY, formed};
 use super::manager::balas;
-use super::restore::{run_all, save};
+use super::restore::{WITHOUT_STATE, run_all, save};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::assert_output;
 use balas_tests::resp::Client;
@@ -244,4 +244,22 @@ fn a_note_that_only_a_replica_has_stops_no_backup_and_can_be_abandoned() {
     save(&master, &folder, "b");
     assert_output(balas(&format!("restore --abandon {}", master.address())), 0, "");
     wait_for(&replica, "none");
+}
+
+#[test]
+fn a_cache_without_the_state_loses_no_key_silently() {
+    for kind in both() {
+        let (server, folder) = (Server::start(kind, &QUICK), TempFolder::new());
+        if kind == Kind::Balas {
+            run_all(&server, &[WITHOUT_STATE]);
+        }
+        // The allocator adds almost a quarter to this size.
+        run_all(&server, &["DEBUG POPULATE 400 key 33000"]);
+        let line = format!("restore {} {} --merge", save(&server, &folder, "b"), server.address());
+        run_all(&server, &["FLUSHALL SYNC", "CONFIG SET maxmemory-policy volatile-lru"]);
+        run_all(&server, &["SETRANGE own 6000000 x", "EXPIRE own 100000"]);
+        limit_to_present(&server, 15_000_000);
+        assert_output(balas(&line), 1, "Raise the limit");
+        assert_output(balas(&format!("{line} --no-memory-check")), 0, "has evicted 1 key");
+    }
 }

@@ -8,11 +8,14 @@ use super::target::{Master, Target};
 use super::{Job, Mode};
 use crate::contents::SlotUse;
 use client::Info;
+use common::print_error;
+use common::progress::counted;
 use persistence::Dialect;
 use persistence::rdb::Recipient;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::CHECKPOINT_KEY;
+use std::collections::BTreeMap;
 use survey::{Error, table};
 
 /// What a master needs for the commands that wait, and for its replicas and its AOF.
@@ -61,8 +64,8 @@ pub fn check(target: &mut Target, job: &Job, changes: &Changes, is_unchecked: bo
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
         let lost_keys = changes.census.of(master.slots.numbers()).keys;
         let keeps_keys = !job.empties(master) && master.info.keys() > lost_keys + checkpoints;
-        // The freed memory of single keys is known only without the rounding.
-        let is_rounded = !keeps_keys && master.recipient == Recipient::Balas;
+        // Balas tells the freed memory of single keys without the rounding, so those that replace them count alike.
+        let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != Recipient::Balas;
         let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
         let added = slots
             .iter()
@@ -120,6 +123,21 @@ pub fn check_result(target: &Target) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// Returns the evicted keys of each master that lacks RESTORE-STATE, by its run ID. Only the estimate protects its keys.
+pub fn evictions(target: &Target) -> BTreeMap<String, u64> {
+    let masters = target.masters.iter().filter(|master| master.is_claimed && !master.has_state());
+    masters
+        .filter_map(|Master { info, .. }| Some((info.text("run_id").into(), info.number("evicted_keys")?)))
+        .collect()
+}
+
+pub fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>) {
+    let keys = evictions(target).iter().filter_map(|(id, now)| now.checked_sub(*before.get(id)?)).sum();
+    if keys > 0 {
+        print_error!("Warning: the target has evicted {} during the restore.", counted(keys, "key", "keys"));
+    }
 }
 
 /// Returns the memory that counts towards `maxmemory`.

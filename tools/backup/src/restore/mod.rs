@@ -236,7 +236,11 @@ pub fn run(args: &Restore) -> Result<(), Error> {
         other: earlier.iter().find_map(|found| found.left_by(&job)),
         ..own.cloned().unwrap_or_default()
     };
-    Run { target, job, changes, approval, checkpoint }.complete()?;
+    let evictions = memory::evictions(&target);
+    let mut run = Run { target, job, changes, approval, checkpoint };
+    let outcome = run.complete();
+    memory::warn_of_evictions(&run.target, &evictions);
+    outcome?;
     print_line!("The restore is complete after {:.1} s.", watch.elapsed_ms() as f64 / 1000.0);
     Ok(())
 }
@@ -274,7 +278,7 @@ struct Run {
 }
 
 impl Run {
-    fn complete(mut self) -> Result<(), Error> {
+    fn complete(&mut self) -> Result<(), Error> {
         self.job.archive.tell_leases(Stage::Writing);
         for _ in 0..PASSES_MAX {
             let is_continued = !self.checkpoint.masters.is_empty() && self.has_same_masters();
