@@ -187,7 +187,9 @@ impl Contents {
     }
 
     fn add_library(&mut self, code: Vec<u8>) {
-        let name = library::name(&code).to_vec();
+        let mut name = library::name(&code).to_vec();
+        // Servers list the name without its quotes.
+        name.retain(|byte| !matches!(byte, b'"' | b'\''));
         if *self.libraries.entry(name.clone()).or_insert_with(|| code.clone()) != code {
             let name = printable(name);
             self.notes.insert(format!(

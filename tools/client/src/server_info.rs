@@ -112,6 +112,17 @@ impl Info {
         }
     }
 
+    /// Whether a snapshot is being written: for a save, a sync or a rewrite of the AOF.
+    pub fn has_snapshot(&self) -> bool {
+        [self.text("rdb_bgsave_in_progress"), self.text("aof_rewrite_in_progress")].contains(&"1")
+    }
+
+    /// Returns the memory that counts towards `maxmemory`.
+    pub fn counted_bytes(&self) -> u64 {
+        let number = |name| self.number(name).unwrap_or(0);
+        number("used_memory").saturating_sub(number("mem_not_counted_for_evict"))
+    }
+
     pub fn is_loading(&self) -> bool {
         self.text("loading") == "1"
     }

@@ -41,7 +41,7 @@ impl Memory {
     fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<Memory, Error> {
         let info = Info::parse(&member.request(&["INFO"])?.text());
         let number = |name| info.number(name).unwrap_or(0);
-        let used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+        let used = info.counted_bytes();
         let limits = ["maxmemory", "container_maxmemory"].map(number).into_iter().filter(|limit| *limit > 0);
         let volatile =
             info.numbered("db").filter_map(|(_, line)| attribute(line, ',', "expires")?.parse::<f64>().ok());

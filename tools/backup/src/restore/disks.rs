@@ -34,24 +34,20 @@ fn save(master: &mut Master) -> Result<bool, Error> {
     if Info::from_pairs(&master.client.request(&["CONFIG", "GET", "save"])?).text("save").is_empty() {
         return Ok(true);
     }
-    wait_while(master, is_busy)?;
+    wait_while(master, Info::has_snapshot)?;
     // A save point can have been faster.
     if let Err(error) = master.client.request(&["BGSAVE"])
         && master.client.info()?.text("rdb_bgsave_in_progress") != "1"
     {
         return Err(error.into());
     }
-    Ok(!has_failed(&wait_while(master, is_busy)?))
-}
-
-fn is_busy(info: &Info) -> bool {
-    [info.text("rdb_bgsave_in_progress"), info.text("aof_rewrite_in_progress")].contains(&"1")
+    Ok(!has_failed(&wait_while(master, Info::has_snapshot)?))
 }
 
 fn has_failed(info: &Info) -> bool {
     let lacks_aof =
         info.text("aof_rewrite_scheduled") == "1" && info.text("aof_last_bgrewrite_status") == "err";
-    !is_busy(info)
+    !info.has_snapshot()
         && (lacks_aof
             || [info.text("rdb_last_bgsave_status"), info.text("aof_last_write_status")].contains(&"err"))
 }

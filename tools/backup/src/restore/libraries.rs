@@ -4,9 +4,8 @@ use super::Job;
 use super::target::{Master, Target};
 use client::printable;
 use common::approval::{Approval, Data, Effect, Loss, Plan};
-use persistence::rdb::{functions, library};
+use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
-use std::collections::BTreeMap;
 use survey::Error;
 
 #[derive(Default)]
@@ -29,6 +28,9 @@ impl Libraries {
         if target.keys() == 0 {
             libraries.slots = SlotSet::all();
         }
+        let list = |master: &mut Master| {
+            master.client.request(&["FUNCTION", "LIST", "WITHCODE"]).map(|reply| client::libraries(&reply))
+        };
         let present: Vec<_> = target.masters.iter_mut().map(list).collect::<Result<_, _>>()?;
         for (name, mut code) in &job.contents.libraries {
             for (master, own) in target.masters.iter().zip(&present) {
@@ -91,11 +93,4 @@ impl Libraries {
         }
         Ok(())
     }
-}
-
-/// Returns the code of each library of a master, by its name.
-fn list(master: &mut Master) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
-    let reply = master.client.request(&["FUNCTION", "LIST", "WITHCODE"])?;
-    let codes = reply.items().iter().filter_map(|library| client::field(library, "library_code")?.bytes());
-    Ok(codes.map(|code| (library::name(code).to_vec(), code.to_vec())).collect())
 }

@@ -72,7 +72,7 @@ pub fn check(target: &mut Target, job: &Job, changes: &Changes, is_unchecked: bo
             .map(|slot| needed_bytes(slot, master, is_rounded))
             .chain(master.slots.numbers().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
             .fold(0, u64::saturating_add);
-        let used = used_bytes(&master.info);
+        let used = master.info.counted_bytes();
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
         let (freed, margin) = match job.mode {
             _ if job.empties(master) || !keeps_keys && lost_keys > 0 => (all, BUFFER_BYTES),
@@ -114,7 +114,7 @@ pub fn check(target: &mut Target, job: &Job, changes: &Changes, is_unchecked: bo
 pub fn check_result(target: &Target) -> Result<(), Error> {
     for master in target.masters.iter().filter(|master| master.is_claimed && target.room.empties(master)) {
         let limit = master.info.number("maxmemory").unwrap_or(0);
-        let excess = used_bytes(&master.info).saturating_sub(limit);
+        let excess = master.info.counted_bytes().saturating_sub(limit);
         if limit > 0 && excess > limit / 32 + BUFFER_BYTES / 2 {
             let (node, excess) = (master.address(), table::bytes(excess));
             return Err(Error::Unhealthy(format!(
@@ -138,12 +138,6 @@ pub fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>) {
     if keys > 0 {
         print_error!("Warning: the target has evicted {} during the restore.", counted(keys, "key", "keys"));
     }
-}
-
-/// Returns the memory that counts towards `maxmemory`.
-fn used_bytes(info: &Info) -> u64 {
-    let number = |name| info.number(name).unwrap_or(0);
-    number("used_memory").saturating_sub(number("mem_not_counted_for_evict"))
 }
 
 /// Returns the memory of the container or machine.

@@ -175,9 +175,7 @@ impl Source {
     }
 
     pub fn is_busy(&self) -> bool {
-        ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"]
-            .into_iter()
-            .any(|name| self.info.text(name) == "1")
+        self.info.has_snapshot()
     }
 
     /// Asks for a snapshot without the writes after it.

@@ -153,7 +153,7 @@ impl Sample {
         };
         // A cache that evicts is meant to be full, and a replica ignores the limit.
         let is_limited = limit > 0 && obstacle.is_some() && self.is_master();
-        let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+        let counted = self.info.counted_bytes();
         let share = if is_limited { counted as f64 / limit as f64 } else { 0.0 };
         let obstacle = obstacle.unwrap_or_else(|| "eviction does not free enough".to_owned());
         if share >= 1.0 || self.has_replied("OOM") && limit > 0 {
