@@ -78,6 +78,8 @@ fn each_write_stops_the_replay_with_an_unknown_option_but_not_with_other_data() 
     let mut stage = Stage::standalone(&[]);
     let loader =
         Server::start(Kind::Balas, &["appendonly yes", "appendfsync no", "enable-debug-command yes"]);
+    // The deletion of an expired key would be logged into the file that the test is writing.
+    loader.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     let loads = |before: &[u8], commands: &[&[Vec<u8>]]| {
         let mut file = [&encoded("FLUSHALL"), before].concat();
         commands.iter().for_each(|command| encode(command, &mut file));
