@@ -13,7 +13,7 @@ use persistence::rdb::{Body, Checksum, Footprint, Large, RawForm, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{Key, ReadError, Record, Selection};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use survey::Error;
@@ -92,7 +92,7 @@ impl Contents {
         selection: &Selection,
         bar: &ProgressBar,
     ) -> Result<(), Error> {
-        let (mut input, mut keys) = (Hashing { inner: file.whole(), hash: Sha256::new(), bar }, 0);
+        let (mut input, mut keys) = (Hashing { inner: file.whole(), hash: Context::new(&SHA256), bar }, 0);
         self.large.push(Vec::new());
         let end = file.read(&mut input, |record| {
             match record {
@@ -121,7 +121,7 @@ impl Contents {
             );
         }
         io::copy(&mut input, &mut io::sink()).map_err(|error| Error::file("read", &file.path, error))?;
-        let sha256 = hex(&input.hash.finalize());
+        let sha256 = hex(input.hash.finish().as_ref());
         match &file.listed {
             Some(listed) if listed.sha256 != sha256 => {
                 return Err(file.fault("its SHA-256 is not that in the manifest"));
@@ -209,7 +209,7 @@ pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<F
 
 struct Hashing<'h> {
     inner: Section<'h>,
-    hash: Sha256,
+    hash: Context,
     bar: &'h ProgressBar,
 }
 

@@ -12,7 +12,7 @@ use indicatif::ProgressBar;
 use persistence::rdb::{Pass, RdbError};
 use protocol::slot_set::SlotSet;
 use records::{ReadError, Record};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -114,7 +114,8 @@ impl<'d> Download<'d> {
         let name = directory.file_name(number);
         let (file, path) =
             (directory.create(&name, link.source.memory_bytes())?, directory.location.path.join(&name));
-        let mut copy = Copying { link, payload, file, path, hash: Sha256::new(), bytes: 0, error: None };
+        let mut copy =
+            Copying { link, payload, file, path, hash: Context::new(&SHA256), bytes: 0, error: None };
         let (keys, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
         let Copying { link, mut file, path, hash, bytes, .. } = copy;
         drop(link);
@@ -122,7 +123,7 @@ impl<'d> Download<'d> {
         let listed = Listed {
             name,
             bytes,
-            sha256: hex(&hash.finalize()),
+            sha256: hex(hash.finish().as_ref()),
             slots: slots.iter().map(|range| [range.first, range.last]).collect(),
             keys,
             during_restore,
@@ -154,7 +155,7 @@ struct Copying<'c> {
     payload: Payload,
     file: NewFile,
     path: PathBuf,
-    hash: Sha256,
+    hash: Context,
     bytes: u64,
     /// Why a read has failed.
     error: Option<Error>,
