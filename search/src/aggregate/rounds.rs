@@ -67,7 +67,7 @@ impl Aggregation {
         let changes_total = self.args_for_keys.is_none()
             && self.stages[loading - 1].steps.iter().any(|step| matches!(step, Step::Filter(_)));
         let selecting = loading - usize::from(keeps_all && !changes_total);
-        // What is loaded before SORTBY must stay in order, whatever is written until its page is read.
+        // Fields that are loaded before SORTBY must stay in order, also if they are written before their page is read.
         let decisive = syntax
             .clauses
             .iter()

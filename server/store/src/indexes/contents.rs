@@ -37,7 +37,7 @@ pub struct Contents {
     may_merge: AtomicBool,
     /// The [`Document::growth_bytes`] since the last step of merging.
     unmerged_bytes: AtomicUsize,
-    /// Who pays for merges, by the time of their changes, and for the graphs, by the number of their changes of vectors.
+    /// Writers pay for merges by the time of their changes, and for the graphs by the number of vectors that they have changed.
     merge_shares: Shares,
     graph_shares: Shares,
     pub(super) queue: Mutex<Queue>,
