@@ -281,6 +281,21 @@ fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
 }
 
 #[test]
+fn a_temporary_index_deletes_no_restored_key_that_it_had_skipped() {
+    let (server, folder) = (Server::start(Kind::Balas, &[]), TempFolder::new());
+    // This hash arrives in parts.
+    let value = "x".repeat(600_000);
+    server.call(&["HSET", "old", "n", "1", "a", &value, "b", &value]);
+    run_all(&server, &["FT.CREATE items TEMPORARY 100000 SKIPINITIALSCAN SCHEMA n TAG"]);
+    let backup = save(&server, &folder, "b");
+    run_all(&server, &["FT.DROPINDEX items"]);
+    assert_output(restore(&backup, &server, "--replace"), 0, "is complete");
+    run_all(&server, &["FT.DROPINDEX items", "ACL SETUSER default -restore-state"]);
+    assert_eq!(server.ask_line("DBSIZE"), "1");
+    assert_output(restore(&backup, &server, "--replace"), 0, "Leaves out the TEMPORARY index 'items'");
+}
+
+#[test]
 fn an_alias_stays_unless_the_plan_names_it() {
     let (cluster, single) = (formed(Kind::Balas, 1), Server::start(Kind::Balas, &[]));
     for server in [&cluster.nodes[0], &single] {

@@ -109,7 +109,9 @@ impl Indexes {
         }
         let keeps_documents = job.may_keep_documents(target);
         for new in missing.into_values().flatten() {
-            if keeps_documents && new.idle_max_ms.is_some() {
+            // Without RESTORE-STATE, the target takes restored keys for new ones, also those that the index had skipped.
+            let may_widen = new.deletes_only_written_keys() && target.needs_key();
+            if keeps_documents && new.idle_max_ms.is_some() || may_widen {
                 let name = printable(new.name());
                 indexes
                     .notes
