@@ -128,7 +128,8 @@ class Values(unittest.TestCase):
         self.assertEqual(release.backup_pod["metadata"], release.job["spec"]["template"]["metadata"])
         self.assertEqual(release.backup_pod["spec"]["serviceAccountName"], "saver")
         (container,) = release.backup_pod["spec"]["containers"]
-        self.assertEqual(container["args"][-4:], ["s3://b/c", "--dated", "--keep=7", "--keep-for=30d"])
+        expected = ["s3://b/c", "--series=shop/cache-balas", "--dated", "--keep=7", "--keep-for=30d"]
+        self.assertEqual(container["args"][-5:], expected)
         self.assertEqual(container["envFrom"], [{"secretRef": {"name": "store"}}])
 
     def test_the_series_of_backups_has_the_namespace(self) -> None:

@@ -42,8 +42,8 @@ spec:
                   echo "No pod answers as a member of the cluster." >&2
                   exit 1
                 - backup
-                - {{ $backup.series | default (print .Release.Namespace "/" $name) | print "--series=" | quote }}
                 - {{ quote $backup.url }}
+                - {{ $backup.series | default (print .Release.Namespace "/" $name) | print "--series=" | quote }}
                 - --dated
                 {{- with $backup.keep }}
                 - --keep={{ int . }}
