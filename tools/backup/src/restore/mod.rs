@@ -57,7 +57,7 @@ enum Mode {
     Merge = 2,
 }
 
-/// What is restored.
+/// The files of a restore, and the keys that it takes from them.
 struct Job {
     archive: Archive,
     selection: Selection,
