@@ -1,6 +1,7 @@
 //! The arguments of `balas cluster …`, `balas sentinel …` and `balas top`. The doc comments of the arguments are the
 //! text of `--help`.
 
+pub mod local;
 pub mod control;
 pub mod change;
 pub mod resize;
@@ -19,11 +20,9 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-pub use common::connection::{self, Login, Password, Place, Seed, SentinelLogin};
-pub use sentinel::{SentinelCommand, SentinelFailoverTest, SentinelSeed, SentinelUp};
-
-/// The default folder of a cluster.
-pub const DEFAULT_DIR: &str = "./balas-cluster";
+pub use common::connection::{self, Login, Place, Seed, SentinelLogin};
+pub use local::{DEFAULT_DIR, FailoverTest, Folder, Run, Up};
+pub use sentinel::{SentinelCommand, SentinelFailoverTest, SentinelSeed};
 
 #[derive(Parser)]
 #[command(name = "balas", disable_version_flag = true)]
@@ -128,76 +127,6 @@ pub enum ClusterCommand {
     FailoverTest(FailoverTest),
 }
 
-/// The options of a cluster that is created on this machine.
-#[derive(Args)]
-pub struct NewCluster {
-    /// Nodes in all [default: 6]
-    #[arg(long)]
-    pub nodes: Option<u16>,
-    /// Replicas of each master [default: 1]
-    #[arg(long)]
-    pub replicas: Option<u16>,
-    /// Replicate synchronously, so that a failover loses no acknowledged write
-    #[arg(long)]
-    pub sync: bool,
-    /// Refuse writes while fewer replicas of a master are in sync [default: 0]
-    #[arg(long, value_name = "N", requires = "sync")]
-    pub min_sync_replicas: Option<u16>,
-    /// A redis.conf for every node, instead of the built-in settings
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    /// Encrypt all connections, with certificates that are created in DIR/tls
-    #[arg(long)]
-    pub tls: bool,
-    #[command(flatten)]
-    pub password: Password,
-    #[command(flatten)]
-    pub program: Program,
-}
-
-impl NewCluster {
-    pub fn nodes(&self) -> u16 {
-        self.nodes.unwrap_or(6)
-    }
-
-    pub fn replicas(&self) -> usize {
-        self.replicas.map_or(1, usize::from)
-    }
-}
-
-#[derive(Args)]
-pub struct Up {
-    /// The first node's port; the others follow, each bus is 10000 above [default: 7000]
-    #[arg(long)]
-    pub port: Option<u16>,
-    /// Where the directories of the nodes are
-    #[arg(long, default_value = DEFAULT_DIR)]
-    pub dir: PathBuf,
-    /// Return once the cluster is ready, and leave it running
-    #[arg(long)]
-    pub detach: bool,
-    /// Print one line of JSON when the cluster is ready, and all other messages to stderr
-    #[arg(long, conflicts_with = "dry_run")]
-    pub json: bool,
-    #[command(flatten)]
-    pub consent: Consent,
-    #[command(flatten)]
-    pub cluster: NewCluster,
-}
-
-#[derive(Args)]
-#[command(
-    after_help = "The command gets BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL and BALAS_DIR. \
-                  The tools of balas need no address, password or options for TLS in it."
-)]
-pub struct Run {
-    #[command(flatten)]
-    pub cluster: NewCluster,
-    /// The command and its arguments
-    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
-    pub command: Vec<OsString>,
-}
-
 #[derive(Args)]
 pub struct Inspect {
     /// Print one line of JSON
@@ -216,15 +145,6 @@ pub struct Test {
 }
 
 #[derive(Args)]
-pub struct Folder {
-    /// Where the directories of the nodes are
-    #[arg(long, default_value = DEFAULT_DIR)]
-    pub dir: PathBuf,
-    #[command(flatten)]
-    pub consent: Consent,
-}
-
-#[derive(Args)]
 pub struct Create {
     #[arg(required = true, value_name = "HOST:PORT")]
     pub nodes: Vec<Address>,
@@ -235,23 +155,6 @@ pub struct Create {
     pub consent: Consent,
     #[command(flatten)]
     pub login: Login,
-}
-
-#[derive(Args)]
-pub struct FailoverTest {
-    #[command(flatten)]
-    pub folder: Folder,
-    #[command(flatten)]
-    pub password: Password,
-    #[command(flatten)]
-    pub program: Program,
-}
-
-#[derive(Args)]
-pub struct Program {
-    /// Start this server instead of this very binary; it gets the path of a redis.conf
-    #[arg(long, value_name = "PATH", hide = true)]
-    pub server: Option<PathBuf>,
 }
 
 /// The subcommands whose arguments other crates read, with their descriptions.

@@ -1,6 +1,6 @@
 //! The arguments of `balas cluster control`.
 
-use super::NewCluster;
+use super::local::NewCluster;
 use clap::Args;
 
 #[derive(Args)]

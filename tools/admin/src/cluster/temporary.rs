@@ -5,7 +5,7 @@
 use super::cleaner::{Cleaner, PREFIX};
 use super::create::Draft;
 use super::up;
-use crate::args::NewCluster;
+use crate::args::local::NewCluster;
 use crate::sentinel;
 use client::Client;
 use common::approval::Approval;

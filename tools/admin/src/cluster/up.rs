@@ -10,7 +10,7 @@ use super::check;
 use super::create::Draft;
 use super::report::Report;
 use super::{dashboard, status};
-use crate::args::{NewCluster, Up};
+use crate::args::local::{NewCluster, Up};
 use client::topology::BUS_PORT_OFFSET;
 use client::{Address, Auth, Client};
 use common::approval::Approval;

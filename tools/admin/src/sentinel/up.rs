@@ -8,7 +8,7 @@
 
 use super::writer::master_address;
 use super::{check, status};
-use crate::args::SentinelUp;
+use crate::args::local::SentinelUp;
 use client::{Auth, Client};
 use common::print_line;
 use local::conf;
