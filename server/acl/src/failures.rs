@@ -52,6 +52,11 @@ impl Failures {
         }
     }
 
+    /// Forgets the wrong passwords of all addresses.
+    pub fn reset(&self) {
+        *self.0.lock() = Generations::default();
+    }
+
     /// Forgets the wrong passwords of an address, because it has sent a right one.
     pub fn forget(&self, address: IpAddr) {
         let address = network(address);

@@ -250,6 +250,7 @@ fn acl_log(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     if args.flag("RESET") {
         cx.server.acl.log.reset();
+        cx.server.acl.failures.reset();
         cx.reply.ok();
         return Ok(());
     }
