@@ -22,6 +22,7 @@ mod params;
 mod reaction;
 pub mod text_file;
 mod rewrite;
+pub mod reader;
 mod search_options;
 mod slot_metrics;
 mod subnet;

@@ -44,11 +44,17 @@ pub fn read(path: &Path, syntax: Syntax) -> io::Result<Vec<u8>> {
     Ok(decode(&std::fs::read(path)?, syntax)?)
 }
 
-/// Returns the lines of a file, separated by `\n`. UTF-16 and UTF-32 become UTF-8. Other bytes stay as they are.
-pub fn decode(file: &[u8], syntax: Syntax) -> Result<Vec<u8>, DecodeError> {
+/// Returns a file without the marks at its beginning and its end. UTF-16 and UTF-32 become UTF-8. Other bytes stay as
+/// they are.
+pub fn content(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let wide = from_wide(file).transpose()?;
-    let file = wide.as_ref().map_or(file, String::as_bytes);
-    let file = file.strip_suffix(END_OF_FILE).filter(|rest| rest.ends_with(b"\n")).unwrap_or(file);
+    let file = without_marks(wide.as_ref().map_or(file, String::as_bytes));
+    Ok(file.strip_suffix(END_OF_FILE).filter(|rest| rest.ends_with(b"\n")).unwrap_or(file).to_vec())
+}
+
+/// Returns the lines of a file's [`content`], separated by `\n`.
+pub fn decode(file: &[u8], syntax: Syntax) -> Result<Vec<u8>, DecodeError> {
+    let file = content(file)?;
     let mut lines = Vec::new();
     let has_line_feeds = file.trim_ascii().contains(&b'\n');
     for line in file.split(|&byte| byte == b'\n') {

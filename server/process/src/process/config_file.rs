@@ -2,20 +2,17 @@
 
 use super::redact;
 use command_table::Mode;
-use config::text_file::{self, Pitfall, Syntax, begins_comment};
-use config::{PARAMS, REWRITE_MARKER, Settings, Values, bytes_of, path_of, row_of, text_of};
-use glob::MatchOptions;
+use config::reader::{Fault, Location, Origin, Reader};
+use config::text_file::{Pitfall, begins_comment};
+use config::{PARAMS, Settings, Values, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
 use protocol::request::split_quoted;
 use std::collections::HashSet;
 use std::fmt;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const BAD: &str = "Bad directive or wrong number of arguments";
-
-/// The maximum nesting of `include`.
-const INCLUDE_DEPTH_MAX: usize = 16;
 
 /// The configuration from all sources: the values of the table, and directives outside of it.
 #[derive(Default)]
@@ -40,37 +37,16 @@ pub struct Loaded {
     loads_module: bool,
 }
 
-/// The part of the configuration that a directive is in.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    File,
-    /// The end of the file, which CONFIG REWRITE has added.
-    Generated,
-    /// The number is the depth.
-    Included(usize),
-    /// Standard input or the command line.
-    Arguments,
-}
-
 /// An invalid configuration, and where the error is.
 pub struct ConfigError {
     place: Location,
     reason: String,
 }
 
-#[derive(Clone)]
-enum Location {
-    /// A source that could not be read.
-    Source(String),
-    Line {
-        source: String,
-        /// From 1.
-        number: usize,
-        /// With passwords, which errors do not show.
-        line: Vec<u8>,
-    },
-    /// Each line is valid, but not all of them together, or not on this machine.
-    Whole,
+impl From<Fault> for ConfigError {
+    fn from(Fault { place, reason }: Fault) -> ConfigError {
+        ConfigError { place, reason }
+    }
 }
 
 impl fmt::Display for ConfigError {
@@ -146,72 +122,24 @@ impl Loaded {
 
     /// Reads a file, and its included files at the position of their `include`.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        self.read_nested(path, Origin::File)
-    }
-
-    fn read_nested(&mut self, path: &Path, origin: Origin) -> Result<(), ConfigError> {
-        let source = path.display().to_string();
-        let fault = |reason| ConfigError { place: Location::Source(source.clone()), reason };
-        if matches!(origin, Origin::Included(depth) if depth > INCLUDE_DEPTH_MAX) {
-            return Err(fault("include nests too deep".into()));
-        }
-        let text = std::fs::read(path).map_err(|error| fault(config::strerror(&error)))?;
-        self.read_lines(&text, &source, origin)
+        Ok(self.read_path(path, Origin::File)?)
     }
 
     /// Reads the text of a configuration. Errors call it `source`.
     pub fn read_text(&mut self, text: &str, source: &str) -> Result<(), ConfigError> {
-        self.read_lines(&bytes_of(text), source, Origin::Arguments)
+        Ok(self.read_lines(&bytes_of(text), source, Origin::Arguments)?)
     }
 
-    fn read_lines(&mut self, text: &[u8], source: &str, mut origin: Origin) -> Result<(), ConfigError> {
-        let text = text_file::decode(text, Syntax::Directives).map_err(|error| ConfigError {
-            place: Location::Source(source.to_owned()),
-            reason: error.to_string(),
-        })?;
-        for (i, line) in text.split(|&byte| byte == b'\n').enumerate() {
-            let line = line.trim_ascii();
-            if origin == Origin::File && line == REWRITE_MARKER.as_bytes() {
-                origin = Origin::Generated;
-            }
-            if line.is_empty() || line.starts_with(b"#") {
-                continue;
-            }
-            let place = Location::Line { source: source.to_owned(), number: i + 1, line: line.to_owned() };
-            let fault = |reason: String| ConfigError { place: place.clone(), reason };
-            let words =
-                split_quoted(line).ok_or_else(|| fault("Unbalanced quotes in configuration line".into()))?;
-            let words: Vec<String> = words.as_argv().iter().map(text_of).collect();
-            if words.is_empty() {
-                continue;
-            }
-            self.apply_at(&words, place, origin)?;
-            if let Some(pitfall) = Pitfall::of(line).filter(|pitfall| *pitfall != Pitfall::Comment)
-                && !line.contains(&b'"')
-            {
-                self.warnings.push(format!("WARNING: {source}, line {}: {pitfall}.", i + 1));
-            }
-        }
-        Ok(())
-    }
-
-    fn apply_at(&mut self, words: &[String], place: Location, origin: Origin) -> Result<(), ConfigError> {
-        let fault = |reason| ConfigError { place: place.clone(), reason };
+    fn apply_at(&mut self, words: &[String], place: Location, origin: Origin) -> Result<(), String> {
         match (words[0].to_ascii_lowercase().as_str(), &words[1..]) {
-            ("include", [pattern]) => {
-                let depth = if let Origin::Included(depth) = origin { depth + 1 } else { 1 };
-                for path in include_paths(&self.in_dir(pattern)).map_err(fault)? {
-                    self.read_nested(&path, Origin::Included(depth))?;
-                }
-            }
             (keyword @ ("user" | "role"), rest @ [_, ..]) => {
-                self.add_acl_line(&[&[keyword.to_owned()], rest].concat(), &place, origin).map_err(fault)?
+                self.add_acl_line(&[&[keyword.to_owned()], rest].concat(), &place, origin)?
             }
             (name, [_, ..]) if is_of_module(name) && row_of(name).is_none() => {
                 self.module_directive.get_or_insert(place);
             }
             (name, _) => {
-                self.apply(words).map_err(fault)?;
+                self.apply(words)?;
                 self.loads_module |= name == "loadmodule";
                 if (name, origin) == ("server-identity", Origin::Arguments) {
                     self.values.start_as(self.values.identity());
@@ -259,12 +187,10 @@ impl Loaded {
                 "WARNING: The line that CONFIG REWRITE has written for the {keyword} '{name}' replaces that of an included file."
             ));
         }
-        match origins {
-            (Origin::Generated, Origin::Included(_)) => {}
-            (Origin::Included(_), Origin::Generated) | (Origin::Generated, Origin::Arguments) => {
-                (self.users[at], self.user_places[at]) = (line.to_vec(), (place.clone(), origin));
-            }
-            _ => return Err(duplicate()),
+        if origin.replaces(origins.0) {
+            (self.users[at], self.user_places[at]) = (line.to_vec(), (place.clone(), origin));
+        } else if !origins.0.replaces(origin) {
+            return Err(duplicate());
         }
         Ok(())
     }
@@ -294,28 +220,11 @@ impl Loaded {
             "loadmodule" => self.load_module(args)?,
             _ => {
                 let row = row_of(name).ok_or(BAD)?;
-                let param = &PARAMS[row];
-                if args.len() != 1 && !param.flags.multi {
-                    return Err("wrong number of arguments".into());
-                }
-                let first = self.seen.insert(row);
-                // `save` without a value means `save ""`.
-                let mut args = if args.is_empty() { vec![String::new()] } else { args.to_vec() };
-                if param.flags.multi && args.len() == 1 {
-                    args = split_again(&args[0]);
-                }
-                if param.name == "save" && !first && args.iter().any(|word| !word.is_empty()) {
-                    let known = self.values.text("save").to_owned();
-                    // After CONFIG REWRITE, the main file also contains the save points of included files.
-                    if has_save_points(&known, &args) {
-                        return Ok(());
-                    }
-                    args.insert(0, known);
-                }
-                if param.name == "dir" {
-                    args[0] = self.in_dir(&args[0]);
-                }
-                self.values.set(row, &args)?;
+                let args = match args {
+                    [dir] if PARAMS[row].name == "dir" => &[self.in_dir(dir)],
+                    _ => args,
+                };
+                self.values.apply_line(row, args, self.seen.insert(row))?;
             }
         }
         Ok(())
@@ -353,18 +262,11 @@ impl Loaded {
         Ok(())
     }
 
-    /// Returns a path relative to the `dir` that has been set so far. Redis changes to this directory at
-    /// once.
-    fn in_dir(&self, path: &str) -> String {
-        let dir = self.values.text("dir");
-        if dir == "." || path.starts_with('/') { path.to_owned() } else { format!("{dir}/{path}") }
-    }
-
     /// Reads `--name value… --name value…` from the command line.
     pub fn read_args(&mut self, args: &[String]) -> Result<(), ConfigError> {
         for (i, Directive { words, .. }) in directives(args).into_iter().enumerate() {
             let (source, line) = ("(command line)".into(), bytes_of(&quote_line(&words)).into_owned());
-            self.apply_at(&words, Location::Line { source, number: i + 1, line }, Origin::Arguments)?;
+            self.read_directive(&words, &Location::Line { source, number: i + 1, line }, Origin::Arguments)?;
         }
         Ok(())
     }
@@ -402,6 +304,18 @@ impl Loaded {
     }
 }
 
+impl Reader for Loaded {
+    fn dir(&self) -> &str {
+        self.values.text("dir")
+    }
+
+    fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String> {
+        self.apply_at(words, place.clone(), origin)?;
+        self.warnings.extend(place.warning().map(|text| format!("WARNING: {text}.")));
+        Ok(())
+    }
+}
+
 /// Whether a directive has the form `module.name`, or belongs to one of the modules that come with Redis 8.
 pub(super) fn is_of_module(name: &str) -> bool {
     name.contains('.') || ["search-", "ts-", "bf-", "cf-"].iter().any(|prefix| name.starts_with(prefix))
@@ -422,15 +336,6 @@ fn open_audit_log(settings: &Settings) -> std::io::Result<()> {
     match settings.audit_log_file.as_str() {
         "" => Ok(()),
         name => session::check_audit_file(&settings.dir.join(path_of(name))),
-    }
-}
-
-/// Splits a directive that is given in one argument. Its words may have quotes of their own: `--save "''"`
-/// removes all save points.
-fn split_again(arg: &str) -> Vec<String> {
-    match split_quoted(&bytes_of(arg)) {
-        Some(words) if !words.is_empty() => words.as_argv().iter().map(text_of).collect(),
-        _ => vec![arg.to_owned()],
     }
 }
 
@@ -499,30 +404,6 @@ fn quote_line(words: &[String]) -> String {
         line.push_str(&format!(" \"{word}\""));
     }
     line
-}
-
-/// Whether `args` are save points that are all among the save points `known`.
-fn has_save_points(known: &str, args: &[String]) -> bool {
-    let words: Vec<&str> = args.iter().flat_map(|arg| arg.split_ascii_whitespace()).collect();
-    let known: Vec<&str> = known.split_ascii_whitespace().collect();
-    !words.is_empty() && words.chunks(2).all(|point| known.chunks(2).any(|pair| pair == point))
-}
-
-/// Returns the files that an `include` names, by the rules of glob(3): sorted by name, and with hidden files
-/// only if the pattern contains their dot. A pattern may match nothing, but a name without wildcards must
-/// exist.
-fn include_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
-    const LIKE_GLOB_3: MatchOptions = MatchOptions {
-        case_sensitive: true,
-        require_literal_separator: true,
-        require_literal_leading_dot: true,
-    };
-    if !pattern.contains(['*', '?', '[']) {
-        return Ok(vec![path_of(pattern)]);
-    }
-    let found = glob::glob_with(pattern, LIKE_GLOB_3).map_err(|error| error.to_string())?;
-    // Files that cannot be read are skipped, as in Redis.
-    Ok(found.flatten().collect())
 }
 
 #[cfg(test)]
