@@ -16,6 +16,7 @@ mod passwords;
 mod libraries;
 
 use crate::args::change::ChangeCommand;
+use config::text_file;
 use nodes::Nodes;
 use stages::{Stage, Step};
 use std::path::Path;
@@ -24,6 +25,8 @@ use survey::{Error, prompt};
 
 /// How the errors begin that `balas cli acl genpass > FILE` can write in place of a password.
 const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY ", "LOADING ", "MASTERDOWN "];
+
+const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
 pub fn run(mut command: ChangeCommand) -> Result<(), Error> {
     let is_for_servers = matches!(command, ChangeCommand::Set { .. } | ChangeCommand::LoadLibrary { .. });
@@ -39,7 +42,8 @@ pub fn run(mut command: ChangeCommand) -> Result<(), Error> {
             read_secret(&args.password_file, "new password")?
         }
         ChangeCommand::LoadLibrary { file, .. } => {
-            std::fs::read(file).map_err(|error| Error::file("read", file, error))?
+            let code = std::fs::read(file).and_then(|code| Ok(text_file::content(&code)?));
+            code.map_err(|error| Error::file("read", file, error))?
         }
         _ => Vec::new(),
     };
@@ -80,19 +84,54 @@ fn save(nodes: &Nodes) -> Stage {
 
 /// Returns the only line of a file, or for `-`, a line of the standard input.
 fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
-    let text = if file == Path::new("-") {
-        prompt::ask_password(&format!("Type the {what}: ")).unwrap_or_default()
+    let bytes = if file == Path::new("-") {
+        prompt::ask_password(&format!("Type the {what}: ")).unwrap_or_default().into_bytes()
     } else {
         // The name is not shown, because it may be the password itself.
-        std::fs::read_to_string(file).map_err(|error| Error::file("read", "--password-file", error))?
+        std::fs::read(file).map_err(|error| Error::file("read", "--password-file", error))?
     };
+    secret_in(&bytes, what)
+}
+
+/// Refuses a text that a person and a program may read differently, because a wrong guess locks clients out.
+fn secret_in(file: &[u8], what: &str) -> Result<Vec<u8>, Error> {
+    let refusal = |problem: &str| Error::Usage(format!("the {what} {problem}"));
+    let text = text_file::content(file).map_err(|error| refusal(&format!("cannot be read: {error}")))?;
+    let text = String::from_utf8_lossy(&text);
     let line = text.trim_end_matches(['\r', '\n']);
-    if line.is_empty() || line.contains(['\n', '\0', char::REPLACEMENT_CHARACTER]) {
-        return Err(Error::Usage(format!("the {what} must be one line of text, and not empty")));
+    if line.is_empty() || line.contains(['\r', '\n', '\0', char::REPLACEMENT_CHARACTER]) {
+        return Err(refusal("must be one line of text, and not empty. Save it as UTF-8"));
+    }
+    if line.trim() != line || line.contains(|c: char| c.is_control() || text_file::is_false_space(c)) {
+        return Err(refusal("begins or ends with a space, or contains an invisible character. Remove it"));
+    }
+    if line.starts_with(QUOTES) && line.ends_with(QUOTES) {
+        return Err(refusal("is in quotes, which would be a part of it. Remove them"));
     }
     if let Some(code) = ERROR_CODES.iter().find(|code| line.starts_with(**code)) {
         let code = code.trim_end();
         return Err(Error::Usage(format!("the {what} is an error reply ({code}), which anybody can guess")));
     }
     Ok(line.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_what_an_editor_shows_or_is_refused() {
+        let wide: Vec<u8> = "\u{feff}sé cret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in
+            ["sé cret".as_bytes(), "\u{feff}sé cret\r\n".as_bytes(), "sé cret\n\x1a".as_bytes(), &wide]
+        {
+            assert_eq!(secret_in(file, "password").unwrap(), "sé cret".as_bytes());
+        }
+        for file in
+            ["\u{feff}", "a \r\n", "\ta", "a\rb", "a\u{200b}", "a\u{a0}b", "\"a\"", "\u{feff}NOAUTH a"]
+        {
+            assert!(secret_in(file.as_bytes(), "password").is_err(), "{file:?}");
+        }
+        assert!(secret_in(b"s\xe9cret", "password").is_err());
+    }
 }
