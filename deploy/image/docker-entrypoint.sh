@@ -2,6 +2,13 @@
 # The entry point of the image. It has the conventions of the official Redis image.
 set -eu
 
+# For the services of CI systems that take variables, but no command. Spaces separate the options.
+if [ -n "${BALAS_CLUSTER_UP-}" ] && [ "$*" = redis-server ]; then
+    set -f
+    # shellcheck disable=SC2086
+    set -- balas cluster up $BALAS_CLUSTER_UP
+fi
+
 # An option or a configuration file is meant for the server.
 case ${1-} in
 '' | -* | *.conf) set -- redis-server "$@" ;;
@@ -13,8 +20,8 @@ if [ "$(umask)" = 0022 ]; then
 fi
 
 # Other commands keep their user. That includes redis-sentinel, which must write a file that often belongs to root.
-case "$1 ${2-}" in
-'redis-server '* | 'valkey-server '* | 'balas server') ;;
+case "$1 ${2-} ${3-}" in
+'redis-server '* | 'valkey-server '* | 'balas server '* | 'balas cluster up' | 'balas sentinel up') ;;
 *) exec "$@" ;;
 esac
 

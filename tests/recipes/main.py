@@ -35,8 +35,8 @@ def in_namespaces(*command: str, **variables: str) -> subprocess.CompletedProces
 
 
 def missing_requirement() -> str | None:
-    programs = ["unshare", "mount", "ip", "openssl", "redis-server", str(PEERS / "valkey9/bin/valkey-server")]
-    programs.append(str(PEERS / SEAWEEDFS))
+    programs = ["unshare", "nsenter", "mount", "ip", "openssl", "redis-server", "redis-cli"]
+    programs += [str(PEERS / "valkey9/bin/valkey-server"), str(PEERS / SEAWEEDFS)]
     if missing := [program for program in programs if not shutil.which(program)]:
         return ", ".join(missing)
     if in_namespaces("true").returncode:

@@ -42,8 +42,9 @@ fn run_gives_the_command_a_cluster_and_returns_its_exit_code() {
     assert_output(text(nohup.output().unwrap()), 7, "OK\nOK\nOK\n1\n");
     let missing = balas(&folder, &["cluster", "run", "--", "./missing"]).output().unwrap();
     assert_output(text(missing), 127, "cannot start ./missing");
-    let too_few = balas(&folder, &["cluster", "run", "--nodes", "2", "--", "true"]).output().unwrap();
-    assert_output(text(too_few), 1, "at least 3 masters");
+    let too_few =
+        balas(&folder, &["cluster", "run", "--nodes", "2", "--shards", "3", "--", "true"]).output().unwrap();
+    assert_output(text(too_few), 1, "too few for 3 masters");
     assert!(is_empty(&folder));
 }
 

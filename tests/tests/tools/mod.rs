@@ -12,6 +12,7 @@ mod cli;
 mod cluster;
 mod dry_runs;
 mod local_cluster;
+mod local_settings;
 mod losses;
 mod manager;
 mod memory;

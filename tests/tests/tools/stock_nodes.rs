@@ -36,6 +36,7 @@ impl TestEnv {
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(Kind::Balas.program());
         command.arg("cluster").args(args).current_dir(&self.dir).env_remove("REDISCLI_AUTH");
+        command.env("TMPDIR", self.dir.file(""));
         command
     }
 
@@ -340,7 +341,7 @@ fn invalid_arguments_return_1() {
     test.run(&["check", "nowhere"]).fails(&["is not HOST:PORT"]);
     test.run(&["down", "--dir", "empty"]).fails(&["holds no cluster"]);
     test.run(&["failover-test", "--dir", "empty"]).fails(&["holds no cluster"]);
-    test.run(&["up", "--nodes", "4"]).fails(&["at least 3 masters"]);
+    test.run(&["up", "--nodes", "4", "--shards", "5"]).fails(&["too few for 5 masters"]);
     test.run(&["up", "--port", "60000"]).fails(&["ports go from 1 to 55535"]);
     test.run(&["up", "--server", "no-such-program"]).fails(&["no-such-program"]);
     test.run(&["--help"]).ok(&["failover-test"]);

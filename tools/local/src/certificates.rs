@@ -43,8 +43,7 @@ const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 /// The TLS directives of the nodes. The paths are relative to the folder of a node, so that the cluster can be moved.
-pub const DIRECTIVES: [(&str, &str); 4] = [
-    ("tls-replication", "yes"),
+pub const DIRECTIVES: [(&str, &str); 3] = [
     ("tls-ca-cert-file", "../tls/ca.crt"),
     ("tls-cert-file", "../tls/node.crt"),
     ("tls-key-file", "../tls/node.key"),

@@ -1,9 +1,7 @@
-//! The configuration files of the nodes that `up` creates.
+//! The built-in settings of local deployments.
 
-use crate::certificates;
-use protocol::request::split_quoted;
-use std::path::Path;
-use survey::Error;
+use crate::directives::Directives;
+use crate::options::{Counts, Options, Shape, Starter};
 
 /// The name under which Sentinels monitor the master.
 pub const MASTER_NAME: &str = "mymaster";
@@ -53,194 +51,50 @@ replica-priority 100
 const SENTINEL_OPTIONS: [(&str, &str); 3] =
     [("down-after-milliseconds", "5000"), ("failover-timeout", "30000"), ("parallel-syncs", "1")];
 
-/// What the user can choose for all nodes of a deployment.
-#[derive(Default)]
-pub struct Options<'a> {
-    /// The redis.conf of the user, instead of the default settings.
-    pub settings: Option<String>,
-    /// Further lines for sentinel.conf.
-    pub sentinel_settings: String,
-    pub password: Option<&'a str>,
-    /// The nodes accept no connections without TLS. Clients need no certificate, unless the user's settings require
-    /// one. Other nodes always need one.
-    pub has_tls: bool,
-    /// The nodes of a cluster get `replication-mode sync`.
-    pub is_sync: bool,
-    pub min_sync_replicas: Option<u16>,
-}
+/// The default settings of `control`. A node keeps its keys when it is killed, and neither a write nor FLUSHALL waits for
+/// the disk. The nodes learn from pings that a replaced master has become a replica.
+const CONTROLLED: &str = "\
+appendonly yes
+appendfsync no
+save \"\"
+cluster-node-timeout 5000
+cluster-ping-interval 250
+";
 
-impl<'a> Options<'a> {
-    /// Reads the file of `--config`.
-    pub fn read(config: Option<&Path>, password: Option<&'a str>, has_tls: bool) -> Result<Self, Error> {
-        let read =
-            |path: &Path| std::fs::read_to_string(path).map_err(|error| Error::file("read", path, error));
-        Ok(Options { settings: config.map(read).transpose()?, password, has_tls, ..Options::default() })
-    }
-}
+/// The Sentinels of `control` wait for this time, or twice as long, before they repeat a failover or correct a replica.
+const CONTROLLED_FAILOVER_TIMEOUT_MS: &str = "5000";
 
-/// Returns the redis.conf of a cluster node.
-pub fn cluster_node(options: &Options<'_>, port: u16) -> String {
-    let mut conf = Conf::new(options.settings.as_deref().unwrap_or(DEVELOPERS));
-    conf.listen(port, options.has_tls);
-    if options.has_tls {
-        conf.set("tls-cluster", &["yes"]);
-    }
-    conf.set("cluster-enabled", &["yes"]);
-    conf.set("cluster-config-file", &["nodes.conf"]);
-    if options.is_sync {
-        conf.set("replication-mode", &["sync"]);
-    }
-    if let Some(count) = options.min_sync_replicas {
-        conf.set("min-sync-replicas", &[&count.to_string()]);
-    }
-    // The default waits five seconds for more replicas.
-    if value(&conf.text, "repl-diskless-sync-delay").is_none() {
-        conf.set("repl-diskless-sync-delay", &["0"]);
-    }
-    conf.server_password(options.password);
-    conf.text
-}
-
-/// Returns the redis.conf of a replica of the server on port `master`, or of a master if this is `None`. `replicas`
-/// is the number of replicas.
-pub fn monitored_server(options: &Options<'_>, port: u16, master: Option<u16>, replicas: u16) -> String {
-    let mut conf = Conf::new(options.settings.as_deref().unwrap_or(MONITORED));
-    if options.settings.is_none() && replicas == 1 {
-        // After a failover, the only replica is a master without one, and must accept writes.
-        conf.set("min-replicas-to-write", &["0"]);
-    }
-    conf.listen(port, options.has_tls);
-    if let Some(master) = master {
-        conf.set("replicaof", &["127.0.0.1", &master.to_string()]);
-    }
-    conf.server_password(options.password);
-    conf.text
-}
-
-/// Returns the sentinel.conf of a Sentinel that monitors the server on port `master`.
-pub fn sentinel(options: &Options<'_>, port: u16, master: u16, quorum: u16) -> String {
-    let mut conf = Conf::new("");
-    conf.listen(port, options.has_tls);
-    conf.set("sentinel", &["monitor", MASTER_NAME, "127.0.0.1", &master.to_string(), &quorum.to_string()]);
-    for (name, value) in SENTINEL_OPTIONS {
-        conf.set("sentinel", &[name, MASTER_NAME, value]);
-    }
-    if let Some(password) = options.password {
-        conf.set("sentinel", &["auth-pass", MASTER_NAME, password]);
-        // Clients need it, and Sentinels also use it for connections to each other.
-        conf.set("requirepass", &[password]);
-    }
-    conf.text + &options.sentinel_settings
-}
-
-/// The text of a configuration file.
-///
-/// The settings of the user come first, so that line numbers in error messages are those of the user's file. Those of
-/// the node follow and override them.
-///
-/// The text does not contain the path of the node's folder, so the folder can be renamed and copied. The path is an
-/// argument of the server.
-struct Conf {
-    text: String,
-}
-
-impl Conf {
-    fn new(settings: &str) -> Conf {
-        let mut text = settings.to_owned();
-        if !text.is_empty() && !text.ends_with('\n') {
-            text.push('\n');
-        }
-        Conf { text }
-    }
-
-    /// Appends a directive.
-    fn set(&mut self, name: &str, values: &[&str]) {
-        self.text.push_str(name);
-        for value in values {
-            self.text.push(' ');
-            self.text.push_str(&quoted(value));
-        }
-        self.text.push('\n');
-    }
-
-    /// Appends the port and the files, and an address if the user has set none.
-    fn listen(&mut self, port: u16, has_tls: bool) {
-        let port = port.to_string();
-        if has_tls {
-            self.set("port", &["0"]);
-            self.set("tls-port", &[&port]);
-            certificates::DIRECTIVES.iter().for_each(|(name, value)| self.set(name, &[value]));
-            if value(&self.text, "tls-auth-clients").is_none() {
-                self.set("tls-auth-clients", &["optional"]);
-            }
-        } else {
-            self.set("port", &[&port]);
-        }
-        self.set("daemonize", &["no"]);
-        self.set("logfile", &["node.log"]);
-        if value(&self.text, "bind").is_none() {
-            self.set("bind", &["127.0.0.1"]);
-        }
-    }
-
-    /// Appends the password for clients and replicas.
-    fn server_password(&mut self, password: Option<&str>) {
-        if let Some(password) = password {
-            self.set("requirepass", &[password]);
-            self.set("masterauth", &[password]);
-        }
-    }
-}
-
-/// Returns the first argument of a directive, from the last line that contains it. Returns `None` if the argument is
-/// empty.
-pub fn value(text: &str, name: &str) -> Option<String> {
-    let mut lines = text.lines().filter_map(|line| {
-        let words = split_quoted(line.trim().as_bytes())?;
-        let words = words.as_argv();
-        (words.len() >= 2 && words.get(0).eq_ignore_ascii_case(name.as_bytes()))
-            .then(|| String::from_utf8_lossy(words.get(1)).into_owned())
+/// Returns the settings that `--config` replaces.
+pub(crate) fn of_servers(options: &Options, counts: Counts) -> Directives {
+    let mut directives = Directives::built_in(match (options.starter, options.shape) {
+        (Starter::Control, _) => CONTROLLED,
+        (_, Shape::Cluster) => DEVELOPERS,
+        _ => MONITORED,
     });
-    lines.next_back().filter(|value| !value.is_empty())
+    if counts.servers <= 2 {
+        // After a failover, the only replica is a master without one, and must accept writes.
+        directives.remove("min-replicas-to-write");
+    }
+    directives
 }
 
-/// Returns `word`, in quotes if it contains special characters.
-fn quoted(word: &str) -> String {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-_./:".contains(&b);
-    if !word.is_empty() && word.bytes().all(plain) {
-        return word.to_owned();
+/// Returns the settings of a Sentinel that monitors the server on port `master`.
+pub(crate) fn of_sentinels(starter: Starter, master: u16, quorum: u16) -> Directives {
+    let mut directives = Directives::default();
+    directives
+        .add("sentinel", &["monitor", MASTER_NAME, "127.0.0.1", &master.to_string(), &quorum.to_string()]);
+    for (name, value) in SENTINEL_OPTIONS {
+        directives.add("sentinel", &[name, MASTER_NAME, value]);
     }
-    let mut text = String::from("\"");
-    for c in word.chars() {
-        match c {
-            '"' | '\\' => text.extend(['\\', c]),
-            '\n' => text.push_str("\\n"),
-            '\r' => text.push_str("\\r"),
-            _ => text.push(c),
-        }
+    if starter == Starter::Control {
+        directives.add("sentinel", &["failover-timeout", MASTER_NAME, CONTROLLED_FAILOVER_TIMEOUT_MS]);
     }
-    text.push('"');
-    text
+    directives
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn text_of(settings: Option<&str>, password: Option<&str>) -> String {
-        cluster_node(&Options { settings: settings.map(str::to_owned), password, ..Options::default() }, 7003)
-    }
-
-    #[test]
-    fn settings_of_the_node_follow_those_of_the_user() {
-        let user_settings = "# comment\nport 1\nmaxmemory 1gb";
-        let text = text_of(Some(user_settings), None);
-        assert!(text.starts_with("# comment\nport 1\nmaxmemory 1gb\nport 7003\n"));
-        assert_eq!(value(&text, "port").as_deref(), Some("7003"));
-        assert_eq!(value(&text, "maxmemory").as_deref(), Some("1gb"));
-        assert_eq!(value(&text, "bind").as_deref(), Some("127.0.0.1"));
-        assert_eq!(value(&text, "requirepass"), None);
-    }
 
     #[test]
     fn default_settings_are_those_of_the_developers_files() {
@@ -258,7 +112,7 @@ mod tests {
                 directives(&file.replace("shutdown-on-sigterm failover\n", "")),
                 directives(DEVELOPERS)
             );
-            assert_eq!(value(&file, "port"), Some(port.to_string()));
+            assert_eq!(Directives::built_in(&file).port("port"), Some(port));
         }
     }
 
@@ -277,46 +131,10 @@ mod tests {
         for name in ["master", "replica"] {
             assert_eq!(directives(&read(name)), directives(MONITORED), "{name}");
         }
-        let ours = sentinel(&Options::default(), 26379, 6379, 2);
+        let ours = of_sentinels(Starter::Up, 6379, 2).text();
         let lines = |text: &str| -> Vec<String> {
             text.lines().filter(|line| line.starts_with("sentinel ")).map(str::to_owned).collect()
         };
         assert_eq!(lines(&ours), lines(&read("sentinel")));
-    }
-
-    #[test]
-    fn bind_of_the_user_is_not_changed() {
-        assert_eq!(value(&text_of(Some("bind 10.0.0.1 ::1"), None), "bind").as_deref(), Some("10.0.0.1"));
-    }
-
-    #[test]
-    fn with_tls_there_is_no_other_port() {
-        let text = |settings: &str| {
-            cluster_node(
-                &Options { settings: Some(settings.into()), has_tls: true, ..Options::default() },
-                7003,
-            )
-        };
-        let of = |settings, name| value(&text(settings), name);
-        assert_eq!(of("port 1", "port").as_deref(), Some("0"));
-        assert_eq!(of("port 1", "tls-port").as_deref(), Some("7003"));
-        assert_eq!(of("port 1", "tls-auth-clients").as_deref(), Some("optional"));
-        assert_eq!(of("tls-auth-clients yes", "tls-auth-clients").as_deref(), Some("yes"));
-    }
-
-    #[test]
-    fn passwords_can_contain_special_characters() {
-        for password in ["simple", "with space", r#"quo"te\ "#, "#hash", "é'"] {
-            let text = text_of(None, Some(password));
-            assert_eq!(value(&text, "requirepass").as_deref(), Some(password));
-            assert_eq!(value(&text, "masterauth").as_deref(), Some(password));
-        }
-    }
-
-    #[test]
-    fn the_last_line_counts_and_an_empty_value_is_none() {
-        assert_eq!(value("requirepass a\nRequirePass b\n", "requirepass").as_deref(), Some("b"));
-        assert_eq!(value("requirepass a\nrequirepass \"\"\n", "requirepass"), None);
-        assert_eq!(value("# requirepass a\n", "requirepass"), None);
     }
 }

@@ -6,24 +6,34 @@
 //!          /node.log     the node's log
 //!          /node.pid     the process ID while the node runs
 //!          /output.log   the output of the process since its last start
+//!          /users.acl    a copy of the `aclfile`
 //!          /nodes.conf, dump.rdb, appendonlydir/
+//!     /created-with     the `Record`. It can be missing
 //!     /tls/             certificates, if the deployment was created with `--tls`
 //! ```
 
 use crate::certificates::Certificates;
-use crate::conf;
+use crate::directives::Directives;
 use client::topology::BUS_PORT_OFFSET;
 use client::{Address, Auth, Tls};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use config::{bytes_of, path_of};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use std::fs;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use survey::Error;
 use transport::TlsOptions;
 
+pub(crate) const ACL_FILE: &str = "users.acl";
+pub(crate) const LOG_FILE: &str = "node.log";
+pub(crate) const OUTPUT_FILE: &str = "output.log";
+const RECORD_FILE: &str = "created-with";
+
 /// What `up` has created in a folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deployment {
+    /// A cluster, or the single server of `cluster up --standalone`.
     Cluster,
     /// A master with replicas and Sentinels.
     Sentinel,
@@ -67,7 +77,9 @@ impl Deployment {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
     ClusterNode,
-    /// A master or a replica outside a cluster.
+    /// The only node of its deployment.
+    Standalone,
+    /// A master or a replica that Sentinels monitor.
     Server,
     Sentinel,
 }
@@ -75,7 +87,7 @@ pub enum Role {
 impl Role {
     fn conf_name(self) -> &'static str {
         match self {
-            Role::ClusterNode | Role::Server => "redis.conf",
+            Role::ClusterNode | Role::Standalone | Role::Server => "redis.conf",
             Role::Sentinel => "sentinel.conf",
         }
     }
@@ -108,16 +120,26 @@ impl NodeFolder {
     }
 
     pub fn log_path(&self) -> PathBuf {
-        self.path.join("node.log")
+        self.path.join(path_of(self.setting("logfile").as_deref().unwrap_or(LOG_FILE)))
     }
 
     pub fn output_path(&self) -> PathBuf {
-        self.path.join("output.log")
+        self.path.join(OUTPUT_FILE)
     }
 
     /// Returns the value of a directive in the node's configuration file.
     pub fn setting(&self, name: &str) -> Option<String> {
-        conf::value(&fs::read_to_string(self.conf_path()).ok()?, name)
+        self.directives().value(name)
+    }
+
+    pub(crate) fn directives(&self) -> Directives {
+        Directives::of_node(&self.conf_path(), &self.path)
+    }
+
+    /// Returns the port for clients, and that of the bus.
+    pub fn ports(&self) -> Vec<u16> {
+        let bus = self.directives().port("cluster-port").filter(|_| self.role == Role::ClusterNode);
+        bus.map_or_else(|| self.role.ports(self.port), |bus| vec![self.port, bus])
     }
 
     pub fn http_port(&self) -> Option<u16> {
@@ -128,7 +150,7 @@ impl NodeFolder {
     pub fn files_for_clients(&self) -> Vec<(&'static str, String)> {
         let TlsOptions { cert_file, key_file, ca_file, ca_folder, .. } = self.client_files();
         let mut files = vec![("cacert", ca_file), ("cacertdir", ca_folder)];
-        if !matches!(self.setting("tls-auth-clients").as_deref(), Some("no" | "optional")) {
+        if !["no", "optional"].iter().any(|word| self.directives().is("tls-auth-clients", word)) {
             files.extend([("cert", cert_file), ("key", key_file)]);
         }
         files.retain(|(_, path)| !path.is_empty());
@@ -137,16 +159,17 @@ impl NodeFolder {
 
     /// Returns the files with which clients can connect to this node: its own ones.
     fn client_files(&self) -> TlsOptions {
-        let file = |name| {
+        let file = |name: &str| {
             self.setting(name).map_or(String::new(), |value| {
                 let path = self.path.join(value);
                 path.canonicalize().unwrap_or(path).display().to_string()
             })
         };
+        let own = if self.setting("tls-client-cert-file").is_some() { "tls-client" } else { "tls" };
         TlsOptions {
-            cert_file: file("tls-cert-file"),
-            key_file: file("tls-key-file"),
-            key_password: self.setting("tls-key-file-pass").unwrap_or_default(),
+            cert_file: file(&format!("{own}-cert-file")),
+            key_file: file(&format!("{own}-key-file")),
+            key_password: self.setting(&format!("{own}-key-file-pass")).unwrap_or_default(),
             ca_file: file("tls-ca-cert-file"),
             ca_folder: file("tls-ca-cert-dir"),
             ..TlsOptions::default()
@@ -160,6 +183,15 @@ pub struct NewNode {
     pub port: u16,
     /// The text of its configuration file.
     pub conf: String,
+    /// The content of its ACL file.
+    pub users: Option<Vec<u8>>,
+}
+
+/// What a deployment was created with, so that the same command can resume it. The file has the number in its first line.
+pub struct Record {
+    pub masters: u16,
+    /// The directives of the user.
+    pub settings: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -188,6 +220,12 @@ impl DeploymentFolder {
         if nodes.is_empty() {
             return Ok(None);
         }
+        if let [only] = &mut nodes[..]
+            && only.role == Role::ClusterNode
+            && !only.directives().is("cluster-enabled", "yes")
+        {
+            only.role = Role::Standalone;
+        }
         let folder = DeploymentFolder { path, nodes, created: Vec::new() };
         if folder.deployment() != wanted {
             let tool = folder.deployment().words().tool;
@@ -204,6 +242,20 @@ impl DeploymentFolder {
         }
     }
 
+    pub fn words(&self) -> Words {
+        let words = self.deployment().words();
+        if self.nodes[0].role != Role::Standalone {
+            return words;
+        }
+        Words { nodes: "server", subject: "the server", object: "this server", content: "a server", ..words }
+    }
+
+    pub fn record(&self) -> Option<Record> {
+        let text = fs::read_to_string(self.path.join(RECORD_FILE)).ok()?;
+        let mut lines = text.lines();
+        Some(Record { masters: lines.next()?.parse().ok()?, settings: lines.map(str::to_owned).collect() })
+    }
+
     /// Like [`DeploymentFolder::find`], but a folder without nodes is an error.
     pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentFolder, Error> {
         DeploymentFolder::find(path, wanted)?.ok_or_else(|| {
@@ -213,13 +265,18 @@ impl DeploymentFolder {
     }
 
     /// Creates the folders and configuration files of new nodes. After an error, removes them again.
-    pub fn create(path: &Path, nodes: &[NewNode], has_tls: bool) -> Result<DeploymentFolder, Error> {
+    pub fn create(
+        path: &Path,
+        nodes: &[NewNode],
+        record: &Record,
+        has_tls: bool,
+    ) -> Result<DeploymentFolder, Error> {
         let mut folder = DeploymentFolder { path: path.to_owned(), nodes: Vec::new(), created: Vec::new() };
-        folder.create_nodes(nodes, has_tls).inspect_err(|_| folder.remove_created())?;
+        folder.create_nodes(nodes, record, has_tls).inspect_err(|_| folder.remove_created())?;
         Ok(folder)
     }
 
-    fn create_nodes(&mut self, nodes: &[NewNode], has_tls: bool) -> Result<(), Error> {
+    fn create_nodes(&mut self, nodes: &[NewNode], record: &Record, has_tls: bool) -> Result<(), Error> {
         if !self.path.exists() {
             let create = fs::create_dir_all(&self.path);
             create.map_err(|error| Error::file("create", &self.path, error))?;
@@ -232,16 +289,50 @@ impl DeploymentFolder {
             self.created.push(certificates.path().to_owned());
             certificates.create()?;
         }
-        for &NewNode { role, port, ref conf } in nodes {
+        for &NewNode { role, port, ref conf, ref users } in nodes {
             let node = NodeFolder { role, port, path: self.path.join(port.to_string()) };
             // This fails if the folder exists, because it may contain data.
             fs::create_dir(&node.path).map_err(|error| Error::file("create", &node.path, error))?;
             self.created.push(node.path.clone());
-            write_private(&node.conf_path(), conf)
-                .map_err(|error| Error::file("write", node.conf_path(), error))?;
+            write_private(&node.conf_path(), conf.as_bytes())?;
+            if let Some(users) = users {
+                write_private(&node.path.join(ACL_FILE), users)?;
+            }
             self.nodes.push(node);
         }
+        let path = self.path.join(RECORD_FILE);
+        self.created.push(path.clone());
+        write_private(&path, format!("{}\n{}", record.masters, record.settings.join("\n")).as_bytes())
+    }
+
+    /// Removes what `up` has created, and the folder itself unless it holds other files.
+    pub fn remove(&self) -> Result<(), Error> {
+        let has_certificates = crate::certificates::DIRECTIVES
+            .iter()
+            .all(|(name, path)| self.nodes[0].directives().is(name, path));
+        let certificates = has_certificates.then(|| Certificates::of(&self.path).path().to_owned());
+        let nodes = self.nodes.iter().map(|node| node.path.clone());
+        nodes.chain(certificates).chain([self.path.join(RECORD_FILE)]).try_for_each(|path| remove(&path))?;
+        // This fails if the user has files there.
+        let _ = fs::remove_dir(&self.path);
         Ok(())
+    }
+
+    /// Copies the logs and the configuration files to a new temporary folder, and returns that.
+    pub fn keep_logs(&self) -> io::Result<PathBuf> {
+        let private = fs::Permissions::from_mode(0o700);
+        let kept = tempfile::Builder::new().prefix("balas-logs-").permissions(private).tempdir()?;
+        for node in &self.nodes {
+            let files = [
+                (node.log_path(), LOG_FILE),
+                (node.output_path(), OUTPUT_FILE),
+                (node.conf_path(), node.role.conf_name()),
+            ];
+            for (path, name) in files.iter().filter(|(path, _)| path.is_file()) {
+                fs::copy(path, kept.path().join(format!("{}-{name}", node.port)))?;
+            }
+        }
+        Ok(kept.keep())
     }
 
     /// Removes the folders that this process has created.
@@ -249,7 +340,7 @@ impl DeploymentFolder {
         for path in self.created.drain(..).rev() {
             let is_inside = path != self.path;
             // Errors are ignored: the command has already failed with another error.
-            let _ = if is_inside { fs::remove_dir_all(&path) } else { fs::remove_dir(&path) };
+            let _ = if is_inside { remove(&path).ok() } else { fs::remove_dir(&path).ok() };
         }
     }
 
@@ -265,9 +356,9 @@ impl DeploymentFolder {
         self.nodes.iter().map(NodeFolder::address).collect()
     }
 
-    /// Whether clients can only connect with TLS.
+    /// Whether the ports that name the nodes are for TLS.
     pub fn has_tls(&self) -> bool {
-        self.nodes[0].setting("port").as_deref() == Some("0")
+        self.nodes[0].directives().port("tls-port") == Some(self.nodes[0].port)
     }
 
     /// Returns the TLS configuration for connections to the nodes, or `None` if they do not need it.
@@ -295,9 +386,16 @@ impl DeploymentFolder {
     /// Returns the URL of a node, with the password.
     pub fn url(&self, node: &NodeFolder) -> String {
         let scheme = if self.has_tls() { "rediss" } else { "redis" };
-        let login =
-            self.password().map(|password| format!(":{}@", utf8_percent_encode(&password, NON_ALPHANUMERIC)));
+        let login = self
+            .password()
+            .map(|password| format!(":{}@", percent_encode(&bytes_of(&password), NON_ALPHANUMERIC)));
         format!("{scheme}://{}{}", login.unwrap_or_default(), node.address())
+    }
+
+    /// Returns the login of the user `default`.
+    pub fn auth(&self) -> Result<Auth, Error> {
+        let password = self.password().map(|password| bytes_of(&password).into_owned());
+        Ok(Auth { password, ..Auth::new(None, self.tls()?) })
     }
 
     pub fn password(&self) -> Option<String> {
@@ -325,8 +423,15 @@ fn shell_word(word: &str) -> String {
 }
 
 /// Creates a file that only the user can read, because it can contain a password.
-fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    use std::io::Write;
-    use std::os::unix::fs::OpenOptionsExt;
-    fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(text.as_bytes())
+fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(bytes)).map_err(|error| Error::file("write", path, error))
+}
+
+/// Removes a file or a folder, if it exists.
+pub fn remove(path: &Path) -> Result<(), Error> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::file("remove", path, error)),
+        _ => Ok(()),
+    }
 }

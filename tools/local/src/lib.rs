@@ -2,9 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-pub mod certificates;
-pub mod conf;
+mod certificates;
+mod directives;
 pub mod folder;
 pub mod process;
 pub mod ports;
+pub mod options;
+pub mod conf;
+pub mod blueprint;
+pub mod down;
 pub mod up;

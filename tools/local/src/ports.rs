@@ -11,23 +11,27 @@ use survey::Error;
 const CANDIDATES: Range<u16> = 10_000..20_000;
 
 /// Free ports that no other `balas cluster run` chooses while this value exists.
+#[derive(Default)]
 pub struct ReservedPorts {
-    pub ports: Vec<u16>,
     /// An abstract Unix socket for each port. Like ports, they belong to the network namespace, and leave no files.
     /// `tests/src/ports.rs` takes the same locks.
-    _locks: Vec<UnixListener>,
+    locks: Vec<UnixListener>,
 }
 
 impl ReservedPorts {
-    pub fn choose(count: u16) -> Result<ReservedPorts, Error> {
+    /// Returns further ports in ascending order. Neither they nor their bus ports are among `taken`.
+    pub fn choose(&mut self, count: u16, taken: &[u16]) -> Result<Vec<u16>, Error> {
         let mut candidates: Vec<u16> = CANDIDATES.collect();
         candidates.rotate_left(fastrand::Rng::with_seed(std::process::id().into()).usize(..CANDIDATES.len()));
-        let free = candidates.into_iter().filter_map(|port| Some((port, reserve(port)?)));
-        let (ports, locks): (Vec<u16>, Vec<UnixListener>) = free.take(count.into()).unzip();
+        let is_unused = |&port: &u16| !Role::ClusterNode.ports(port).iter().any(|port| taken.contains(port));
+        let free = candidates.into_iter().filter(is_unused).filter_map(|port| Some((port, reserve(port)?)));
+        let (mut ports, locks): (Vec<u16>, Vec<UnixListener>) = free.take(count.into()).unzip();
         if ports.len() < count.into() {
             return Err(Error::Usage(format!("there are free ports for only {} nodes", ports.len())));
         }
-        Ok(ReservedPorts { ports, _locks: locks })
+        self.locks.extend(locks);
+        ports.sort_unstable();
+        Ok(ports)
     }
 }
 

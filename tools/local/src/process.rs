@@ -80,8 +80,9 @@ impl Launcher {
             .map_err(|error| Error::file("write", node.output_path(), error))?;
         let errors = output.try_clone().map_err(|error| Error::file("open", node.output_path(), error))?;
         let log_start = log_len(node);
-        // `cluster::dashboard` opens this port later, so that the node starts even if it is taken.
-        let closes_http_port = node.role == Role::ClusterNode && node.http_port().is_some();
+        // `cluster up` opens this port later, so that the node starts even if it is taken.
+        let closes_http_port =
+            self.tie.is_none() && node.role == Role::ClusterNode && node.http_port().is_some();
         let child = self
             .command()
             .args(self.role)
@@ -136,6 +137,10 @@ impl Started {
             match Client::connect(&address, auth).and_then(|mut client| client.call(&["PING"])) {
                 Ok(_) => return Ok(()),
                 Err(error) if error.code() == "LOADING" => watch = Stopwatch::start(),
+                Err(error) if ["NOAUTH", "WRONGPASS", "NOPERM"].contains(&error.code()) => {
+                    let reason = "does not let the user 'default' in. It must be on and have all rights. Give its password with -a";
+                    return Err(Error::refused(&address, reason));
+                }
                 Err(error @ ClientError::Reply(_)) => return Err(error.at(&address).into()),
                 Err(_) if watch.elapsed_ms() < START_TIMEOUT_MS => {}
                 Err(error) => return Err(error.at(&address).into()),
@@ -278,13 +283,18 @@ impl StoppingNode<'_> {
             return pid_of(self.folder) != Some(self.pid);
         };
         let is_another = fs::read_link(proc.join("cwd")).is_ok_and(|dir| dir != self.folder.path);
-        is_another || status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+        is_another || is_zombie(&status)
     }
 
     /// Whether the node has ignored the last SIGTERM. Redis does this while it writes its first AOF, and logs an error.
     fn has_failed_to_stop(&self) -> bool {
         read_from(&self.folder.log_path(), self.log_start).contains(SHUTDOWN_ERROR)
     }
+}
+
+/// Whether all threads of a process have ended. `status` is its file of that name in /proc.
+pub(crate) fn is_zombie(status: &str) -> bool {
+    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
 }
 
 pub fn log_len(node: &NodeFolder) -> u64 {

@@ -1,17 +1,22 @@
-//! `up` and `down`, for a cluster and for a master with Sentinels.
+//! Starts the nodes of a folder, for `up`, `run` and `control`.
 //!
-//! After an error, `up` stops and removes a new deployment. The nodes of an existing one keep running, so that the user
-//! can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
+//! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
+//! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
+use crate::blueprint::Blueprint;
 use crate::certificates::Certificates;
-use crate::folder::{Deployment, DeploymentFolder, NewNode, NodeFolder, Role, Words};
+use crate::down;
+use crate::folder::{DeploymentFolder, NodeFolder, Role, Words};
+use crate::options::{Options, Starter};
+use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, Started};
-use client::{Auth, Client, Info};
-use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
-use common::connection::Password;
+use client::{Access, Auth, Client, Info};
+use common::approval::{Consent, Permit, Plan};
 use common::{print_error, print_line};
+use config::bytes_of;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
+use std::process::Command;
 use survey::clock::pause;
 use survey::{Error, Interrupt, table};
 
@@ -26,20 +31,75 @@ pub struct LocalDeployment<'a> {
     pub is_json: bool,
     words: Words,
     started: Vec<Started>,
-    interrupt: &'a Interrupt,
+    pub options: &'a Options,
+    pub interrupt: &'a Interrupt,
+    _ports: ReservedPorts,
 }
 
 impl<'a> LocalDeployment<'a> {
+    /// Finds the deployment in `dir`, or creates the folders of a new one. Returns `None` for a dry run.
+    pub fn open(
+        dir: &Path,
+        options: &'a Options,
+        consent: Consent,
+        interrupt: &'a Interrupt,
+    ) -> Result<Option<Self>, Error> {
+        let deployment = options.shape.deployment();
+        let approve = |plan: Plan| plan.approve_briefly(&Permit::default(), consent);
+        let mut ports = ReservedPorts::default();
+        launcher(options, Role::Server).and(launcher(options, Role::Sentinel))?;
+        if !down::orphans(dir).is_empty() {
+            let (tool, dir) = (deployment.words().tool, dir.display());
+            return Err(Error::Usage(format!(
+                "nodes of {dir} still run, although their files are deleted. Stop them: balas {tool} down --dir {dir}"
+            )));
+        }
+        let folder = if let Some(folder) = DeploymentFolder::find(dir, deployment)? {
+            options.require_match(&folder)?;
+            if !options.data.is_empty() {
+                print_error!(
+                    "note: --data is not loaded, because the nodes exist. 'balas restore' loads it into them."
+                );
+            }
+            let stopped = folder.nodes.iter().filter(|node| process::pid_of(node).is_none());
+            let steps = stopped.map(|node| format!("Start {}.", node.address()));
+            let Some(_) = approve(Plan::of_steps(steps))? else { return Ok(None) };
+            folder
+        } else {
+            let blueprint = Blueprint::new(options)?;
+            blueprint.print_notes();
+            let nodes = blueprint.nodes(&mut ports)?;
+            let paths = nodes.iter().map(|node| dir.join(node.port.to_string()));
+            let steps = paths.map(|path| format!("Create a node in {}, and start it.", path.display()));
+            let loads = options.data.iter().map(|path| format!("Load {}.", path.display()));
+            let Some(_) = approve(Plan::of_steps(steps.chain(loads)))? else { return Ok(None) };
+            DeploymentFolder::create(dir, &nodes, &blueprint.record, options.tls)?
+        };
+        let mut local = LocalDeployment::new(folder, ports, options, interrupt)?;
+        local.auth.password = local.auth.password.take().or_else(Access::password_of_environment);
+        Ok(Some(local))
+    }
+
     /// Renews certificates that expire soon.
     pub fn new(
         mut folder: DeploymentFolder,
-        password: Option<String>,
+        ports: ReservedPorts,
+        options: &'a Options,
         interrupt: &'a Interrupt,
-    ) -> Result<LocalDeployment<'a>, Error> {
+    ) -> Result<Self, Error> {
         let renewed = if folder.has_tls() { Certificates::of(&folder.path).renew() } else { Ok(()) };
-        let tls = renewed.and_then(|()| folder.tls()).inspect_err(|_| folder.remove_created())?;
-        let (auth, words) = (Auth::new(password, tls), folder.deployment().words());
-        Ok(LocalDeployment { folder, auth, is_json: false, words, started: Vec::new(), interrupt })
+        let auth = renewed.and_then(|()| folder.auth()).inspect_err(|_| folder.remove_created())?;
+        let (words, started) = (folder.words(), Vec::new());
+        Ok(LocalDeployment {
+            folder,
+            auth,
+            is_json: false,
+            words,
+            started,
+            options,
+            interrupt,
+            _ports: ports,
+        })
     }
 
     pub fn tell(&self, message: impl std::fmt::Display) {
@@ -52,15 +112,17 @@ impl<'a> LocalDeployment<'a> {
         if running > 0 {
             self.tell(format_args!("{running} {} were running already.", self.words.nodes));
         }
-        start(self).inspect_err(|error| {
-            if self.folder.is_new() || self.started.is_empty() || matches!(error, Error::Interrupted) {
+        start(self).map_err(|error| {
+            if self.folder.is_new() {
+                return self.discard(error);
+            }
+            if self.started.is_empty() || matches!(error, Error::Interrupted) {
                 let nodes: Vec<_> = self.started.iter().map(|started| started.node.clone()).collect();
                 if let Err(error) = process::stop_all(&nodes, self.interrupt) {
                     print_error!("balas: {error}");
                 }
                 // That misses a node whose PID file is empty, because it is just writing it.
                 self.started.iter_mut().for_each(Started::kill);
-                self.folder.remove_created();
             } else {
                 let subject = self.words.subject;
                 self.tell(format_args!(
@@ -68,7 +130,73 @@ impl<'a> LocalDeployment<'a> {
                 ));
                 self.tell(format_args!("Stop them: {}", self.down_command()));
             }
+            error
         })
+    }
+
+    /// Kills and removes new nodes after an error. Returns its cause.
+    fn discard(&mut self, mut error: Error) -> Error {
+        let has_logs = !self.started.is_empty();
+        self.kill(|_| true);
+        if let Error::DidNotStart { .. } = error {
+            let mut ports = self.folder.nodes.iter().flat_map(NodeFolder::ports);
+            error = ports.find_map(|port| process::check_port_free(port).err()).unwrap_or(error);
+        }
+        if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken(_)) {
+            error = Error::Unhealthy(match self.folder.keep_logs() {
+                Ok(path) => {
+                    format!("{error}\nThe logs and the settings of the nodes are in {}", path.display())
+                }
+                Err(cause) => format!("{error}\nThe logs cannot be kept: {cause}"),
+            });
+        }
+        self.folder.remove_created();
+        error
+    }
+
+    /// Logs in as a replica does, which would repeat a refused login forever.
+    pub fn check_replica_login(&self) -> Result<(), Error> {
+        let node = &self.folder.nodes[0];
+        let setting = |name| node.setting(name).map(|value| bytes_of(&value).into_owned());
+        let login = setting("masterauth").map(|password| setting("masteruser").into_iter().chain([password]));
+        let Some(login) = login else { return Ok(()) };
+        let command: Vec<Vec<u8>> = [b"AUTH".to_vec()].into_iter().chain(login).collect();
+        let mut client = Client::open(&node.address(), &self.auth)?;
+        let user = node.setting("masteruser").unwrap_or_else(|| "default".into());
+        let rights = client.call(&["ACL", "DRYRUN", &user, "PSYNC", "?", "-1"]);
+        let reason = if client.call(&command).is_err_and(|error| ["WRONGPASS", "ERR"].contains(&error.code()))
+        {
+            "'masterauth' is not the password of 'requirepass' or of 'masteruser'"
+        } else if rights.is_ok_and(|reply| reply.text() != "OK") {
+            "the user of 'masteruser' needs +psync +replconf +ping"
+        } else {
+            return Ok(());
+        };
+        Err(Error::Usage(format!("the replicas cannot log in: {reason}")))
+    }
+
+    /// Loads the files of `--data` into new or emptied nodes. `balas restore` is a process of its own, because it writes to
+    /// the standard output, which belongs to the user's command or to JSON.
+    pub fn load_data(&self) -> Result<(), Error> {
+        if self.options.data.is_empty() || !self.folder.is_new() {
+            return Ok(());
+        }
+        let program = process::this_program()?;
+        let mut restore = Command::new(&program);
+        restore
+            .args(["restore", "--replace", "--yes", "--dir"])
+            .arg(&self.folder.path)
+            .arg("--")
+            .args(&self.options.data);
+        // These are meant for other nodes.
+        restore.env_remove("BALASCLI_USER").env_remove("BALASCLI_SENTINEL_AUTH");
+        let output = restore.output().map_err(|error| Error::file("start", program, error))?;
+        self.interrupt.check()?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let reason = String::from_utf8_lossy(&output.stderr);
+        Err(Error::Usage(format!("cannot load --data: {}", reason.trim().trim_start_matches("balas: "))))
     }
 
     fn down_command(&self) -> String {
@@ -76,18 +204,18 @@ impl<'a> LocalDeployment<'a> {
     }
 
     /// Starts the nodes of a role that do not run, and waits until they reply.
-    pub fn start_stopped(&mut self, launcher: &Launcher, role: Role) -> Result<(), Error> {
+    pub fn start_stopped(&mut self, role: Role) -> Result<(), Error> {
         let stopped: Vec<_> =
             self.folder.with_role(role).filter(|node| process::pid_of(node).is_none()).cloned().collect();
-        self.start(launcher, &stopped)
+        self.start(&stopped)
     }
 
     /// Starts nodes, and waits until they reply.
-    pub fn start(&mut self, launcher: &Launcher, stopped: &[NodeFolder]) -> Result<(), Error> {
-        stopped.iter().flat_map(|node| node.role.ports(node.port)).try_for_each(process::check_port_free)?;
+    pub fn start(&mut self, stopped: &[NodeFolder]) -> Result<(), Error> {
+        stopped.iter().flat_map(NodeFolder::ports).try_for_each(process::check_port_free)?;
         let first = self.started.len();
         for node in stopped {
-            self.started.push(launcher.start(node)?);
+            self.started.push(launcher(self.options, node.role)?.start(node)?);
         }
         self.started[first..].iter_mut().try_for_each(|node| node.wait_ready(&self.auth, self.interrupt))
     }
@@ -143,7 +271,8 @@ impl<'a> LocalDeployment<'a> {
         if is_terminal {
             print_line!("");
         }
-        let stopped = process::stop_all(&self.folder.nodes, self.interrupt)?;
+        let stopped =
+            process::stop_all(&self.folder.nodes, self.interrupt)? + down::kill_orphans(&self.folder.path)?;
         self.tell(format_args!("Stopped {stopped} {nodes}. The same command starts {object} again."));
         Ok(())
     }
@@ -164,101 +293,8 @@ impl<'a> LocalDeployment<'a> {
     }
 }
 
-/// Returns an existing deployment, or an error if the options contradict it. `other_nodes` describes its nodes, if the
-/// options ask for others.
-pub fn resume(
-    folder: DeploymentFolder,
-    other_nodes: Option<String>,
-    has_config: bool,
-    password: &Password,
-    has_tls: bool,
-) -> Result<DeploymentFolder, Error> {
-    let Words { content, has_its, pronoun, .. } = folder.deployment().words();
-    let conflict = if let Some(nodes) = other_nodes {
-        nodes
-    } else if has_config {
-        format!("{content} that {has_its} settings already")
-    } else if password.given().is_some_and(|given| folder.password().as_deref() != Some(given)) {
-        format!("{content} with another password")
-    } else if has_tls && !folder.has_tls() {
-        format!("{content} without TLS")
-    } else {
-        return Ok(folder);
-    };
-    let path = folder.path.display();
-    Err(Error::Usage(format!(
-        "{path} holds {conflict}; leave the option out to resume {pronoun}, or give another --dir"
-    )))
-}
-
-/// The nodes that `up` starts.
-pub enum Nodes<'a> {
-    Existing(DeploymentFolder),
-    New { dir: &'a Path, nodes: Vec<NewNode>, has_tls: bool },
-}
-
-impl Nodes<'_> {
-    /// Creates the folders of new nodes. Returns `None` for a dry run.
-    pub fn approve(self, consent: Consent) -> Result<Option<(DeploymentFolder, Approval)>, Error> {
-        let plan = match &self {
-            Nodes::Existing(folder) => {
-                let stopped = folder.nodes.iter().filter(|node| process::pid_of(node).is_none());
-                Plan::of_steps(stopped.map(|node| format!("Start {}.", node.address())))
-            }
-            Nodes::New { dir, nodes, .. } => Plan::of_steps(nodes.iter().map(|node| {
-                format!("Create a node in {}, and start it.", dir.join(node.port.to_string()).display())
-            })),
-        };
-        let Some(approval) = plan.approve_briefly(&Permit::default(), consent)? else { return Ok(None) };
-        let folder = match self {
-            Nodes::Existing(folder) => folder,
-            Nodes::New { dir, nodes, has_tls } => DeploymentFolder::create(dir, &nodes, has_tls)?,
-        };
-        Ok(Some((folder, approval)))
-    }
-}
-
-/// Returns the loss of its `keys` if a master stops that has neither an AOF nor save points.
-pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
-    let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
-    let mut setting =
-        |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
-    let on_sigterm = setting("shutdown-on-sigterm")?;
-    let saves =
-        !on_sigterm.contains("nosave") && (on_sigterm.contains("save") || !setting("save")?.is_empty());
-    (!saves && info.text("aof_enabled") != "1")
-        .then(|| Loss::deletion(client.address(), Data::Keys(keys), Some(info.keys())))
-}
-
-/// A node that cannot be asked is stopped like the others.
-fn plan_stop(folder: &DeploymentFolder) -> Plan {
-    let (auth, mut plan) = (Auth::new(folder.password(), folder.tls().ok().flatten()), Plan::default());
-    for node in folder.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
-        plan.steps.push(format!("Stop {}.", node.address()));
-        if node.role != Role::Sentinel
-            && node.setting("appendonly").as_deref() != Some("yes")
-            && let Ok(mut client) = Client::connect(&node.address(), &auth)
-        {
-            plan.losses.extend(loss_at_stop(&mut client, Keys::all()));
-        }
-    }
-    plan
-}
-
-/// Stops all nodes of a folder. They save their data first, if their settings say so.
-pub fn down(
-    dir: &Path,
-    deployment: Deployment,
-    consent: Consent,
-    interrupt: &Interrupt,
-) -> Result<(), Error> {
-    let (folder, Words { nodes, no_node, .. }) =
-        (DeploymentFolder::open(dir, deployment)?, deployment.words());
-    let permit = Permit::to_delete([Data::Keys(Keys::all())]);
-    let Some(_) = plan_stop(&folder).approve_briefly(&permit, consent)? else { return Ok(()) };
-    match process::stop_all(&folder.nodes, interrupt)? {
-        0 => print_line!("{no_node} {} was running.", folder.path.display()),
-        stopped => print_line!("Stopped {stopped} {nodes} of {}.", folder.path.display()),
-    }
-    Ok(())
+fn launcher(options: &Options, role: Role) -> Result<Launcher, Error> {
+    let program = if role == Role::Sentinel { &options.sentinel } else { &options.server };
+    let launcher = Launcher::new(role, program.as_deref())?;
+    if options.starter == Starter::Up { Ok(launcher) } else { launcher.tied_to_this_thread() }
 }

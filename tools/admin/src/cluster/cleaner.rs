@@ -92,8 +92,5 @@ pub fn run(path: &Path) -> Result<(), Error> {
         let killed = nodes.values().filter(|node| node.kill()).count();
         Ok((killed == 0).then_some(()))
     })?;
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::file("remove", path, error)),
-        _ => Ok(()),
-    }
+    local::folder::remove(path)
 }

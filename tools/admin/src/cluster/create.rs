@@ -36,7 +36,10 @@ pub struct Draft {
 
 impl Draft {
     pub fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<Draft, Error> {
-        let layout = plan::plan(nodes, replicas)?;
+        Draft::with_layout(nodes, plan::plan(nodes, replicas)?, auth)
+    }
+
+    pub fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<Draft, Error> {
         let mut members = Vec::with_capacity(nodes.len());
         for address in nodes {
             let mut member = creator::connect(address, auth)?;

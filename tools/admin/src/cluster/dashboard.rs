@@ -4,8 +4,8 @@
 //! directive, prevents only the dashboard.
 
 use client::{Address, Auth, Client, ClientError, Info};
+use local::blueprint::is_loopback;
 use local::folder::NodeFolder;
-use std::net::IpAddr;
 
 /// The HTTP port is the port for clients plus this number. So it lies beyond the ports of the bus, and beyond those of
 /// another local cluster.
@@ -51,13 +51,11 @@ pub fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
 
 /// Returns the ports to try. The port has the addresses of `bind`, so beyond loopback the user must have asked for it.
 fn wanted_ports(port: u16, configured: Option<u16>, bind: &str) -> Vec<u16> {
-    let is_loopback =
-        |name: &str| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let usual = port.checked_add(PORT_OFFSET).unwrap_or_else(|| port - PORT_OFFSET);
     match configured {
         Some(0) => Vec::new(),
         Some(configured) => vec![configured, usual],
-        None if bind.split_whitespace().all(|name| is_loopback(name.trim_start_matches('-'))) => vec![usual],
+        None if is_loopback(bind) => vec![usual],
         None => Vec::new(),
     }
 }

@@ -16,6 +16,7 @@ use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use local::process::{self, Launcher};
 use operations::{cluster::view_of, replicas};
 use survey::clock::{Stopwatch, wait_for};
+use survey::machines::MASTERS_MIN;
 use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
 
 const KEYS: usize = 100;
@@ -54,15 +55,15 @@ struct Outage {
 }
 
 pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
-    let folder = DeploymentFolder::open(&args.folder.dir, Deployment::Cluster)?;
+    let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
     let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;
     let auth = Auth::new(args.password.or(folder.password()), folder.tls()?);
     let survey = check::survey(&folder.nodes[0].address(), &auth)?;
     check::report(&rules::cluster::problems(&survey))?;
     check::print_warnings(&survey);
 
-    let test = Test::plan(&folder, &survey, &auth, interrupt)?;
-    let Some(approval) = test.approve(args.folder.consent)? else { return Ok(()) };
+    let test = Test::plan(&folder, args.master_of.as_deref(), &survey, &auth, interrupt)?;
+    let Some(approval) = test.approve(args.consent)? else { return Ok(()) };
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
     let outage = test.kill_and_verify(&approval);
@@ -93,9 +94,10 @@ pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 impl<'a> Test<'a> {
-    /// Selects the first master that has slots and a replica.
+    /// Selects the first master that has slots and a replica, or the master of `key`.
     fn plan(
         folder: &'a DeploymentFolder,
+        key: Option<&str>,
         survey: &Survey,
         auth: &'a Auth,
         interrupt: &'a Interrupt,
@@ -103,11 +105,20 @@ impl<'a> Test<'a> {
         let replicas = |node: &Node| -> Vec<Address> {
             survey.view().replicas_of(&node.id).map(|replica| replica.address.clone()).collect()
         };
+        if survey.view().members().filter(|node| node.slot_count() > 0).count() < MASTERS_MIN {
+            return Err(Error::Usage(format!("an automatic failover needs at least {MASTERS_MIN} masters")));
+        }
         let found = folder.nodes.iter().find_map(|victim| {
             let node = survey.view().nodes.iter().find(|node| node.address.port == victim.port)?;
-            (node.slot_count() > 0 && !replicas(node).is_empty()).then_some((victim, node.clone()))
+            let has_key = key.is_none_or(|key| node.owns(protocol::slot_of(key.as_bytes()).get()));
+            (has_key && node.slot_count() > 0 && !replicas(node).is_empty()).then_some((victim, node.clone()))
         });
-        let (victim, node) = found.ok_or_else(|| Error::Usage("no master here has a replica".into()))?;
+        let problem = if key.is_some() {
+            "the master of this key has no replica"
+        } else {
+            "no master here has a replica"
+        };
+        let (victim, node) = found.ok_or_else(|| Error::Usage(problem.into()))?;
         let prefix = format!("balas:failover:{}", std::process::id());
         let in_sync = survey.info(&node).map(InSync::of).unwrap_or_default();
         let promises_no_loss = in_sync.status == InSyncStatus::Replicated && in_sync.warning.is_none();

@@ -37,9 +37,13 @@ pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ClusterCommand::CleanUp { dir } => Interrupt::catch_signals().and_then(|_| cleaner::run(&dir)),
         ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),
         ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
-        ClusterCommand::Down(args) => {
-            local::up::down(&args.dir, Deployment::Cluster, args.consent, &Interrupt::catch_signals()?)
-        }
+        ClusterCommand::Down(args) => local::down::run(
+            &args.dir,
+            Deployment::Cluster,
+            args.remove,
+            args.consent,
+            &Interrupt::catch_signals()?,
+        ),
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),
         ClusterCommand::Recover(args) => recover::run(&args),

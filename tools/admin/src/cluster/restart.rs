@@ -14,7 +14,7 @@ use client::topology::Node;
 use client::{Address, Info};
 use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use common::print_line;
-use local::up::loss_at_stop;
+use local::down::loss_at_stop;
 use operations::cluster::Cluster;
 use operations::{handover, membership, replicas, steady};
 use std::collections::BTreeMap;

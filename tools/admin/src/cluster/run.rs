@@ -1,14 +1,15 @@
 //! `run`: runs a command beside a temporary cluster, whose addresses it gets in environment variables.
 
-use super::temporary::{Shape, Temporary};
-use super::up;
+use super::temporary::Temporary;
 use crate::args::Run;
-use client::Address;
 use common::print_error;
-use local::folder::DeploymentFolder;
+use local::blueprint::Blueprint;
+use local::folder::{DeploymentFolder, Role};
+use local::options::Starter;
 use local::up::LocalDeployment;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp};
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -23,8 +24,9 @@ const POLL_MS: u64 = 10;
 /// does not exist, and 126 if it cannot be started.
 pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
-    let mut cluster =
-        Temporary::start(Shape::Cluster, &args.cluster, &up::settings(&args.cluster)?, &[], interrupt)?;
+    let options = args.nodes.options(Starter::Run);
+    let blueprint = Blueprint::new(&options)?;
+    let mut cluster = Temporary::start(&blueprint, interrupt)?;
     interrupt.check()?;
     let mut child =
         match Command::new(program).args(program_args).envs(variables(&cluster.local.folder)).spawn() {
@@ -41,11 +43,12 @@ pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     Ok(code.map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
 
-fn variables(folder: &DeploymentFolder) -> Vec<(String, String)> {
-    let addresses = folder.addresses();
-    let first = &addresses[0];
+fn variables(folder: &DeploymentFolder) -> Vec<(String, OsString)> {
+    let list =
+        |role| folder.with_role(role).map(|node| node.address().to_string()).collect::<Vec<_>>().join(",");
+    let (first, sentinels) = (folder.nodes[0].address(), list(Role::Sentinel));
     let variables = [
-        ("BALAS_NODES", addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",")),
+        ("BALAS_NODES", list(folder.nodes[0].role)),
         ("BALAS_HOST", first.host.clone()),
         ("BALAS_PORT", first.port.to_string()),
         ("BALAS_URL", folder.url(&folder.nodes[0])),
@@ -56,6 +59,9 @@ fn variables(folder: &DeploymentFolder) -> Vec<(String, String)> {
         ("BALASCLI_TLS", if folder.has_tls() { "yes" } else { "no" }.to_owned()),
     ];
     let mut variables = Vec::from(variables.map(|(name, value)| (name.to_owned(), value)));
+    if !sentinels.is_empty() {
+        variables.push(("BALAS_SENTINELS".to_owned(), sentinels));
+    }
     if let Some(password) = folder.password() {
         variables.extend(["REDISCLI_AUTH", "VALKEYCLI_AUTH"].map(|name| (name.to_owned(), password.clone())));
     }
@@ -63,7 +69,8 @@ fn variables(folder: &DeploymentFolder) -> Vec<(String, String)> {
         let files = folder.nodes[0].files_for_clients().into_iter();
         variables.extend(files.map(|(option, path)| (format!("BALASCLI_{}", option.to_uppercase()), path)));
     }
-    variables
+    // A password need not be UTF-8.
+    variables.into_iter().map(|(name, value)| (name, config::path_of(&value).into())).collect()
 }
 
 /// Waits until the command has ended, and passes signals on to it. The command decides whether they end it.

@@ -10,40 +10,33 @@ use super::check;
 use super::create::Draft;
 use super::report::Report;
 use super::{dashboard, status};
-use crate::args::local::{NewCluster, Up};
-use client::topology::BUS_PORT_OFFSET;
+use crate::args::Up;
 use client::{Address, Auth, Client};
 use common::approval::Approval;
 use common::print_line;
-use local::conf;
-use local::folder::{Deployment, DeploymentFolder, NewNode, NodeFolder, Role};
-use local::process::{self, Launcher};
-use local::up::{self, LocalDeployment, Nodes};
-use operations::plan;
+use local::folder::Role;
+use local::options::Shape;
+use local::up::LocalDeployment;
+use operations::plan::{Plan, PlannedMaster, split_slots};
+use serde_json::json;
 use survey::{Error, Interrupt, Survey};
-
-const DEFAULT_PORT: u16 = 7000;
 
 /// The timeout for an existing cluster to become healthy. It may need elections, and replicas that resync.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub fn run(options: &Up, interrupt: &Interrupt) -> Result<(), Error> {
-    let launcher = Launcher::new(Role::ClusterNode, options.cluster.program.server.as_deref())?;
-    let nodes = match DeploymentFolder::find(&options.dir, Deployment::Cluster)? {
-        Some(folder) => Nodes::Existing(check_options(options, folder)?),
-        None => Nodes::New { dir: &options.dir, nodes: new_nodes(options)?, has_tls: options.cluster.tls },
+pub fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
+    let options = args.cluster.options();
+    let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
+        return Ok(());
     };
-    let Some((folder, approval)) = nodes.approve(options.consent)? else { return Ok(()) };
-    let password = options.cluster.password.or(folder.password());
-    let mut local = LocalDeployment::new(folder, password, interrupt)?;
-    local.is_json = options.json;
-    let survey = local.bring_up(|local| {
-        local.start_stopped(&launcher, Role::ClusterNode)?;
-        create_or_wait(options, &local.folder, &local.auth, &approval, interrupt)
-    })?;
+    local.is_json = args.json;
+    if Shape::of(&local.folder) == Shape::Server {
+        return run_server(args, local);
+    }
+    let survey = local.bring_up(start)?;
     let LocalDeployment { folder, auth, .. } = &local;
     let dashboard = dashboard::open_all(&folder.nodes, auth);
-    if options.json {
+    if args.json {
         Report::of(&survey, None).print()?;
     } else {
         print_line!("A cluster of {} nodes is ready in {}:\n", folder.nodes.len(), folder.path.display());
@@ -52,7 +45,7 @@ pub fn run(options: &Up, interrupt: &Interrupt) -> Result<(), Error> {
         print_line!("Connect: {}", folder.cli_command(&folder.nodes[0], auth));
     }
     dashboard.inspect(|line| local.tell(line));
-    local.keep_running(options.detach, |nodes| {
+    local.keep_running(args.detach, |nodes| {
         let is_ok =
             |client: &mut Client| client.cluster_info().is_ok_and(|info| info.text("cluster_state") == "ok");
         let is_ok = !nodes.is_empty() && nodes.iter_mut().all(|(_, client)| is_ok(client));
@@ -60,96 +53,72 @@ pub fn run(options: &Up, interrupt: &Interrupt) -> Result<(), Error> {
     })
 }
 
-/// Returns the existing cluster in `folder`, or an error if the options contradict it.
-fn check_options(options: &Up, folder: DeploymentFolder) -> Result<DeploymentFolder, Error> {
-    let (nodes, port) = (folder.nodes.len(), folder.nodes[0].port);
-    let NewCluster { nodes: wanted, config, password, tls, .. } = &options.cluster;
-    let differs = wanted.is_some_and(|wanted| usize::from(wanted) != nodes)
-        || options.port.is_some_and(|wanted| wanted != port);
-    let other_nodes = differs.then(|| format!("a cluster of {nodes} nodes from port {port} on"));
-    let conflict = other_nodes.or_else(|| other_replication(&options.cluster, &folder.nodes[0]));
-    up::resume(folder, conflict, config.is_some(), password, *tls)
-}
-
-/// Describes the cluster of `node`, if the options ask for another kind of replication.
-fn other_replication(options: &NewCluster, node: &NodeFolder) -> Option<String> {
-    let is_sync = node.setting("replication-mode").is_some_and(|mode| mode.eq_ignore_ascii_case("sync"));
-    if options.sync && !is_sync {
-        return Some("a cluster with asynchronous replication".to_owned());
-    }
-    let minimum = node.setting("min-sync-replicas").and_then(|count| count.parse().ok()).unwrap_or(0);
-    let differs = options.min_sync_replicas.is_some_and(|wanted| wanted != minimum);
-    differs.then(|| format!("a cluster with min-sync-replicas {minimum}"))
-}
-
-/// Checks the options and the ports, and returns the nodes of a new cluster.
-fn new_nodes(options: &Up) -> Result<Vec<NewNode>, Error> {
-    let nodes = options.cluster.nodes();
-    let first = options.port.unwrap_or(DEFAULT_PORT);
-    let highest = u16::MAX - BUS_PORT_OFFSET;
-    let last = first.checked_add(nodes.saturating_sub(1)).filter(|&last| first > 0 && last <= highest);
-    let last = last.ok_or_else(|| {
-        Error::Usage(format!("{nodes} nodes from port {first} on: ports go from 1 to {highest}, each bus is {BUS_PORT_OFFSET} above"))
-    })?;
-    nodes_on(&options.cluster, &settings(&options.cluster)?, &(first..=last).collect::<Vec<_>>())
-}
-
-pub fn settings(options: &NewCluster) -> Result<conf::Options<'_>, Error> {
-    Ok(conf::Options {
-        is_sync: options.sync,
-        min_sync_replicas: options.min_sync_replicas,
-        ..conf::Options::read(options.config.as_deref(), options.password.given(), options.tls)?
-    })
-}
-
-/// Returns the nodes of a new cluster, if its options are valid and its ports are free.
-pub fn nodes_on(
-    options: &NewCluster,
-    settings: &conf::Options<'_>,
-    ports: &[u16],
-) -> Result<Vec<NewNode>, Error> {
-    let addresses: Vec<Address> = ports.iter().map(|&port| Address::local(port)).collect();
-    // Return errors of the plan before anything is created.
-    plan::plan(&addresses, options.replicas())?;
-    if let Some(count) = options.min_sync_replicas.filter(|&count| usize::from(count) > options.replicas()) {
-        return Err(Error::Usage(format!("--min-sync-replicas {count} needs at least --replicas {count}")));
-    }
-    for port in ports.iter().flat_map(|&port| Role::ClusterNode.ports(port)) {
-        process::check_port_free(port)?;
-    }
-    let node = |&port| NewNode { role: Role::ClusterNode, port, conf: conf::cluster_node(settings, port) };
-    Ok(ports.iter().map(node).collect())
-}
-
-/// Creates the cluster if its nodes do not know each other, and waits until it is healthy.
-fn create_or_wait(
-    options: &Up,
-    folder: &DeploymentFolder,
-    auth: &Auth,
-    approval: &Approval,
-    interrupt: &Interrupt,
-) -> Result<Survey, Error> {
-    let addresses = folder.addresses();
-    if folder.is_new() || are_separate(&addresses, auth)? {
-        Draft::new(&addresses, options.cluster.replicas(), auth)?.create(approval, interrupt)
+fn run_server(args: &Up, mut local: LocalDeployment<'_>) -> Result<(), Error> {
+    local.bring_up(start_server)?;
+    let LocalDeployment { folder, auth, .. } = &local;
+    let Address { host, port } = folder.nodes[0].address();
+    let dashboard = dashboard::open_all(&folder.nodes, auth);
+    if args.json {
+        print_line!("{}", json!({ "healthy": true, "nodes": [{ "host": host, "port": port }] }));
     } else {
-        match check::missing_nodes(&addresses, auth)? {
+        print_line!("A server is ready in {}.", folder.path.display());
+        print_line!("Connect: {}", folder.cli_command(&folder.nodes[0], auth));
+    }
+    dashboard.inspect(|line| local.tell(line));
+    local.keep_running(args.detach, |_| format!("port {port}"))
+}
+
+pub fn start_server(local: &mut LocalDeployment<'_>) -> Result<(), Error> {
+    local.start_stopped(Role::Standalone)?;
+    local.load_data()
+}
+
+/// Starts the nodes, creates the cluster if they do not know each other, and waits until it is healthy.
+pub fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
+    local.start_stopped(Role::ClusterNode)?;
+    let LocalDeployment { folder, auth, options, interrupt, .. } = &*local;
+    let addresses = folder.addresses();
+    if !folder.is_new() && !are_separate(&addresses, auth)? {
+        return match check::missing_nodes(&addresses, auth)? {
             missing if missing.is_empty() => {
                 check::wait_healthy(&addresses, auth, HEALTHY_TIMEOUT_MS, interrupt)
             }
             missing => Err(Error::Unhealthy(missing.join("; "))),
-        }
+        };
     }
+    let nodes = addresses.len() as u16;
+    let masters = match folder.record() {
+        Some(record) => record.masters.clamp(1, nodes),
+        None => options.cluster_counts(Some(nodes))?.masters,
+    };
+    if masters < nodes {
+        local.check_replica_login()?;
+    }
+    let draft = Draft::with_layout(&addresses, layout(nodes.into(), masters.into()), auth)?;
+    let survey = draft.create(&Approval::without_losses(), interrupt)?;
+    if options.data.is_empty() {
+        return Ok(survey);
+    }
+    local.load_data()?;
+    check::wait_healthy(&addresses, auth, HEALTHY_TIMEOUT_MS, interrupt)
 }
 
-/// Whether no node knows another one. This happens if an earlier `up` was killed before it created the cluster.
+/// The first nodes are the masters, and take the others as replicas in turn.
+fn layout(nodes: usize, masters: usize) -> Plan {
+    let master = |(node, slots)| PlannedMaster {
+        node,
+        slots,
+        replicas: (masters + node..nodes).step_by(masters).collect(),
+    };
+    Plan { masters: split_slots(masters).into_iter().enumerate().map(master).collect() }
+}
+
+/// Whether the nodes have formed no cluster. This happens if an earlier `up` was killed early.
 fn are_separate(addresses: &[Address], auth: &Auth) -> Result<bool, Error> {
     for address in addresses {
-        if Client::open(address, auth)?
-            .cluster_info()?
-            .number("cluster_known_nodes")
-            .is_some_and(|nodes| nodes > 1)
-        {
+        let info = Client::open(address, auth)?.cluster_info()?;
+        let is_complete = addresses.len() == 1 && info.number("cluster_slots_assigned") > Some(0);
+        if is_complete || info.number("cluster_known_nodes") > Some(1) {
             return Ok(false);
         }
     }

@@ -14,9 +14,13 @@ use survey::{Error, Interrupt};
 pub fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {
         SentinelCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
-        SentinelCommand::Down(args) => {
-            local::up::down(&args.dir, Deployment::Sentinel, args.consent, &Interrupt::catch_signals()?)
-        }
+        SentinelCommand::Down(args) => local::down::run(
+            &args.dir,
+            Deployment::Sentinel,
+            args.remove,
+            args.consent,
+            &Interrupt::catch_signals()?,
+        ),
         SentinelCommand::Status(args) => status::run(&args.sentinel, &args.login.load()?),
         SentinelCommand::Check(args) => check::run(&args.sentinel, &args.login.load()?),
         SentinelCommand::FailoverTest(args) => failover::run(&args, &Interrupt::catch_signals()?),

@@ -3,11 +3,12 @@
 use super::baseline::{PATIENCE_MS, impatient};
 use super::ready;
 use super::status::{self, State, running};
-use crate::cluster::temporary::{Shape, Temporary};
+use crate::cluster::temporary::Temporary;
 use client::{Address, Client, Info};
 use common::approval::Approval;
 use local::conf::MASTER_NAME;
 use local::folder::{NodeFolder, Role};
+use local::options::Shape;
 use local::process;
 use nix::sys::signal::Signal;
 use operations::cluster::Cluster;
@@ -63,7 +64,7 @@ pub fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), 
         process::stop_all(slice::from_ref(node), deployment.interrupt)?;
     }
     deployment.local.kill(|other| other.port == node.port);
-    deployment.local.start(&deployment.launcher(node.role)?, slice::from_ref(node))?;
+    deployment.local.start(slice::from_ref(node))?;
     wait_ready_if_complete(deployment)
 }
 
@@ -79,8 +80,8 @@ pub fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Er
     let promoted = match (deployment.shape, port) {
         (Shape::Cluster, Some(port)) => promote(port, deployment),
         (Shape::Cluster, None) => Err(Error::Usage("give the port of a master or of a replica".into())),
-        (Shape::SentinelGroup { .. }, None) => order_failover(deployment),
-        (Shape::SentinelGroup { .. }, Some(_)) => {
+        (Shape::SentinelGroup, None) => order_failover(deployment),
+        (Shape::SentinelGroup, Some(_)) => {
             Err(Error::Usage("give no port: the Sentinels choose the replica".into()))
         }
         (Shape::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),

@@ -6,13 +6,13 @@ mod baseline;
 mod ready;
 mod status;
 
-use super::temporary::{Shape, Temporary};
-use super::up;
+use super::temporary::Temporary;
 use crate::args::control::Control;
-use crate::sentinel::up::DEFAULT_REPLICAS;
 use baseline::Baseline;
 use common::print_line;
+use local::blueprint::Blueprint;
 use local::folder::{NodeFolder, Role};
+use local::options::Starter;
 use local::{conf, process};
 use nix::sys::signal::{Signal, raise};
 use nix::unistd::Pid;
@@ -25,29 +25,13 @@ use std::time::Duration;
 use survey::clock::POLL_MS;
 use survey::{Error, Interrupt};
 
-/// The default settings. A node keeps its keys when it is killed, and neither a write nor FLUSHALL waits for the disk.
-/// The nodes learn from pings that a replaced master has become a replica.
-const SETTINGS: &str = "\
-appendonly yes
-appendfsync no
-save \"\"
-repl-diskless-sync-delay 0
-cluster-node-timeout 5000
-cluster-ping-interval 250
-";
-
-/// Sentinels wait for this time, or twice as long, before they repeat a failover or correct a replica.
-const FAILOVER_TIMEOUT_MS: u64 = 5000;
-
-/// Each node has its own copy of the user's ACL file, so that a reset can undo ACL SAVE.
-const ACL_FILE: &str = "users.acl";
-
 const POLL: Duration = Duration::from_millis(POLL_MS);
 
 #[derive(Deserialize)]
 #[serde(tag = "command", rename_all = "snake_case", deny_unknown_fields)]
 enum Request {
     Roles,
+    Entry,
     Process { port: u16 },
     MasterOf { slot: SlotOrKey },
     Kill { port: u16 },
@@ -84,7 +68,9 @@ impl SlotOrKey {
 
 pub fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
     end_with_parent();
-    let mut session = Session::start(args, interrupt)?;
+    let options = args.nodes.options(Starter::Control);
+    let blueprint = Blueprint::new(&options)?;
+    let mut session = Session::start(&blueprint, interrupt)?;
     print_line!("{}", json!({ "result": session.description() }));
     let (sender, lines) = mpsc::sync_channel(0);
     std::thread::spawn(move || {
@@ -124,31 +110,8 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn start(args: &'a Control, interrupt: &'a Interrupt) -> Result<Self, Error> {
-        let replicas = args.cluster.replicas.unwrap_or(DEFAULT_REPLICAS);
-        let shape = match args.sentinels {
-            Some(sentinels) => Shape::SentinelGroup { replicas, sentinels },
-            None if args.standalone => Shape::Server,
-            None => Shape::Cluster,
-        };
-        let given = up::settings(&args.cluster)?;
-        let (for_sentinels, added): (String, String) =
-            args.set.iter().cloned().partition(|line| line.starts_with("sentinel "));
-        if args.sentinels.is_none() && !for_sentinels.is_empty() {
-            return Err(Error::Usage("a setting that begins with 'sentinel' needs Sentinels".into()));
-        }
-        let sentinel_settings =
-            format!("sentinel failover-timeout {} {FAILOVER_TIMEOUT_MS}\n{for_sentinels}", conf::MASTER_NAME);
-        let mut text = format!("{}\n{added}", given.settings.as_deref().unwrap_or(SETTINGS));
-        let mut files = Vec::new();
-        if let Some(path) = conf::value(&text, "aclfile") {
-            files.push((ACL_FILE, std::fs::read(&path).map_err(|error| Error::file("read", &path, error))?));
-            text += &format!("aclfile {ACL_FILE}\n");
-        }
-        let password = conf::value(&text, "requirepass");
-        let password = given.password.or(password.as_deref());
-        let settings = conf::Options { settings: Some(text), sentinel_settings, password, ..given };
-        let deployment = Temporary::start(shape, &args.cluster, &settings, &files, interrupt)?;
+    fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
+        let deployment = Temporary::start(blueprint, interrupt)?;
         let log_starts = vec![0; deployment.local.folder.nodes.len()];
         let mut session = Session { deployment, baseline: None, has_paused: false, log_starts };
         session.take_baseline()?;
@@ -183,6 +146,7 @@ impl<'a> Session<'a> {
             "master_name": (!sentinels.is_empty()).then_some(conf::MASTER_NAME),
             "password": folder.password(),
             "ca_file": ca_file.map(|(_, path)| path),
+            "notes": self.deployment.blueprint.notes,
             "directory": folder.path.to_string_lossy(),
         })
     }
@@ -194,6 +158,7 @@ impl<'a> Session<'a> {
         let deployment = &self.deployment;
         Ok(match request {
             Request::Roles => json!(status::roles(&deployment.local)?),
+            Request::Entry => status::entry(&deployment.local).into(),
             Request::Process { port } => json!(status::Process::of(&self.node(port)?)),
             Request::MasterOf { slot } => status::master_of(&deployment.local, slot.number()?)?.into(),
             Request::Kill { port } => actions::kill(&self.node(port)?, &mut self.deployment)?.into(),
@@ -211,13 +176,22 @@ impl<'a> Session<'a> {
     /// Empties the nodes. If a test has changed more than their data, replaces them.
     fn reset(&mut self) -> Result<(), Error> {
         let is_restored = self.baseline.as_mut().is_some_and(|baseline| baseline.restore().is_ok());
-        if is_restored && !self.has_paused {
+        if is_restored && !self.has_paused && self.refill().is_ok() {
             self.log_starts = self.nodes().iter().map(process::log_len).collect();
             return Ok(());
         }
         (self.baseline, self.has_paused) = (None, false);
         self.log_starts.fill(0);
         self.deployment.renew()?;
+        self.take_baseline()
+    }
+
+    /// Loads the initial data into emptied nodes. A new baseline forgets the commands that this has taken.
+    fn refill(&mut self) -> Result<(), Error> {
+        if self.deployment.local.options.data.is_empty() {
+            return Ok(());
+        }
+        self.deployment.local.load_data()?;
         self.take_baseline()
     }
 

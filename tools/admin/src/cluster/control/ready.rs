@@ -2,10 +2,11 @@
 //! nodes do not count.
 
 use super::status::running;
-use crate::cluster::temporary::{Shape, Temporary};
+use crate::cluster::temporary::Temporary;
 use client::{Address, Client, Info};
 use local::conf::MASTER_NAME;
 use local::folder::Role;
+use local::options::Shape;
 use local::up::LocalDeployment;
 use operations::cluster::{Cluster, Member};
 use operations::{handover, steady};
@@ -19,7 +20,7 @@ pub fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), E
         let checked = match deployment.shape {
             Shape::Cluster => check_cluster(&deployment.local),
             Shape::Server => check_server(&deployment.local),
-            Shape::SentinelGroup { .. } => check_group(&deployment.local),
+            Shape::SentinelGroup => check_group(&deployment.local),
         };
         checked.map_err(|error| error.to_string())
     })

@@ -1,5 +1,6 @@
 //! The state and the role of each node. Unlike a survey, this knows the processes, and never waits for a paused one.
 
+use super::baseline::impatient;
 use client::Client;
 use client::topology::SlotRange;
 use local::folder::{NodeFolder, Role};
@@ -62,6 +63,18 @@ pub fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
         Ok(Server { port: node.port, master, slots })
     };
     running(local).filter(|node| node.role != Role::Sentinel).map(ask).collect()
+}
+
+/// Returns the port that a new client should use: that of the first running master, or else of any running server.
+pub fn entry(local: &LocalDeployment<'_>) -> u16 {
+    let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
+    let auth = impatient(&local.auth);
+    let is_master = |node: &NodeFolder| {
+        Client::open(&node.address(), &auth)
+            .is_ok_and(|mut client| client.info().is_ok_and(|info| info.is_master()))
+    };
+    let master = servers.iter().find(|node| servers.len() == 1 || is_master(node));
+    master.or(servers.first()).map_or(local.folder.nodes[0].port, |node| node.port)
 }
 
 /// Returns the port of the running master of a slot. Outside a cluster, the master has all slots.

@@ -1,0 +1,308 @@
+//! Turns the options and the settings of the user into the files of new nodes.
+//!
+//! No setting disappears silently. One that the nodes cannot use is an error if an option has given it. If it is in a
+//! file, which was written for another machine, it gets a note.
+//!
+//! The files do not contain the path of the deployment, so its folder can be renamed and copied.
+
+mod nodes;
+
+use crate::directives::{Directive, Directives, describe};
+use crate::folder::{ACL_FILE, LOG_FILE, Record};
+use crate::options::{Counts, Options, Shape, Starter};
+use crate::{certificates, conf};
+use config::reader::{Origin, Reader};
+use config::text_file::{self, Syntax};
+use config::{PARAMS, path_of, text_of};
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use std::path::Path;
+use survey::Error;
+
+/// The settings that all nodes of a new deployment share.
+pub struct Blueprint<'a> {
+    pub options: &'a Options,
+    counts: Counts,
+    servers: Directives,
+    /// The `sentinel` lines of the user.
+    for_sentinels: Vec<Directive>,
+    /// Each server has its own copy of the ACL file, so that ACL SAVE does not change that of the user.
+    users: Option<Vec<u8>>,
+    /// Nodes and tools connect to `tls-port`.
+    uses_tls: bool,
+    /// `None` stands for free ports.
+    first_port: Option<u16>,
+    pub record: Record,
+    /// What the user must know about the settings.
+    pub notes: Vec<String>,
+}
+
+impl<'a> Blueprint<'a> {
+    pub fn new(options: &'a Options) -> Result<Blueprint<'a>, Error> {
+        let (counts, mut servers) = (options.counts()?, options.directives()?);
+        let record =
+            Record { masters: counts.masters, settings: servers.list.iter().map(Directive::text).collect() };
+        let notes = servers.list.iter().filter_map(|line| line.source.as_ref()?.0.warning()).collect();
+        let for_sentinels = servers.list.extract_if(.., |line| line.name == "sentinel").collect();
+        if options.config.is_none() {
+            servers.list.splice(..0, conf::of_servers(options, counts).list);
+        }
+        let mut blueprint = Blueprint {
+            options,
+            counts,
+            servers,
+            for_sentinels,
+            users: None,
+            uses_tls: false,
+            first_port: None,
+            record,
+            notes,
+        };
+        blueprint.find_input_files()?;
+        blueprint.place_output_files()?;
+        blueprint.choose_roles()?;
+        blueprint.choose_password()?;
+        blueprint.choose_addresses()?;
+        blueprint.choose_port()?;
+        Ok(blueprint)
+    }
+
+    pub fn print_notes(&self) {
+        self.notes.iter().for_each(|note| common::print_error!("note: {note}."));
+    }
+
+    /// Removes a directive that the nodes cannot use.
+    fn reject(&mut self, name: &str, reason: &str) -> Result<(), Error> {
+        if let Some((place, origin)) = self.servers.last(name).and_then(|line| line.source.as_ref()) {
+            let place = describe(place);
+            if *origin == Origin::Arguments {
+                return Err(Error::Usage(format!("{place}: '{name}' cannot be used: {reason}")));
+            }
+            self.notes.push(format!("{place}: '{name}' is not used: {reason}"));
+        }
+        self.servers.remove(name);
+        Ok(())
+    }
+
+    /// Sets a directive, and [rejects](Self::reject) any other value.
+    fn require(&mut self, name: &str, value: &str, reason: &str) -> Result<(), Error> {
+        let is_choice = ["yes", "no", "sync"].contains(&value) && self.servers.is(name, value);
+        if !is_choice && self.servers.value(name).as_deref() != Some(value) {
+            self.reject(name, reason)?;
+        }
+        self.servers.set(name, value);
+        Ok(())
+    }
+
+    /// Looks for files where a server would that is started in this directory.
+    fn find_input_files(&mut self) -> Result<(), Error> {
+        if let Some(name) = self.servers.value("aclfile") {
+            let path = path_of(&self.servers.in_dir(&name));
+            let users = text_file::read(&path, Syntax::Users);
+            self.users = Some(users.map_err(|error| Error::file("read the aclfile", &path, error))?);
+            self.servers.set("aclfile", ACL_FILE);
+        }
+        if self.options.tls {
+            for (name, _) in certificates::DIRECTIVES {
+                self.reject(name, "--tls creates certificates")?;
+            }
+        }
+        for param in PARAMS.iter().filter(|param| param.flags.rereads_files) {
+            if let Some(name) = self.servers.value(param.name) {
+                let path = std::path::absolute(path_of(&self.servers.in_dir(&name)));
+                let path = path.map_err(|error| Error::file("find", &name, error))?;
+                self.servers.set(param.name, &text_of(path.as_os_str().as_encoded_bytes()));
+            }
+        }
+        if self.options.tls {
+            certificates::DIRECTIVES.iter().for_each(|(name, path)| self.servers.set(name, path));
+            self.servers.set_default("tls-auth-clients", "optional");
+        }
+        Ok(())
+    }
+
+    /// Keeps the nodes away from each other's files, and from those of a real server with the same settings.
+    fn place_output_files(&mut self) -> Result<(), Error> {
+        const IS_MANAGED: &str = "this command starts and stops the processes";
+        if Path::new(self.servers.dir()) != Path::new(".") {
+            self.reject("dir", "each node has a directory of its own. --data loads a dump")?;
+        }
+        self.servers.remove("dir");
+        self.reject("pidfile", IS_MANAGED)?;
+        self.require("daemonize", "no", IS_MANAGED)?;
+        let socket = (self.counts.servers > 1).then_some("unixsocket");
+        for name in ["logfile", "cluster-config-file"].into_iter().chain(socket) {
+            if self.servers.value(name).is_some_and(|path| path.trim_start_matches("./").contains('/')) {
+                self.reject(
+                    name,
+                    "each node has this file in its own directory. Give a name without a path",
+                )?;
+            }
+        }
+        if self.servers.value("logfile").is_none() {
+            self.servers.set("logfile", LOG_FILE);
+        }
+        Ok(())
+    }
+
+    fn choose_roles(&mut self) -> Result<(), Error> {
+        let Options { shape, starter, sync, min_sync_replicas, .. } = *self.options;
+        match shape {
+            Shape::Cluster => {
+                self.require("cluster-enabled", "yes", "this is a cluster. --standalone starts one server")?
+            }
+            // A test may form a cluster of single servers.
+            Shape::Server if starter != Starter::Up => {}
+            _ => self.require("cluster-enabled", "no", "this is no cluster")?,
+        }
+        if shape != Shape::Server {
+            self.reject("replicaof", "this command chooses the masters")?;
+        }
+        if shape != Shape::SentinelGroup && !self.for_sentinels.is_empty() {
+            return Err(Error::Usage("a setting that begins with 'sentinel' needs Sentinels".into()));
+        }
+        if shape == Shape::SentinelGroup && self.servers.is("replica-priority", "0") {
+            self.reject("replica-priority", "with 0 on all replicas, there can be no failover")?;
+        }
+        if shape == Shape::SentinelGroup && self.servers.is("replica-announced", "no") {
+            self.reject("replica-announced", "the Sentinels must list the replicas")?;
+        }
+        if sync {
+            self.require("replication-mode", "sync", "--sync replaces it")?;
+        }
+        if let Some(count) = min_sync_replicas {
+            self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas replaces it")?;
+        }
+        // The default waits five seconds for more replicas.
+        self.servers.set_default("repl-diskless-sync-delay", "0");
+        Ok(())
+    }
+
+    /// Puts the password of the user `default` into `requirepass`, where the tools look for it.
+    fn choose_password(&mut self) -> Result<(), Error> {
+        let replicates_as_default = self.servers.value("masteruser").is_none_or(|user| user == "default");
+        let (password, reason) = match (&self.options.password, self.password_of_rules()) {
+            (Some(password), _) => (password.clone(), "--pass replaces it"),
+            (None, Some(password)) => (password, "the line 'user default' has another password"),
+            (None, None) => (self.servers.value("requirepass").unwrap_or_default(), ""),
+        };
+        if password.is_empty() {
+            return Ok(());
+        }
+        if replicates_as_default && self.servers.value("masterauth") == self.servers.value("requirepass") {
+            self.servers.remove("masterauth");
+        }
+        self.servers.set_default("masterauth", &password);
+        self.require("requirepass", &password, reason)
+    }
+
+    /// Returns a password from the line `user default`, if possible that of `requirepass`.
+    fn password_of_rules(&self) -> Option<String> {
+        let file = text_of(self.users.as_deref().unwrap_or_default());
+        let in_file = file.lines().filter_map(|line| line.trim().strip_prefix("user "));
+        let in_file = in_file.map(|rest| rest.split_ascii_whitespace().map(str::to_owned).collect());
+        let in_conf =
+            self.servers.list.iter().filter(|line| line.name == "user").map(|line| line.args.clone());
+        let rules =
+            in_conf.chain(in_file).find(|words| words.first().is_some_and(|name| name == "default"))?;
+        let usual = self.servers.value("requirepass");
+        let passwords = rules.iter().filter_map(|rule| rule.strip_prefix('>'));
+        passwords.max_by_key(|&password| Some(password) == usual.as_deref()).map(str::to_owned)
+    }
+
+    /// Nodes and tools reach each other at 127.0.0.1, whatever else the nodes listen on.
+    fn choose_addresses(&mut self) -> Result<(), Error> {
+        // The image has another default. This also guards a user `default` whose rules override the password.
+        self.servers.set_default("protected-mode", "yes");
+        let may_be_public =
+            self.servers.value("requirepass").is_some() || self.servers.is("protected-mode", "no");
+        if !may_be_public && !is_loopback(&self.servers.value("bind").unwrap_or_default()) {
+            let reason = "an address other than loopback needs a password. Give -a PASSWORD, or let everybody in with \
+                          --set protected-mode=no";
+            self.reject("bind", reason)?;
+        }
+        // The bus listens on the same addresses, and does not ask for the password.
+        let opens_bus =
+            self.options.shape == Shape::Cluster && self.options.bind.is_some_and(|ip| !ip.is_loopback());
+        if let Some(password) = self.servers.value("requirepass").filter(|_| opens_bus) {
+            self.servers.set_default("cluster-secret", &password);
+        }
+        let bind = self.servers.value("bind").unwrap_or_default();
+        let mut addresses: Vec<&str> = bind.split_whitespace().collect();
+        let has = |names: &[&str]| {
+            bind.split_whitespace().any(|name| names.contains(&name.trim_start_matches('-')))
+        };
+        let has_all = has(&["*", "0.0.0.0"]);
+        if !has_all && !has(&["127.0.0.1", "localhost"]) {
+            addresses.push("127.0.0.1");
+            self.servers.remove("bind");
+            self.servers.add("bind", &addresses);
+        }
+        let is_own = |host: &str| {
+            let is_local =
+                |ip: IpAddr| ip == Ipv4Addr::LOCALHOST || has_all && TcpListener::bind((ip, 0)).is_ok();
+            has(&[host]) || host.parse().is_ok_and(is_local)
+        };
+        for name in ["cluster-announce-ip", "replica-announce-ip"] {
+            if self.options.shape != Shape::Server
+                && self.servers.value(name).is_some_and(|host| !is_own(&host))
+            {
+                self.reject(name, "the nodes do not listen on this address. --announce names a host for the clients of a cluster")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_port(&mut self) -> Result<(), Error> {
+        let Options { shape, starter, port, tls, .. } = *self.options;
+        let links: &[&str] =
+            if shape == Shape::Cluster { &["tls-cluster", "tls-replication"] } else { &["tls-replication"] };
+        let has_tls_port = self.servers.port("tls-port").is_some();
+        self.uses_tls =
+            tls || has_tls_port && (self.servers.is("port", "0") || self.servers.is(links[0], "yes"));
+        let name = if self.uses_tls && has_tls_port { "tls-port" } else { "port" };
+        if port.is_some() && port != self.servers.port(name) && !self.servers.is(name, "0") {
+            self.reject(name, "--port replaces it")?;
+        }
+        if !self.uses_tls && self.servers.is("port", "0") {
+            self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
+        }
+        let usual = (starter == Starter::Up).then_some(if shape == Shape::Cluster { 7000 } else { 6379 });
+        self.first_port = port.or(self.servers.port(name)).or(usual).filter(|&port| port != 0);
+        self.servers.remove(name);
+        if tls {
+            self.require("port", "0", "--tls allows no connection without TLS")?;
+        }
+        if self.uses_tls {
+            self.servers.set_default("port", "0");
+            self.servers.set_default("tls-replication", "yes");
+        }
+        if shape == Shape::Server {
+            return Ok(());
+        }
+        let (choice, reason) =
+            if self.uses_tls { ("yes", "the nodes use TLS") } else { ("no", "the nodes do not use TLS") };
+        for name in links {
+            // Redis without TLS does not know these directives.
+            if self.uses_tls || !has_tls_port && self.servers.is(name, "yes") {
+                self.require(name, choice, reason)?;
+            }
+        }
+        for name in [
+            "cluster-announce-port",
+            "cluster-announce-tls-port",
+            "cluster-announce-bus-port",
+            "replica-announce-port",
+        ] {
+            if self.servers.port(name).is_some() {
+                self.reject(name, "each node announces the port on which it listens")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether only this machine reaches the addresses of `bind`.
+pub fn is_loopback(bind: &str) -> bool {
+    let mut names = bind.split_whitespace().map(|name| name.trim_start_matches('-'));
+    names.all(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))
+}

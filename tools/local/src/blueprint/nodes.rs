@@ -1,0 +1,139 @@
+//! Gives each node its ports and its configuration file.
+
+use super::Blueprint;
+use crate::conf::{self, MASTER_NAME};
+use crate::folder::{LOG_FILE, NewNode, Role};
+use crate::options::{Shape, Starter};
+use crate::ports::ReservedPorts;
+use crate::process;
+use client::topology::BUS_PORT_OFFSET;
+use std::collections::BTreeSet;
+use survey::Error;
+
+/// The first server has the given values of these directives, and the others have the following ports.
+const PORTS: [&str; 6] = [
+    "port",
+    "tls-port",
+    "cluster-port",
+    "http-port",
+    "cluster-announce-client-port",
+    "cluster-announce-client-tls-port",
+];
+
+/// The default distance from the master's port to that of the first Sentinel.
+const SENTINEL_PORT_OFFSET: u16 = 20_000;
+
+impl Blueprint<'_> {
+    /// Returns the nodes, if their ports are free. The first servers are the masters.
+    pub fn nodes(&self, reserved: &mut ReservedPorts) -> Result<Vec<NewNode>, Error> {
+        let (count, role, step) = (self.counts.servers, self.options.shape.role(), self.step());
+        let mut taken = Vec::new();
+        let mut further = Vec::new();
+        for (name, first) in self.further_ports() {
+            let ports = series(first, count, step, Role::Server)?;
+            taken.extend(ports.iter().filter(|_| is_listening(name)));
+            further.push((name, ports));
+        }
+        let servers = match self.first_port {
+            Some(first) => series(first, count, step, role)?,
+            None => reserved.choose(count, &taken)?,
+        };
+        let has_usual_bus = self.servers.port("cluster-port").is_none();
+        taken.extend(
+            servers.iter().flat_map(|&port| if has_usual_bus { role.ports(port) } else { vec![port] }),
+        );
+        let usual = self.first_port.filter(|_| self.options.starter == Starter::Up);
+        let sentinels = match self
+            .options
+            .sentinel_port
+            .or(usual.map(|port| port.saturating_add(SENTINEL_PORT_OFFSET)))
+        {
+            None | Some(0) => reserved.choose(self.counts.sentinels, &taken)?,
+            Some(first) => series(first, self.counts.sentinels, 1, Role::Sentinel)?,
+        };
+        if let Some(port) = sentinels.iter().find(|port| taken.contains(port)) {
+            return Err(Error::Usage(format!(
+                "port {port} is for a server and for a Sentinel: give --sentinel-port"
+            )));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(port) = taken.iter().find(|&port| !seen.insert(port)) {
+            return Err(Error::Usage(format!("the settings need port {port} twice: give another --port")));
+        }
+        taken.iter().chain(&sentinels).try_for_each(|&port| process::check_port_free(port))?;
+
+        let server = |(at, &port): (usize, &u16)| {
+            let mut conf = self.servers.clone();
+            conf.set(self.port_name(), &port.to_string());
+            further.iter().for_each(|(name, ports)| conf.set(name, &ports[at].to_string()));
+            if role == Role::Server && at > 0 {
+                conf.add("replicaof", &["127.0.0.1", &servers[0].to_string()]);
+            }
+            NewNode { role, port, conf: conf.text(), users: self.users.clone() }
+        };
+        let sentinels = sentinels.iter().map(|&port| self.sentinel(port, servers[0]));
+        Ok(servers.iter().enumerate().map(server).chain(sentinels).collect())
+    }
+
+    fn port_name(&self) -> &'static str {
+        if self.uses_tls { "tls-port" } else { "port" }
+    }
+
+    /// Returns the ports of the first server, beside the one that names it.
+    fn further_ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
+        // `cluster up` opens the HTTP ports later, so that a node starts even if its port is taken.
+        let opens_http = (self.options.starter, self.options.shape) == (Starter::Up, Shape::Cluster);
+        let names = PORTS.into_iter().filter(move |&name| !(opens_http && name == "http-port"));
+        names.filter_map(|name| Some((name, self.servers.port(name)?)))
+    }
+
+    /// Returns the distance between the ports of two servers. It is 2 for `port 6379` with `tls-port 6380`.
+    fn step(&self) -> u16 {
+        let further = self.further_ports().filter(|(name, _)| is_listening(name)).map(|(_, port)| port);
+        let firsts: Vec<u16> = further.chain(self.first_port).collect();
+        let collides = |step: u16| {
+            let mut gaps = firsts.iter().flat_map(|a| firsts.iter().map(|b| a.abs_diff(*b)));
+            gaps.any(|gap| gap > 0 && gap.is_multiple_of(step) && gap / step < self.counts.servers)
+        };
+        (1..u16::MAX).find(|&step| !collides(step)).unwrap_or(1)
+    }
+
+    /// A Sentinel has the addresses, the password and the certificates of the servers.
+    fn sentinel(&self, port: u16, master: u16) -> NewNode {
+        let mut conf = conf::of_sentinels(self.options.starter, master, self.counts.sentinels / 2 + 1);
+        if let Some(password) = self.servers.value("requirepass") {
+            conf.add("sentinel", &["auth-pass", MASTER_NAME, &password]);
+        }
+        for line in &self.servers.list {
+            let name = line.name.as_str();
+            if ["bind", "protected-mode", "requirepass"].contains(&name)
+                || self.uses_tls && name.starts_with("tls-")
+            {
+                conf.list.push(line.clone());
+            }
+        }
+        conf.list.extend(self.for_sentinels.iter().cloned());
+        conf.set("logfile", LOG_FILE);
+        conf.set("port", "0");
+        conf.set(self.port_name(), &port.to_string());
+        NewNode { role: Role::Sentinel, port, conf: conf.text(), users: None }
+    }
+}
+
+fn is_listening(name: &str) -> bool {
+    !name.contains("announce")
+}
+
+fn series(first: u16, count: u16, step: u16, role: Role) -> Result<Vec<u16>, Error> {
+    let (highest, bus) = match role {
+        Role::ClusterNode => (u16::MAX - BUS_PORT_OFFSET, format!(", each bus is {BUS_PORT_OFFSET} above")),
+        _ => (u16::MAX, String::new()),
+    };
+    let ports: Vec<u16> = (first..=highest).step_by(step.into()).take(count.into()).collect();
+    if ports.len() < count.into() {
+        return Err(Error::Usage(format!(
+            "{count} nodes from port {first} on: ports go from 1 to {highest}{bus}"
+        )));
+    }
+    Ok(ports)
+}

@@ -1,0 +1,169 @@
+//! A configuration as a list of directives. The server's reader fills it, so it contains those of included files.
+
+use config::reader::{Fault, Location, Origin, Reader};
+use config::text_file::Pitfall;
+use config::{PARAMS, Values, bytes_of, quoted, row_of, text_of};
+use std::path::Path;
+use survey::Error;
+
+#[derive(Clone)]
+pub struct Directive {
+    /// In lower case, and never an alias.
+    pub name: String,
+    pub args: Vec<String>,
+    /// `None` if it is not from the user.
+    pub source: Option<(Location, Origin)>,
+}
+
+#[derive(Clone)]
+pub struct Directives {
+    pub list: Vec<Directive>,
+    dir: String,
+}
+
+impl Default for Directives {
+    fn default() -> Directives {
+        Directives { list: Vec::new(), dir: ".".into() }
+    }
+}
+
+impl Reader for Directives {
+    fn dir(&self) -> &str {
+        &self.dir
+    }
+
+    fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String> {
+        let name =
+            row_of(&words[0]).map_or_else(|| words[0].to_ascii_lowercase(), |row| PARAMS[row].name.into());
+        match (name.as_str(), &words[1..]) {
+            ("dir", [dir]) => self.dir = self.in_dir(dir),
+            ("user" | "role", [own, ..]) => {
+                let rival = |old: &Directive| {
+                    let is_same = old.name == name && old.args.first() == Some(own);
+                    old.source.as_ref().filter(|_| is_same).map(|(_, origin)| *origin)
+                };
+                if self.list.iter().filter_map(rival).any(|old| old.replaces(origin)) {
+                    return Ok(());
+                }
+                self.list.retain(|old| !rival(old).is_some_and(|old| origin.replaces(old)));
+            }
+            _ => {}
+        }
+        self.list.push(Directive { name, args: words[1..].to_vec(), source: Some((place.clone(), origin)) });
+        Ok(())
+    }
+}
+
+impl Directives {
+    /// Reads the file of a node that runs in `dir`, up to its first error. The node reports that one.
+    pub fn of_node(file: &Path, dir: &Path) -> Directives {
+        let mut directives =
+            Directives { list: Vec::new(), dir: text_of(dir.as_os_str().as_encoded_bytes()) };
+        let _ = directives.read_path(file, Origin::File);
+        directives
+    }
+
+    pub fn built_in(text: &str) -> Directives {
+        let mut directives = Directives::default();
+        assert!(directives.read_lines(text.as_bytes(), "", Origin::File).is_ok(), "the defaults are valid");
+        directives.list.iter_mut().for_each(|directive| directive.source = None);
+        directives
+    }
+
+    /// Reads a file and then the lines that options have given, and checks the values.
+    pub fn of_user(file: Option<&Path>, options: &[(&str, String)]) -> Result<Directives, Error> {
+        let mut directives = Directives::default();
+        if let Some(file) = file {
+            directives.read_path(file, Origin::File).map_err(explain)?;
+        }
+        for (option, line) in options {
+            directives.read_lines(&bytes_of(line), option, Origin::Arguments).map_err(explain)?;
+        }
+        let mut values = Values::default();
+        // No node runs in `dir`, so it need not exist.
+        for Directive { name, args, source } in directives.list.iter().filter(|line| line.name != "dir") {
+            if let (Some(row), Some((place, _))) = (row_of(name), source)
+                && let Err(reason) = values.apply_line(row, args, true)
+            {
+                return Err(explain(Fault { place: place.clone(), reason: format!("{name}: {reason}") }));
+            }
+        }
+        Ok(directives)
+    }
+
+    pub fn last(&self, name: &str) -> Option<&Directive> {
+        self.list.iter().rfind(|directive| directive.name == name)
+    }
+
+    /// Returns the arguments of the last line with this name, unless they are empty.
+    pub fn value(&self, name: &str) -> Option<String> {
+        Some(self.last(name)?.args.join(" ")).filter(|value| !value.is_empty())
+    }
+
+    pub fn is(&self, name: &str, word: &str) -> bool {
+        self.value(name).is_some_and(|value| value.eq_ignore_ascii_case(word))
+    }
+
+    /// Returns `None` also for port 0.
+    pub fn port(&self, name: &str) -> Option<u16> {
+        self.value(name)?.parse().ok().filter(|&port| port != 0)
+    }
+
+    pub fn add(&mut self, name: &str, args: &[&str]) {
+        let args = args.iter().map(|&arg| arg.to_owned()).collect();
+        self.list.push(Directive { name: name.to_owned(), args, source: None });
+    }
+
+    pub fn remove(&mut self, name: &str) {
+        self.list.retain(|directive| directive.name != name);
+    }
+
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.remove(name);
+        self.add(name, &[value]);
+    }
+
+    pub fn set_default(&mut self, name: &str, value: &str) {
+        if self.last(name).is_none() {
+            self.add(name, &[value]);
+        }
+    }
+
+    /// Returns a configuration file. Where there is room, a line has the number that it has in the user's file, for the
+    /// errors of the server.
+    pub fn text(&self) -> String {
+        let mut lines = Vec::new();
+        for directive in &self.list {
+            if let Some((Location::Line { number, .. }, Origin::File)) = directive.source {
+                lines.resize(lines.len().max(number - 1), String::new());
+            }
+            lines.push(directive.text());
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
+impl Directive {
+    pub fn text(&self) -> String {
+        let words = [&self.name].into_iter().chain(&self.args);
+        words.map(|word| quoted(word, false)).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// Names a file and a line, or an option.
+pub fn describe(place: &Location) -> String {
+    match place {
+        Location::Line { source, number, .. } if !source.starts_with("--") => {
+            format!("{source}, line {number}")
+        }
+        Location::Line { source, .. } | Location::Source(source) => source.clone(),
+        Location::Whole => "the settings".into(),
+    }
+}
+
+/// The line is not shown, because it may contain a password.
+fn explain(Fault { place, reason }: Fault) -> Error {
+    let pitfall = if let Location::Line { line, .. } = &place { Pitfall::of(line) } else { None };
+    let hint = pitfall.map(|pitfall| format!(". {pitfall}")).unwrap_or_default();
+    Error::Usage(format!("{}: {reason}{hint}", describe(&place)))
+}

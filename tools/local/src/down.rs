@@ -1,0 +1,120 @@
+//! `down`: stops the nodes of a folder, also after that folder has been deleted.
+
+use crate::folder::{Deployment, DeploymentFolder, OUTPUT_FILE, Role, Words};
+use crate::process;
+use client::{Address, Client, Info};
+use common::approval::{Consent, Data, Keys, Loss, Permit, Plan};
+use common::print_line;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs;
+use std::path::{Path, PathBuf};
+use survey::clock::wait_for;
+use survey::{Error, Interrupt};
+
+const KILL_TIMEOUT_MS: u64 = 10_000;
+
+/// Stops all nodes of a folder. They save their data first, if their settings say so. `removes` deletes their files.
+pub fn run(
+    dir: &Path,
+    deployment: Deployment,
+    removes: bool,
+    consent: Consent,
+    interrupt: &Interrupt,
+) -> Result<(), Error> {
+    let (path, orphans) = (resolved(dir), orphans(dir));
+    let folder = if orphans.is_empty() && !removes {
+        Some(DeploymentFolder::open(dir, deployment)?)
+    } else {
+        DeploymentFolder::find(dir, deployment)?
+    };
+    let Words { nodes: noun, no_node, .. } =
+        folder.as_ref().map_or(deployment.words(), DeploymentFolder::words);
+    let nodes = folder.as_ref().map_or(&[][..], |folder| &folder.nodes);
+    let mut plan = folder.as_ref().map(plan_stop).unwrap_or_default();
+    let loss = |port| Loss::deletion(&Address::local(port), Data::Keys(Keys::all()), None);
+    if removes {
+        plan.steps.extend(nodes.iter().map(|node| format!("Remove {}.", node.path.display())));
+        plan.losses =
+            nodes.iter().filter(|node| node.role != Role::Sentinel).map(|node| loss(node.port)).collect();
+    }
+    for &(port, _) in &orphans {
+        plan.steps.push(format!("Kill {}, whose directory is deleted.", Address::local(port)));
+        plan.losses.push(loss(port));
+    }
+    let Some(_) = plan.approve_briefly(&Permit::to_delete([Data::Keys(Keys::all())]), consent)? else {
+        return Ok(());
+    };
+    match process::stop_all(nodes, interrupt)? + kill_orphans(dir)? {
+        0 => print_line!("{no_node} {} was running.", path.display()),
+        stopped => print_line!("Stopped {stopped} {noun} of {}.", path.display()),
+    }
+    if let Some(folder) = folder.filter(|_| removes) {
+        folder.remove()?;
+        print_line!("Removed the files of {} {noun}.", folder.nodes.len());
+    }
+    Ok(())
+}
+
+/// Returns the loss of its `keys` if a master stops that has neither an AOF nor save points.
+pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
+    let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
+    let mut setting =
+        |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
+    let on_sigterm = setting("shutdown-on-sigterm")?;
+    let saves =
+        !on_sigterm.contains("nosave") && (on_sigterm.contains("save") || !setting("save")?.is_empty());
+    (!saves && info.text("aof_enabled") != "1")
+        .then(|| Loss::deletion(client.address(), Data::Keys(keys), Some(info.keys())))
+}
+
+/// A node that cannot be asked is stopped like the others.
+fn plan_stop(folder: &DeploymentFolder) -> Plan {
+    let (auth, mut plan) = (folder.auth().unwrap_or_default(), Plan::default());
+    for node in folder.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
+        plan.steps.push(format!("Stop {}.", node.address()));
+        if node.role != Role::Sentinel
+            && !node.directives().is("appendonly", "yes")
+            && let Ok(mut client) = Client::connect(&node.address(), &auth)
+        {
+            plan.losses.extend(loss_at_stop(&mut client, Keys::all()));
+        }
+    }
+    plan
+}
+
+/// Returns an absolute path without symbolic links, even if its end does not exist.
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let from = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
+    path.ancestors().find_map(from).as_ref().unwrap_or(&path).components().collect()
+}
+
+/// Returns the port and the process of each node whose folder in `dir` has been deleted. Unlike a shell in such a folder, a
+/// node also has its output there.
+pub(crate) fn orphans(dir: &Path) -> Vec<(u16, Pid)> {
+    let dir = resolved(dir);
+    let orphan = |entry: fs::DirEntry| {
+        let pid = entry.file_name().to_str()?.parse().ok()?;
+        let cwd = fs::read_link(entry.path().join("cwd")).ok()?;
+        let port: u16 = cwd.strip_prefix(&dir).ok()?.to_str()?.strip_suffix(" (deleted)")?.parse().ok()?;
+        let output = fs::read_link(entry.path().join("fd/1")).ok()?;
+        (output == dir.join(format!("{port}/{OUTPUT_FILE} (deleted)"))).then_some((port, Pid::from_raw(pid)))
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(orphan).collect()
+}
+
+/// Kills the [`orphans`], and returns their number. They refuse SIGTERM, because they cannot save their data.
+pub(crate) fn kill_orphans(dir: &Path) -> Result<usize, Error> {
+    let orphans = orphans(dir);
+    for &(_, pid) in &orphans {
+        // This fails only if the node has ended in the meantime.
+        let _ = kill(pid, Signal::SIGKILL);
+    }
+    let runs = |pid| {
+        fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| !process::is_zombie(&status))
+    };
+    wait_for("the nodes to end", KILL_TIMEOUT_MS, &Interrupt::default(), || {
+        Ok((!orphans.iter().any(|&(_, pid)| runs(pid))).then_some(orphans.len()))
+    })
+}

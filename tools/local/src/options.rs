@@ -1,0 +1,236 @@
+//! What the user can choose for a local deployment, and whether an existing one matches it.
+
+use crate::directives::{Directive, Directives};
+use crate::folder::{Deployment, DeploymentFolder, Role, Words};
+use config::quoted;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use survey::Error;
+use survey::machines::MASTERS_MIN;
+use survey::rules::sentinel::SENTINELS_MIN;
+
+const DEFAULT_NODES: u16 = 6;
+const DEFAULT_SHARDS: u16 = MASTERS_MIN as u16;
+const DEFAULT_MONITORED_REPLICAS: u16 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum Shape {
+    Server,
+    #[default]
+    Cluster,
+    SentinelGroup,
+}
+
+impl Shape {
+    pub fn of(folder: &DeploymentFolder) -> Shape {
+        match folder.nodes[0].role {
+            Role::Standalone => Shape::Server,
+            Role::ClusterNode => Shape::Cluster,
+            Role::Server | Role::Sentinel => Shape::SentinelGroup,
+        }
+    }
+
+    /// Returns the role of the nodes with data.
+    pub fn role(self) -> Role {
+        match self {
+            Shape::Server => Role::Standalone,
+            Shape::Cluster => Role::ClusterNode,
+            Shape::SentinelGroup => Role::Server,
+        }
+    }
+
+    pub fn deployment(self) -> Deployment {
+        if self == Shape::SentinelGroup { Deployment::Sentinel } else { Deployment::Cluster }
+    }
+}
+
+/// The command that starts the nodes. It decides their default ports and settings.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub enum Starter {
+    #[default]
+    Up,
+    Run,
+    Control,
+}
+
+/// The fields have the names of the options on the command line.
+#[derive(Default)]
+pub struct Options {
+    pub starter: Starter,
+    pub shape: Shape,
+    pub nodes: Option<u16>,
+    pub shards: Option<u16>,
+    pub replicas: Option<u16>,
+    pub sentinels: Option<u16>,
+    pub port: Option<u16>,
+    pub sentinel_port: Option<u16>,
+    pub config: Option<PathBuf>,
+    /// Lines of a configuration file.
+    pub set: Vec<String>,
+    pub data: Vec<PathBuf>,
+    pub bind: Option<IpAddr>,
+    pub announce: Option<String>,
+    pub password: Option<String>,
+    pub tls: bool,
+    pub sync: bool,
+    pub min_sync_replicas: Option<u16>,
+    pub server: Option<PathBuf>,
+    pub sentinel: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Counts {
+    pub servers: u16,
+    pub masters: u16,
+    pub sentinels: u16,
+}
+
+impl Options {
+    /// Returns the numbers of nodes. Those that are not given follow from the others.
+    pub fn counts(&self) -> Result<Counts, Error> {
+        match self.shape {
+            Shape::Server => Ok(Counts { servers: 1, masters: 1, sentinels: 0 }),
+            Shape::Cluster => self.cluster_counts(self.nodes),
+            Shape::SentinelGroup => self.group_counts(),
+        }
+    }
+
+    /// Returns the numbers for a cluster with so many nodes.
+    pub fn cluster_counts(&self, nodes: Option<u16>) -> Result<Counts, Error> {
+        let per_shard = match (self.replicas, nodes, self.shards) {
+            (Some(replicas), ..) => replicas.saturating_add(1),
+            (None, Some(nodes), Some(shards)) => nodes.checked_div(shards).unwrap_or(0).max(1),
+            (None, Some(..DEFAULT_NODES), None) => 1,
+            (None, ..) => 2,
+        };
+        let servers = nodes.unwrap_or(match self.shards {
+            Some(shards) => shards.saturating_mul(per_shard),
+            None => DEFAULT_SHARDS.saturating_mul(per_shard).max(DEFAULT_NODES),
+        });
+        let masters = self.shards.unwrap_or(servers / per_shard);
+        if masters == 0 || servers / masters < per_shard {
+            return Err(Error::Usage(format!(
+                "{servers} nodes are too few for {} masters with {} replicas each",
+                masters.max(1),
+                per_shard - 1
+            )));
+        }
+        if let Some(count) = self.min_sync_replicas.filter(|&count| count >= per_shard) {
+            return Err(Error::Usage(format!(
+                "--min-sync-replicas {count} needs at least --replicas {count}"
+            )));
+        }
+        Ok(Counts { servers, masters, sentinels: 0 })
+    }
+
+    fn group_counts(&self) -> Result<Counts, Error> {
+        let replicas = self.replicas.unwrap_or(DEFAULT_MONITORED_REPLICAS);
+        let sentinels = self.sentinels.unwrap_or(SENTINELS_MIN as u16);
+        if replicas == 0 {
+            return Err(Error::Usage("without a replica, there can be no failover".into()));
+        }
+        if usize::from(sentinels) < SENTINELS_MIN || sentinels.is_multiple_of(2) {
+            return Err(Error::Usage(format!(
+                "{sentinels} Sentinels: an odd number is necessary, and at least {SENTINELS_MIN}"
+            )));
+        }
+        Ok(Counts { servers: replicas.saturating_add(1), masters: 1, sentinels })
+    }
+
+    /// Returns the directives of `--config`, `--set`, `--bind` and `--announce`.
+    pub(crate) fn directives(&self) -> Result<Directives, Error> {
+        let mut lines: Vec<_> = self.set.iter().map(|line| ("--set", line.clone())).collect();
+        lines.extend(self.bind.map(|address| ("--bind", format!("bind {address}"))));
+        if let Some(host) = &self.announce {
+            lines.push(("--announce", format!("cluster-announce-hostname {}", quoted(host, false))));
+            lines.push(("--announce", "cluster-preferred-endpoint-type hostname".into()));
+        }
+        Directives::of_user(self.config.as_deref(), &lines)
+    }
+
+    /// Returns an error if the options contradict an existing deployment. The options that have made it do not.
+    pub(crate) fn require_match(&self, folder: &DeploymentFolder) -> Result<(), Error> {
+        let Words { content, has_its, pronoun, .. } = folder.words();
+        let (first, given) = (folder.nodes[0].directives(), self.directives()?);
+        let minimum = first.value("min-sync-replicas").and_then(|count| count.parse().ok()).unwrap_or(0);
+        let given: Vec<String> = given.list.iter().map(Directive::text).collect();
+        let has_settings = self.config.is_some() || !given.is_empty();
+        let conflict = if let Some(nodes) = self.other_nodes(folder) {
+            nodes
+        } else if self.sync && !first.is("replication-mode", "sync") {
+            format!("{content} with asynchronous replication")
+        } else if self.min_sync_replicas.is_some_and(|wanted| wanted != minimum) {
+            format!("{content} with min-sync-replicas {minimum}")
+        } else if has_settings && folder.record().is_none_or(|record| record.settings != given) {
+            format!("{content} that {has_its} settings already")
+        } else if self.password.is_some() && self.password != folder.password() {
+            format!("{content} with another password")
+        } else if self.tls && !folder.has_tls() {
+            format!("{content} without TLS")
+        } else {
+            return Ok(());
+        };
+        Err(Error::Usage(format!(
+            "{} holds {conflict}; leave the option out to resume {pronoun}, give another --dir, or run 'down --remove'",
+            folder.path.display()
+        )))
+    }
+
+    /// Describes the nodes of a folder, if the options ask for others.
+    fn other_nodes(&self, folder: &DeploymentFolder) -> Option<String> {
+        let differs = |wanted: Option<u16>, have: u16| wanted.is_some_and(|wanted| wanted != have);
+        let ports = |role| {
+            (folder.with_role(role).count() as u16, folder.with_role(role).next().map_or(0, |node| node.port))
+        };
+        let shape = Shape::of(folder);
+        let ((servers, port), (sentinels, sentinel_port)) = (ports(shape.role()), ports(Role::Sentinel));
+        let has_layout = self.shards.is_some() || self.replicas.is_some();
+        let (is_other, text) = match shape {
+            Shape::Server => (has_layout, format!("one server on port {port}")),
+            Shape::Cluster => {
+                let wanted = self.cluster_counts(Some(servers)).map_or(0, |counts| counts.masters);
+                let masters = folder.record().map(|record| record.masters);
+                let shards = masters.map(|masters| format!(", in {masters} shards")).unwrap_or_default();
+                (
+                    self.shape == Shape::Server || has_layout && differs(masters, wanted),
+                    format!("a cluster of {servers} nodes from port {port} on{shards}"),
+                )
+            }
+            Shape::SentinelGroup => (
+                differs(self.replicas, servers.saturating_sub(1))
+                    || differs(self.sentinels, sentinels)
+                    || differs(self.sentinel_port.filter(|&port| port != 0), sentinel_port),
+                format!(
+                    "{servers} servers from port {port} on, and {sentinels} Sentinels from port {sentinel_port} on"
+                ),
+            ),
+        };
+        (is_other || differs(self.nodes, servers) || differs(self.port.filter(|&port| port != 0), port))
+            .then_some(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_numbers_follow_from_the_given_ones() {
+        for ([nodes, shards, replicas], expected) in [
+            ([None, None, None], Some((6, 3))),
+            ([Some(3), None, None], Some((3, 3))),
+            ([Some(9), None, None], Some((9, 4))),
+            ([None, None, Some(0)], Some((6, 6))),
+            ([None, None, Some(2)], Some((9, 3))),
+            ([None, Some(1), None], Some((2, 1))),
+            ([Some(6), Some(2), None], Some((6, 2))),
+            ([Some(2), None, Some(2)], None),
+            ([Some(2), Some(3), None], None),
+            ([Some(2), Some(0), None], None),
+            ([Some(0), None, None], None),
+        ] {
+            let counts = Options { nodes, shards, replicas, ..Options::default() }.counts().ok();
+            assert_eq!(counts.map(|counts| (counts.servers, counts.masters)), expected);
+        }
+    }
+}
