@@ -27,6 +27,8 @@ class Control {
   /** @type {Promise<string>} The error message for requests after the end of the process. */
   #stopReason;
   #waits = 0;
+  /** @type {(port: number) => void} Gets the port that a new client should use. */
+  onEntry = () => {};
 
   /** @param {string[]} args */
   constructor(args) {
@@ -47,6 +49,16 @@ class Control {
   request(command, args = {}) {
     this.#child.stdin.write(`${JSON.stringify({ command, ...args })}\n`);
     return this.reply();
+  }
+
+  /**
+   * Sends a request after which another node can be the entry.
+   * @param {string} command
+   */
+  async change(command, args = {}) {
+    const [result, entry] = await Promise.all([this.request(command, args), this.request("entry")]);
+    this.onEntry(entry);
+    return result;
   }
 
   async reply() {

@@ -12,12 +12,20 @@ export interface Options {
   password?: string;
   /** Accept only TLS. Clients must trust `caFile`. */
   tls?: boolean;
+  /** The port of the first server. The others follow. The default is free ports. */
+  port?: number;
+  /** The path of a redis.conf, instead of the built-in settings. */
+  config?: string;
+  /** The path of a backup, or of RDB files. They are loaded at the start and by each reset. */
+  data?: string | string[];
 }
 
 export interface ClusterOptions extends Options {
-  /** Nodes in all. The default is 6. */
+  /** The number of masters. An automatic failover needs 3. */
+  shards?: number;
+  /** Nodes in all. The default is 6, or what `shards` and `replicas` need. */
   nodes?: number;
-  /** Replicas of each master. The default is 1. */
+  /** Replicas of each master. The default is 1, or 0 with `nodes` below 6. */
   replicas?: number;
   /** Replicate synchronously. */
   sync?: boolean;
@@ -28,6 +36,8 @@ export interface SentinelOptions extends Options {
   replicas?: number;
   /** The default is 3. */
   sentinels?: number;
+  /** The port of the first Sentinel. The others follow. The default is free ports. */
+  sentinelPort?: number;
 }
 
 /** The number of a slot, or a key in it. */
@@ -55,8 +65,9 @@ export interface Node {
 /** Nodes on free ports, with their files in a temporary directory. `stop`, or `await using`, removes them. */
 export abstract class Deployment {
   protected constructor();
-  /** The servers. The first one begins as a master, and `host`, `port` and `url` are its address. */
+  /** The servers. The first one begins as a master. */
   readonly nodes: Node[];
+  /** `host`, `port` and `url` name a running master. They follow the methods of nodes, `failover` and `waitReady`. */
   readonly host: string;
   readonly port: number;
   readonly url: string;

@@ -13,17 +13,20 @@ const { BalasError, Control, binaryPath } = require("./control.js");
  * @property {string | null} password
  * @property {string | null} ca_file
  * @property {string} directory
+ * @property {string[]} [notes]
  */
 
 /**
  * @param {api.ClusterOptions & api.SentinelOptions & { standalone?: boolean }} options
  * @returns {Promise<[Control, Description]>}
  */
-async function start({ settings = {}, password, ...options }) {
+async function start({ settings = {}, password, data = [], sentinelPort, ...options }) {
   const args = Object.entries(settings).flatMap(([name, given]) =>
     [given].flat().map((value) => `--set=${name}=${typeof value === "boolean" ? (value ? "yes" : "no") : value}`),
   );
-  for (const [name, value = false] of Object.entries({ pass: password || false, ...options })) {
+  args.push(...[data].flat().map((path) => `--data=${path}`));
+  const flags = { pass: password || false, "sentinel-port": sentinelPort, ...options };
+  for (const [name, value = false] of Object.entries(flags)) {
     if (value !== false) args.push(value === true ? `--${name}` : `--${name}=${value}`);
   }
   const control = new Control(args);
@@ -46,6 +49,7 @@ function nodeAt(deployment, port) {
 /** @implements {api.Node} */
 class Node {
   #request;
+  #change;
 
   /**
    * @param {Control} control
@@ -53,6 +57,7 @@ class Node {
    */
   constructor(control, { host, port, url }) {
     this.#request = (/** @type {string} */ command) => control.request(command, { port });
+    this.#change = (/** @type {string} */ command) => control.change(command, { port });
     this.host = host;
     this.port = port;
     this.url = url;
@@ -67,19 +72,19 @@ class Node {
   }
 
   async kill() {
-    await this.#request("kill");
+    await this.#change("kill");
   }
 
   async pause() {
-    await this.#request("pause");
+    await this.#change("pause");
   }
 
   async resume() {
-    await this.#request("resume");
+    await this.#change("resume");
   }
 
   async restart() {
-    await this.#request("restart");
+    await this.#change("restart");
   }
 }
 
@@ -96,6 +101,11 @@ class Deployment {
     this.password = facts.password ?? undefined;
     this.caFile = facts.ca_file ?? undefined;
     this.directory = facts.directory;
+    facts.notes?.forEach((note) => process.emitWarning(note, "BalasWarning"));
+    control.onEntry = (entry) => {
+      const { host, port, url } = nodeAt(this, entry);
+      Object.assign(this, { host, port, url });
+    };
   }
 
   masters() {
@@ -116,11 +126,12 @@ class Deployment {
 
   /** @param {number} [timeoutMs] */
   async waitReady(timeoutMs) {
-    await this._control.request("wait_ready", { timeout_ms: timeoutMs });
+    await this._control.change("wait_ready", { timeout_ms: timeoutMs });
   }
 
   async reset() {
     await this._control.request("reset");
+    this._control.onEntry(this.nodes[0].port);
   }
 
   logs() {
@@ -160,7 +171,7 @@ class Cluster extends Deployment {
 
   /** @param {api.Node} node */
   async failover(node) {
-    return nodeAt(this, await this._control.request("failover", { port: node?.port }));
+    return nodeAt(this, await this._control.change("failover", { port: node?.port }));
   }
 
   /**
@@ -191,7 +202,7 @@ class SentinelGroup extends Deployment {
   }
 
   async failover() {
-    return nodeAt(this, await this._control.request("failover"));
+    return nodeAt(this, await this._control.change("failover"));
   }
 }
 

@@ -37,5 +37,6 @@ test("a Sentinel group, which does not keep Node.js running", async () => {
   const group = await SentinelGroup.start({ replicas: 1 });
   assert.deepEqual([group.masterName, group.sentinels.length], ["mymaster", 3]);
   assert.equal(await group.failover(), group.nodes[1]);
+  assert.equal(group.url, group.nodes[1].url);
   assert.equal(await group.master(), group.nodes[1]);
 });

@@ -177,10 +177,12 @@ def test_sentinels_replace_a_killed_master(balas_sentinel: SentinelGroup) -> Non
     old.kill()
     balas_sentinel.wait_ready()
     assert call(balas_sentinel.master(), "GET", KEY) == "1"
+    assert balas_sentinel.url == balas_sentinel.master().url
     old.restart()
     assert old in balas_sentinel.replicas()
     balas_sentinel.reset()
     assert balas_sentinel.master() == old
+    assert balas_sentinel.url == old.url
 
 
 @pytest.mark.balas_server(password="se@cret", settings={"maxclients": 77})
@@ -196,6 +198,34 @@ def test_a_killed_server_keeps_its_keys_and_options(balas_server: Server) -> Non
     assert call(node, "GET", KEY, ssl_ca_certs=ca) == "1"
     balas_server.reset()
     assert call(node, "INFO", ssl_ca_certs=ca)["maxclients"] == 77
+
+
+def test_a_reset_brings_the_initial_data_back(balas_session_server: Server) -> None:
+    source = balas_session_server
+    call(source.node, "SET", KEY, "first")
+    call(source.node, "SAVE")
+    with Cluster(shards=1, data=source.directory / str(source.port) / "dump.rdb") as cluster:
+        master, replica = cluster.nodes
+        for _ in range(2):
+            assert (call(master, "GET", KEY), call(replica, "DBSIZE")) == ("first", 1)
+            call(master, "MSET", KEY, "second", "{b}other", "1")
+            cluster.reset()
+        assert cluster.failover(master).url == cluster.url == replica.url
+
+
+@pytest.mark.balas_server(settings={"user": "ada on >secret", "auth-delay-max": 60_000})
+def test_a_reset_ends_the_delay_of_wrong_passwords(balas_server: Server) -> None:
+    # Without the resets, the last replies would take minutes, and the connection would time out.
+    for _ in range(5):
+        with send(balas_server.node, "AUTH ada wrong\r\n" * 10 + "QUIT") as connection:
+            assert connection.makefile("rb").read().count(b"WRONGPASS") == 10
+        balas_server.reset()
+
+
+def test_a_line_of_a_file_that_is_not_used_is_a_warning(tmp_path: Path) -> None:
+    (tmp_path / "redis.conf").write_text("maxclients 77\ndaemonize yes\n")
+    with pytest.warns(match="line 2: 'daemonize' is not used"), Server(config=tmp_path / "redis.conf") as server:
+        assert call(server.node, "INFO")["maxclients"] == 77
 
 
 def test_invalid_options_are_explained() -> None:

@@ -53,6 +53,14 @@ class Control:
         self._stop_reason: str | None = None
         atexit.register(self.stop)
         self.description = self._exchange(b"")
+        self.entry: int = self.description["nodes"][0]["port"]
+        """The port that a new client should use."""
+
+    def change(self, command: str, **arguments: object) -> Any:
+        """Sends a request after which another node can be the entry."""
+        result = self.request(command, **arguments)
+        self.entry = self.request("entry")
+        return result
 
     def request(self, command: str, **arguments: object) -> Any:
         # A key of bytes becomes a list of numbers.

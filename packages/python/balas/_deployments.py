@@ -1,6 +1,7 @@
 """The three kinds of deployment. Each method is one request to `balas cluster control`."""
 
 import json
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -9,6 +10,8 @@ from typing import Any, Literal, TypeVar, cast
 from ._control import Control
 
 Settings = Mapping[str, str | int | Path | Sequence[str]]
+File = str | Path
+Data = File | Sequence[File]
 SlotOrKey = int | str | bytes
 State = Literal["running", "paused", "stopped"]
 Self = TypeVar("Self", bound="Deployment")
@@ -45,37 +48,56 @@ class Node:
 
     def kill(self) -> None:
         """Sends SIGKILL, and returns when the process has ended. `wait_ready` waits for the failover."""
-        self._control.request("kill", port=self.port)
+        self._control.change("kill", port=self.port)
 
     def pause(self) -> None:
         """Freezes the process with SIGSTOP. Its connections stay open, and get no reply."""
-        self._control.request("pause", port=self.port)
+        self._control.change("pause", port=self.port)
 
     def resume(self) -> None:
         """Lets a paused node continue. If all nodes run then, waits until they are ready."""
-        self._control.request("resume", port=self.port)
+        self._control.change("resume", port=self.port)
 
     def restart(self) -> None:
         """Starts the node again with its data. If all nodes run then, waits until they are ready."""
-        self._control.request("restart", port=self.port)
+        self._control.change("restart", port=self.port)
 
 
 class Deployment:
     """Nodes on free ports, with their files in a temporary directory. `stop`, or the end of `with`, removes them."""
 
-    def __init__(self, settings: Settings | None, password: str | None, **options: int) -> None:
+    def __init__(
+        self, settings: Settings | None, password: str | None, data: Data | None = None, **options: int | File | None
+    ) -> None:
         arguments = [f"--set={directive}" for directive in _directives(settings or {})]
-        for name, value in {"pass": password or False, **options}.items():
-            if value is not False:
-                arguments.append(f"--{name}" if value is True else f"--{name}={value}")
+        arguments += [f"--data={path}" for path in ([data] if isinstance(data, str | Path) else data or [])]
+        for name, value in {"pass": password or None, **options}.items():
+            if value is not False and value is not None:
+                arguments.append(f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}"))
         self._control = Control(arguments)
         facts = self._control.description
         self.nodes = self._nodes_in(facts["nodes"])
-        """The servers. The first one begins as a master, and `host`, `port` and `url` are its address."""
-        self.host, self.port, self.url = self.nodes[0].host, self.nodes[0].port, self.nodes[0].url
+        """The servers. The first one begins as a master."""
         self.password: str | None = facts["password"]
         self.ca_file: str | None = facts["ca_file"]
         self.directory = Path(facts["directory"])
+        for note in facts.get("notes", []):
+            warnings.warn(note, stacklevel=3)
+
+    @property
+    def url(self) -> str:
+        """The address of a running master. It follows the methods of the nodes, `failover` and `wait_ready`."""
+        return self._node(self._control.entry).url
+
+    @property
+    def host(self) -> str:
+        """The host of `url`."""
+        return self._node(self._control.entry).host
+
+    @property
+    def port(self) -> int:
+        """The port of `url`."""
+        return self._node(self._control.entry).port
 
     def masters(self) -> list[Node]:
         """Returns the running masters."""
@@ -88,11 +110,12 @@ class Deployment:
 
     def wait_ready(self, timeout: float = 60) -> None:
         """Waits until the running nodes serve all keys and agree about their roles. The timeout is in seconds."""
-        self._control.request("wait_ready", timeout_ms=round(timeout * 1000))
+        self._control.change("wait_ready", timeout_ms=round(timeout * 1000))
 
     def reset(self) -> None:
         """Brings all nodes back to the state of their start, at the same addresses."""
         self._control.request("reset")
+        self._control.entry = self.nodes[0].port
 
     def logs(self) -> str:
         """Returns what the nodes have logged since the last reset."""
@@ -121,25 +144,49 @@ class Deployment:
 class Server(Deployment):
     """One server. `settings` are directives of redis.conf."""
 
-    def __init__(self, *, settings: Settings | None = None, password: str | None = None, tls: bool = False) -> None:
-        super().__init__(settings, password, tls=tls, standalone=True)
+    def __init__(
+        self,
+        *,
+        settings: Settings | None = None,
+        password: str | None = None,
+        tls: bool = False,
+        port: int | None = None,
+        config: File | None = None,
+        data: Data | None = None,
+    ) -> None:
+        super().__init__(settings, password, data, tls=tls, port=port, config=config, standalone=True)
         self.node = self.nodes[0]
 
 
 class Cluster(Deployment):
-    """A cluster of `nodes` nodes in all, with `replicas` for each master."""
+    """`shards` masters with `replicas` each, or `nodes` in all. Missing numbers follow from the given ones."""
 
     def __init__(
         self,
         *,
-        nodes: int = 6,
-        replicas: int = 1,
+        shards: int | None = None,
+        replicas: int | None = None,
+        nodes: int | None = None,
         sync: bool = False,
         settings: Settings | None = None,
         password: str | None = None,
         tls: bool = False,
+        port: int | None = None,
+        config: File | None = None,
+        data: Data | None = None,
     ) -> None:
-        super().__init__(settings, password, tls=tls, nodes=nodes, replicas=replicas, sync=sync)
+        super().__init__(
+            settings,
+            password,
+            data,
+            tls=tls,
+            port=port,
+            config=config,
+            shards=shards,
+            nodes=nodes,
+            replicas=replicas,
+            sync=sync,
+        )
 
     def master_of(self, slot: SlotOrKey) -> Node:
         """Returns the running master of a slot or of a key."""
@@ -147,7 +194,7 @@ class Cluster(Deployment):
 
     def failover(self, node: Node) -> Node:
         """Replaces this master, or promotes this replica. Returns the new master when all nodes know it."""
-        return self._node(self._control.request("failover", port=node.port))
+        return self._node(self._control.change("failover", port=node.port))
 
     def move_slot(self, slot: SlotOrKey, to: Node | None = None) -> Node:
         """Moves a slot, or that of a key, to `to` or any other master. Returns that master when all nodes know it."""
@@ -162,11 +209,25 @@ class SentinelGroup(Deployment):
         *,
         replicas: int = 2,
         sentinels: int = 3,
+        sentinel_port: int | None = None,
         settings: Settings | None = None,
         password: str | None = None,
         tls: bool = False,
+        port: int | None = None,
+        config: File | None = None,
+        data: Data | None = None,
     ) -> None:
-        super().__init__(settings, password, tls=tls, replicas=replicas, sentinels=sentinels)
+        super().__init__(
+            settings,
+            password,
+            data,
+            tls=tls,
+            port=port,
+            config=config,
+            replicas=replicas,
+            sentinels=sentinels,
+            sentinel_port=sentinel_port,
+        )
         self.sentinels = self._nodes_in(self._control.description["sentinels"])
         self.master_name: str = self._control.description["master_name"]
 
@@ -176,4 +237,4 @@ class SentinelGroup(Deployment):
 
     def failover(self) -> Node:
         """Lets the Sentinels replace the master. Returns the new one when all nodes know it."""
-        return self._node(self._control.request("failover"))
+        return self._node(self._control.change("failover"))

@@ -72,6 +72,27 @@ def balas_sentinel(request: pytest.FixtureRequest, _balas_pool: _Pool) -> Sentin
     return _balas_pool.lend(SentinelGroup, request.node)
 
 
+@pytest.fixture(scope="session")
+def balas_session_server() -> Iterator[Server]:
+    """A server for the whole run, which is not reset between tests."""
+    with Server() as deployment:
+        yield deployment
+
+
+@pytest.fixture(scope="session")
+def balas_session_cluster() -> Iterator[Cluster]:
+    """A cluster for the whole run, which is not reset between tests."""
+    with Cluster() as deployment:
+        yield deployment
+
+
+@pytest.fixture(scope="session")
+def balas_session_sentinel() -> Iterator[SentinelGroup]:
+    """A Sentinel group for the whole run, which is not reset between tests."""
+    with SentinelGroup() as deployment:
+        yield deployment
+
+
 def pytest_configure(config: pytest.Config) -> None:
     for kind, name in _NAMES.items():
         config.addinivalue_line("markers", f"{name}(**options): the arguments of balas.{kind.__name__} for {name}")
