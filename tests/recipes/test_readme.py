@@ -18,6 +18,7 @@ class Readme(Recipe):
         start = replace(start, text=start.text.replace("cargo run --release --", "balas"))
         tour, stop = section("README.md", "A first tour")
         self.follow(start, tour)
+        self.assertIn("MOVED 10778 127.0.0.1:7004", self.shell("balas cli -p 7000 get user:1")[1])
 
         [example] = section("docs/clients.md", "An example", "python")
         self.assertEqual(self.must(sys.executable, typed=example.text), "['ada', '1']")
