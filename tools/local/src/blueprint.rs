@@ -106,7 +106,8 @@ impl<'a> Blueprint<'a> {
                 self.reject(name, "--tls creates certificates")?;
             }
         }
-        for param in PARAMS.iter().filter(|param| param.flags.rereads_files) {
+        for param in PARAMS.iter().filter(|param| param.flags.rereads_files && param.name.starts_with("tls-"))
+        {
             if let Some(name) = self.servers.value(param.name) {
                 let path = std::path::absolute(path_of(&self.servers.in_dir(&name)));
                 let path = path.map_err(|error| Error::file("find", &name, error))?;
