@@ -1,8 +1,6 @@
 //! `balas`: one program with several roles. The first argument or the name of the program selects the role.
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
 
-mod help;
-
 use client::secrets;
 use command_table::Mode;
 use config::{bytes_of, text_of};
@@ -40,39 +38,49 @@ fn run() -> ExitCode {
     if called.starts_with("valkey-") {
         os::identity::set(config::Identity::Valkey, false);
     }
-    if role_by_name(called).is_none() {
-        help::expand_words(&mut args, |name| {
-            role_by_word(&mut vec![name.into()]).is_some_and(|role| role != "server")
-        });
+    let role = role_by_name(called);
+    let has_stock_name = role.is_some() || called.ends_with("-server");
+    if let Some(role) = role {
+        args.insert(0, role.into());
     }
-    let role = role_by_name(called).or_else(|| role_by_word(&mut args)).unwrap_or("server");
-    if let Some(text) = help::text(role, &args) {
-        say!("{text}");
-        return ExitCode::SUCCESS;
-    }
-    match role {
-        "backup" | "change" | "check-move" | "cluster" | "completions" | "copy-indexes" | "memory"
-        | "restore" | "top" => administer(role, args),
-        "cli" => cli::run(tool_args(&args), BUILTIN),
-        "benchmark" => benchmark::run(tool_args(&args)),
-        // Otherwise, the argument is the configuration file of a Sentinel.
-        "sentinel" if args.first().is_some_and(|word| admin::is_sentinel_command(word)) => {
-            administer(role, args)
+    let words: Vec<&str> = args.iter().map(String::as_str).collect();
+    let rest = args.get(1..).unwrap_or_default();
+    let administer = || admin::run(&tool_args(&args), top::run, ABILITIES);
+    match words[..] {
+        [file, ..] if has_stock_name && role.is_none() && Path::new(file).is_file() => {
+            serve(&args, Mode::Server)
         }
-        "server" | "sentinel" => {
-            let is_sentinel = role == "sentinel" || args.iter().any(|arg| arg == "--sentinel");
-            serve(&without_sentinel_flag(&args), if is_sentinel { Mode::Sentinel } else { Mode::Server })
+        ["sentinel", file, ..] if has_stock_name && Path::new(file).is_file() => serve(rest, Mode::Sentinel),
+        ["-h" | "--help", ..] | ["server" | "sentinel", "-h" | "--help", ..] | ["sentinel"]
+            if !has_stock_name =>
+        {
+            administer()
         }
-        "check-rdb" => checked(process::check_rdb(&args, role_by_name(called).is_none())),
-        "check-aof" => checked(process::check_aof(&args)),
-        _ => unreachable!("each role has its line"),
+        ["check-rdb" | "check-aof", "-h" | "--help"] | ["server", "help", ..] => administer(),
+        ["version"] => serve(&["--version".into()], Mode::Server),
+        ["cli", ..] if has_stock_name => cli::run(tool_args(rest), BUILTIN),
+        ["cli", ..] => admin::run_cli(tool_args(rest), BUILTIN),
+        ["benchmark", ..] if has_stock_name => benchmark::run(tool_args(rest)),
+        ["benchmark", ..] => admin::run_benchmark(tool_args(rest)),
+        ["check-rdb", ..] => checked(process::check_rdb(rest, role.is_none())),
+        ["check-aof", ..] => checked(process::check_aof(rest)),
+        ["server", ..] => serve(rest, Mode::Server),
+        ["sentinel", _, ..] if is_meant_as_command(&words[..2], has_stock_name) => administer(),
+        ["sentinel", ..] => serve(rest, Mode::Sentinel),
+        [_, ..] if is_meant_as_command(&words[..1], has_stock_name) => administer(),
+        _ => serve(&args, Mode::Server),
     }
 }
 
-/// Runs a command such as `balas cluster …`.
-fn administer(role: &str, mut args: Vec<String>) -> ExitCode {
-    args.insert(0, role.to_owned());
-    admin::run(tool_args(&args), top::run, ABILITIES)
+/// Whether the last word is a command, also a mistyped one, and not a configuration file. A file with the name of a
+/// command must be given with a path, like `./backup`.
+fn is_meant_as_command(words: &[&str], has_stock_name: bool) -> bool {
+    let is_plain = |word: &&&str| word.starts_with(char::is_alphabetic) && !word.contains(['/', '.']);
+    words.last().filter(is_plain).is_some_and(|word| {
+        let is_file =
+            std::fs::metadata(OsString::from_vec(bytes_of(word).to_vec())).is_ok_and(|file| !file.is_dir());
+        !has_stock_name && !is_file || admin::is_command(words)
+    })
 }
 
 /// Returns the arguments of a tool as they were given, and hides passwords from `ps`.
@@ -111,31 +119,6 @@ fn role_by_name(called: &str) -> Option<&'static str> {
     ROLES.into_iter().find(|role| called.ends_with(&format!("-{role}")))
 }
 
-/// Returns the role in the first argument, and removes the argument.
-fn role_by_word(args: &mut Vec<String>) -> Option<&'static str> {
-    const ROLES: [&str; 15] = [
-        "server",
-        "sentinel",
-        "check-rdb",
-        "check-aof",
-        "check-move",
-        "change",
-        "cli",
-        "benchmark",
-        "cluster",
-        "completions",
-        "copy-indexes",
-        "top",
-        "memory",
-        "backup",
-        "restore",
-    ];
-    let role = ROLES.into_iter().find(|role| args.first().is_some_and(|arg| arg == role))?;
-    // A configuration file with such a name must be given with a path, like `./server`.
-    args.remove(0);
-    Some(role)
-}
-
 /// Removes `--sentinel`, unless a name and a value follow. Then it is a directive, as in `--sentinel monitor …`.
 fn without_sentinel_flag(args: &[String]) -> Vec<String> {
     let is_directive = |at: usize| args[at + 1..].iter().take_while(|arg| !arg.starts_with('-')).count() >= 2;
@@ -144,14 +127,15 @@ fn without_sentinel_flag(args: &[String]) -> Vec<String> {
 }
 
 fn serve(args: &[String], mode: Mode) -> ExitCode {
-    let result = match server_args::parse(args, mode) {
+    let mode = if args.iter().any(|arg| arg == "--sentinel") { Mode::Sentinel } else { mode };
+    let result = match server_args::parse(&without_sentinel_flag(args), mode) {
         Ok(server_args::Asked::Version) => {
             say!("{}", server_args::version());
             return ExitCode::SUCCESS;
         }
         Ok(server_args::Asked::Help) => {
             // As in Redis, `--help` writes to stderr and returns an error.
-            complain!("{}", help::overview());
+            complain!("{}", server_args::HELP);
             return ExitCode::FAILURE;
         }
         Ok(server_args::Asked::TestMemory { megabytes }) => return process::memory_test::run(megabytes),

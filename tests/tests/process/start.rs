@@ -5,6 +5,7 @@ use balas_tests::process::Process;
 use balas_tests::server::{Kind, Server, both, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 /// How a process ended, and its output.
@@ -174,8 +175,9 @@ fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
         for streams in ["2>&-", "2>/dev/full", ">&- 2>&-", ">/dev/full 2>/dev/full"] {
             for args in ["--port nonsense", "--dir /nowhere", "--help"] {
                 let folder = TempFolder::new();
-                let script = format!("exec \"$0\" {args} {streams}");
-                let end = run_command(Command::new("sh").arg("-c").arg(script).arg(kind.program()), &folder);
+                let script = format!("exec -a redis-server \"$0\" {args} {streams}");
+                let end =
+                    run_command(Command::new("bash").arg("-c").arg(script).arg(kind.program()), &folder);
                 assert_eq!(end.code, Some(1), "{kind:?}: {args} {streams}");
             }
         }
@@ -283,7 +285,7 @@ fn acl_rules_use_the_original_names_of_renamed_commands() {
 fn options_that_start_no_server_work_as_in_stock() {
     for kind in both() {
         let folder = TempFolder::new();
-        let end = run(kind, &folder, &["--help"]);
+        let end = run_command(Command::new(kind.program()).arg0("redis-server").arg("--help"), &folder);
         assert_eq!((end.code, end.out.as_str()), (Some(1), ""), "{kind:?}");
         assert!(end.err.contains("--test-memory <megabytes>") && end.err.contains("--check-system"));
 

@@ -406,6 +406,8 @@ fn the_help_names_all_options_of_redis_benchmark() {
         stock.lines().filter_map(|line| line.strip_prefix(" -")?.split(' ').next()).collect();
     assert!(options.len() > 20);
     for option in options {
-        assert!(ours.contains(&format!("\n -{option} ")), "-{option} is missing");
+        let mut names =
+            ours.lines().filter_map(|line| line.trim().strip_prefix('-')?.split([' ', ',']).next());
+        assert!(names.any(|name| name == option), "-{option} is missing");
     }
 }

@@ -1,6 +1,7 @@
 //! Each subcommand that changes a deployment has `--dry-run`, which prints a plan and changes nothing.
 
-use super::manager::{balas, command};
+use super::command_line::subcommands;
+use super::manager::command;
 use balas_tests::cluster::{Cluster, start_migration};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
@@ -12,19 +13,11 @@ use std::collections::BTreeSet;
 #[rustfmt::skip]
 const WITHOUT_PLAN: &[&str] = &[
     "backup", "check-move", "completions", "memory", "top", "cluster check", "cluster run", "cluster status",
-    "cluster control", "sentinel check", "sentinel status",
+    "cluster control", "sentinel check", "sentinel status", "backup list", "backup verify", "backup release", "man",
 ];
 
 /// The subcommands that have the options of a program of Redis.
-const LIKE_REDIS: &[&str] = &["benchmark", "check-aof", "check-rdb", "cli", "sentinel FILE", "server"];
-
-/// Returns the subcommands in the help, which is made from the definitions of the arguments.
-fn subcommands() -> BTreeSet<String> {
-    let (_, help) = balas("help");
-    let list =
-        help.split("\n\n").find(|paragraph| paragraph.contains("  cluster add-node ")).expect("a list");
-    list.lines().filter_map(|line| Some(line.strip_prefix("  ")?.split_once("  ")?.0.to_owned())).collect()
-}
+const LIKE_REDIS: &[&str] = &["benchmark", "check-aof", "check-rdb", "cli", "sentinel", "server"];
 
 /// Returns the process of a node, its role and slots, and counters of its changes.
 fn state(port: u16) -> Vec<String> {
@@ -92,6 +85,7 @@ impl Examples {
         self.ports = (port..port + 6).collect();
         self.check("cluster test", "temporary keys");
         self.check("cluster failover-test", "unreplicated writes to keys of all databases in slots 0-5460");
+        self.check(&format!("cluster failover 127.0.0.1:{port}"), "the master in place of");
         self.check("cluster restart --command false", "[6/6] Restart the master");
         self.check("cluster rebalance --roles", "Nothing is deleted");
         self.check("cluster down", &format!("Stop 127.0.0.1:{port}."));
@@ -106,6 +100,7 @@ impl Examples {
         assert_output(self.run(&up), 0, "are ready");
         self.ports = (port..port + 6).collect();
         self.check("sentinel failover-test --dir balas-sentinel --no-pause --yes", "unreplicated writes");
+        self.check("sentinel failover --dir balas-sentinel", "Replace the master");
         self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("sentinel down"), 0, "Stopped 6");
     }
@@ -144,6 +139,7 @@ impl Examples {
         cluster.nodes[0].ok(&["SET", "b", "kept"]);
         cluster.nodes[1].ok(&["SET", "c", "kept"]);
         cluster.nodes[3].wait_until_in_sync(&cluster.nodes[0]);
+        self.check("backup prune saved --keep 1", "");
         self.check(&format!("copy-indexes {master} {new}"), "The source has no index");
         self.check(&format!("restore saved {seed} --replace"), &format!("Deletes on {other}: keys"));
         self.check(

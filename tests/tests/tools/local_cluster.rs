@@ -1,4 +1,4 @@
-//! `balas cluster run`, `--json`, and the help of the program.
+//! `balas cluster run` and `--json`.
 
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
@@ -160,27 +160,4 @@ fn up_status_and_check_print_json() {
     let stopped = &check["nodes"][5];
     assert_eq!(json!([check["healthy"], stopped["reachable"], stopped["keys"]]), json!([false, false, null]));
     assert!(check["problems"][0].as_str().unwrap().contains(&format!(":{}", port + 5)), "{check}");
-}
-
-#[test]
-fn help_and_completions_name_the_subcommands() {
-    let folder = TempFolder::new();
-    let run = |args: &[&str]| text(balas(&folder, args).output().unwrap());
-    for command in ["cli", "benchmark", "check-aof", "cluster run", "cluster rebalance", "sentinel up"] {
-        assert_output(run(&["--help"]), 1, &format!("\n  {command}  "));
-    }
-    let (code, overview) = run(&["help"]);
-    assert_eq!(code, Some(0));
-    let names = overview.split_once("(each has --help):\n").unwrap().1.lines().map(|line| line[..26].trim());
-    for name in names.filter(|name| !["server", "sentinel FILE"].contains(name)) {
-        let words: Vec<&str> = name.split(' ').collect();
-        assert_output(run(&[&words[..], &["--help"]].concat()), 0, "Usage: ");
-    }
-    assert_output(run(&["help", "cluster", "check"]), 0, "Usage: balas cluster check");
-    assert_output(run(&["top", "-h"]), 0, "Usage: balas top");
-    assert_output(run(&["version"]), 0, "build=balas-");
-    assert_output(run(&["sentinel", "--help"]), 0, "failover-test");
-    for shell in ["bash", "zsh", "fish"] {
-        assert_output(run(&["completions", shell]), 0, "remove-node");
-    }
 }

@@ -10,6 +10,7 @@ mod changes;
 mod check_move;
 mod cli;
 mod cluster;
+mod command_line;
 mod dry_runs;
 mod local_cluster;
 mod local_settings;

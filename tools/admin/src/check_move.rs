@@ -8,6 +8,7 @@ use client::printable;
 use common::parallel::in_parallel;
 use common::print_line;
 use inspect::{Weight, inspect};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::{Error, Kind, Node, Role, Survey, by_text};
 
@@ -39,12 +40,33 @@ pub fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
             nodes.insert(node.address.clone(), node.clone());
         }
     }
-    print_nodes(&nodes);
     let worst = findings.iter().map(|((weight, _), _)| *weight).min();
+    if args.json {
+        print_json(&nodes, &findings, verdict(worst).is_ok());
+        return verdict(worst);
+    }
+    print_nodes(&nodes);
     for ((weight, text), addresses) in by_text(findings) {
         print_line!("  {}: {}", weight.label(), printable(format!("{text} ({addresses})")));
     }
-    conclude(worst, &kinds)
+    verdict(worst).map(|()| print_next_step(&kinds))
+}
+
+/// Programs read this, so fields are only added, never changed.
+fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Weight, String), String)], can_move: bool) {
+    let of = |wanted| {
+        let found = findings.iter().filter(|((weight, _), _)| *weight == wanted);
+        Vec::from_iter(found.map(|((_, text), address)| json!({"address": address, "text": text})))
+    };
+    let node = |node: &Node| json!({"address": node.address, "role": node.role, "version": node.version});
+    let report = json!({
+        "can_move": can_move,
+        "nodes": Vec::from_iter(nodes.values().map(node)),
+        "blockers": of(Weight::Blocker),
+        "not_checked": of(Weight::Unknown),
+        "notes": of(Weight::Note),
+    });
+    print_line!("{report}");
 }
 
 fn print_nodes(nodes: &BTreeMap<String, Node>) {
@@ -55,8 +77,17 @@ fn print_nodes(nodes: &BTreeMap<String, Node>) {
     print_line!("Masters: {masters}, replicas: {replicas}, Sentinels: {sentinels}. {versions}");
 }
 
-/// Tells the next step.
-fn conclude(worst: Option<Weight>, kinds: &[Kind]) -> Result<(), Error> {
+fn print_next_step(kinds: &[Kind]) {
+    let section = match () {
+        () if kinds.contains(&Kind::Cluster) => "a cluster",
+        () if kinds.contains(&Kind::Sentinel) => "Sentinel",
+        () => "a single server",
+    };
+    print_line!("Nothing blocks the move.");
+    print_line!("Next: run 'balas backup', and follow \"Live: {section}\" in docs/migrating.md.");
+}
+
+fn verdict(worst: Option<Weight>) -> Result<(), Error> {
     let obstacle = match worst {
         Some(Weight::Blocker) => {
             "the deployment cannot move as it is. Remove what blocks it, and check again. A command counts as used \
@@ -65,16 +96,7 @@ fn conclude(worst: Option<Weight>, kinds: &[Kind]) -> Result<(), Error> {
         Some(Weight::Unknown) => {
             "the check is incomplete. Repeat it when all nodes answer, as a user who may run these commands"
         }
-        Some(Weight::Note) | None => {
-            let section = match () {
-                () if kinds.contains(&Kind::Cluster) => "a cluster",
-                () if kinds.contains(&Kind::Sentinel) => "Sentinel",
-                () => "a single server",
-            };
-            print_line!("Nothing blocks the move.");
-            print_line!("Next: run 'balas backup', and follow \"Live: {section}\" in docs/migrating.md.");
-            return Ok(());
-        }
+        Some(Weight::Note) | None => return Ok(()),
     };
     Err(Error::Unhealthy(obstacle.into()))
 }

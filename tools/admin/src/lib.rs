@@ -5,14 +5,17 @@
 //! Each of these crates uses only those to its right:
 //!
 //! ```text
-//!  admin ─┬─▶ backup ──▶ operations ─┬─▶ common ──▶ survey ──▶ client
-//!         ╰─▶ local ─────────────────╯
+//!  admin ─┬─▶ backup, cli ──▶ operations ─┬─▶ common ──▶ survey ─┬─▶ client
+//!         ├─▶ local ──────────────────────╯                      │
+//!         ╰─▶ benchmark ─────────────────────────────────────────╯
 //! ```
 
 #![forbid(unsafe_code)]
 
 mod args;
+mod program;
 mod locate;
+mod clients;
 mod sentinel;
 mod cluster;
 mod change;
@@ -26,16 +29,16 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 pub use args::top::{Top, View};
-pub use args::{is_sentinel_command, subcommands_help};
 pub use check_move::Abilities;
+pub use clients::{run_benchmark, run_cli};
+pub use program::is_command;
 
-/// Runs `balas cluster …`, `balas sentinel …`, `balas backup`, `balas restore` or `balas completions …`, and passes the
-/// arguments of `balas top` to `top`. `args` begin with the subcommand.
+/// Runs a command or prints its help, and passes the arguments of `balas top` to `top`. `args` begin with the subcommand.
 ///
 /// Returns 0 if the command has succeeded. `check`, `status` and `test` succeed only if the cluster is healthy.
 /// Otherwise prints the reason to stderr and returns 1.
-pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode, abilities: Abilities) -> ExitCode {
-    let command = match args::parse(args) {
+pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: Abilities) -> ExitCode {
+    let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command),
         Err(code) => return code,
     };
@@ -50,9 +53,10 @@ pub fn run(args: Vec<OsString>, top: fn(&Top) -> ExitCode, abilities: Abilities)
         Ok(Command::Memory(args)) => usage::run(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Top(args)) => return top(&args),
         Ok(Command::Completions { shell }) => {
-            print_line!("{}", args::completion_script(shell).trim_end());
+            print_line!("{}", program::completion_script(shell).trim_end());
             Ok(ExitCode::SUCCESS)
         }
+        Ok(Command::Man { directory }) => program::man::write_all(&directory).map(|()| ExitCode::SUCCESS),
         Err(error) => Err(error),
     };
     result.inspect_err(|error| print_error!("balas: {error}")).unwrap_or(ExitCode::FAILURE)

@@ -1,42 +1,67 @@
 //! Finds the first node of a command: in its arguments, in a folder of `up`, in the environment, or at the usual port.
+//!
+//! If nothing names a node, the default folders of `up` count as follows:
+//!
+//! - The commands of `balas cluster` use `./balas-cluster`.
+//! - The others prefer a server at the usual port. Without one, those that only read use the folder whose nodes run.
+//!   Those that can write only mention it: a server that is down must not turn a FLUSHALL against another deployment.
 
+use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
-use crate::args::{self, ClusterCommand, Command, Login, Place, Seed, SentinelCommand, SentinelSeed};
-use client::Address;
-use local::folder::{Deployment, DeploymentFolder, Role};
+use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, Place, Seed, SentinelCommand, SentinelSeed};
+use client::{Access, Address, Auth};
+use common::connection::environment_has_address;
+use common::print_error;
+use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use local::process;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
-use survey::Error;
+use std::time::Duration;
+use survey::{Error, Logins, Scope, Survey};
 
 const SENTINEL_PORT: u16 = 26379;
+const SERVER_PORT: u16 = 6379;
+const DEFAULT_DIRS: [&str; 2] = [DEFAULT_DIR, DEFAULT_SENTINEL_DIR];
+
+/// What a command can do to a deployment or its backups.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Reads,
+    Writes,
+}
 
 /// Sets the address of the first node in the arguments, and the defaults of its login.
 pub fn first_node(mut command: Command) -> Result<Command, Error> {
     match &mut command {
         Command::Cluster(command) => of_cluster_command(command)?,
-        Command::Sentinel(SentinelCommand::Status(seed) | SentinelCommand::Check(seed)) => sentinel(seed)?,
-        Command::Sentinel(SentinelCommand::FailoverTest(args)) => sentinel(&mut args.seed)?,
+        Command::Sentinel(SentinelCommand::Status(args) | SentinelCommand::Check(args)) => {
+            sentinel(&mut args.seed, Effect::Reads)?
+        }
+        Command::Sentinel(SentinelCommand::Failover(args)) => sentinel(&mut args.seed, Effect::Writes)?,
+        Command::Sentinel(SentinelCommand::FailoverTest(args)) => {
+            sentinel(&mut args.failover.seed, Effect::Writes)?
+        }
         Command::Memory(args) => {
             let place = Place::instead_of(&args.sources, args.place.clone())?;
-            args.node = place.map(|place| any_node(&place, &mut args.login.servers)).transpose()?;
+            args.node =
+                place.map(|place| any_node(&place, &mut args.login.servers, Effect::Reads)).transpose()?;
         }
-        Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
+        Command::Top(args) => args.node = any_node(&args.place, &mut args.login.servers, Effect::Reads)?,
         Command::Change(command) => {
             let target = command.target();
-            target.node = any_node(&target.place, &mut target.login.servers)?;
+            target.node = any_node(&target.place, &mut target.login.servers, Effect::Writes)?;
         }
-        Command::CheckMove(args) => args.node = any_node(&args.place, &mut args.login.servers)?,
-        Command::Backup(args) if !args.saves() => {}
+        Command::CheckMove(args) => {
+            args.node = any_node(&args.place, &mut args.login.servers, Effect::Reads)?
+        }
         Command::Backup(args) => {
-            if !args.place.is_given() && Place::address_in(&args.directory).is_some() {
-                return Err(Error::Usage("give a directory after the address".into()));
+            let place = args.read_words()?;
+            // A series must not get a backup of another deployment.
+            let effect = if args.dated { Effect::Writes } else { Effect::Reads };
+            if args.saves() {
+                args.access.node = any_node(&place, &mut args.access.login.servers, effect)?;
             }
-            if args.directory == Path::new("-") {
-                return Err(Error::Usage(
-                    "a backup is a directory. 'balas cli --rdb -' writes one node to stdout".into(),
-                ));
-            }
-            args.access.node = any_node(&args.place, &mut args.access.login.servers)?;
         }
         Command::Restore(args) => {
             let place = if args.abandon {
@@ -45,37 +70,32 @@ pub fn first_node(mut command: Command) -> Result<Command, Error> {
             } else {
                 Place::after(&mut args.sources, args.place.clone())?
             };
-            args.access.node = any_node(&place, &mut args.access.login.servers)?;
+            args.access.node = any_node(&place, &mut args.access.login.servers, Effect::Writes)?;
             // An empty variable of a script must not send a restore to the usual port.
-            let named = &args.access.login.servers.defaults;
-            if !place.is_given() && named.host.is_none() && named.port.is_none() {
+            if !is_named(&place) {
                 return Err(Error::Usage("give the address of the target after the files".into()));
             }
         }
         Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
         | Command::CopyIndexes(_)
+        | Command::Man { .. }
         | Command::Completions { .. } => {}
     }
     Ok(command)
 }
 
 fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
-    use ClusterCommand::{Check, CleanUp, Create, Down, FailoverTest, Recover, Resize, Restart};
+    use ClusterCommand::{Check, CleanUp, Create, Down, Failover, FailoverTest, Recover, Resize, Restart};
     use ClusterCommand::{Control, Run, Status, Test, TiedNode, Up};
     let seed = match command {
-        Resize(ResizeCommand::RemoveNode(args)) => match args.node.parse() {
-            Ok(address) if !args.change.seed.place.is_given() => {
-                args.change.seed.node = address;
-                return Ok(());
-            }
-            _ => &mut args.change.seed,
-        },
+        Check(args) | Status(args) => return cluster_node(&mut args.seed, Effect::Reads),
+        Resize(ResizeCommand::RemoveNode(args)) => return cluster_of(&args.node, &mut args.change.seed),
+        Failover(args) => return cluster_of(&args.node, &mut args.seed),
         Resize(ResizeCommand::AddNode(args)) => &mut args.change.seed,
         Resize(ResizeCommand::Rebalance(args)) => &mut args.change.seed,
         Resize(ResizeCommand::Fix(args)) => &mut args.change.seed,
         Recover(args) => &mut args.seed,
         Restart(args) => &mut args.seed,
-        Check(args) | Status(args) => &mut args.seed,
         Test(args) => &mut args.seed,
         Up(_)
         | Run(_)
@@ -88,56 +108,154 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
             return Ok(());
         }
     };
-    cluster_node(seed)
+    cluster_node(seed, Effect::Writes)
 }
 
-/// Without an address, takes the cluster that `up` has made in its default folder.
-fn cluster_node(seed: &mut Seed) -> Result<(), Error> {
-    let mut access = seed.place.access();
-    access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
+fn is_named(place: &Place) -> bool {
+    place.is_given() || environment_has_address()
+}
+
+/// For a command about one node, whose address also names its cluster.
+fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
+    match node.parse() {
+        Ok(address) if !seed.place.is_given() => seed.node = address,
+        _ => cluster_node(seed, Effect::Writes)?,
+    }
+    Ok(())
+}
+
+fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<(), Error> {
     let folder = match &seed.place.options.nodes_dir {
         Some(dir) => Some(DeploymentFolder::open(dir, Deployment::Cluster)?),
-        None if seed.place.is_given() || access.host.is_some() || access.port.is_some() => None,
-        None => DeploymentFolder::find(Path::new(args::DEFAULT_DIR), Deployment::Cluster)?,
+        None if is_named(&seed.place) => None,
+        None => DeploymentFolder::find(Path::new(DEFAULT_DIR), Deployment::Cluster)?.inspect(|_| {
+            if effect == Effect::Writes {
+                announce(DEFAULT_DIR);
+            }
+        }),
     };
     seed.node = match folder {
         Some(folder) => in_folder(&folder, &mut seed.login)?,
-        None => any_node(&seed.place, &mut seed.login)?,
+        None => at_address(&seed.place, &mut seed.login)?,
     };
     Ok(())
 }
 
 /// The address in the environment is that of a server, so it is not used.
-fn sentinel(seed: &mut SentinelSeed) -> Result<(), Error> {
+fn sentinel(seed: &mut SentinelSeed, effect: Effect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
         Some(dir) => in_folder(&DeploymentFolder::open(dir, Deployment::Sentinel)?, login)?,
-        None => {
+        None if seed.place.is_given() => {
             login.defaults = seed.place.access();
             login.defaults.port.get_or_insert(SENTINEL_PORT);
             login.defaults.address()
         }
+        None => by_default(&[DEFAULT_SENTINEL_DIR], SENTINEL_PORT, login, effect)?,
     };
     Ok(())
 }
 
 /// Returns the node of a command that works with any deployment.
-fn any_node(place: &Place, login: &mut Login) -> Result<Address, Error> {
-    if let Some(dir) = &place.options.nodes_dir {
-        let sentinels = DeploymentFolder::open(dir, Deployment::Sentinel);
-        return in_folder(&sentinels.or_else(|_| DeploymentFolder::open(dir, Deployment::Cluster))?, login);
+fn any_node(place: &Place, login: &mut Login, effect: Effect) -> Result<Address, Error> {
+    match &place.options.nodes_dir {
+        Some(dir) => in_folder(&open_any(dir)?, login),
+        None if is_named(place) => at_address(place, login),
+        None => by_default(&DEFAULT_DIRS, SERVER_PORT, login, effect),
     }
+}
+
+fn at_address(place: &Place, login: &mut Login) -> Result<Address, Error> {
     login.defaults = place.access();
     login.defaults.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
     Ok(login.defaults.address())
 }
 
-/// Returns the first Sentinel or node of a cluster, if possible one that runs.
+/// Chooses between the usual port and the default folders.
+fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Effect) -> Result<Address, Error> {
+    let folders = running(dirs);
+    let is_at_port = |node: &NodeFolder| node.port == port && process::pid_of(node).is_some();
+    if let Some((_, folder)) = folders.iter().find(|(_, folder)| folder.nodes.iter().any(is_at_port)) {
+        if effect == Effect::Reads && Access::password_of_environment().is_none() {
+            in_folder(folder, login)?;
+        }
+    } else if let [(dir, folder)] = &folders[..]
+        && effect == Effect::Reads
+        && is_unused(port)
+    {
+        announce(dir);
+        return in_folder(folder, login);
+    } else {
+        mention(&folders, port);
+    }
+    Ok(Address::local(port))
+}
+
+/// For a client without an address, which can write.
+pub fn mention_default_folders() {
+    if !environment_has_address() {
+        mention(&running(&DEFAULT_DIRS), SERVER_PORT);
+    }
+}
+
+fn mention(folders: &[(&str, DeploymentFolder)], port: u16) {
+    for (dir, _) in folders.iter().filter(|_| is_unused(port)) {
+        print_error!("For the nodes that run in {dir}, give --dir {dir}");
+    }
+}
+
+fn announce(dir: &str) {
+    print_error!("Using the nodes in {dir}.");
+}
+
+/// Returns the folders in which a node runs.
+fn running(dirs: &[&'static str]) -> Vec<(&'static str, DeploymentFolder)> {
+    let folders = dirs.iter().filter_map(|dir| Some((*dir, open_any(Path::new(dir)).ok()?)));
+    folders.filter(|(_, folder)| folder.nodes.iter().any(|node| process::pid_of(node).is_some())).collect()
+}
+
+/// Whether nothing listens on a port of this machine. A server that hangs still uses its port.
+fn is_unused(port: u16) -> bool {
+    TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), Duration::from_secs(1))
+        .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+}
+
+pub fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
+    DeploymentFolder::open(dir, Deployment::Sentinel)
+        .or_else(|_| DeploymentFolder::open(dir, Deployment::Cluster))
+}
+
+/// Returns the first node of a folder, and makes its login the default.
 fn in_folder(folder: &DeploymentFolder, login: &mut Login) -> Result<Address, Error> {
     login.defaults.password = folder.password().map(String::into_bytes);
     login.defaults.has_tls = Some(folder.has_tls());
     login.folder_tls = folder.tls()?;
-    let nodes = folder.nodes.iter().filter(|node| node.role != Role::Server);
-    let first = nodes.min_by_key(|node| process::pid_of(node).is_none());
-    Ok(first.expect("a deployment has a Sentinel or a node of a cluster").address())
+    Ok(first_in(folder).address())
+}
+
+/// Returns a node that knows the others, if possible one that runs.
+fn first_in(folder: &DeploymentFolder) -> &NodeFolder {
+    let first =
+        folder.nodes.iter().min_by_key(|node| (node.role == Role::Server, process::pid_of(node).is_none()));
+    first.expect("a deployment has a node")
+}
+
+/// Returns the node to which a client sends its commands. Under Sentinels, this is the present master.
+pub fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
+    let first = first_in(folder);
+    // Another deployment can have the ports by now.
+    if process::pid_of(first).is_none() {
+        let nodes = if first.role == Role::Sentinel { "Sentinel" } else { "node" };
+        return Err(Error::Usage(format!("no {nodes} runs in {}", folder.path.display())));
+    }
+    if first.role != Role::Sentinel {
+        return Ok(first.address());
+    }
+    let auth = Auth::new(folder.password(), folder.tls()?);
+    let logins = Logins { servers: auth.clone(), sentinels: auth };
+    let group = Survey::of_sentinels(&first.address(), &logins, Scope::FirstSentinel)?;
+    match &group.first.views[..] {
+        [view] => Ok(view.master_address()),
+        _ => Err(Error::refused(&group.seed, "does not monitor exactly one master: give an address")),
+    }
 }

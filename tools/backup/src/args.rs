@@ -1,50 +1,80 @@
 //! The arguments of `balas backup` and `balas restore`.
 
-use clap::Args;
+use clap::{Arg, Args, Command, ValueHint};
 use client::Address;
 use client::topology::SlotRange;
 use common::approval::Consent;
 use common::connection::SentinelLogin;
-use common::connection::{Place, PlaceOptions};
+use common::connection::{Place, PlaceOptions, address_or_uri, environment_has_address};
 use records::DatabaseMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use survey::Error;
 
-/// The default of `--wait`.
+/// The default of `--timeout`.
 pub const WAIT_S: u32 = 60;
+
+/// The subcommands of `backup`, each with its description and its own options. Each is also a flag.
+const VERBS: [(&str, &str, &[&str]); 4] = [
+    ("list", "Shows the complete backups in the subdirectories of DIRECTORY", &["json"]),
+    ("verify", "Checks a backup, without a server", &["latest", "json"]),
+    (
+        "prune",
+        "Deletes the backups that neither --keep nor --keep-for keeps. The newest always stays",
+        &["keep", "keep_for", "dry_run", "yes", "release"],
+    ),
+    ("release", "Accepts all losses of data so far, so that the backups from before them can be pruned", &[]),
+];
+
+/// Adds the subcommands to the definition of `backup`, for the help. [`Backup::read_words`] parses them, because a
+/// directory can have the same name.
+pub fn with_verbs(backup: Command) -> Command {
+    let directory = Arg::new("DIRECTORY")
+        .required(true)
+        .value_hint(ValueHint::DirPath)
+        .help("A directory, or s3://BUCKET/PREFIX");
+    let verbs = VERBS.map(|(name, about, own)| {
+        let ids = [own, &["series", "wait", "instance_credentials"]].concat();
+        let options = backup.get_arguments().filter(|arg| ids.contains(&arg.get_id().as_str()));
+        Command::new(name).about(about).arg(&directory).args(options)
+    });
+    backup.subcommands(verbs)
+}
 
 #[derive(Args)]
 #[command(
-    allow_missing_positional = true,
-    override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <--verify|--list|--prune|--release> [OPTIONS] <DIRECTORY>"
+    override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <list|verify|prune|release> [OPTIONS] <DIRECTORY>"
 )]
 pub struct Backup {
-    #[command(flatten)]
-    pub place: Place,
-    /// A directory, or s3://BUCKET/PREFIX. Each backup needs its own, unless --dated is given
+    /// Any node, also as a URI. Then a directory, or s3://BUCKET/PREFIX. Each backup needs its own, unless --dated is given
+    #[arg(required = true, value_name = "HOST:PORT|DIRECTORY")]
+    words: Vec<PathBuf>,
+    /// Set by [`Backup::read_words`].
+    #[arg(skip)]
     pub directory: PathBuf,
+    #[command(flatten)]
+    place: PlaceOptions,
     /// Write the backup to a new subdirectory, whose name is the present time
-    #[arg(long, group = "action")]
+    #[arg(long)]
     pub dated: bool,
-    /// Check the backup in DIRECTORY, without a server
-    #[arg(long, group = "action", conflicts_with = "seed_address")]
+    /// The same as 'backup verify'
+    #[arg(long)]
     pub verify: bool,
-    /// With --verify: check the backup that 'restore --latest' would load, or those that it offers after a loss of data
+    /// Verify the backup that 'restore --latest' would load, or those that it offers after a loss of data
     #[arg(long)]
     pub latest: bool,
-    /// Show the complete backups in the subdirectories
-    #[arg(long, group = "action", conflicts_with = "seed_address")]
+    /// The same as 'backup list'
+    #[arg(long)]
     pub list: bool,
-    /// With --list: print JSON
+    /// Print the result of list or verify as JSON
     #[arg(long)]
     pub json: bool,
-    /// Delete the backups in the subdirectories that neither --keep nor --keep-for keeps. The newest always stays
-    #[arg(long, group = "action", conflicts_with = "seed_address")]
+    /// The same as 'backup prune'
+    #[arg(long)]
     pub prune: bool,
-    /// Accept all losses of data so far, so that the backups from before them can be pruned. Also with --dated or --prune
-    #[arg(long, conflicts_with_all = ["verify", "list", "dry_run"])]
+    /// Do what 'backup release' does, before any pruning
+    #[arg(long)]
     pub release: bool,
     #[command(flatten)]
     pub retention: Retention,
@@ -67,18 +97,65 @@ pub struct Backup {
 }
 
 impl Backup {
+    /// Takes the subcommand and the directory from the arguments that are no options. Returns the place of the server.
+    pub fn read_words(&mut self) -> Result<Place, Error> {
+        let usage = || {
+            Error::Usage("give one directory, after HOST:PORT, a URI, list, verify, prune or release".into())
+        };
+        self.directory = self.words.pop().filter(|_| self.words.len() < 2).ok_or_else(usage)?;
+        let mut address = None;
+        match self.words.first().map(|word| word.to_string_lossy()).as_deref() {
+            Some("list") => self.list = true,
+            Some("verify") => self.verify = true,
+            Some("prune") => self.prune = true,
+            Some("release") => self.release = true,
+            Some(word) if word.contains(':') => address = Some(address_or_uri(word).map_err(Error::Usage)?),
+            Some(_) => return Err(usage()),
+            None => {}
+        }
+        if address.is_some() && (self.list || self.verify || self.prune) {
+            return Err(Error::Usage("list, verify and prune take no address".into()));
+        }
+        let place = Place::new(address, self.place.clone())?;
+        if self.saves() {
+            self.check_destination(&place)?;
+        }
+        self.check(&place).map(|()| place)
+    }
+
+    /// Refuses a directory that is probably meant as something else.
+    fn check_destination(&self, place: &Place) -> Result<(), Error> {
+        let name = self.directory.to_string_lossy();
+        let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);
+        let fault = if self.directory == Path::new("-") {
+            "a backup is a directory. 'balas cli --rdb -' writes one node to stdout".into()
+        } else if !place.is_given() && Place::address_in(&self.directory).is_some() {
+            "give a directory after the address".into()
+        } else if is_verb && !self.dated && !place.is_given() && !environment_has_address() {
+            format!("give a directory after '{name}'. To save a backup under this name, give ./{name}")
+        } else {
+            return Ok(());
+        };
+        Err(Error::Usage(fault))
+    }
+
     /// Whether the command makes a backup, and so needs a server.
     pub fn saves(&self) -> bool {
         self.dated || !(self.verify || self.list || self.prune || self.release)
     }
 
-    /// Refuses options that would have no effect. The `requires` of clap does not apply if another action is given.
-    pub fn check(&self) -> Result<(), Error> {
+    /// Refuses options that would have no effect.
+    fn check(&self, place: &Place) -> Result<(), Error> {
         let has_retention = self.retention.is_given();
+        let actions =
+            [self.dated, self.list, self.verify, self.prune].into_iter().filter(|is_given| *is_given);
+        let only_reads = self.list || self.verify || self.consent.dry_run;
         let faults = [
+            (actions.count() > 1, "give only one of --dated, list, verify and prune"),
+            (self.release && only_reads, "release cannot be used with list, verify or --dry-run"),
             (self.latest && !self.verify, "--latest needs --verify"),
-            (self.release && !self.dated && self.place.is_given(), "--release with a server needs --dated"),
-            (self.json && !self.list, "--json needs --list"),
+            (self.release && !self.dated && place.is_given(), "--release with a server needs --dated"),
+            (self.json && !self.list && !self.verify, "--json needs --list or --verify"),
             (self.consent.dry_run && !self.prune, "--dry-run needs --prune"),
             (self.prune && !has_retention, "--prune needs --keep or --keep-for"),
             (has_retention && !self.prune && !self.dated, "--keep and --keep-for need --prune or --dated"),
@@ -92,10 +169,10 @@ impl Backup {
 
 #[derive(Args, Clone, Copy)]
 pub struct Retention {
-    /// With --prune or --dated: keep so many of the newest backups
+    /// With prune or --dated: keep so many of the newest backups
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
-    /// With --prune or --dated: keep the backups that are younger than this, such as 36h or 30d
+    /// With prune or --dated: keep the backups that are younger than this, such as 36h or 30d
     #[arg(long, value_name = "AGE", value_parser = humantime::parse_duration)]
     pub keep_for: Option<Duration>,
 }
@@ -177,7 +254,7 @@ pub struct Access {
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub series: Option<String>,
     /// How long to wait for a failover, a migration, or a node or an S3 store that does not answer
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_S)]
+    #[arg(long = "timeout", visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S)]
     pub wait: u32,
     #[command(flatten)]
     pub storage: Storage,

@@ -44,13 +44,13 @@ pub use records::Record;
 pub use restore::run as restore;
 pub use series::open;
 
+/// Requires: [`Backup::read_words`] has succeeded.
 pub fn run(args: &Backup) -> Result<(), Error> {
-    args.check()?;
     let directory = args.access.location(&args.directory)?;
     let name = args.access.series.as_deref();
     if args.verify {
         let backups = if args.latest { series::to_verify(&directory, name)? } else { vec![directory] };
-        return backups.iter().try_for_each(verify);
+        return backups.iter().try_for_each(|backup| verify(backup, args.json));
     }
     if args.list {
         return series::list(&directory, name, args.json);
@@ -79,11 +79,23 @@ impl Access {
     }
 }
 
-fn verify(directory: &Location) -> Result<(), Error> {
+fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
     let archive = Archive::of_backup(directory)?;
-    print_line!("{}", archive.description());
+    if !is_json {
+        print_line!("{}", archive.description());
+    }
     let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: patience::unix_ms() };
     let contents = Contents::verify(&archive, &all)?;
+    if is_json {
+        let report = serde_json::json!({
+            "location": directory.path.to_string_lossy(),
+            "keys": contents.keys + contents.expired_keys,
+            "expired_keys": contents.expired_keys,
+            "libraries": contents.libraries.len(),
+        });
+        print_line!("{report}");
+        return Ok(());
+    }
     print_line!(
         "The backup is intact: {}, of which {} expired, and {}.",
         counted(contents.keys + contents.expired_keys, "key", "keys"),

@@ -91,7 +91,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
 /// Returns a sentence about a backup that is not like the others.
 pub fn remark(entry: &Entry) -> Option<String> {
     let text = if entry.is_held {
-        "is the last backup from before a loss of data. It is kept until you run 'balas backup --release'"
+        "is the last backup from before a loss of data. It is kept until you run 'balas backup release'"
     } else if entry.manifest.is_during_restore() {
         "was made during a restore, and can lack keys"
     } else if entry.is_in_use(unix_ms()) {

@@ -41,6 +41,9 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
+/// The help of `redis-benchmark`. The help, the man page and the completions of `balas benchmark` are made from its options.
+pub const USAGE: &str = include_str!("help.txt");
+
 /// Scripts read the version of Redis from this line.
 const VERSION: &str = concat!("redis-benchmark 8.2.3 (balas ", env!("CARGO_PKG_VERSION"), ")\n");
 
@@ -50,7 +53,7 @@ const CLOSED_OUTPUT: u8 = 141;
 /// Runs the benchmark. `args` do not contain the name of the program. The process must end after this call.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let result = options::parse(args).and_then(|asked| match asked {
-        Asked::Help => output::print(include_str!("help.txt")),
+        Asked::Help => output::print(USAGE),
         Asked::Version => output::print(VERSION),
         Asked::Run(options) => benchmark::run(*options),
     });

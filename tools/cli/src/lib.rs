@@ -26,4 +26,5 @@ mod interactive;
 mod run;
 
 pub use docs::Builtin;
+pub use options::USAGE;
 pub use run::run;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 pub use parse::{Parsed, parse};
 
+/// The help of `redis-cli`. The help, the man page and the completions of `balas cli` are made from its options.
 pub const USAGE: &str = include_str!("options/usage.txt");
 
 pub struct Options {

@@ -46,19 +46,21 @@ pub struct PlaceOptions {
 }
 
 impl Place {
+    pub fn new(address: Option<Access>, options: PlaceOptions) -> Result<Place, Error> {
+        let place = Place { seed_address: None, options };
+        if address.is_some() && place.is_given() {
+            return Err(Error::Usage("the address is given twice".into()));
+        }
+        Ok(Place { seed_address: address, ..place })
+    }
+
     /// For a command with a list of paths, which may end with an address. Takes that address from the list.
     pub fn after(paths: &mut Vec<PathBuf>, options: PlaceOptions) -> Result<Place, Error> {
-        let mut place = Place { seed_address: None, options };
-        if let [_, .., last] = &paths[..]
-            && let Some(address) = Place::address_in(last)
-        {
-            if place.is_given() {
-                return Err(Error::Usage("the address is given twice".into()));
-            }
-            place.seed_address = Some(address);
+        let address = paths.last().filter(|_| paths.len() > 1).and_then(|last| Place::address_in(last));
+        if address.is_some() {
             paths.pop();
         }
-        Ok(place)
+        Place::new(address, options)
     }
 
     /// For a command that takes either paths or an address. Returns `None` for paths.
@@ -98,6 +100,12 @@ impl Place {
             || uri.is_some()
             || nodes_dir.is_some()
     }
+}
+
+/// Whether `BALASCLI_HOST` or `BALASCLI_PORT` is set. Also true if a variable is invalid, so that no default hides that.
+pub fn environment_has_address() -> bool {
+    let mut access = Access::default();
+    access.add_environment().is_err() || access.host.is_some() || access.port.is_some()
 }
 
 pub fn address_or_uri(text: &str) -> Result<Access, String> {

@@ -5,6 +5,19 @@ use clap::Args;
 use common::approval::Consent;
 
 #[derive(Args)]
+pub struct Failover {
+    /// The replica to promote, or the master to replace: its address, or the beginning of its ID. An address is also the default of HOST:PORT
+    pub node: String,
+    /// How long to wait for a steady cluster, and for the replica to catch up
+    #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub timeout: u64,
+    #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
+    pub seed: Seed,
+}
+
+#[derive(Args)]
 pub struct Recover {
     /// Promote this replica instead of the one with the newest data: its address, or the beginning of its ID
     #[arg(long, value_name = "NODE")]
@@ -16,9 +29,9 @@ pub struct Recover {
 }
 
 #[derive(Args)]
-#[command(after_help = "\
-The command gets the node in BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID, for example:
-  balas cluster restart 10.0.0.1:6379 --command 'ssh $BALAS_HOST sudo systemctl restart balas'")]
+#[command(
+    after_help = "The command gets the node in BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID."
+)]
 pub struct Restart {
     /// The shell command that restarts one node
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -27,7 +40,7 @@ pub struct Restart {
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub only: Vec<String>,
     /// How long to wait for the command, and then for the node to load its data and to catch up
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
     /// Restart a node even if its shard refuses commands meanwhile, because it has too few replicas
     #[arg(long)]

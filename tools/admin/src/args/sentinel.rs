@@ -13,9 +13,11 @@ pub enum SentinelCommand {
     /// Stops the servers and Sentinels in DIR
     Down(SentinelFolder),
     /// Shows the masters, replicas and other Sentinels that a Sentinel knows
-    Status(SentinelSeed),
+    Status(SentinelInspect),
     /// Asks all Sentinels and servers, and tells whether a failover would succeed
-    Check(SentinelSeed),
+    Check(SentinelInspect),
+    /// Lets a replica take over from its running master, which pauses writes meanwhile
+    Failover(SentinelFailover),
     /// Replaces a master by one of its replicas while clients write, and measures the outage
     FailoverTest(SentinelFailoverTest),
 }
@@ -37,15 +39,30 @@ pub struct SentinelSeed {
 }
 
 #[derive(Args)]
-pub struct SentinelFailoverTest {
+pub struct SentinelInspect {
+    /// Print one line of JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub seed: SentinelSeed,
+}
+
+#[derive(Args)]
+pub struct SentinelFailover {
     /// The name of the master [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
-    /// Let the old master accept writes that will be lost, as after SENTINEL FAILOVER alone, and count them
-    #[arg(long)]
-    pub no_pause: bool,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]
     pub seed: SentinelSeed,
+}
+
+#[derive(Args)]
+pub struct SentinelFailoverTest {
+    /// Let the old master accept writes that will be lost, as after SENTINEL FAILOVER alone, and count them
+    #[arg(long)]
+    pub no_pause: bool,
+    #[command(flatten)]
+    pub failover: SentinelFailover,
 }

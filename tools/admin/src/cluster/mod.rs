@@ -46,11 +46,12 @@ pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ),
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),
+        ClusterCommand::Failover(args) => roles::failover(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Recover(args) => recover::run(&args),
         ClusterCommand::Restart(args) => restart::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Check(args) => check::run(&args),
         ClusterCommand::Status(args) => status::run(&args),
-        ClusterCommand::Test(args) => smoke::run(&args.seed.node, &args.seed.login.auth()?, args.consent),
+        ClusterCommand::Test(args) => smoke::run(&args),
         ClusterCommand::FailoverTest(args) => failover::run(&args, &Interrupt::catch_signals()?),
     };
     result.map(|()| ExitCode::SUCCESS)

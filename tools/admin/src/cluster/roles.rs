@@ -1,12 +1,41 @@
-//! `rebalance --roles`: spreads the masters over the machines, with one handover after the other.
+//! Exchanges the roles of masters and replicas. `failover` does it in one shard. `rebalance --roles` spreads the masters
+//! over the machines, with one handover after the other.
 
 use super::change::Changer;
+use crate::args::roles::Failover;
 use client::topology::{Node, View};
 use common::approval::{Permit, Plan};
 use common::print_line;
 use operations::{handover, steady};
 use survey::table::{Align, Table};
-use survey::{Error, machines};
+use survey::{Error, Interrupt, machines};
+
+pub fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
+    let (mut changer, timeout_ms) = (Changer::at(&args.seed, args.consent, interrupt)?, args.timeout * 1000);
+    // The roles are those from before the wait, so that a failover that happens meanwhile is not undone.
+    let (node, cluster) = (changer.require(&args.node)?, &changer.cluster);
+    let old = cluster.find_master(node.master.as_ref().unwrap_or(&node.id)).ok_or_else(|| {
+        Error::refused(
+            &node.address,
+            "is in a shard whose master does not answer: see 'balas cluster recover'",
+        )
+    })?;
+    let old = cluster.node(old).clone();
+    let replicas = cluster.replicas_of(&old.id).into_iter().map(|replica| cluster.node(replica));
+    let best = replicas.min_by_key(|replica| (replica.is("nofailover"), &replica.address));
+    let new = if node.is_master() { best } else { Some(node) };
+    let new = new.ok_or_else(|| Error::refused(&old.address, "has no replica that answers"))?.clone();
+    changer.wait_at_most(timeout_ms, handover::obstacle)?;
+    changer.plan.steps.push(step(&old, &new));
+    let Some(_) = changer.approve(&Permit::default())? else { return Ok(()) };
+    replace(&mut changer, &old, &new, timeout_ms)?;
+    print_line!("{} is the master, and all nodes agree.", new.address);
+    Ok(())
+}
+
+fn step(old: &Node, new: &Node) -> String {
+    format!("Make {} the master in place of {}.", new.address, old.address)
+}
 
 pub fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
     changer.wait(handover::obstacle)?;
@@ -21,13 +50,11 @@ pub fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
     }
     print_line!("{table}");
     let handovers = || old.iter().zip(&new).filter(|(old, new)| old.id != new.id);
-    let step =
-        |old: &Node, new: &Node| format!("Make {} the master in place of {}.", new.address, old.address);
     let plan = Plan::of_steps(handovers().map(|(old, new)| step(old, new)));
     let Some(_) = plan.approve_briefly(&Permit::default(), changer.consent)? else { return Ok(()) };
     for (old, new) in handovers() {
         print_line!("{}", step(old, new));
-        replace(changer, old, new)?;
+        replace(changer, old, new, steady::PATIENCE_MS)?;
     }
     print_line!("The masters are spread as evenly as failovers can do it.");
     machines::warnings(&known_view(changer)).iter().for_each(|warning| print_line!("  WARNING: {warning}"));
@@ -43,13 +70,13 @@ fn known_view(changer: &Changer<'_>) -> View {
     View { nodes }
 }
 
-fn replace(changer: &mut Changer<'_>, old: &Node, new: &Node) -> Result<(), Error> {
+fn replace(changer: &mut Changer<'_>, old: &Node, new: &Node, timeout_ms: u64) -> Result<(), Error> {
     changer.interrupt.check()?;
     let cluster = &mut changer.cluster;
     let replica =
         cluster.find(&new.id).filter(|&replica| cluster.node(replica).master.as_ref() == Some(&old.id));
     let replica = replica
         .ok_or_else(|| Error::refused(&new.address, "has another role by now: run the command again"))?;
-    handover::promote(cluster, replica, steady::PATIENCE_MS, changer.interrupt)?;
-    changer.wait(handover::obstacle)
+    handover::promote(cluster, replica, timeout_ms, changer.interrupt)?;
+    changer.wait_at_most(timeout_ms, handover::obstacle)
 }

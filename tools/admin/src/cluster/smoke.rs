@@ -1,10 +1,12 @@
 //! `test`: short tests of a running cluster.
 
 use super::check;
-use client::{Address, Auth, Client, Router, Value};
-use common::approval::{Consent, Permit, Plan};
+use crate::args::Test;
+use client::{Auth, Client, Router, Value};
+use common::approval::{Permit, Plan};
 use common::print_line;
 use protocol::SLOT_COUNT;
+use serde_json::json;
 use survey::clock::Stopwatch;
 use survey::{Error, Survey};
 
@@ -14,51 +16,56 @@ const WRITES: usize = 1000;
 const READS: usize = 500;
 const HITS_PERCENT_MIN: usize = 95;
 
-/// Prints the result of each check and counts them.
-#[derive(Default)]
+/// Collects the results of the checks, and prints each unless JSON is wanted.
 struct Score {
-    passed: usize,
+    is_json: bool,
+    checks: Vec<serde_json::Value>,
     failed: usize,
 }
 
 impl Score {
+    fn say(&self, line: &str) {
+        if !self.is_json {
+            print_line!("{line}");
+        }
+    }
+
     /// Records a check that has passed (`Ok`) or failed (`Err`), with a description of the result.
     fn check(&mut self, name: &str, outcome: Result<String, String>) {
-        match outcome {
-            Ok(text) => {
-                self.passed += 1;
-                print_line!("  ok      {name}: {text}");
-            }
-            Err(text) => {
-                self.failed += 1;
-                print_line!("  FAILED  {name}: {text}");
-            }
-        }
+        let (passed, Ok(text) | Err(text)) = (outcome.is_ok(), outcome);
+        self.say(&format!("  {:<8}{name}: {text}", if passed { "ok" } else { "FAILED" }));
+        self.failed += usize::from(!passed);
+        self.checks.push(json!({"name": name, "passed": passed, "text": text}));
     }
 }
 
-pub fn run(seed: &Address, auth: &Auth, consent: Consent) -> Result<(), Error> {
+pub fn run(args: &Test) -> Result<(), Error> {
+    let (seed, auth) = (&args.seed.node, &args.seed.login.auth()?);
     let survey = check::survey(seed, auth)?;
     let mut router = Router::new(seed, auth);
     router.set_owners(survey.view());
     // Each run has its own keys. They expire, in case the run is killed before it deletes them.
     let prefix = format!("balas:test:{}", std::process::id());
     let plan = Plan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
-    let Some(_) = plan.approve_briefly(&Permit::default(), consent)? else { return Ok(()) };
-    let mut score = Score::default();
+    let Some(_) = plan.approve_briefly(&Permit::default(), args.consent)? else { return Ok(()) };
+    let mut score = Score { is_json: args.json, checks: Vec::new(), failed: 0 };
 
-    print_line!("Connectivity");
+    score.say("Connectivity");
     ping_all(&survey, auth, &mut score);
-    print_line!("State and slots");
+    score.say("State and slots");
     state(&survey, &mut score);
-    print_line!("Commands");
+    score.say("Commands");
     commands(&mut router, &prefix, &mut score);
-    print_line!("Latency");
+    score.say("Latency");
     score.check("average of 100 PINGs", latency(&survey, auth));
-    print_line!("Hits");
+    score.say("Hits");
     score.check("500 random reads of 1000 keys", hits(&mut router, &prefix));
 
-    print_line!("\n{} passed, {} failed", score.passed, score.failed);
+    if args.json {
+        print_line!("{}", json!({"healthy": score.failed == 0, "checks": score.checks}));
+    } else {
+        print_line!("\n{} passed, {} failed", score.checks.len() - score.failed, score.failed);
+    }
     if score.failed == 0 { Ok(()) } else { Err(Error::Unhealthy(format!("{} tests failed", score.failed))) }
 }
 

@@ -1,5 +1,6 @@
 //! `check`: asks all Sentinels and servers, and reports the reasons why a failover could fail or clients are refused.
 
+use super::report;
 use client::Address;
 use common::print_line;
 use common::problems;
@@ -14,8 +15,18 @@ pub fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
     Survey::of_sentinels(seed, logins, Scope::Sentinels)
 }
 
-pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
+pub fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let (group, warnings) = Survey::of_sentinels_with_rates(seed, logins)?;
+    let warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
+    let mut findings = Findings::of(&group);
+    for problem in node::of_sentinels(&group) {
+        let list =
+            if problem.severity == Severity::Critical { &mut findings.problems } else { &mut findings.notes };
+        list.push(problem.with_all_nodes());
+    }
+    if is_json {
+        return report::print(&group, &findings.problems, &warnings, &findings.notes);
+    }
     for view in &group.first.views {
         print_line!(
             "{}: master {}, {} replicas, {} Sentinels, quorum {}",
@@ -26,14 +37,8 @@ pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
             view.quorum()
         );
     }
-    let mut findings = Findings::of(&group);
-    for problem in node::of_sentinels(&group) {
-        let list =
-            if problem.severity == Severity::Critical { &mut findings.problems } else { &mut findings.notes };
-        list.push(problem.with_all_nodes());
-    }
     let result = problems::report(SUBJECT, &findings.problems);
-    warnings.iter().for_each(|warning| print_line!("  WARNING: {}", warning.with_all_nodes()));
+    warnings.iter().for_each(|warning| print_line!("  WARNING: {warning}"));
     for note in &findings.notes {
         print_line!("  note: {note}");
     }

@@ -1,4 +1,4 @@
-//! `failover-test`: orders a failover while two clients write, and reports how the clients notice it.
+//! `failover` orders a failover. `failover-test` does so while two clients write, and reports how the clients notice it.
 //!
 //! 1. Check that a failover is possible, and ask the user for confirmation.
 //! 2. Start the clients, and [order the failover](super::handover).
@@ -7,7 +7,7 @@
 use super::check::{self, SUBJECT};
 use super::handover::{self, Done, Handover};
 use super::writer::{Asks, Target, Writer};
-use crate::args::SentinelFailoverTest;
+use crate::args::{SentinelFailover, SentinelFailoverTest};
 use client::Address;
 use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
 use common::print_line;
@@ -17,16 +17,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;
 use survey::rules::sentinel::Findings;
 use survey::table::{Align, Table};
-use survey::{Error, Interrupt, SentinelGroup};
+use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;
 
-pub fn run(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+pub fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> {
     let (seed, logins) = (&args.seed.sentinel, args.seed.login.load()?);
-    let name = select_master(&check::survey(seed, &logins)?, args.master.as_deref())?;
-    let group = handover::survey_of(&name, seed, &logins)?;
-    problems::report(SUBJECT, &Findings::of(&group).problems)?;
+    let (name, group) = healthy_group(args, &logins)?;
+    let old = group.first.views[0].master_address();
+    let plan = Plan::of_steps([format!("Replace the master of {name}, {old}, by a replica.")]);
+    let Some(approval) = plan.approve(&Permit::default(), args.consent)? else { return Ok(()) };
+    let handover = Handover { name: &name, old: &old, seed, logins: &logins, pauses_writes: true };
+    let Done { master, .. } = handover.run(&approval, interrupt)?;
+    print_line!("{master} is the master, and all Sentinels agree.");
+    Ok(())
+}
+
+pub fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+    let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
+    let (name, group) = healthy_group(&args.failover, &logins)?;
     let old = group.first.views[0].master_address();
     let Some(approval) = approve(args, &name, &old)? else { return Ok(()) };
     let handover = Handover { name: &name, old: &old, seed, logins: &logins, pauses_writes: !args.no_pause };
@@ -44,7 +54,16 @@ pub fn run(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Err
     report(&name, &old, &failover?, writers)
 }
 
-/// Returns the name of the master to test.
+/// Returns the name of the master and its group, if a failover is possible.
+fn healthy_group(args: &SentinelFailover, logins: &Logins) -> Result<(String, SentinelGroup), Error> {
+    let seed = &args.seed.sentinel;
+    let name = select_master(&check::survey(seed, logins)?, args.master.as_deref())?;
+    let group = handover::survey_of(&name, seed, logins)?;
+    problems::report(SUBJECT, &Findings::of(&group).problems)?;
+    Ok((name, group))
+}
+
+/// Returns the name of the master to replace.
 fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Result<String, Error> {
     let names: Vec<&str> = group.first.views.iter().map(|view| view.name()).collect();
     match (names.as_slice(), wanted) {
@@ -60,7 +79,8 @@ fn approve(args: &SentinelFailoverTest, name: &str, master: &Address) -> Result<
     let step = format!(
         "This replaces the master of {name}, {master}, by a replica. Clients cannot write for a moment."
     );
-    if !args.consent.yes && !args.consent.dry_run && !std::io::stdin().is_terminal() {
+    let consent = args.failover.consent;
+    if !consent.yes && !consent.dry_run && !std::io::stdin().is_terminal() {
         print_line!("{step}");
         return Err(Error::Usage("give --yes to confirm this".into()));
     }
@@ -70,7 +90,7 @@ fn approve(args: &SentinelFailoverTest, name: &str, master: &Address) -> Result<
         plan.steps.push("Writes of all clients can be lost, up to those of ten seconds.".into());
         plan.losses.push(Loss::deletion(master, writes.clone(), None));
     }
-    plan.approve_asking(Some("Continue?"), &Permit::to_delete(writes), args.consent)
+    plan.approve_asking(Some("Continue?"), &Permit::to_delete(writes), consent)
 }
 
 /// Prints the results. Lost writes are an error.

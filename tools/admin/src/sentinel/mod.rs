@@ -3,6 +3,7 @@
 mod check;
 mod failover;
 mod handover;
+mod report;
 mod status;
 pub mod up;
 mod writer;
@@ -21,8 +22,11 @@ pub fn run(command: SentinelCommand) -> Result<(), Error> {
             args.consent,
             &Interrupt::catch_signals()?,
         ),
-        SentinelCommand::Status(args) => status::run(&args.sentinel, &args.login.load()?),
-        SentinelCommand::Check(args) => check::run(&args.sentinel, &args.login.load()?),
-        SentinelCommand::FailoverTest(args) => failover::run(&args, &Interrupt::catch_signals()?),
+        SentinelCommand::Status(args) => {
+            status::run(&args.seed.sentinel, &args.seed.login.load()?, args.json)
+        }
+        SentinelCommand::Check(args) => check::run(&args.seed.sentinel, &args.seed.login.load()?, args.json),
+        SentinelCommand::Failover(args) => failover::run(&args, &Interrupt::catch_signals()?),
+        SentinelCommand::FailoverTest(args) => failover::test(&args, &Interrupt::catch_signals()?),
     }
 }

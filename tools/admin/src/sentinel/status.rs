@@ -1,6 +1,7 @@
 //! `status`: prints what one Sentinel knows: the masters, their replicas and the other Sentinels.
 
 use super::check::SUBJECT;
+use super::report;
 use client::{Address, Info};
 use common::print_line;
 use common::problems;
@@ -8,9 +9,16 @@ use survey::sentinel::{View, address_of, has_flag, is_down};
 use survey::table::{self, Align, Table};
 use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
 
-pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
+pub fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let group = Survey::of_sentinels(seed, logins, Scope::FirstSentinel)?;
-    for error in group.servers.values().filter_map(|answer| answer.as_ref().err()) {
+    let errors = group.servers.values().filter_map(|answer| answer.as_ref().err());
+    let (in_sync, outages) =
+        (rules::in_sync::Findings::of_sentinels(&group), rules::sentinel::outages(&group));
+    if is_json {
+        let notes = errors.map(ToString::to_string).chain(in_sync.summary().map(|finding| finding.text));
+        return report::print(&group, &outages, &[], &Vec::from_iter(notes));
+    }
+    for error in errors {
         print_line!("  note: {error}");
     }
     for view in &group.first.views {
@@ -21,9 +29,8 @@ pub fn run(seed: &Address, logins: &Logins) -> Result<(), Error> {
         );
         print_line!("{}", view_table(view, &group));
     }
-    let in_sync = rules::in_sync::Findings::of_sentinels(&group);
     in_sync.summary().for_each(|finding| print_line!("  note: {}", client::printable(finding.text)));
-    problems::report(SUBJECT, &rules::sentinel::outages(&group))
+    problems::report(SUBJECT, &outages)
 }
 
 /// Returns a table of the master, its replicas and the Sentinels. The lag is that of now, and the rest is what the first

@@ -11,7 +11,7 @@ use survey::Error;
 /// WAIT adds REPLCONF GETACK to the replication stream, and a replica acknowledges the offset before it.
 const GETACK_BYTES: u64 = 37;
 
-/// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--wait`, it only
+/// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--timeout`, it only
 /// warns, because a replica can stay behind for other reasons.
 pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
     let (mut ends, mut patience) = (HashMap::new(), target.patience.clone());

@@ -1,0 +1,199 @@
+//! The help, typos, the names of the programs of Redis, and how the tools find a local deployment.
+
+use super::manager::{balas, command};
+use balas_tests::folder::TempFolder;
+use balas_tests::missing;
+use balas_tests::output::{assert_output, text};
+use balas_tests::server::{Kind, Server, free_ports};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::os::unix::process::CommandExt;
+
+/// Returns the commands that the help lists.
+pub fn subcommands() -> BTreeSet<String> {
+    let (_, help) = balas("help");
+    let lines = help.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
+    lines.map(|(name, _)| name.to_owned()).filter(|name| name.starts_with(char::is_alphabetic)).collect()
+}
+
+/// A working directory. What `up` has started there is stopped when it is dropped.
+struct Shell(TempFolder);
+
+impl Shell {
+    fn run(&self, line: &str) -> (Option<i32>, String) {
+        self.run_as("balas", line)
+    }
+
+    fn run_as(&self, name: &str, line: &str) -> (Option<i32>, String) {
+        text(command(Kind::Balas, line).arg0(name).current_dir(&self.0).output().unwrap())
+    }
+
+    fn stdout(&self, line: &str) -> String {
+        let output = command(Kind::Balas, line).current_dir(&self.0).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.stdout(&format!("{line} --json"))).unwrap()
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        self.run("cluster down");
+        self.run("sentinel down");
+    }
+}
+
+#[test]
+fn each_command_has_help_and_a_man_page() {
+    let (shell, names) = (Shell(TempFolder::new()), subcommands());
+    assert!(names.len() > 40, "{names:?}");
+    assert_eq!(shell.stdout("--help"), shell.stdout("help"));
+    shell.stdout("man pages");
+    for name in names {
+        let help = shell.stdout(&format!("{name} --help"));
+        assert!(help.contains(&format!("Examples:\n  balas {name}")), "{help}");
+        assert_eq!(help, shell.stdout(&format!("help {name}")));
+        assert!(shell.0.join(format!("pages/balas-{}.1", name.replace(' ', "-"))).exists(), "{name}");
+    }
+    assert_output(shell.run("top -h"), 0, "Usage: balas top");
+    assert_output(shell.run("sentinel help up"), 0, "Usage: balas sentinel up");
+    assert_output(shell.run("cluster"), 1, "Get started:");
+    assert_output(shell.run("version"), 0, "build=balas-");
+    assert_output(shell.run("completions bash"), 0, "remove-node");
+}
+
+#[test]
+fn a_typo_gets_a_suggestion() {
+    let shell = Shell(TempFolder::new());
+    for (line, meant) in [
+        ("clustr up", "mean:\n  balas cluster\n\n"),
+        ("status", "mean:\n  balas cluster status\n  balas sentinel status\n\n"),
+        ("sentinel staus", "mean:\n  balas sentinel status\n\n"),
+        ("cluster del-node", "mean:\n  balas cluster remove-node\n\n"),
+        ("cluster backup", "mean:\n  balas backup\n\n"),
+        ("cluster tied-nod", "'tied-nod'\n\n'balas cluster --help'"),
+        ("PING", "balas cli PING"),
+        ("cli --bigkey", "--bigkeys?"),
+        ("change save --dryrun", "--dry-run?"),
+        ("missing.conf", "can't open config file"),
+    ] {
+        assert_output(shell.run(line), 1, meant);
+    }
+    std::fs::write(shell.0.join("status"), "port nonsense").unwrap();
+    assert_output(shell.run("status"), 1, "port nonsense");
+}
+
+#[test]
+fn the_names_of_redis_keep_its_command_line() {
+    let shell = Shell(TempFolder::new());
+    for (name, file) in [("redis-server", "backup"), ("valkey-sentinel", "down")] {
+        assert_output(shell.run_as(name, "staus"), 1, "can't open config file");
+        assert_output(shell.run_as(name, "--help"), 1, "--test-memory <megabytes>");
+        std::fs::write(shell.0.join(file), "port nonsense").unwrap();
+        assert_output(shell.run_as(name, file), 1, "port nonsense");
+    }
+    assert_output(shell.run_as("redis-cli", "--help"), 0, "Usage: redis-cli");
+    assert_output(shell.run_as("redis-cli", "--dir d"), 1, "Unrecognized option");
+    assert_output(shell.run_as("redis-benchmark", "--dir d"), 1, "Invalid option");
+}
+
+#[test]
+fn backup_has_subcommands_and_takes_options_anywhere() {
+    let (shell, server) =
+        (Shell(TempFolder::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
+    server.ok(&["SET", "a", "1"]);
+    shell.stdout(&format!("backup {} --timeout 30 --dated all", server.address()));
+    assert_eq!(shell.json("backup list all"), shell.json("backup all --list"));
+    assert_eq!(shell.json("backup --wait 1 verify --latest all")["keys"], 1);
+    assert_output(shell.run("backup prune --keep 1 all"), 0, "kept 1");
+    assert_output(shell.run("backup release all"), 0, "Released 0");
+    assert_output(shell.run("backup list all --prune --keep 1"), 1, "only one of");
+    assert_output(shell.run("backup release all --prune --keep 1 --dry-run"), 1, "cannot be used");
+    assert_output(shell.run("backup lst all"), 1, "list, verify");
+    assert_output(shell.run("backup list"), 1, "give a directory after 'list'");
+    assert_output(shell.run(&format!("backup list -p {}", server.port)), 0, "to list");
+    assert_output(shell.run("backup --verify list"), 0, "intact");
+}
+
+#[test]
+fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
+    let (shell, port) = (Shell(TempFolder::new()), free_ports(6));
+    shell.stdout(&format!("cluster up --detach --tls -a secret --port {port}"));
+    for key in ["a", "b"] {
+        assert_eq!(shell.run(&format!("cli --dir balas-cluster set {key} 1")), (Some(0), "OK\n".into()));
+    }
+    assert_output(shell.run("benchmark --dir balas-cluster -t set -n 9 -c 3 -q"), 0, "3 master nodes");
+    assert_output(shell.run(&format!("cli --dir balas-cluster -p {port} ping")), 1, "either --dir or");
+    for role in ["slave", "master"] {
+        shell.stdout(&format!("cluster failover 127.0.0.1:{port} --dir balas-cluster"));
+        assert!(shell.stdout("cli --dir balas-cluster role").starts_with(role));
+        assert_eq!(shell.stdout("cli --dir balas-cluster get b"), "1\n");
+    }
+    assert_eq!(shell.json("check-move --dir balas-cluster")["can_move"], true);
+    // The check of the latency can fail.
+    assert!(shell.run("cluster test --json").1.contains(r#"{"name":"GET","passed":true,"#));
+}
+
+#[test]
+fn clients_reach_the_present_master_of_local_sentinels() {
+    let (shell, port) = (Shell(TempFolder::new()), free_ports(5));
+    shell.stdout(&format!(
+        "sentinel up --detach -a secret --replicas 1 --port {port} --sentinel-port {}",
+        port + 2
+    ));
+    assert_eq!(shell.stdout("cli --dir balas-sentinel incr a"), "1\n");
+    shell.stdout("sentinel failover --dir balas-sentinel");
+    assert_eq!(shell.stdout("cli --dir balas-sentinel incr a"), "2\n");
+    for name in ["status", "check"] {
+        let report = shell.json(&format!("sentinel {name} --dir balas-sentinel"));
+        let master = &report["masters"][0];
+        assert_eq!(
+            json!([report["healthy"], master["port"], master["nodes"][1]["port"]]),
+            json!([true, port + 1, port])
+        );
+    }
+}
+
+/// It has a network of its own, because it needs the usual ports.
+#[test]
+fn without_an_address_only_commands_that_read_take_a_local_deployment() {
+    let folder = TempFolder::new();
+    let isolated = |script: &str| {
+        let mut command = missing::tool("unshare");
+        command.args([
+            "--map-root-user",
+            "--net",
+            "--pid",
+            "--mount-proc",
+            "--fork",
+            "--kill-child",
+            "sh",
+            "-exc",
+        ]);
+        command.arg(format!("ip link set lo up\n{script}")).arg(Kind::Balas.program());
+        text(command.current_dir(&folder).output().unwrap())
+    };
+    if isolated("").0 != Some(0) {
+        return missing::leave_out_anywhere("a network namespace");
+    }
+    let script = r#"
+        "$0" sentinel up --detach --replicas 1 --port 6400 -a secret
+        "$0" cli --dir balas-sentinel set a kept
+        "$0" sentinel status | grep :6400
+        "$0" check-move --json | grep :6400
+        "$0" backup saved
+        for line in 'cli flushall' 'benchmark -n 1' 'change set timeout 1' 'restore saved --replace' \
+            'backup all --dated --timeout 0' 'sentinel failover'; do
+            "$0" $line 2>error && exit 1
+            grep 'give --dir ./balas-sentinel' error
+        done
+        "$0" cli --dir balas-sentinel get a | grep kept
+        "$0" server >log &
+        until "$0" cli ping; do kill -0 $!; sleep 0.05; done
+        "$0" check-move --json | grep :6379
+    "#;
+    assert_output(isolated(script), 0, "Using the nodes in ./balas-sentinel.");
+}

@@ -1,0 +1,133 @@
+//! Gives `balas cli` and `balas benchmark` the options that all other tools have: `--dir`, `--host`, `--port` and `--uri`.
+//! They are translated here, so that the same programs stay exactly `redis-cli` and `redis-benchmark` under those names.
+
+use crate::locate;
+use crate::program::{self, stock, suggest};
+use clap::Command;
+use common::print_error;
+use local::folder::Role;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use survey::Error;
+
+pub fn run_cli(args: Vec<OsString>, builtin: cli::Builtin) -> ExitCode {
+    run(&stock::cli(), args, |args| cli::run(args, builtin))
+}
+
+pub fn run_benchmark(args: Vec<OsString>) -> ExitCode {
+    run(&stock::benchmark(), args, benchmark::run)
+}
+
+fn run(command: &Command, args: Vec<OsString>, client: impl FnOnce(Vec<OsString>) -> ExitCode) -> ExitCode {
+    let line = Line::read(command, args);
+    if line.asks_for_help {
+        return program::print_help(command);
+    }
+    let first = match &line.dir {
+        Some(_) if line.has_address => Err(Error::Usage("give either --dir or an address".into())),
+        Some(dir) => options_for(dir, command),
+        None => Ok(Vec::new()),
+    };
+    let Ok(first) = first.inspect_err(|error| print_error!("balas: {error}")) else {
+        return ExitCode::FAILURE;
+    };
+    if line.dir.is_none() && !line.has_address {
+        locate::mention_default_folders();
+    }
+    let code = client(first.into_iter().map(OsString::from).chain(line.args).collect());
+    if let Some(name) = line.similar.filter(|_| code != ExitCode::SUCCESS) {
+        print_error!("Did you mean --{name}?");
+    }
+    code
+}
+
+fn is_cli(command: &Command) -> bool {
+    command.get_name() == "cli"
+}
+
+#[derive(Default)]
+struct Line<'a> {
+    /// The arguments for the client.
+    args: Vec<OsString>,
+    dir: Option<PathBuf>,
+    has_address: bool,
+    asks_for_help: bool,
+    /// The option that is similar to the first unknown one.
+    similar: Option<&'a str>,
+}
+
+impl Line<'_> {
+    /// Reads up to the first word of the command for the server. The client reports what is invalid.
+    fn read(command: &Command, args: Vec<OsString>) -> Line<'_> {
+        let (mut line, mut rest) = (Line::default(), args.into_iter().peekable());
+        while let Some(word) = rest.next_if(|word| word.as_bytes().starts_with(b"-")) {
+            let mut parts = word.as_bytes().splitn(2, |&byte| byte == b'=').map(OsStr::from_bytes);
+            let (name, attached) = (parts.next().unwrap_or_default().to_string_lossy(), parts.next());
+            let option = command.get_arguments().find(|arg| match name.strip_prefix("--") {
+                Some(long) => arg.get_long_and_visible_aliases().is_some_and(|names| names.contains(&long)),
+                None => arg.get_short().is_some_and(|short| name[1..].chars().eq([short])),
+            });
+            let takes_value = option.is_some_and(|option| option.get_action().takes_values());
+            let value = attached.map(OsString::from).or_else(|| rest.next_if(|_| takes_value));
+            let short = option.and_then(|option| option.get_short());
+            line.has_address |=
+                matches!(short, Some('h' | 'p' | 'u' | 's')) || name == "--cluster" && is_cli(command);
+            if option.is_none() {
+                line.similar =
+                    line.similar.or(name.strip_prefix("--").and_then(|name| suggest::option(command, name)));
+            }
+            match (&*name, short, value) {
+                ("--help" | "-h", _, None) => line.asks_for_help = true,
+                ("--dir", _, Some(dir)) => line.dir = Some(dir.into()),
+                ("--host" | "--port" | "--uri", Some(short), Some(value)) => {
+                    line.args.extend([format!("-{short}").into(), value]);
+                }
+                (name, _, Some(value)) if takes_value => line.args.extend([name.into(), value]),
+                _ => line.args.push(word.clone()),
+            }
+        }
+        line.args.extend(rest);
+        line
+    }
+}
+
+/// Returns the options with which a client reaches all keys of a local deployment.
+fn options_for(dir: &Path, command: &Command) -> Result<Vec<String>, Error> {
+    let folder = locate::open_any(dir)?;
+    let scheme = if folder.has_tls() { "rediss" } else { "redis" };
+    let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(&folder)?)];
+    if folder.with_role(Role::ClusterNode).next().is_some() {
+        options.push(if is_cli(command) { "-c" } else { "--cluster" }.into());
+    }
+    if let Some(password) = folder.password() {
+        options.extend(["-a".into(), password]);
+        options.extend(is_cli(command).then(|| "--no-auth-warning".into()));
+    }
+    if folder.has_tls() {
+        let files = folder.nodes[0].files_for_clients();
+        options.extend(files.into_iter().flat_map(|(name, path)| [format!("--{name}"), path]));
+    }
+    Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_options_are_translated() {
+        let command = stock::cli();
+        for (given, passed, dir) in [
+            ("--host a --port=1 ping", "-h a -p 1 ping", None),
+            ("-c --dir d get --dir e", "-c get --dir e", Some("d")),
+            ("-a --dir --pattern --help --dir=a=b", "-a --dir --pattern --help", Some("a=b")),
+            ("- --raw=1 --dir", "- --raw=1 --dir", None),
+        ] {
+            let line = Line::read(&command, given.split(' ').map(OsString::from).collect());
+            assert_eq!(line.args.join(OsStr::new(" ")), passed);
+            assert_eq!((line.dir, line.asks_for_help), (dir.map(PathBuf::from), false));
+        }
+    }
+}

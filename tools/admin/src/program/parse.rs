@@ -1,0 +1,106 @@
+//! Parses the arguments, and prints the help or the error if they give no command to run.
+
+use super::{full_name, help, suggest, tree};
+use crate::args::Command;
+use clap::Parser;
+use clap::error::{ContextKind, ErrorKind};
+use client::printable;
+use common::print_error;
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+/// `args` begin with the subcommand. If they are invalid or ask for help, prints the text and returns the exit code.
+/// `server_has` tells whether a word is a command such as `ping`.
+pub fn parse(args: &[OsString], server_has: fn(&str) -> bool) -> Result<Command, ExitCode> {
+    try_parse(args).map_err(|error| explain(error, args, server_has))
+}
+
+pub(super) fn try_parse(args: &[OsString]) -> Result<Command, clap::Error> {
+    let parse = |args: &[OsString]| Command::try_parse_from([&["balas".into()], args].concat());
+    parse(args).or_else(|error| {
+        let retried = with_host_option(args).filter(|_| error.kind() == ErrorKind::DisplayHelp);
+        match retried.map(|args| parse(&args)) {
+            Some(Err(other)) if text_of(&other, ContextKind::InvalidArg) == "--host" => Err(error),
+            Some(result) => result,
+            None => Err(error),
+        }
+    })
+}
+
+/// As in `redis-cli`, `-h` names the host if a value follows it. Otherwise, it asks for help.
+fn with_host_option(args: &[OsString]) -> Option<Vec<OsString>> {
+    let at =
+        args.windows(2).position(|pair| pair[0] == "-h" && !pair[1].as_encoded_bytes().starts_with(b"-"))?;
+    Some([&args[..at], &["--host".into()], &args[at + 1..]].concat())
+}
+
+fn text_of(error: &clap::Error, kind: ContextKind) -> String {
+    error.get(kind).map(ToString::to_string).unwrap_or_default()
+}
+
+fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bool) -> ExitCode {
+    let tree = tree();
+    let mut words = args.iter().map(|arg| arg.to_string_lossy()).filter(|word| word != "help").peekable();
+    let mut command = &tree;
+    while let Some(inner) = words.peek().and_then(|word| command.find_subcommand(&**word)) {
+        command = inner;
+        words.next();
+    }
+    let unknown = words.next().filter(|word| command.is_subcommand_required_set() && !word.starts_with('-'));
+    let begins_with = |word: &str| args.first().is_some_and(|first| first == word);
+    let asks_for_overview = begins_with("help") && std::ptr::eq(command, &tree);
+    match (error.kind(), unknown) {
+        (ErrorKind::InvalidSubcommand, Some(word)) if !asks_for_overview => {
+            print_error!("{}", unknown_command(&tree, command, &word, server_has));
+        }
+        // The commands with parsers of their own come here only for their help.
+        (ErrorKind::DisplayHelp | ErrorKind::InvalidSubcommand, _) => return help::print(command),
+        (ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => {
+            print_error!("{}", help::of(command).render_help().to_string().trim_end());
+        }
+        (ErrorKind::UnknownArgument | ErrorKind::ValueValidation, _) if begins_with("change") => {
+            let given = text_of(&error, ContextKind::InvalidArg);
+            let similar = given.strip_prefix("--").and_then(|name| suggest::option(command, name));
+            print_error!(
+                "error: an argument is unexpected or invalid. It is not shown, because it may be a password.{}\n\
+                 Put the rules of a user, or a value with spaces, in quotes. For more information, try '--help'.",
+                similar.map(|name| format!(" Did you mean --{name}?")).unwrap_or_default()
+            );
+        }
+        _ => {
+            // clap also suggests hidden options.
+            if let Some(name) = text_of(&error, ContextKind::SuggestedArg).strip_prefix("--")
+                && !command.get_arguments().any(|arg| arg.get_long() == Some(name))
+            {
+                error.remove(ContextKind::SuggestedArg);
+                error.remove(ContextKind::Usage);
+            }
+            print_error!("{}", error.to_string().trim_end());
+        }
+    }
+    ExitCode::FAILURE
+}
+
+fn unknown_command(
+    tree: &clap::Command,
+    parent: &clap::Command,
+    word: &str,
+    server_has: fn(&str) -> bool,
+) -> String {
+    let mut meant = suggest::commands(parent, word);
+    if meant.is_empty() {
+        meant = suggest::commands(tree, word);
+    }
+    let (name, with_cli) = (full_name(parent), format!("balas cli {word}"));
+    if name == "balas" && server_has(&word.to_lowercase()) {
+        meant.insert(0, &with_cli);
+    }
+    let mut text = format!("error: '{name}' has no command '{}'", printable(word));
+    if matches!(name, "balas" | "balas sentinel") {
+        text += ", and there is no config file of this name";
+    }
+    if !meant.is_empty() {
+        text += &format!("\n\nDid you mean:\n  {}", meant.join("\n  "));
+    }
+    format!("{text}\n\n'{name} --help' lists the commands.")
+}

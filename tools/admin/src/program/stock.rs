@@ -1,0 +1,119 @@
+//! Describes the commands that have the command line of a program of Redis, and so have parsers of their own.
+
+use clap::{Arg, ArgAction, Command, ValueHint};
+
+pub fn commands() -> [Command; 5] {
+    [server(), cli(), benchmark(), check_rdb(), check_aof()]
+}
+
+pub fn flag(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name(value).action(ArgAction::Set).help(help)
+}
+
+fn file(help: &'static str) -> Arg {
+    Arg::new("FILE").value_hint(ValueHint::FilePath).help(help)
+}
+
+fn server() -> Command {
+    Command::new("server")
+        .about("Runs a server, like redis-server. So does balas without a command")
+        .override_usage("balas server [FILE] [--DIRECTIVE VALUE]... [-]")
+        .arg(file("A redis.conf. With -, directives are also read from the standard input"))
+        .arg(option("test-memory", "megabytes", "Test so much memory of this machine, and exit"))
+        .arg(flag("check-system", "Check the settings of the kernel, and exit"))
+        .arg(flag("version", "Print the version").short('v'))
+        .after_help("Each directive of redis.conf is also an option, which overrides the file.")
+}
+
+fn check_rdb() -> Command {
+    Command::new("check-rdb")
+        .about("Checks an RDB file, like redis-check-rdb")
+        .arg(file("The RDB file").required(true))
+        .after_help(
+            "It prints where the file is damaged, or else its number of keys and the servers that can load it.\n\
+             The exit code is 0 if Balas can load the file.",
+        )
+}
+
+fn check_aof() -> Command {
+    let truncates = "Remove the writes after this Unix time. Needs aof-timestamp-enabled";
+    Command::new("check-aof")
+        .about("Checks or repairs an AOF, like redis-check-aof")
+        .arg(file("The manifest in appendonlydir, or a single AOF").required(true))
+        .arg(flag("fix", "Cut the last file at the damage, after a confirmation"))
+        .arg(option("truncate-to-timestamp", "SECONDS", truncates).conflicts_with("fix"))
+        .after_help("It prints where the AOF is damaged. The exit code is 0 if it is valid.")
+}
+
+pub fn cli() -> Command {
+    let command = "A command and its arguments [default: a prompt, or the lines of the standard input]";
+    client("cli", cli::USAGE, command).about("Sends commands, like redis-cli")
+}
+
+pub fn benchmark() -> Command {
+    let command =
+        "A command and its arguments [default: the built-in tests, which write keys such as 'mylist']";
+    client("benchmark", benchmark::USAGE, command).about("Measures a server, like redis-benchmark")
+}
+
+/// Adds the spellings of the other tools to the options in `usage`.
+fn client(name: &'static str, usage: &'static str, command_help: &'static str) -> Command {
+    let dir =
+        option("dir", "DIR", "Use the nodes that 'up' has made in DIR, with their password and certificates");
+    let options = options_in(usage).into_iter().map(|arg| match arg.get_short() {
+        Some('h') => arg.long("host"),
+        Some('p') => arg.long("port"),
+        Some('u') => arg.long("uri"),
+        _ => arg,
+    });
+    Command::new(name)
+        .disable_help_flag(true)
+        .arg(Arg::new("COMMAND").num_args(1..).trailing_var_arg(true).help(command_help))
+        .arg(dir.value_hint(ValueHint::DirPath).help_heading("Connection"))
+        .args(options)
+}
+
+/// Reads the options in a help of this form:
+///
+/// ```text
+/// Heading:
+///   -a, --name <value>  The description,
+///                       which can continue.
+/// ```
+fn options_in(usage: &'static str) -> Vec<Arg> {
+    let (mut options, mut heading, mut lines) = (Vec::new(), "", usage.lines().peekable());
+    while let Some(line) = lines.next() {
+        if !line.trim_start().starts_with('-') {
+            heading = line.strip_suffix(':').unwrap_or(heading);
+            continue;
+        }
+        let mut words =
+            line.split_whitespace().map(|word| (word, word.trim_matches([',', '<', '>']))).peekable();
+        let mut arg = Arg::default().action(ArgAction::SetTrue).help_heading(heading);
+        while let Some((_, name)) = words.next_if(|(word, _)| word.starts_with('-')) {
+            arg = match name.strip_prefix("--") {
+                Some(long) if arg.get_long().is_some() => arg.visible_alias(long),
+                Some(long) => arg.id(name).long(long),
+                None => arg.id(name).short(name.chars().nth(1)),
+            };
+        }
+        if let Some((_, value)) = words.next_if(|(word, _)| word.starts_with('<')) {
+            let hint = if ["file", "dir", "socket"].contains(&value) {
+                ValueHint::AnyPath
+            } else {
+                ValueHint::Other
+            };
+            arg = arg.action(ArgAction::Set).value_name(value.to_uppercase()).value_hint(hint);
+        }
+        let mut help = Vec::from_iter(words.map(|(word, _)| word)).join(" ");
+        while let Some(more) = lines.next_if(|line| line.starts_with("    ")) {
+            help = format!("{help}\n{}", more.trim());
+        }
+        options.push(arg.help(help.trim().trim_end_matches('.').to_owned()));
+    }
+    options
+}
