@@ -7,6 +7,10 @@
 //! without copying. Otherwise, an APPEND to a string of 500 MB would sometimes take half a second.
 #![allow(unsafe_code)]
 
+mod spares;
+
+pub use spares::{keep_spare_blocks, without_spare_blocks};
+
 use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;
 use keyspace::defrag::InBlock;
@@ -93,6 +97,8 @@ fn allocation_of(block: *mut u8) -> *mut c_void {
 fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
     count(counted(layout.size()));
     match Source::of(layout.size(), layout.align()) {
+        Source::Plain if !is_zeroed => spares::take(layout.size())
+            .map_or_else(|| mi_allocate(layout, false).cast(), |block| block.as_ptr()),
         Source::Plain | Source::Aligned => mi_allocate(layout, is_zeroed).cast(),
         Source::Large | Source::Mapped => allocate_large(layout.size(), is_zeroed),
     }
@@ -105,8 +111,8 @@ fn mi_allocate(layout: Layout, is_zeroed: bool) -> *mut c_void {
     // SAFETY: these functions accept any size, and the alignment of a layout is a power of two.
     unsafe {
         match (layout.align(), is_zeroed) {
-            (..=PLAIN_ALIGN, false) => mi::mi_malloc(layout.size()),
-            (..=PLAIN_ALIGN, true) => mi::mi_zalloc(layout.size()),
+            (..=PLAIN_ALIGN, false) => mi::mi_malloc(types::counted(layout.size())),
+            (..=PLAIN_ALIGN, true) => mi::mi_zalloc(types::counted(layout.size())),
             (align, false) => mi::mi_malloc_aligned(padded_bytes(), align),
             (align, true) => mi::mi_zalloc_aligned(padded_bytes(), align),
         }
@@ -134,7 +140,8 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
 
 // SAFETY: every call is passed on to mimalloc with at least the size and alignment it was made with, which upholds the
 // contract, or to the operating system, whose blocks are aligned to pages. The layout tells which of them a block
-// came from. Counting touches atomics and a const-initialised thread-local only, and allocates nothing.
+// came from. A plain block is requested with its counted size, so as a spare it fits all layouts of that size.
+// Counting touches atomics and a const-initialised thread-local only, and allocates nothing.
 unsafe impl GlobalAlloc for CountingAllocator {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -153,6 +160,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: the caller passes a block of this allocator with its layout, and does not use it any more.
         unsafe {
             match Source::of(layout.size(), layout.align()) {
+                Source::Plain if spares::keep(ptr, layout.size()).is_some() => {}
                 Source::Plain | Source::Aligned => mi::mi_free(ptr.cast()),
                 Source::Large => mi::mi_free(allocation_of(ptr)),
                 Source::Mapped => _ = libc::munmap(allocation_of(ptr), LARGE_OFFSET + layout.size()),
@@ -168,7 +176,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // block, and it is freed.
         let resized = unsafe {
             match (Source::of(size, align), Source::of(new_size, align)) {
-                (Source::Plain, Source::Plain) => mi::mi_realloc(ptr.cast(), new_size).cast(),
+                (Source::Plain, Source::Plain) => mi::mi_realloc(ptr.cast(), types::counted(new_size)).cast(),
                 (Source::Aligned, Source::Aligned) => {
                     mi::mi_realloc_aligned(ptr.cast(), new_size.next_multiple_of(align), align).cast()
                 }
@@ -295,8 +303,11 @@ pub fn release_free_pages() {
 }
 
 fn collect(purges: bool) {
-    // SAFETY: mi_collect has no preconditions.
-    unsafe { mi::mi_collect(purges) }
+    // SAFETY: a spare block is one of mimalloc that nobody uses. mi_collect has no preconditions.
+    unsafe {
+        std::iter::from_fn(spares::take_any).for_each(|block| mi::mi_free(block.as_ptr().cast()));
+        mi::mi_collect(purges);
+    }
 }
 
 /// Whether the block that contains `value` should be moved, because its page has much free memory.

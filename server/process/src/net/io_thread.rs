@@ -56,6 +56,7 @@ impl IoThread {
         let mut mail = Vec::new();
         set_io_thread_index(self.index);
         os::memory::use_own_counter();
+        os::memory::keep_spare_blocks();
         loop {
             server.stalls.end_work(self.index);
             let has_mail = match self.wait_for_events(&mut events) {

@@ -1,0 +1,102 @@
+//! The last few blocks of each size that a thread has freed, for its next allocations.
+//!
+//! A full cache frees a block in a random page for each one that it allocates. mimalloc would take that page over, and give it up
+//! when it is full again, with several cache misses each time. This way, a new value gets the block of the evicted one.
+
+use std::cell::{Cell, RefCell};
+use std::ptr::NonNull;
+
+/// For a larger block, filling it takes much longer than allocating it.
+const MAX_BYTES: usize = 8 << 10;
+/// The number of blocks of each size. Together, they take at most 208 KB.
+const DEPTH: usize = 4;
+
+type Stacks = RefCell<[Stack; class_of(MAX_BYTES) + 1]>;
+
+#[derive(Clone, Copy)]
+struct Stack {
+    len: usize,
+    blocks: [NonNull<u8>; DEPTH],
+}
+
+impl Stack {
+    #[inline(always)]
+    fn pop(&mut self) -> Option<NonNull<u8>> {
+        let block = *self.blocks.get(self.len.wrapping_sub(1))?;
+        self.len -= 1;
+        Some(block)
+    }
+}
+
+thread_local! {
+    static OWN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
+}
+
+/// Lets the calling thread keep spare blocks. They would be lost if it ended before the process.
+pub fn keep_spare_blocks() {
+    let empty = |_| Stack { len: 0, blocks: [NonNull::dangling(); DEPTH] };
+    OWN.set(Some(Box::leak(Box::new(RefCell::new(std::array::from_fn(empty))))));
+}
+
+/// Runs work that must not get back the blocks that it frees, such as defragmentation.
+pub fn without_spare_blocks<R>(work: impl FnOnce() -> R) -> R {
+    let own = OWN.take();
+    let result = work();
+    OWN.set(own);
+    result
+}
+
+/// Numbers the sizes of [`keyspace::types::allocated`].
+#[inline(always)]
+const fn class_of(bytes: usize) -> usize {
+    let last = bytes.saturating_sub(1);
+    let shift = (last | 32).ilog2() - 2;
+    4 * (shift as usize - 3) + (last >> shift)
+}
+
+/// Returns a block with the allocated size of `bytes`.
+#[inline(always)]
+pub(super) fn take(bytes: usize) -> Option<NonNull<u8>> {
+    OWN.get()?.try_borrow_mut().ok()?.get_mut(class_of(bytes))?.pop()
+}
+
+/// Keeps a block that has the allocated size of `bytes`. Returns `None` if there is no room for it.
+#[inline(always)]
+pub(super) fn keep(block: *mut u8, bytes: usize) -> Option<()> {
+    let mut stacks = OWN.get()?.try_borrow_mut().ok()?;
+    let stack = stacks.get_mut(class_of(bytes))?;
+    *stack.blocks.get_mut(stack.len)? = NonNull::new(block)?;
+    stack.len += 1;
+    Some(())
+}
+
+/// Returns a block of any size.
+pub(super) fn take_any() -> Option<NonNull<u8>> {
+    OWN.get()?.borrow_mut().iter_mut().find_map(Stack::pop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keyspace::types::allocated;
+
+    #[test]
+    fn sizes_share_a_class_only_if_their_blocks_have_one_size() {
+        for bytes in 1..=2 * MAX_BYTES {
+            let is_last = allocated(bytes) != allocated(bytes + 1);
+            assert_eq!(class_of(bytes + 1), class_of(bytes) + usize::from(is_last), "{bytes}");
+        }
+    }
+
+    #[test]
+    fn the_next_block_of_a_size_is_the_freed_one_unless_it_must_move_or_be_zeroed() {
+        keep_spare_blocks();
+        let address = |block: Vec<u8>| std::hint::black_box(block).as_ptr().addr();
+        let freed = address(vec![1; 1000]);
+        assert_eq!(address(vec![2; 1020]), freed);
+        assert_ne!(without_spare_blocks(|| address(vec![3; 1000])), freed);
+        assert_ne!(address(vec![0; 1000]), freed);
+        crate::memory::release_free_pages();
+        assert_eq!(take_any(), None);
+    }
+}
