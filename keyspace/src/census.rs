@@ -76,13 +76,12 @@ impl Census {
         std::iter::successors(self.next(0), |slot| self.next(slot.index() + 1))
     }
 
-    /// Returns the slot of a key, by the number of keys before it.
-    pub fn slot_of_key(&self, before: u64) -> Option<Slot> {
-        let (Counts { each, groups }, mut left) = (&**self.counts.get()?, before);
+    /// Finds a key by the number of keys before it. Returns its slot, and how many of these keys are in that slot.
+    fn place_of_key(&self, before: usize) -> Option<(Slot, usize)> {
+        let (Counts { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
         let first = GROUP * locate(groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
-        let at = locate(&each[first..], |count| count.load(Relaxed).into(), &mut left);
-        // If keys were removed meanwhile, the result is any partition that has keys.
-        at.map_or_else(|| self.next(0), |at| self.partitions.slot_at(first + at))
+        let at = locate(&each[first..], |count| count.load(Relaxed).into(), &mut left)?;
+        Some((self.partitions.slot_at(first + at)?, left as usize))
     }
 }
 
@@ -162,22 +161,28 @@ impl Visible<'_> {
 
     /// Returns a random partition, weighted by the number of keys.
     pub fn pick(self, rng: &mut fastrand::Rng) -> Option<Slot> {
-        Some(self.total() as u64)
-            .filter(|total| *total > 0)
-            .and_then(|total| self.slot_of_key(rng.u64(..total)))
+        let total = Some(self.total()).filter(|total| *total > 0)?;
+        self.place_of_key(rng.usize(..total)).map(|(slot, _)| slot)
     }
 
-    #[inline]
-    pub fn slot_of_key(self, before: u64) -> Option<Slot> {
-        if self.hidden.is_any() { self.find_key(before as usize) } else { self.census.slot_of_key(before) }
+    /// Requires: the slot is not hidden.
+    pub(crate) fn count(self, slot: Slot) -> usize {
+        self.census.count(slot)
+    }
+
+    /// If keys were removed meanwhile, the result is any partition that has keys.
+    pub(crate) fn place_of_key(self, before: usize) -> Option<(Slot, usize)> {
+        let place =
+            if self.hidden.is_any() { self.find_key(before) } else { self.census.place_of_key(before) };
+        place.or_else(|| self.next(0).zip(Some(0)))
     }
 
     #[cold]
-    fn find_key(self, mut before: usize) -> Option<Slot> {
+    fn find_key(self, mut before: usize) -> Option<(Slot, usize)> {
         let mut is_here = |count: usize| before.checked_sub(count).map(|left| before = left).is_none();
         let group = (0..self.census.groups().len()).find(|group| is_here(self.in_group(*group)));
         let index = group.and_then(|group| Some(group * GROUP + self.counts_of(group).position(is_here)?));
-        index.map_or_else(|| self.next(0), |index| Slot::new(index as u16))
+        Some((Slot::new(index? as u16)?, before))
     }
 
     /// Returns the count of each slot of a group, which is 0 for a hidden one.
@@ -258,7 +263,7 @@ mod tests {
         hidden.set([4].into_iter().chain(128..256).filter_map(Slot::new));
         let visible = Visible { census: &census, hidden: &hidden };
         assert_eq!((visible.total(), visible.next(4).map(Slot::get)), (3, Some(16_000)));
-        assert_eq!([0, 1, 2].map(|before| visible.slot_of_key(before).unwrap().get()), [3, 3, 16_000]);
+        assert_eq!([0, 1, 2].map(|before| visible.place_of_key(before).unwrap().0.get()), [3, 3, 16_000]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use crate::entry::Entry;
 use crate::linear::reversed;
 use crate::object::Object;
 use crate::partitions::Partitions;
-use crate::prefetch::prefetch;
+use crate::prefetch::{Address, prefetch};
 use crate::table::{Item, POSITION_BITS, Table};
 use crate::types::listpack::Element;
 use crate::types::string::StringValue;
@@ -354,36 +354,41 @@ impl Db {
         Some(result)
     }
 
-    /// Prefetches the data of a slot that will be locked soon.
-    #[inline]
-    pub fn prefetch_slot(&self, slot: Slot) {
-        if let Some(cell) = self.used_cell(slot) {
-            prefetch(cell);
-        }
-    }
-
-    /// Prefetches the bucket for a hash. Must follow [`Db::prefetch_slot`]. Does nothing if the slot is
-    /// locked.
-    #[inline]
-    pub fn prefetch_bucket(&self, slot: Slot, hash: u64) {
-        if let Some(data) = self.used_cell(slot).and_then(Mutex::try_lock) {
-            data.prefetch_bucket(hash);
-        }
-    }
-
-    /// Prefetches the key with a hash. Must follow [`Db::prefetch_bucket`].
-    #[inline]
-    pub fn prefetch_entry(&self, slot: Slot, hash: u64) {
-        if let Some(data) = self.used_cell(slot).and_then(Mutex::try_lock) {
-            data.prefetch_entry(hash);
-        }
-    }
-
     /// Prefetches all that the lookups of keys will read, given their slots and hashes.
     pub fn prefetch_keys(&self, keys: &[(Slot, u64)]) {
-        keys.iter().for_each(|&(slot, _)| self.prefetch_slot(slot));
-        keys.iter().for_each(|&(slot, hash)| self.prefetch_bucket(slot, hash));
-        keys.iter().for_each(|&(slot, hash)| self.prefetch_entry(slot, hash));
+        /// Enough for a key with a value of about 100 bytes.
+        const ENTRY_LINES: usize = 3;
+        self.prefetch_slots(keys);
+        self.prefetch_in_slots(keys, 1, |data, &hash| data.bucket_address(hash));
+        self.prefetch_in_slots(keys, ENTRY_LINES, |data, &hash| data.address_after_bucket(hash));
+    }
+
+    /// Prefetches the data of slots that will be locked soon.
+    pub(crate) fn prefetch_slots<T>(&self, items: &[(Slot, T)]) {
+        items.iter().filter_map(|(slot, _)| self.used_cell(*slot)).for_each(|cell| prefetch(cell));
+    }
+
+    /// Prefetches the place that `find` returns for each item, unless its slot is locked.
+    ///
+    /// Taking a lock waits until the processor has translated all earlier addresses. So the prefetches follow the last lock.
+    #[inline]
+    pub(crate) fn prefetch_in_slots<T>(
+        &self,
+        items: &[(Slot, T)],
+        cache_lines: usize,
+        find: impl Fn(&SlotData, &T) -> Option<Address>,
+    ) {
+        const TOGETHER: usize = 16;
+        for some in items.chunks(TOGETHER) {
+            let (mut addresses, mut len) = ([Address::default(); TOGETHER], 0);
+            for (slot, item) in some {
+                if let Some(address) = self.used_cell(*slot).and_then(|cell| find(&*cell.try_lock()?, item)) {
+                    addresses[len] = address;
+                    len += 1;
+                }
+            }
+            addresses[..len].iter().for_each(|address| address.prefetch(cache_lines));
+        }
     }
 
     /// Prefetches members of a set or a sorted set, or fields of a hash. Does nothing for other types, or if the slot is locked.

@@ -19,7 +19,7 @@ use protocol::number::parse_i64;
 
 use crate::mover::Mover;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
-use crate::prefetch::{CACHE_LINE, prefetch};
+use crate::prefetch::{Address, CACHE_LINE, prefetch};
 use crate::table::Item;
 use crate::types::string::{PatchedString, StringValue, extend_with_zeros};
 use crate::types::{allocated, grow_for, usable};
@@ -155,6 +155,12 @@ impl Entry {
     #[inline]
     pub fn expire_at_ms(&self) -> Option<i64> {
         self.0.parts().expire_at_ms
+    }
+
+    /// Does not read the memory of the entry.
+    #[inline]
+    pub fn has_expiry(&self) -> bool {
+        self.0.has_expiry()
     }
 
     /// Whether the key has expired. As in Redis, this is only the case after the millisecond of the expiry.
@@ -421,8 +427,21 @@ impl Entry {
 impl Entry {
     /// Prefetches the key and a short string.
     pub(crate) fn prefetch_with_value(&self) {
-        self.prefetch();
-        prefetch(self.0.as_ptr().wrapping_byte_add(CACHE_LINE));
+        self.address().prefetch(2);
+    }
+
+    /// Prefetches the first kilobyte of the block with the value. After an eviction, the next value is written there.
+    pub(crate) fn prefetch_for_reuse(&self) {
+        let (address, bytes) = match self.object_arc().and_then(|object| object.as_contiguous()) {
+            Some(string) => (Address::of(string.as_ptr()), string.len()),
+            None => (self.address(), self.0.size()),
+        };
+        address.prefetch(bytes.min(1024).div_ceil(CACHE_LINE));
+    }
+
+    #[inline]
+    pub(crate) fn address(&self) -> Address {
+        Address::of(self.0.as_ptr())
     }
 }
 

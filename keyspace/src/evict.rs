@@ -1,20 +1,24 @@
 //! Eviction: selects the next key to delete.
 //!
-//! As in Redis, the order is approximate: a few random keys are sampled, and the best candidates of all
-//! samples are kept in a small pool. Slots are selected in proportion to their number of keys. Each database
-//! also gets a sample of its own, because one with few keys may have the oldest.
+//! As in Redis, the order is approximate: a victim is the best of `maxmemory-samples` keys of each database. But one larger
+//! sample serves many victims, because its keys can be loaded from memory together.
 //!
 //! Eviction waits for a locked slot as a command does. That slot may have the best keys, or the only ones.
 
+mod sweep;
+
+use std::cmp::Reverse;
 use std::str::FromStr;
 
 use protocol::slot::Slot;
 
 use crate::access::{LfuKnobs, lfu_counter, lru_idle_ms};
-use crate::census::Visible;
-use crate::db::{Db, Keyspace, SlotGuard};
+use crate::db::{Keyspace, SlotGuard};
 use crate::entry::Entry;
+use crate::hash::hash;
+use crate::prefetch::Address;
 use crate::table::Item;
+use sweep::{MIN_STEP_KEYS, Population, Sweep};
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -84,10 +88,6 @@ impl Policy {
         matches!(self, Policy::VolatileLfu | Policy::AllkeysLfu)
     }
 
-    const fn is_random(self) -> bool {
-        matches!(self, Policy::VolatileRandom | Policy::AllkeysRandom)
-    }
-
     /// Returns the score of a key. The key with the highest score is evicted first.
     fn score(self, entry: &Entry, now_ms: i64, lfu: LfuKnobs) -> u64 {
         match self {
@@ -97,7 +97,17 @@ impl Policy {
             Policy::VolatileLfu | Policy::AllkeysLfu => {
                 (u8::MAX - lfu_counter(entry.access(), now_ms, lfu)) as u64
             }
+            Policy::VolatileRandom | Policy::AllkeysRandom => 0,
             _ => lru_idle_ms(entry.access(), now_ms),
+        }
+    }
+
+    /// Returns a number that changes when a command changes the score of a key.
+    fn stamp(self, entry: &Entry) -> u32 {
+        match self {
+            Policy::VolatileTtl => entry.expire_at_ms().unwrap_or(0) as u32,
+            Policy::VolatileRandom | Policy::AllkeysRandom => 0,
+            _ => entry.access(),
         }
     }
 }
@@ -145,34 +155,41 @@ pub enum NoVictim {
     GaveUp,
 }
 
-/// Selects keys to evict, and remembers other good candidates.
+/// Selects keys to evict, and remembers the next ones.
 #[derive(Default)]
 pub struct Evictor {
-    policy: Policy,
-    /// At most [`POOL`] candidates, with the highest score at the end.
-    pool: Vec<Candidate>,
-    /// The next buckets to sample. As one moves to the front, its slot is prefetched, then the bucket, and then its keys.
-    ahead: [Option<Bucket>; 3],
+    knobs: Knobs,
+    sweep: Sweep,
+    /// At most [`MAX_CANDIDATES`], with the best one at the end.
+    candidates: Vec<Candidate>,
 }
 
 #[derive(Clone, Copy)]
-struct Bucket {
+struct Candidate {
+    score: u64,
+    /// Random. It decides between equal scores.
+    lot: u16,
+    stamp: u32,
     db: usize,
     slot: Slot,
     hash: u64,
+    /// The value, or the entry that contains it.
+    value: Address,
 }
 
-struct Candidate {
-    score: u64,
-    db: usize,
-    slot: Slot,
-    key: Box<[u8]>,
+impl Candidate {
+    fn rank(&self) -> u128 {
+        u128::from(self.score) << 16 | u128::from(self.lot)
+    }
 }
 
-const POOL: usize = 16;
+/// The size of the samples of all databases together, unless there are many. Reading so many keys takes about 30 µs.
+const SAMPLE_KEYS: usize = 256;
+/// Keys that are written after a sample wait for at most this many victims before they can be evicted.
+const MAX_CANDIDATES: usize = 64;
 
 impl Evictor {
-    /// Returns the next key to evict. For `gives_up`, see [`Db::lock_unless`].
+    /// Returns the next key to evict. For `gives_up`, see [`Db::lock_unless`](crate::Db::lock_unless).
     ///
     /// Requires: this thread has locked no slot.
     pub fn pick<'k>(
@@ -183,169 +200,88 @@ impl Evictor {
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<Victim<'k>, NoVictim> {
-        let policy = knobs.policy;
-        if self.policy != policy {
-            // Scores of different policies cannot be compared.
-            self.pool.clear();
-            self.policy = policy;
+        if std::mem::replace(&mut self.knobs, knobs) != knobs {
+            self.candidates.clear();
         }
-        // A round finds nothing only if other threads have removed or used the sampled keys.
+        let policy = knobs.policy;
         loop {
-            let population = Population::new(keyspace, policy.is_volatile());
-            if policy == Policy::NoEviction || population.total == 0 {
-                return Err(NoVictim::NoneAllowed);
-            }
-            self.add_samples(&population, knobs, now_ms, rng, gives_up)?;
-            if !policy.is_random() && population.has_several_dbs() {
-                self.sample_each_db(&population, knobs, now_ms, rng, gives_up)?;
-            }
-            while let Some(Candidate { score, db, slot, key }) = self.pool.pop() {
+            while let Some(Candidate { db, slot, hash, stamp, .. }) = self.candidates.pop() {
                 let Some(db) = keyspace.db(db).filter(|db| !db.is_hidden(slot)) else { continue };
                 let slot = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
-                let entry =
-                    slot.get(&key).filter(|entry| !policy.is_volatile() || entry.expire_at_ms().is_some());
-                if entry.is_some_and(|entry| {
-                    policy.is_random() || policy.score(entry, now_ms, knobs.lfu) >= score
-                }) {
-                    return Ok(Victim { slot, key });
-                }
+                self.candidates.last().inspect(|next| next.value.prefetch(1));
+                let is_unchanged = |entry: &&Entry| {
+                    policy.stamp(entry) == stamp && (!policy.is_volatile() || entry.has_expiry())
+                };
+                let Some(entry) = slot.with_hash(hash).find(is_unchanged) else { continue };
+                entry.prefetch_for_reuse();
+                return Ok(Victim { key: entry.key().into(), slot });
             }
+            self.find_candidates(keyspace, now_ms, rng, gives_up)?;
         }
     }
 
-    /// Samples at least `knobs.samples` keys, if there are as many. A random policy gets one candidate.
-    fn add_samples(
+    /// Samples each database, because one with few keys may have the oldest. It can find nothing, if it reads only empty buckets.
+    #[inline(never)]
+    fn find_candidates(
         &mut self,
-        population: &Population<'_>,
-        knobs: Knobs,
+        keyspace: &Keyspace,
         now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<(), NoVictim> {
-        let (dbs, mut sampled) = (population.keyspace.dbs(), 0);
-        // The slots that were drawn earlier may be empty by now.
-        for _ in 0..knobs.samples.max(1) + self.ahead.len() {
-            let Some((db, slot)) = population.draw(rng) else { break };
-            let drawn = Bucket { db: db.index(), slot, hash: rng.u64(..) };
-            let Some(Bucket { db, slot, hash }) = self.advance(dbs, drawn) else { continue };
-            let mut guard = dbs[db].lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
-            if knobs.policy.is_random() {
-                // Taking more than one key would prefer the slots with full buckets.
-                guard.sample(population.is_volatile, hash, |entry| {
-                    sampled += 1;
-                    if rng.usize(..sampled) == 0 {
-                        self.pool.clear();
-                        self.add_candidate(0, db, slot, entry);
-                    }
+        let Knobs { policy, samples, lfu } = self.knobs;
+        let populations = populations(keyspace, policy, rng);
+        let share = SAMPLE_KEYS.checked_div(populations.len()).ok_or(NoVictim::NoneAllowed)?;
+        let wanted = share.max(samples * MIN_STEP_KEYS);
+        let (mut found, mut min_score) = (Vec::with_capacity(SAMPLE_KEYS * 3 / 2), 0);
+        for population in populations {
+            let (db, start) = (population.db.index(), found.len());
+            self.sweep.sample(population, wanted, rng.usize(..), gives_up, |slot, entry| {
+                found.push(Candidate {
+                    score: policy.score(entry, now_ms, lfu),
+                    lot: rng.u16(..),
+                    stamp: policy.stamp(entry),
+                    db,
+                    slot,
+                    hash: hash(entry.key()),
+                    value: entry.object_arc().map_or(entry.address(), |object| Address::of(&**object)),
                 });
-                break;
-            }
-            sampled += guard.sample(population.is_volatile, hash, |entry| {
-                self.add_candidate(knobs.policy.score(entry, now_ms, knobs.lfu), db, slot, entry);
-            });
-            if sampled >= knobs.samples {
-                break;
-            }
+            })?;
+            let quota = (found.len() - start) / samples.max(1);
+            // When these are evicted, the database may have more such keys. Worse ones must wait for the next sample.
+            min_score = min_score.max(keep_best(&mut found, start, quota));
+            keep_best(&mut found, 0, MAX_CANDIDATES);
         }
+        self.candidates.extend(found.iter().filter(|candidate| candidate.score >= min_score));
+        self.candidates.sort_unstable_by_key(Candidate::rank);
         Ok(())
-    }
-
-    /// Samples one bucket of each database that has keys.
-    fn sample_each_db(
-        &mut self,
-        population: &Population<'_>,
-        knobs: Knobs,
-        now_ms: i64,
-        rng: &mut fastrand::Rng,
-        gives_up: &dyn Fn() -> bool,
-    ) -> Result<(), NoVictim> {
-        for (db, census, keys) in population.censuses(0).filter(|(.., keys)| *keys > 0) {
-            let Some(slot) = census.slot_of_key(rng.u64(..keys as u64)) else { continue };
-            let mut guard = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
-            guard.sample(population.is_volatile, rng.u64(..), |entry| {
-                self.add_candidate(knobs.policy.score(entry, now_ms, knobs.lfu), db.index(), slot, entry);
-            });
-        }
-        Ok(())
-    }
-
-    /// Adds a bucket to those ahead, and returns the first one.
-    fn advance(&mut self, dbs: &[Db], drawn: Bucket) -> Option<Bucket> {
-        let [first, second, third] = self.ahead;
-        self.ahead = [second, third, Some(drawn)];
-        dbs[drawn.db].prefetch_slot(drawn.slot);
-        if let Some(Bucket { db, slot, hash }) = third {
-            dbs[db].prefetch_bucket(slot, hash);
-        }
-        if let Some(Bucket { db, slot, hash }) = second
-            && let Some(guard) = dbs[db].try_lock(slot)
-        {
-            guard.prefetch_sample(hash);
-        }
-        first
-    }
-
-    fn add_candidate(&mut self, score: u64, db: usize, slot: Slot, entry: &Entry) {
-        let is_full = self.pool.len() == POOL;
-        if is_full && self.pool[0].score >= score {
-            return;
-        }
-        let is_same = |known: &Candidate| known.slot == slot && known.db == db && *known.key == *entry.key();
-        if self.pool.iter().any(is_same) {
-            return;
-        }
-        if is_full {
-            self.pool.remove(0);
-        }
-        let at = self.pool.partition_point(|candidate| candidate.score < score);
-        self.pool.insert(at, Candidate { score, db, slot, key: entry.key().into() });
     }
 }
 
-/// The keys from which samples are taken: all, or those with an expiry.
-struct Population<'a> {
-    keyspace: &'a Keyspace,
-    is_volatile: bool,
-    total: usize,
-    /// The first database with keys, and their number. Usually, it is the only one.
-    first: Option<(&'a Db, Visible<'a>, usize)>,
+/// Returns the databases to sample. A random policy has nothing to compare, so it gets the database of one random key.
+fn populations<'k>(keyspace: &'k Keyspace, policy: Policy, rng: &mut fastrand::Rng) -> Vec<Population<'k>> {
+    let all = keyspace.dbs().iter().filter_map(|db| Population::of(db, policy.is_volatile()));
+    let mut keys = 0;
+    let replaces_earlier = |population: &Population<'_>| {
+        keys += population.keys;
+        rng.usize(..keys) < population.keys
+    };
+    match policy {
+        Policy::NoEviction => Vec::new(),
+        Policy::VolatileRandom | Policy::AllkeysRandom => {
+            Vec::from_iter(all.filter(replaces_earlier).reduce(|_, later| later))
+        }
+        _ => all.collect(),
+    }
 }
 
-impl<'a> Population<'a> {
-    fn new(keyspace: &'a Keyspace, is_volatile: bool) -> Population<'a> {
-        let mut population = Population { keyspace, is_volatile, total: 0, first: None };
-        let mut used = population.censuses(0).filter(|(.., keys)| *keys > 0);
-        population.first = used.next();
-        population.total = population.first.into_iter().chain(used).map(|(.., keys)| keys).sum();
-        population
-    }
-
-    fn has_several_dbs(&self) -> bool {
-        self.first.is_some_and(|(.., keys)| keys < self.total)
-    }
-
-    /// Returns the databases from `from` on that were used, with their numbers of keys.
-    fn censuses(&self, from: usize) -> impl Iterator<Item = (&'a Db, Visible<'a>, usize)> + use<'a> {
-        let is_volatile = self.is_volatile;
-        self.keyspace.dbs()[from..].iter().filter_map(move |db| {
-            let census = if is_volatile { db.visible_expires() } else { db.visible_keys() };
-            census.map(|census| (db, census, census.total()))
-        })
-    }
-
-    /// Returns the slot of a random key.
-    fn draw(&self, rng: &mut fastrand::Rng) -> Option<(&'a Db, Slot)> {
-        let first = self.first?;
-        let mut left = rng.usize(..self.total);
-        for (db, census, keys) in std::iter::once(first).chain(self.censuses(first.0.index() + 1)) {
-            if left < keys {
-                return census.slot_of_key(left as u64).map(|slot| (db, slot));
-            }
-            left -= keys;
-        }
-        // Keys were removed meanwhile.
-        None
-    }
+/// Of the candidates from `start` on, keeps the best `count`, and at least one. Returns their lowest score, or 0 without any.
+fn keep_best(candidates: &mut Vec<Candidate>, start: usize, count: usize) -> u64 {
+    let Some(last) = count.max(1).min(candidates.len() - start).checked_sub(1) else { return 0 };
+    let score =
+        candidates[start..].select_nth_unstable_by_key(last, |candidate| Reverse(candidate.rank())).1.score;
+    candidates.truncate(start + last + 1);
+    score
 }
 
 #[cfg(test)]

@@ -148,3 +148,34 @@ fn the_oldest_key_is_found_if_it_is_alone_in_its_database() {
         (Knobs { policy: Policy::AllkeysLru, ..Knobs::default() }, &mut fastrand::Rng::with_seed(1));
     assert_eq!(number(&Evictor::default().pick(&keyspace, knobs, NOW_MS, rng, &|| false).unwrap()), 0);
 }
+
+/// Fills databases with keys, by their number. Returns how many of the first `victims` are not idle.
+fn used_victims(keys: i64, victims: usize, describe: impl Fn(i64) -> (usize, String, bool)) -> usize {
+    let keyspace = Keyspace::new(16);
+    for (n, (db, name, is_idle)) in (0..keys).map(|n| (n, describe(n))) {
+        let key = format!("{name}:{n}").into_bytes();
+        let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key));
+        guard.upsert(&key, NewValue::Int(n), None).0.set_access(lru(NOW_MS - 9_000 * i64::from(is_idle)));
+    }
+    let knobs = Knobs { policy: Policy::AllkeysLru, ..Knobs::default() };
+    let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
+    let is_used = |_: &usize| {
+        let mut victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
+        victim.slot.remove(&victim.key);
+        !describe(number(&victim)).2
+    };
+    (0..victims).filter(is_used).count()
+}
+
+#[test]
+fn a_small_idle_database_is_emptied_before_a_large_one_loses_a_key() {
+    assert_eq!(used_victims(5_000, 500, |n| (usize::from(n < 500), "key".into(), n < 500)), 0);
+}
+
+#[test]
+fn the_keys_of_a_hash_tag_are_compared_with_those_of_other_slots() {
+    for is_tag_idle in [false, true] {
+        let describe = |n| (0, if n % 2 == 0 { "{tag}" } else { "key" }.into(), (n % 2 == 0) == is_tag_idle);
+        assert_eq!(used_victims(10_000, 1_500, describe), 0);
+    }
+}

@@ -1,11 +1,28 @@
 //! Prefetching: loads memory into the processor's cache before it is used.
 //!
 //! A lookup has three cache misses in sequence: the slot, the bucket, and the entry. If the next few keys are
-//! known, their memory can be loaded in parallel, with [`Db::prefetch_slot`](crate::Db::prefetch_slot) and
-//! the methods that follow it. Then all these keys together cost only three cache misses.
+//! known, their memory can be loaded in parallel, with [`Db::prefetch_keys`](crate::Db::prefetch_keys).
+//! Then all these keys together cost only three cache misses.
 #![allow(unsafe_code)]
 
 pub(crate) const CACHE_LINE: usize = 64;
+
+/// A place to prefetch later. It may have been freed by then.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Address(usize);
+
+impl Address {
+    #[inline]
+    pub(crate) fn of<T>(place: *const T) -> Address {
+        Address(place.addr())
+    }
+
+    #[inline]
+    pub(crate) fn prefetch(self, cache_lines: usize) {
+        (0..cache_lines)
+            .for_each(|line| prefetch(std::ptr::without_provenance::<u8>(self.0 + line * CACHE_LINE)));
+    }
+}
 
 /// Loads the memory of a slice.
 #[inline]

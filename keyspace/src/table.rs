@@ -32,10 +32,11 @@
 use crate::blocks::allocated;
 use crate::linear::{bucket_of, depth_of};
 use std::mem;
+use std::ops::Range;
 
 use crate::hash::hash;
 use crate::mover::Mover;
-use crate::prefetch::{prefetch, prefetch_all};
+use crate::prefetch::{Address, prefetch, prefetch_all};
 
 /// An item of a table. It must be one word with a niche, so that a bucket fits into a cache line.
 pub trait Item {
@@ -216,25 +217,45 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Prefetches the bucket for a hash.
+    /// Returns the place of the bucket for a hash.
     #[inline]
-    pub(crate) fn prefetch_bucket(&self, hash: u64) {
-        let root = &self.root;
-        if root.len > 0 {
-            prefetch(root.bucket(root.index_of(hash)));
+    pub(crate) fn bucket_address(&self, hash: u64) -> Option<Address> {
+        (self.root.len > 0).then(|| Address::of(self.root.bucket(self.root.index_of(hash))))
+    }
+
+    /// Returns the place that a lookup reads after the bucket: an item that may have this hash, or else the overflow bucket.
+    #[inline]
+    pub(crate) fn address_after_bucket(&self, hash: u64, of_item: impl Fn(&T) -> Address) -> Option<Address> {
+        let bucket = (self.root.len > 0).then(|| self.root.bucket(self.root.index_of(hash)))?;
+        match bucket.marks.places_of(fingerprint(hash)).next() {
+            Some(place) => bucket.items.get(place)?.as_ref().map(of_item),
+            None => bucket.overflow.as_deref().map(|overflow| Address::of(overflow)),
         }
     }
 
-    /// Returns an item that may have this hash, without reading its key.
+    /// Divides the buckets into `total` parts, and returns those of some parts. Each bucket belongs to exactly one.
+    fn buckets_of(
+        &self,
+        parts: &Range<usize>,
+        total: usize,
+    ) -> impl Iterator<Item = &Bucket<T>> + use<'_, T> {
+        let index = |part: usize| part.min(total) * self.root.bucket_count() / total.max(1);
+        (index(parts.start)..index(parts.end)).map(|index| self.root.bucket(index))
+    }
+
+    /// Returns the place of the first bucket that [`Table::visit_parts`] reads.
+    pub(crate) fn address_of_parts(&self, parts: &Range<usize>, total: usize) -> Option<Address> {
+        self.buckets_of(parts, total).next().map(|bucket| Address::of(bucket))
+    }
+
+    /// Visits the items in some of `total` equal parts of the table.
     #[inline]
-    pub(crate) fn candidate(&self, hash: u64) -> Option<&T> {
-        let root = &self.root;
-        if root.len == 0 {
-            return None;
+    pub(crate) fn visit_parts(&self, parts: &Range<usize>, total: usize, mut visit: impl FnMut(&T)) {
+        for first in self.buckets_of(parts, total) {
+            for bucket in first.chain() {
+                bucket.items.iter().flatten().for_each(&mut visit);
+            }
         }
-        let bucket = root.bucket(root.index_of(hash));
-        let place = bucket.marks.places_of(fingerprint(hash)).next()?;
-        bucket.items.get(place)?.as_ref()
     }
 
     /// Returns an item. The caller must not change its key.
@@ -325,11 +346,18 @@ impl<T: Item> Table<T> {
         (begin + width) & ((1 << POSITION_BITS) - 1)
     }
 
-    /// Like [`Table::scan`], but prefetches the items, adds them to `found`, and returns [`END`] at the end.
-    pub(crate) fn scan_into<'a>(&'a self, cursor: u64, found: &mut Vec<&'a T>) -> u64 {
+    /// Like [`Table::scan`], but prefetches the wanted items, adds them to `found`, and returns [`END`] at the end.
+    pub(crate) fn scan_into<'a>(
+        &'a self,
+        cursor: u64,
+        mut is_wanted: impl FnMut(&T) -> bool,
+        found: &mut Vec<&'a T>,
+    ) -> u64 {
         let next = self.scan(cursor, |item| {
-            item.prefetch();
-            found.push(item);
+            if is_wanted(item) {
+                item.prefetch();
+                found.push(item);
+            }
         });
         if next == 0 { END } else { next }
     }

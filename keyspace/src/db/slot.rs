@@ -26,6 +26,7 @@ use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
 use crate::mover::{Bookmark, Mover, is_name_sparse};
 use crate::object::{Object, SharedObject, TypedValue};
+use crate::prefetch::Address;
 use crate::side::SideTables;
 use crate::table::{END, Item, Table};
 use crate::types::LARGE_BYTES;
@@ -128,18 +129,21 @@ impl SlotData {
         Some(EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras })
     }
 
-    /// See [`crate::Db::prefetch_bucket`].
+    /// See [`Table::bucket_address`].
     #[inline]
-    pub(crate) fn prefetch_bucket(&self, hash: u64) {
-        self.table.prefetch_bucket(hash);
+    pub(crate) fn bucket_address(&self, hash: u64) -> Option<Address> {
+        self.table.bucket_address(hash)
     }
 
-    /// See [`crate::Db::prefetch_entry`].
+    /// See [`Table::address_after_bucket`].
     #[inline]
-    pub(crate) fn prefetch_entry(&self, hash: u64) {
-        if let Some(entry) = self.table.candidate(hash) {
-            entry.prefetch();
-        }
+    pub(crate) fn address_after_bucket(&self, hash: u64) -> Option<Address> {
+        self.table.address_after_bucket(hash, Entry::address)
+    }
+
+    /// Returns the keys that have this hash.
+    pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
+        self.table.with_hash(hash)
     }
 
     /// Sets the value and expiry of a key. Also returns what the key had before.
@@ -262,7 +266,7 @@ impl SlotData {
         const KEYS: usize = 64;
         let mut found = Vec::with_capacity(2 * KEYS);
         while cursor < END && found.len() < KEYS {
-            cursor = self.table.scan_into(cursor, &mut found);
+            cursor = self.table.scan_into(cursor, |_| true, &mut found);
         }
         visit(&mut found.into_iter());
         (cursor < END).then_some(cursor)
@@ -273,44 +277,39 @@ impl SlotData {
         self.table.random(rng)
     }
 
-    /// Calls `visit` for the keys in the bucket of `hash`, or in the first one behind it that has any. As many random keys of the
-    /// whole slot would need several times the cache misses. Returns the number of keys.
-    pub(crate) fn sample(&mut self, only_expiring: bool, hash: u64, mut visit: impl FnMut(&Entry)) -> usize {
-        if only_expiring && self.expires() == 0 {
-            return 0;
-        }
-        let mut count = 0;
+    /// Visits the part of the table that would have the keys with these ranks, if all keys were spread evenly.
+    pub(crate) fn sample(
+        &mut self,
+        only_expiring: bool,
+        ranks: &Range<usize>,
+        mut visit: impl FnMut(&Entry),
+    ) {
+        let keys = self.population(only_expiring);
         if only_expiring && self.are_expiries_rare() {
-            /// Enough for several ranges. A key after a long gap is too often the first one.
-            const KEYS: usize = 16;
-            let mut cursor = hash;
-            while count == 0 {
-                cursor = self.scan_expiring(cursor, KEYS, |entry| {
-                    count += 1;
-                    visit(entry);
-                });
-            }
-            return count;
+            let position = |rank: usize| if rank < keys { END / keys as u64 * rank as u64 } else { END };
+            self.scan_expiring_in(position(ranks.start)..position(ranks.end), usize::MAX, visit);
+            return;
         }
-        for (step, bucket) in self.table.buckets_from(crate::table::position(hash)).enumerate() {
-            // `prefetch_sample` covers only the first bucket.
-            if step > 0 {
-                bucket.clone().for_each(Entry::prefetch);
+        let is_wanted = |entry: &Entry| !only_expiring || entry.has_expiry();
+        self.table.visit_parts(ranks, keys, |entry| {
+            if is_wanted(entry) {
+                entry.prefetch_with_value();
             }
-            for entry in bucket.filter(|entry| !only_expiring || entry.expire_at_ms().is_some()) {
-                count += 1;
+        });
+        self.table.visit_parts(ranks, keys, |entry| {
+            if is_wanted(entry) {
                 visit(entry);
             }
-            if count > 0 {
-                break;
-            }
-        }
-        count
+        });
     }
 
-    /// Prefetches the keys that [`SlotData::sample`] reads first. Must follow [`SlotData::prefetch_bucket`].
-    pub(crate) fn prefetch_sample(&self, hash: u64) {
-        self.table.bucket_items(hash).for_each(Entry::prefetch);
+    /// Returns the place that [`SlotData::sample`] usually reads first.
+    pub(crate) fn sample_address(&self, only_expiring: bool, ranks: &Range<usize>) -> Option<Address> {
+        self.table.address_of_parts(ranks, self.population(only_expiring))
+    }
+
+    fn population(&self, only_expiring: bool) -> usize {
+        if only_expiring { self.expires() } else { self.len() }
     }
 
     /// Returns all keys.

@@ -15,8 +15,8 @@
 //!
 //! The size of the block follows from the flags and lengths, so no capacity is stored.
 //!
-//! **Invariant:** the pointer comes from `alloc` with the layout of the shape in the header, and every part of this
-//! shape is initialised.
+//! **Invariant:** apart from its bit [`EXPIRES`], the pointer comes from `alloc` with the layout of the shape in the header, and
+//! every part of this shape is initialised.
 #![allow(unsafe_code)]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -38,6 +38,7 @@ const KEY_SHIFT: u32 = STRING_BITS + 1;
 
 /// The value is a word: an `i64`, or with [`OBJECT`] an `Option<SharedObject>`.
 const WORD: u8 = 1;
+/// The pointer has this bit, too. So a search for keys with an expiry does not read the other keys.
 const EXPIRES: u8 = 2;
 const WIDE: u8 = 4;
 const OBJECT: u8 = 8;
@@ -143,6 +144,8 @@ impl Block {
         expire_at_ms: Option<i64>,
         access: u32,
     ) {
+        let tagged = self.at::<u8>(usize::from(shape.flags & EXPIRES));
+        self.0 = NonNull::new(tagged).unwrap_or(self.0);
         // SAFETY: the shape has room for each part, and its words are aligned. `bytes` are not borrowed from the
         // block, because that is borrowed mutably.
         unsafe {
@@ -210,7 +213,12 @@ impl Block {
 
     #[inline]
     pub fn as_ptr(&self) -> *const u8 {
-        self.0.as_ptr()
+        self.at(0)
+    }
+
+    #[inline]
+    pub fn has_expiry(&self) -> bool {
+        self.0.addr().get() & usize::from(EXPIRES) != 0
     }
 
     #[inline(always)]
@@ -226,7 +234,7 @@ impl Block {
 
     #[inline(always)]
     fn at<T>(&self, offset: usize) -> *mut T {
-        self.0.as_ptr().wrapping_add(offset).cast()
+        self.0.as_ptr().map_addr(|address| address & !usize::from(EXPIRES)).wrapping_add(offset).cast()
     }
 }
 
@@ -234,7 +242,7 @@ impl Drop for Block {
     fn drop(&mut self) {
         drop(self.take_object());
         // SAFETY: the memory came from `alloc` with this layout, and is not used again.
-        unsafe { dealloc(self.0.as_ptr(), self.shape().layout()) }
+        unsafe { dealloc(self.at(0), self.shape().layout()) }
     }
 }
 

@@ -70,9 +70,9 @@ impl AccessClock {
 /// So many IO threads can evict at the same time.
 const EVICTORS: usize = 32;
 
-/// The candidates of one thread, and the number of keys that it has evicted.
+/// The candidates and buffers of one thread, and the number of keys that it has evicted.
 struct ThreadEvictor {
-    state: Mutex<(Evictor, fastrand::Rng)>,
+    state: Mutex<(Evictor, fastrand::Rng, Option<Box<Effects>>)>,
     evicted: AtomicU64,
 }
 
@@ -101,7 +101,7 @@ impl Eviction {
     pub fn new(seed: u64) -> Eviction {
         let mut rng = fastrand::Rng::with_seed(seed);
         let evictor = |_| ThreadEvictor {
-            state: Mutex::new((Evictor::default(), rng.fork())),
+            state: Mutex::new((Evictor::default(), rng.fork(), None)),
             evicted: AtomicU64::new(0),
         };
         Eviction {
@@ -227,7 +227,7 @@ pub(crate) fn make_room(
     !matches!(room, EvictResult::Failed)
 }
 
-#[cold]
+#[inline(never)]
 fn free(
     data: &Dataset,
     settings: &Settings,
@@ -250,9 +250,8 @@ fn free(
         return EvictResult::Failed;
     }
     data.limits.note_eviction(wanted_bytes);
-    let room = evict(data, settings, excess_bytes, now_ms, started, changes);
-    let micros = started.elapsed().as_micros() as u64;
-    data.stats.latency.note(settings.latency_monitor_threshold_ms, Event::EvictionCycle, micros);
+    let cycle = || evict(data, settings, excess_bytes, now_ms, started, changes);
+    let room = timed(data, settings, Event::EvictionCycle, cycle);
     // Hidden keys are soon deleted or can be evicted. An import fails well before the writes of clients do.
     let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
@@ -310,14 +309,17 @@ fn evict(
         samples: settings.maxmemory_samples,
         lfu: settings.lfu_knobs(),
     };
-    let mut evict_with = |(evictor, rng): &mut (Evictor, fastrand::Rng)| loop {
+    let mut evict_with = |(evictor, rng, effects): &mut (Evictor, fastrand::Rng, Option<Box<Effects>>)| loop {
+        let effects = effects.get_or_insert_default();
         for _ in 0..16 {
             // The pending invalidations use memory, too. Evicting more keys would only add to them.
             if excess_bytes() <= changes.memory_bytes() as u64 {
                 return EvictResult::Enough;
             }
             match evictor.pick(&data.keyspace, knobs, now_ms, rng, &|| data.busy.is_any()) {
-                Ok(victim) => timed(data, settings, || delete(data, victim, changes)),
+                Ok(victim) => {
+                    timed(data, settings, Event::EvictionDel, || delete(data, victim, effects, changes))
+                }
                 Err(NoVictim::NoneAllowed) => return EvictResult::Failed,
                 Err(NoVictim::GaveUp) => return EvictResult::InProgress,
             }
@@ -337,15 +339,16 @@ fn evict(
     evict_with(&mut first)
 }
 
-/// Measures the deletion of a key for the latency monitor, if it is on.
-fn timed(data: &Dataset, settings: &Settings, delete: impl FnOnce()) {
+/// Measures work for the latency monitor, if it is on.
+fn timed<R>(data: &Dataset, settings: &Settings, event: Event, work: impl FnOnce() -> R) -> R {
     let threshold_ms = settings.latency_monitor_threshold_ms;
     if threshold_ms == 0 {
-        return delete();
+        return work();
     }
     let started = os::clock::monotonic();
-    delete();
-    data.stats.latency.note(threshold_ms, Event::EvictionDel, started.elapsed().as_micros() as u64);
+    let result = work();
+    data.stats.latency.note(threshold_ms, event, started.elapsed().as_micros() as u64);
+    result
 }
 
 /// Returns how long one command may evict keys; `None` means without limit. The formula is that of Redis: 50
@@ -358,9 +361,9 @@ fn time_slice(tenacity: u32) -> Option<Duration> {
     }
 }
 
-fn delete(data: &Dataset, victim: Victim<'_>, changes: &mut Invalidations) {
+fn delete(data: &Dataset, victim: Victim<'_>, effects: &mut Effects, changes: &mut Invalidations) {
     let Victim { mut slot, key } = victim;
-    data.write_slot(&mut slot, &mut Effects::default(), |slot, effects| {
+    data.write_slot(&mut slot, effects, |slot, effects| {
         if data.remove(slot, &key, RemovalReason::Evicted, effects) {
             data.eviction.own_evictor().evicted.fetch_add(1, Relaxed);
         }

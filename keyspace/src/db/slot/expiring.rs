@@ -1,12 +1,14 @@
 //! Finds the keys with an expiry, for the expire cycle and the volatile policies.
 //!
 //! Where many keys have one, any bucket will do. Where they are rare, the search remembers the parts of the table in which it has
-//! found none. So it reads the other keys once, and needs no second table.
+//! found none. So it reads the other buckets once, and needs no second table.
+
+use std::ops::Range;
 
 use super::{Extras, SlotData};
 use crate::entry::Entry;
 use crate::hash::hash;
-use crate::table::{END, Item, POSITION_BITS, Table, position};
+use crate::table::{END, Item, POSITION_BITS, position};
 
 /// Keys with an expiry are rare if they are at most one in so many,
 const RARE: usize = 16;
@@ -15,7 +17,7 @@ const MIN_KEYS: usize = 256;
 /// The marks are dropped when one of the numbers for which they were made has changed by this factor.
 const TOLERANCE: usize = 4;
 
-/// A bit for each of some equal ranges of positions in a [scan](Table::scan). At first, a range has 4 to 8 keys.
+/// A bit for each of some equal ranges of positions in a [scan](crate::table::Table::scan). At first, a range has 4 to 8 keys.
 ///
 /// **Invariant:** the range of each key with an expiry is marked.
 pub(super) struct Marks {
@@ -46,12 +48,15 @@ impl Marks {
         Some(at * 64 + u64::from(word.trailing_zeros()))
     }
 
-    /// Adds the keys of the next marked range to `found`, and removes the mark. Returns the position after them.
-    fn take_next<'t>(&mut self, table: &'t Table<Entry>, cursor: u64, found: &mut Vec<&'t Entry>) -> u64 {
-        let Some(first) = self.next(cursor) else { return END };
+    /// Calls `scan` for the buckets of the next marked range that begins before `end`, and removes the mark. Returns the position
+    /// after them.
+    fn take_next(&mut self, cursor: u64, end: u64, mut scan: impl FnMut(u64) -> u64) -> u64 {
+        let Some(first) = self.next(cursor).filter(|first| first << self.range_bits < end) else {
+            return end;
+        };
         let mut cursor = first << self.range_bits;
         while cursor >> self.range_bits == first {
-            cursor = table.scan_into(cursor, found);
+            cursor = scan(cursor);
         }
         // A bucket can have several ranges.
         for range in first..cursor >> self.range_bits {
@@ -75,22 +80,37 @@ impl SlotData {
         self.len() >= MIN_KEYS.max(self.expires() * RARE)
     }
 
-    /// Like [`SlotData::scan`], but reads about `keys` keys, and visits those with an expiry.
-    pub(crate) fn scan_expiring(&mut self, cursor: u64, keys: usize, mut visit: impl FnMut(&Entry)) -> u64 {
+    /// Like [`SlotData::scan`], but passes about `keys` keys, and visits those with an expiry.
+    pub(crate) fn scan_expiring(&mut self, cursor: u64, keys: usize, visit: impl FnMut(&Entry)) -> u64 {
+        self.scan_expiring_in(cursor % END..END, keys, visit)
+    }
+
+    /// Like [`SlotData::scan_expiring`], but also stops after the bucket in which `positions` end.
+    pub(super) fn scan_expiring_in(
+        &mut self,
+        positions: Range<u64>,
+        keys: usize,
+        mut visit: impl FnMut(&Entry),
+    ) -> u64 {
         self.drop_outgrown_marks();
         if self.are_expiries_rare() {
             let extras = self.extras.get_or_insert_default();
             extras.expiring.get_or_insert_with(|| Box::new(Marks::all(self.table.len())));
         }
         let mut marks = self.extras.as_mut().and_then(|extras| extras.expiring.as_mut());
-        let (mut cursor, mut found) = (cursor % END, Vec::with_capacity(2 * keys));
-        while cursor < END && found.len() < keys {
+        let (mut cursor, mut passed, mut found) = (positions.start, 0, Vec::new());
+        while cursor < positions.end && passed < keys {
+            let mut has_expiry = |entry: &Entry| {
+                passed += 1;
+                entry.has_expiry()
+            };
+            let mut scan = |cursor| self.table.scan_into(cursor, &mut has_expiry, &mut found);
             cursor = match &mut marks {
-                Some(marks) => marks.take_next(&self.table, cursor, &mut found),
-                None => self.table.scan_into(cursor, &mut found),
+                Some(marks) => marks.take_next(cursor, positions.end, scan),
+                None => scan(cursor),
             };
         }
-        for entry in found.into_iter().filter(|entry| entry.expire_at_ms().is_some()) {
+        for entry in found {
             marks.iter_mut().for_each(|marks| marks.mark(entry.key()));
             visit(entry);
         }

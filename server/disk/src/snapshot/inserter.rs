@@ -91,8 +91,7 @@ fn insert((db, entries): Batch<'_>, replaces: bool) -> Result<(), EntryError> {
     for some in places.chunks(PREFETCHED) {
         // The files of Balas and of cluster nodes are sorted by slot, so their tables are in the cache.
         if some[0].0 != some[some.len() - 1].0 {
-            some.iter().for_each(|&(slot, _)| db.prefetch_slot(slot));
-            some.iter().for_each(|&(slot, hash)| db.prefetch_bucket(slot, hash));
+            db.prefetch_keys(some);
         }
         for run in some.chunk_by(|a, b| a.0 == b.0) {
             let mut slot = db.lock_write(run[0].0);

@@ -16,6 +16,8 @@ const KEPT_RANGES: usize = 64;
 #[derive(Default)]
 pub struct Lookahead {
     commands: Vec<ParsedCommand>,
+    /// The slots and hashes of the keys to prefetch.
+    keys: Vec<(Slot, u64)>,
     next: usize,
     len: usize,
 }
@@ -29,8 +31,6 @@ pub struct ParsedCommand {
     progress: Progress,
     /// The slot of the first argument, if it is known.
     pub slot: Option<Slot>,
-    /// The slot and the hash of the key, if its memory must be prefetched.
-    key: Option<(Slot, u64)>,
 }
 
 impl ParsedCommand {
@@ -68,7 +68,7 @@ impl Lookahead {
     pub fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>, key_index: usize) {
         self.clear();
         let mut at = 0;
-        while self.len < DEPTH {
+        while self.len < DEPTH && at < data.len() {
             if self.commands.len() == self.len {
                 self.commands.push(ParsedCommand::default());
             }
@@ -78,7 +78,7 @@ impl Lookahead {
                 command.progress.ranges = Vec::new();
             }
             let Ok(Step::Command { consumed }) = command.progress.advance(&data[at..], limits) else { break };
-            (command.start, command.consumed, command.slot, command.key) = (at, consumed, None, None);
+            (command.start, command.consumed, command.slot) = (at, consumed, None);
             at += consumed;
             self.len += 1;
         }
@@ -92,22 +92,18 @@ impl Lookahead {
     /// Prefetches the memory of the probable key of each command.
     fn prefetch(&mut self, data: &[u8], db: &Db, key_index: usize) {
         let commands = &mut self.commands[..self.len];
-        let mut last = None;
+        self.keys.clear();
         for command in commands.iter_mut() {
             if let Some(key) = command.argument(data, key_index) {
                 let slot = Slot::of(key);
                 command.slot = (key_index == 1).then_some(slot);
                 // If consecutive commands use one slot, its memory is in the cache already.
-                if last != Some(slot) {
-                    command.key = Some((slot, hash(key)));
-                    db.prefetch_slot(slot);
+                if self.keys.last().is_none_or(|&(last, _)| last != slot) {
+                    self.keys.push((slot, hash(key)));
                 }
-                last = Some(slot);
             }
         }
-        let keys = || commands.iter().filter_map(|command| command.key);
-        keys().for_each(|(slot, hash)| db.prefetch_bucket(slot, hash));
-        keys().for_each(|(slot, hash)| db.prefetch_entry(slot, hash));
+        db.prefetch_keys(&self.keys);
         for run in commands.chunk_by(|a, b| a.slot == b.slot).filter(|run| run.len() >= MIN_RUN) {
             if let (Some(slot), Some(key), Some(_)) =
                 (run[0].slot, run[0].argument(data, 1), run[0].argument(data, 2))
