@@ -30,6 +30,8 @@ pub struct RouteNode {
 pub struct RoutingTable {
     /// The index of each slot's owner in `nodes`, or `NO_OWNER`.
     pub(crate) owners: Arc<[u16; SLOT_COUNT]>,
+    /// The slots of this node. Unlike `owners`, they stay in the processor's cache.
+    pub(crate) mine: SlotSet,
     /// All nodes, except those in the handshake.
     pub nodes: Vec<RouteNode>,
     /// The index of this node.
@@ -82,7 +84,7 @@ impl RoutingTable {
     /// Returns whether this node owns the slot.
     #[inline]
     pub fn is_mine(&self, slot: Slot) -> bool {
-        self.owners[slot.index()] == self.me
+        self.mine.contains(slot)
     }
 
     /// Returns whether this node or its master owns the slot. Then this node can serve reads after READONLY, and shard

@@ -313,6 +313,7 @@ impl Machine {
             held,
             stranded,
             owners,
+            mine: self.nodes[self.me].slots.clone(),
             nodes: nodes.collect(),
             me: position[&self.me],
             migrating,
