@@ -133,12 +133,16 @@ impl Dataset {
     pub fn expire(&self, cycles: &mut Cycles, length: Duration) -> Turn {
         // The budget begins after this wait, or a series of scripts that run alone would leave no time for a step.
         let keys = if self.may_expire(&self.gate.enter_background()) {
-            self.expire_keys(cycles, clock::now_ms(), &TimeBudget::starting_now(length))
+            self.expire_keys(cycles, clock::now_ms(), &TimeBudget::starting_now(length, self.gate.threads()))
         } else {
             Turn::default()
         };
         let are_fields_behind = self.expire_fields(clock::now_ms(), length);
-        let own = self.expire_own(&mut cycles.own, clock::now_ms(), &TimeBudget::starting_now(length));
+        let own = self.expire_own(
+            &mut cycles.own,
+            clock::now_ms(),
+            &TimeBudget::starting_now(length, self.gate.threads()),
+        );
         Turn {
             expired_keys: keys.expired_keys + own.expired_keys,
             is_behind: keys.is_behind || are_fields_behind || own.is_behind,
@@ -203,7 +207,7 @@ impl Dataset {
     /// short.
     fn expire_fields(&self, now_ms: i64, length: Duration) -> bool {
         let (mut cycle, effects) = (FieldCycle::begin(&self.keyspace, now_ms), &mut Effects::default());
-        let budget = TimeBudget::starting_now(length);
+        let budget = TimeBudget::starting_now(length, self.gate.threads());
         while !cycle.is_done() {
             if !budget.allows_step() {
                 return true;
@@ -262,7 +266,7 @@ impl Dataset {
         if !self.keyspace.dbs().iter().any(|db| db.has_extended_streams()) {
             return true;
         }
-        let budget = TimeBudget::starting_now(length);
+        let budget = TimeBudget::starting_now(length, self.gate.threads());
         while budget.allows_step() {
             let _no_exclusive = self.gate.enter_background();
             if self.loading.is_alone() {

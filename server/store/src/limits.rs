@@ -6,8 +6,11 @@ use os::memory;
 use os::work_memory::{BUS, LUA, QUEUED, SEARCHES, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread::LocalKey;
+use std::time::Duration;
+use threads::Bell;
 
-/// A thread looks at the resident memory each time that it has evicted this much.
+/// A thread looks at the resident memory each time that it has evicted or received this much.
 const LOOK_INTERVAL_BYTES: u64 = 256 << 10;
 
 /// 0 means no limit.
@@ -18,6 +21,9 @@ pub struct MemoryLimits {
     link_bytes: AtomicU64,
     resident_bytes: AtomicU64,
     is_outgrown: AtomicBool,
+    /// See [`Plan::outdated_above_bytes`].
+    outdated_above_bytes: AtomicU64,
+    outdated: Bell,
     /// The dataset was beyond `maxmemory` when the snapshot's large values were last measured, and no eviction has ended this.
     /// Otherwise, an excess may consist of parts that commands have copied from these values since.
     exceeds_maxmemory: AtomicBool,
@@ -29,6 +35,7 @@ impl MemoryLimits {
         self.snapshot_bytes.store(plan.snapshot_limit_bytes.unwrap_or(0), Relaxed);
         self.link_bytes.store(plan.link_limit_bytes.unwrap_or(0), Relaxed);
         self.resident_bytes.store(plan.resident_limit_bytes.unwrap_or(0), Relaxed);
+        self.outdated_above_bytes.store(plan.outdated_above_bytes.unwrap_or(0), Relaxed);
         self.is_outgrown.fetch_and(!plan.resumes_writes, Relaxed);
         if let Some(exceeds) = plan.exceeds_maxmemory {
             self.set_exceeds_maxmemory(exceeds);
@@ -62,12 +69,45 @@ impl MemoryLimits {
     /// Must be called before so many bytes are evicted. See [`Plan::resident_limit_bytes`].
     pub(crate) fn note_eviction(&self, bytes: u64) {
         thread_local!(static EVICTED_BYTES: Cell<u64> = const { Cell::new(0) });
-        let (limit_bytes, bytes) = (self.resident_bytes.load(Relaxed), EVICTED_BYTES.take() + bytes);
-        if bytes < LOOK_INTERVAL_BYTES {
-            EVICTED_BYTES.set(bytes);
-        } else if limit_bytes > 0 && memory::resident().anonymous_bytes > limit_bytes {
+        self.look_if_due(&EVICTED_BYTES, bytes, self.resident_bytes.load(Relaxed));
+    }
+
+    /// Must be called for the bytes that clients or the master have sent.
+    #[inline]
+    pub fn note_input(&self, bytes: u64) {
+        thread_local!(static RECEIVED_BYTES: Cell<u64> = const { Cell::new(0) });
+        self.look_if_due(&RECEIVED_BYTES, bytes, 0);
+    }
+
+    #[inline]
+    fn look_if_due(&self, sum: &'static LocalKey<Cell<u64>>, bytes: u64, limit_bytes: u64) {
+        match sum.take() + bytes {
+            bytes @ ..LOOK_INTERVAL_BYTES => sum.set(bytes),
+            _ => self.look(limit_bytes),
+        }
+    }
+
+    /// Wakes the `memory` thread if the process has grown. Beyond `limit_bytes`, writes wait for that thread.
+    #[cold]
+    fn look(&self, limit_bytes: u64) {
+        let resident_bytes = std::cell::LazyCell::new(|| memory::resident().anonymous_bytes);
+        let exceeds = |bytes: u64| bytes > 0 && *resident_bytes > bytes;
+        if exceeds(limit_bytes) {
             self.is_outgrown.store(true, Relaxed);
         }
+        if exceeds(limit_bytes) || exceeds(self.outdated_above_bytes.load(Relaxed)) {
+            self.outdate();
+        }
+    }
+
+    /// Asks the `memory` thread for a new plan.
+    pub fn outdate(&self) {
+        self.outdated.ring();
+    }
+
+    /// Waits until a new plan is needed. Returns false if the time has passed first.
+    pub fn wait_until_outdated(&self, at_most: Duration) -> bool {
+        self.outdated.rings_within(at_most)
     }
 
     /// See [`Sample::is_outgrown`](crate::memory_policy::Sample::is_outgrown).

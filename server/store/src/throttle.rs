@@ -1,6 +1,7 @@
-//! How snapshots and defragmentation give way to commands.
+//! How snapshots, expiry and defragmentation give way to commands.
 
 use os::clock;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// Lets other threads run regularly, if a background thread shares a core with IO threads. Otherwise, commands would
@@ -21,8 +22,9 @@ impl Throttle {
     const MAX_TURN: Duration = Duration::from_millis(1);
 
     pub fn new(io_threads: usize) -> Throttle {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        Throttle { shares_a_core: cores <= io_threads, since: clock::monotonic(), turn: Self::MIN_TURN }
+        static CORES: LazyLock<usize> =
+            LazyLock::new(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get));
+        Throttle { shares_a_core: *CORES <= io_threads, since: clock::monotonic(), turn: Self::MIN_TURN }
     }
 
     /// Returns how long others have run.

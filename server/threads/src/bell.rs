@@ -19,10 +19,15 @@ impl Bell {
     }
 
     pub fn wait(&self, at_most: Duration) {
+        self.rings_within(at_most);
+    }
+
+    /// Like [`Bell::wait`]. Returns false if the time has passed first.
+    pub fn rings_within(&self, at_most: Duration) -> bool {
         let mut has_rung = self.has_rung.lock();
         if !*has_rung {
             self.rung.wait_for(&mut has_rung, at_most);
         }
-        *has_rung = false;
+        std::mem::take(&mut *has_rung)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Closed;
 use super::lookahead::Lookahead;
+use super::turn::Turn;
 use protocol::link::LinkEnd;
 use protocol::request::Progress;
 use session::{Conn, SessionFlags, Wait};
@@ -46,7 +47,12 @@ impl Input {
     /// Reads once. Returns the number of new bytes in `buffer`. If the connection has input left, they are appended to
     /// that instead, and the result is 0.
     #[inline]
-    pub fn receive(&mut self, conn: &mut Conn, stats: &ThreadStats, now_ms: i64) -> Result<usize, Closed> {
+    pub fn receive(
+        &mut self,
+        conn: &mut Conn,
+        stats: &ThreadStats,
+        turn: &Turn<'_>,
+    ) -> Result<usize, Closed> {
         let large = conn.receive_large();
         let is_in_place = large.is_some();
         let Received { bytes, more } = match large.unwrap_or_else(|| conn.receive(self.room())) {
@@ -70,7 +76,8 @@ impl Input {
         counter.add(bytes as u64);
         conn.session.totals.in_bytes += bytes as u64;
         stats.reads.add(1);
-        conn.session.last_used_ms = now_ms;
+        conn.session.last_used_ms = turn.batch.now_ms;
+        turn.server.data.limits.note_input(bytes as u64);
         if conn.input.is_empty() {
             return Ok(bytes);
         }

@@ -103,7 +103,7 @@ impl Worker {
             // Growing with the replies, it would evict keys later.
             self.outbox.replies.bytes.reserve(REPLIES_BYTES);
         }
-        let len = self.input.receive(conn, &self.executor.stats, turn.batch.now_ms)?;
+        let len = self.input.receive(conn, &self.executor.stats, turn)?;
         if len == 0 {
             return if conn.input.is_empty() { Ok(()) } else { self.run_kept_input(turn, conn) };
         }

@@ -10,7 +10,7 @@ use os::{log, memory};
 use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample, URGENT_PERCENT};
+use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
 use store::tracking::Invalidations;
 use store::{Throttle, lazyfree};
 use threads::Loading;
@@ -35,7 +35,7 @@ pub fn run(server: &Server) {
             check_at = clock::monotonic() + interval;
         }
         if monitor.pass == PassState::Running && clock::monotonic() >= work_at {
-            let rest = monitor.defragment(&settings, work_at.elapsed());
+            let rest = monitor.defragment(&settings);
             work_at = clock::monotonic() + rest;
         }
         let wake_at = match monitor.pass {
@@ -43,7 +43,9 @@ pub fn run(server: &Server) {
             PassState::Running => check_at.min(work_at),
             PassState::Complete => continue,
         };
-        std::thread::sleep(wake_at.saturating_duration_since(clock::monotonic()));
+        if server.data.limits.wait_until_outdated(wake_at.saturating_duration_since(clock::monotonic())) {
+            check_at = clock::monotonic();
+        }
     }
 }
 
@@ -202,18 +204,13 @@ impl MemoryMonitor<'_> {
     }
 
     /// Continues the pass for at most `active-defrag-cycle-us`. Returns how long it must rest then.
-    fn defragment(&mut self, settings: &Settings, late_by: Duration) -> Duration {
+    fn defragment(&mut self, settings: &Settings) -> Duration {
         let (data, began) = (&self.server.data, clock::monotonic());
-        // Commands on the same core wait for an urgent cycle, so it is long only if this thread has had to wait, too.
-        let longest = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
-        let is_urgent = data.defrag.cpu_percent() == URGENT_PERCENT;
-        let cycle = if is_urgent { (2 * late_by).clamp(longest / 10, longest) } else { longest };
+        let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
         let mut progress = data.defrag.step(&data.keyspace, settings);
         let mut waited = Duration::ZERO;
-        while progress == Progress::Continues && began.elapsed() < cycle + waited {
-            if !is_urgent {
-                waited += self.throttle.pause_if_due();
-            }
+        while progress == Progress::Continues && began.elapsed() < BUSY_INTERVAL.min(cycle + waited) {
+            waited += self.throttle.pause_if_due();
             progress = data.defrag.step(&data.keyspace, settings);
         }
         if progress == Progress::Complete {
@@ -222,7 +219,11 @@ impl MemoryMonitor<'_> {
         // Beyond this, the thread has had to wait for a core.
         let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
         let rest = took * (100 - data.defrag.cpu_percent()) / data.defrag.cpu_percent();
-        rest.saturating_sub(waited).max(if progress == Progress::Blocked { BLOCKED_DELAY } else { MIN_REST })
+        rest.saturating_sub(waited).max(if progress == Progress::Blocked {
+            BLOCKED_DELAY
+        } else {
+            Duration::ZERO
+        })
     }
 
     /// Returns [`Sample::measured_bytes`].

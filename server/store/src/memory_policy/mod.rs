@@ -27,9 +27,12 @@ use purges::Purges;
 use std::time::Duration;
 use work::WorkLimits;
 
-/// The time between two samples while keys are written and a limit is near. A client can write 10 MB in it.
+/// The time between two samples while memory is tight, or can grow without commands. A client can write 10 MB in it.
 pub const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
+/// Near a limit, another sample is due when the process has grown by this fraction, and by at least so many bytes.
+const GROWTH_FRACTION: u64 = 128;
+const MIN_GROWTH_BYTES: u64 = 1 << 20;
 const WARNING_INTERVAL_MS: i64 = 3_600_000;
 
 /// A control group with a limit.
@@ -171,6 +174,8 @@ pub struct Plan {
     pub purges_all_threads: bool,
     /// The time until the next sample.
     pub interval: Duration,
+    /// Commands ask for it sooner if the resident memory exceeds this. In a full cache, it usually stays the same.
+    pub outdated_above_bytes: Option<u64>,
 }
 
 #[derive(Default)]
@@ -221,7 +226,14 @@ impl Policy {
                 return Decision::Purge;
             }
         }
-        let mut plan = Plan { interval: interval(sample, usage, settings), ..Plan::default() };
+        let is_near = settings.maxmemory_bytes > 0 && usage.resident_bytes() > settings.maxmemory_bytes / 2
+            || sample.groups().any(|group| group.is_half_full());
+        let growth_bytes = MIN_GROWTH_BYTES.max(sample.resident_bytes / GROWTH_FRACTION);
+        let mut plan = Plan {
+            interval: interval(sample, is_near, settings),
+            outdated_above_bytes: is_near.then_some(sample.resident_bytes + growth_bytes),
+            ..Plan::default()
+        };
         if self.continues_pass(sample, may_begin, usage, pressure, settings) {
             plan.pass = Some(self.schedule.pace(usage, pressure, settings));
         }
@@ -290,16 +302,15 @@ impl Policy {
     }
 }
 
-fn interval(sample: &Sample, usage: Usage, settings: &Settings) -> Duration {
-    let is_near = (1..2 * usage.resident_bytes()).contains(&settings.maxmemory_bytes)
-        || sample.groups().any(|group| group.is_half_full());
+fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
     // Each command interrupts the eviction of the `memory` thread until the next sample.
     let is_evicting = sample.is_eviction_unfinished && sample.at_limit == AtLimit::Evict;
     // A snapshot can grow while writes wait for it, or with the first write of a burst.
     if is_evicting
         || sample.is_outgrown
         || sample.snapshot_bytes.is_some()
-        || is_near && (sample.is_written || sample.bus_bytes > 0)
+        || is_near && (sample.is_loading || sample.bus_bytes > MIN_GROWTH_BYTES)
+        || sample.is_written && sample.container_pressure() > Pressure::Low
     {
         BUSY_INTERVAL
     } else if sample.is_written && settings.defrag_always {

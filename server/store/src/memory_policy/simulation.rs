@@ -164,6 +164,7 @@ fn run(seed: u64) -> [usize; 4] {
     settings.maxmemory_bytes = LIMIT_BYTES / 100 * [0, 50, 75][rng.usize(..3)];
     let (mut node, mut seen, mut has_had_gaps) = (Node::default(), [0; 4], false);
     let mut policy = Policy::new(&node.sample(false));
+    let mut sample_at_ms = 0;
     for _ in 0..12 {
         let phase = Phase::draw(&mut rng);
         has_had_gaps |= phase.gaps_percent > 0;
@@ -173,7 +174,14 @@ fn run(seed: u64) -> [usize; 4] {
         for _ in 0..rng.usize(50..500) {
             let before_bytes = node.key_bytes;
             node.now_ms += TICK_MS;
-            node.follow(&mut policy, &settings);
+            let resident_bytes = node.sample(false).resident_bytes;
+            if node.now_ms >= sample_at_ms
+                || node.unvisited_bytes == Some(0)
+                || node.plan.outdated_above_bytes.is_some_and(|bytes| resident_bytes > bytes)
+            {
+                node.follow(&mut policy, &settings);
+                sample_at_ms = node.now_ms + node.plan.interval.as_millis() as i64;
+            }
             node.write(phase, &settings);
             node.work(phase);
             let context = || format!("seed {seed}: {phase:?} {node:?}");
