@@ -62,3 +62,11 @@ fn choose_consecutive(count: u16) -> Vec<ReservedPort> {
     }
     panic!("found no {count} free ports in {PORTS:?}, or this process may open no more files");
 }
+
+/// Returns an address of this machine besides loopback. Ends the test if there is none.
+pub fn own_address() -> std::net::Ipv4Addr {
+    let listed = std::process::Command::new("hostname").arg("-I").output().map(|output| output.stdout);
+    let own =
+        String::from_utf8_lossy(&listed.unwrap_or_default()).split(' ').find_map(|word| word.parse().ok());
+    own.unwrap_or_else(|| crate::missing::skip("an address besides loopback"))
+}

@@ -15,10 +15,15 @@ use crate::{Master, Replica, Replication};
 use os::{clock, log};
 use parking_lot::Mutex;
 use session::HoldOwner;
-use threads::ExclusiveProof;
+use std::time::Duration;
+use threads::{Bell, ExclusiveProof};
 
 #[derive(Default)]
-pub struct Failover(Mutex<State>);
+pub struct Failover {
+    state: Mutex<State>,
+    /// Rings when the next step may have become possible.
+    bell: Bell,
+}
 
 /// The options of FAILOVER.
 #[derive(Clone, Default, Debug)]
@@ -57,7 +62,7 @@ enum Phase {
 impl Failover {
     /// Returns the name in INFO.
     pub fn state_name(&self) -> &'static str {
-        match self.0.lock().phase {
+        match self.state.lock().phase {
             Phase::None => "no-failover",
             Phase::WaitsForSync => "waiting-for-sync",
             Phase::AsksTarget => "failover-in-progress",
@@ -65,12 +70,23 @@ impl Failover {
     }
 
     pub fn is_under_way(&self) -> bool {
-        self.0.lock().phase != Phase::None
+        self.state.lock().phase != Phase::None
+    }
+
+    /// A replica has acknowledged an offset.
+    pub(crate) fn note_ack(&self) {
+        if self.waits_for_sync() {
+            self.bell.ring();
+        }
+    }
+
+    fn waits_for_sync(&self) -> bool {
+        self.state.lock().phase == Phase::WaitsForSync
     }
 
     /// Whether PSYNC must ask the target to take over.
     pub(crate) fn asks_target(&self) -> bool {
-        self.0.lock().phase == Phase::AsksTarget
+        self.state.lock().phase == Phase::AsksTarget
     }
 }
 
@@ -79,13 +95,14 @@ impl Replication {
     pub fn begin_failover(&self, plan: FailoverPlan) {
         assert!(!self.is_replica(), "only a master hands its role over");
         log::notice(&format!("FAILOVER requested to {}.", plan.target_name()));
-        *self.failover.0.lock() = State { phase: Phase::WaitsForSync, plan };
+        *self.failover.state.lock() = State { phase: Phase::WaitsForSync, plan };
         self.data.holds.set_writes_held(HoldOwner::Failover, true);
+        self.failover.bell.ring();
     }
 
     /// Ends a failover, because the target has taken over. This node is its replica now.
     pub(crate) fn end_failover(&self) {
-        if std::mem::take(&mut *self.failover.0.lock()).phase != Phase::None {
+        if std::mem::take(&mut *self.failover.state.lock()).phase != Phase::None {
             self.data.holds.release(HoldOwner::Failover);
         }
     }
@@ -93,7 +110,7 @@ impl Replication {
     /// Aborts a failover. If this node has become a replica already, it becomes a master again. Returns false
     /// if no failover is running.
     pub fn abort_failover(&self, proof: ExclusiveProof<'_>, why: &str) -> bool {
-        let State { phase, plan } = std::mem::take(&mut *self.failover.0.lock());
+        let State { phase, plan } = std::mem::take(&mut *self.failover.state.lock());
         if phase == Phase::None {
             return false;
         }
@@ -107,13 +124,27 @@ impl Replication {
 
     /// Whether a failover waits for a replica that is still connected.
     pub(crate) fn failover_awaits_replica(&self) -> bool {
-        let state = self.failover.0.lock();
+        let state = self.failover.state.lock();
         state.phase == Phase::WaitsForSync && self.replicas().iter().any(|replica| state.plan.allows(replica))
     }
 
-    /// Continues a failover if possible. Runs several times per second.
-    pub fn continue_failover(&self) {
+    /// Lets a time pass, and meanwhile takes each step of a failover as soon as it is possible.
+    pub fn drive_failover_for(&self, time: Duration) {
+        let began = clock::monotonic();
+        loop {
+            self.failover.bell.wait(time.saturating_sub(began.elapsed()));
+            self.continue_failover();
+            if began.elapsed() >= time {
+                return;
+            }
+        }
+    }
+
+    fn continue_failover(&self) {
         if self.next_failover_step().is_none() {
+            if self.failover.waits_for_sync() {
+                self.request_acks_if(|| self.has_grown_since_asking());
+            }
             return;
         }
         let mut exclusive = self.data.gate.enter_exclusive();
@@ -133,7 +164,7 @@ impl Replication {
                 (host, port)
             }
         };
-        let mut state = self.failover.0.lock();
+        let mut state = self.failover.state.lock();
         (state.phase, state.plan.target) = (Phase::AsksTarget, Some((host.clone(), port)));
         drop(state);
         assert!(self.data.holds.has(HoldOwner::Failover), "writes wait during the whole failover");
@@ -141,7 +172,7 @@ impl Replication {
     }
 
     fn next_failover_step(&self) -> Option<Step> {
-        let state = self.failover.0.lock();
+        let state = self.failover.state.lock();
         if state.phase != Phase::WaitsForSync {
             return None;
         }
@@ -151,7 +182,8 @@ impl Replication {
             return Some(forced.map_or(Step::TimedOut, |(host, port)| Step::Force(host, port)));
         }
         let end = self.data.log.end();
-        let is_synced = |replica: &Replica| replica.is_online() && replica.acked_offset == end;
+        let is_synced =
+            |replica: &Replica| replica.is_online() && self.confirmed_by(replica.acked_offset) == end;
         let found = self.replicas().into_iter().find(|replica| is_synced(replica) && plan.allows(replica))?;
         Some(Step::HandOver(found.ip, found.port))
     }

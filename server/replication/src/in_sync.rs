@@ -76,9 +76,12 @@ impl Replication {
 
     /// Whether this is a synchronous master whose log has grown since it has asked its replicas.
     pub fn has_unasked_writes(&self) -> bool {
-        self.data.commits.term().is_some()
-            && self.has_replicas()
-            && self.data.log.end() > self.in_sync.asked_offset.load(Relaxed)
+        self.data.commits.term().is_some() && self.has_replicas() && self.has_grown_since_asking()
+    }
+
+    /// Whether the log has grown since the last GETACK.
+    pub(crate) fn has_grown_since_asking(&self) -> bool {
+        self.data.log.end() > self.in_sync.asked_offset.load(Relaxed)
     }
 
     /// Requests the acknowledgements that replies wait for. Returns whether the log has grown.

@@ -15,6 +15,7 @@
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
 mod backup_pause;
+mod balancer;
 mod dialects;
 mod failover;
 mod full_sync;
@@ -92,6 +93,8 @@ pub struct Replication {
     catches_up_at: AtomicU64,
     /// The time from which `repl-backlog-ttl` counts, by [`clock::steady_ms`].
     backlog_used_ms: AtomicI64,
+    /// The end of [`Replication::awaits_balancer`], by [`clock::steady_ms`].
+    balancer_due_ms: AtomicI64,
     watched: Option<Mutex<sentinel::Watch>>,
     /// The `roll-call` thread is running.
     is_in_roll_call: AtomicBool,
@@ -153,6 +156,7 @@ impl Replication {
             ever_synced: AtomicBool::new(false),
             catches_up_at: AtomicU64::new(0),
             backlog_used_ms: AtomicI64::new(clock::steady_ms()),
+            balancer_due_ms: AtomicI64::new(0),
             shares_password: AtomicBool::new(recorder.last.shares_password),
             is_in_roll_call: AtomicBool::new(false),
             recorder,

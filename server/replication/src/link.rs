@@ -5,7 +5,7 @@ use crate::master_check::{
 };
 use crate::target::{Consent, Master, Target};
 use crate::transfer::{FileFault, FullSync};
-use crate::{LinkState, Replication};
+use crate::{LinkState, Replication, Watched};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
@@ -293,6 +293,7 @@ impl LinkAttempt<'_> {
     fn failover_answered(&self, answer: &str) -> io::Result<()> {
         if answer.starts_with("+CONTINUE") || answer.starts_with("+FULLRESYNC") {
             self.replication.end_failover();
+            self.replication.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
             return Ok(());
         }
         let exclusive = self.replication.data.gate.enter_exclusive();

@@ -204,6 +204,7 @@ impl Replication {
             replica.acked_ms = clock::steady_ms();
         }
         self.count_good();
+        self.failover.note_ack();
         if self.data.commits.term().is_some() {
             self.commit();
         }

@@ -225,7 +225,9 @@ impl Replication {
         }
         let redirect =
             master.node_id.is_none().then(|| protocol::ReplyError::redirect(&master.host, master.port));
-        self.data.unblock_all(exclusive, redirect.as_ref());
+        // Sentinels close these connections anyway. The workers of queues survive that, but exit on the error.
+        let is_silent = !self.is_replica() && self.is_monitored();
+        self.data.unblock_all(exclusive, redirect.as_ref(), is_silent);
         let proof = exclusive.proof();
         if !self.is_replica() && self.has_written() {
             self.data.history.settle();

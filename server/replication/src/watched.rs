@@ -47,6 +47,12 @@ impl Replication {
         self.watched.as_ref().is_some_and(|watch| watch.lock().is_unconfirmed())
     }
 
+    /// Whether Sentinels of any kind monitor this server.
+    pub(crate) fn is_monitored(&self) -> bool {
+        let watch = self.watched.as_ref().map(Mutex::lock);
+        watch.is_some_and(|watch| watch.has_links() || watch.restart_rules().is_some())
+    }
+
     pub(crate) fn replica_addresses(&self) -> Vec<Address> {
         self.replicas().iter().filter_map(|replica| Address::parse(&replica.address())).collect()
     }
@@ -103,17 +109,11 @@ impl Watched<'_> {
         let is_possible =
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
         self.set_leaving(true);
-        let mut has_asked_replicas = false;
         while !is_done() && is_possible() && clock::steady_ms() < until_ms && !is_aborted() {
             let has_new_master = !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
             if replication.failover_awaits_replica() || has_new_master && self.watch.lock().has_links() {
                 until_ms = until_ms.max(deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS));
             }
-            // Writes are paused now, so they should wait neither for the next acknowledgement nor for the `cron` thread.
-            if replication.failover.is_under_way() && !std::mem::replace(&mut has_asked_replicas, true) {
-                replication.request_acks_if(|| true);
-            }
-            replication.continue_failover();
             std::thread::sleep(HANDOVER_POLL);
         }
         self.set_leaving(false);
@@ -181,6 +181,11 @@ impl Watched<'_> {
     /// Whether writes wait for the Sentinels.
     pub fn is_holding(&self) -> bool {
         self.replication.data.holds.has(HoldOwner::Sentinels)
+    }
+
+    /// See [`Watch::may_be_replaced`].
+    pub fn may_be_replaced(&self) -> bool {
+        self.watch.lock().may_be_replaced(clock::steady_ms())
     }
 
     pub fn is_watched(&self) -> bool {

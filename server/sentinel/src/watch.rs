@@ -409,9 +409,8 @@ impl Watch {
     /// Notes whether this server answers. After a stall or a pause of its process in which it can have been replaced, it
     /// holds writes as after a restart.
     pub fn note_service(&mut self, now_ms: i64, is_serving: bool) {
-        let silent_ms = now_ms - *self.served_ms.get_or_insert(now_ms);
-        let is_long = self.rules.is_some_and(|rules| silent_ms >= rules.down_after_ms.max(NOTICE_PERIOD_MS));
-        if is_long && self.phase != Phase::Loading {
+        self.served_ms.get_or_insert(now_ms);
+        if self.has_been_silent(now_ms) && self.phase != Phase::Loading {
             self.notices.clear();
             self.rules_ms = now_ms;
             let hold = Hold::new(now_ms, self.rules, false);
@@ -420,6 +419,21 @@ impl Watch {
         if is_serving {
             self.served_ms = Some(now_ms);
         }
+    }
+
+    /// Returns whether this server has not answered for so long that the Sentinels take it for down.
+    fn has_been_silent(&self, now_ms: i64) -> bool {
+        let silent_ms = self.served_ms.map_or(0, |at_ms| now_ms - at_ms);
+        self.rules.is_some_and(|rules| silent_ms >= rules.down_after_ms.max(NOTICE_PERIOD_MS))
+    }
+
+    /// Returns whether this master has a reason to expect a successor. The answer is right from the first moment after a
+    /// pause of the process, before [`Watch::note_service`] has begun the hold. Absent Sentinels are no reason.
+    pub fn may_be_replaced(&self, now_ms: i64) -> bool {
+        self.phase == Phase::Loading
+            || now_ms < self.holds_until_ms()
+            || self.has_been_silent(now_ms)
+            || self.state(now_ms, None).role == RoleState::Replaced
     }
 
     /// Applies the time limits. `master_lost_data`: this replica refuses to follow a master that has lost its data.

@@ -139,6 +139,11 @@ impl Holds {
         self.owners.load(Relaxed) & owner.bit() != 0
     }
 
+    /// Whether the hold of an owner makes commands wait now.
+    pub fn is_in_effect(&self, owner: HoldOwner) -> bool {
+        self.by_owner[owner as usize].scope_at(clock::steady_ms()) != PauseScope::Nothing
+    }
+
     /// Whether the time that [`Holds::defer`] has set is still to come.
     pub fn is_deferred(&self, owner: HoldOwner) -> bool {
         clock::steady_ms() < self.by_owner[owner as usize].from_ms.load(Relaxed)

@@ -22,7 +22,8 @@ pub enum Wait {
     Snapshot { taken: u64 },
     /// There is a [hold](super::holds) for the command. Afterwards, the command runs as if it had just arrived.
     Unpaused,
-    /// The node cannot serve, or lacks the lease of its in-sync replicas. Afterwards, the command runs as if it had just arrived.
+    /// The node cannot serve, lacks the lease of its in-sync replicas, or waits for a load balancer to notice a failover.
+    /// Afterwards, the command runs as if it had just arrived.
     Stalled,
     /// The command needs exclusive access, and then runs again. It has not changed anything.
     Exclusive,

@@ -255,8 +255,14 @@ impl Dataset {
 
     /// Unblocks all clients with an error and disconnects them, because this node becomes a replica. Clients that wait for
     /// keys and follow redirections get `redirect` instead, unless this node can still serve them. In a cluster with the
-    /// identity of Valkey, all clients that wait for keys are left to the new routing table.
-    pub fn unblock_all(&self, exclusive: &mut dyn ExclusiveAccess, redirect: Option<&ReplyError>) {
+    /// identity of Valkey, all clients that wait for keys are left to the new routing table. `is_silent`: only clients that
+    /// follow redirections get an error.
+    pub fn unblock_all(
+        &self,
+        exclusive: &mut dyn ExclusiveAccess,
+        redirect: Option<&ReplyError>,
+        is_silent: bool,
+    ) {
         let error = ReplyError::fixed(
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
         );
@@ -277,14 +283,20 @@ impl Dataset {
                     continue;
                 }
                 let client = conn.session.id;
+                let error =
+                    (!is_silent || conn.session.is(SessionFlags::FOLLOWS_REDIRECTS)).then_some(&error);
                 if let Some(waiting) = conn.waiting.as_mut().filter(|waiting| waiting.wait.is_for_replicas())
                 {
                     waiting.wait = session::Wait::Answered;
-                    let mail = Mail::unblock(client, error_reply(&error));
-                    self.mailboxes.post(conn.session.thread, mail);
-                } else if !self.unblock(proof, stats, conn, Some(&error)) {
+                } else if let Some(waiter) = conn.session.blocked.clone()
+                    && self.forget_waiter(&mut conn.session)
+                {
+                    self.count_unblocked(stats, &waiter, error);
+                } else {
                     continue;
                 }
+                let reply = error.map(error_reply).unwrap_or_default();
+                self.mailboxes.post(conn.session.thread, Mail::unblock(client, reply));
                 conn.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
             }
         }

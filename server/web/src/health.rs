@@ -1,12 +1,14 @@
-//! `/healthz` and `/readyz`. They need no login, so their texts contain no addresses or names.
+//! The probes of health and of the role. They need no login, so their texts contain no addresses or names.
 
 use crate::message::{Request, Response, text};
 use cluster::Cluster;
+use commands::exec::writes::{self, Refusal};
 use config::Settings;
 use hyper::StatusCode;
 use node::{Cause, Server, Service, Stall, Stalls};
 use os::clock;
 use replication::{LinkState, Replication};
+use session::HoldOwner;
 use std::sync::atomic::Ordering::Relaxed;
 use store::Dataset;
 use threads::Loading;
@@ -43,6 +45,30 @@ enum Obstacle {
     NoCluster,
     #[error("the cluster is down")]
     ClusterDown,
+    #[error("the node is not a master")]
+    NoMaster,
+    #[error("the node is not a replica")]
+    NoReplica,
+    #[error("the master has no slots")]
+    NoSlots,
+    #[error("the master is handing its role over")]
+    FailingOver,
+    #[error("the master waits for other nodes to confirm its role")]
+    NoLease,
+    #[error("the master has too few replicas to accept writes")]
+    TooFewReplicas,
+    #[error("the master cannot write to its disk")]
+    DiskFailed,
+}
+
+impl From<Refusal> for Obstacle {
+    fn from(refusal: Refusal) -> Obstacle {
+        match refusal {
+            Refusal::DiskFailed => Obstacle::DiskFailed,
+            Refusal::TooFewReplicas => Obstacle::TooFewReplicas,
+            Refusal::ReadOnly => Obstacle::NoMaster,
+        }
+    }
 }
 
 /// Answers `/healthz`. It fails only if a restart could help, or if Redis would have exited.
@@ -64,6 +90,59 @@ pub fn readyz(server: &Server, request: &Request) -> Response {
         Some("exclude=cluster") => verdict(check_node(server)),
         Some(_) => text(StatusCode::BAD_REQUEST, "The only parameter of /readyz is exclude=cluster."),
     }
+}
+
+/// Answers `/primary`. A balancer closes all connections when it fails. So what only delays a master that keeps its role does
+/// not count: CLIENT PAUSE, a backup, a slow script. Nor does a full memory, which clients must be able to free.
+pub fn primary(server: &Server) -> Response {
+    verdict(check_primary(server).map(|()| server.replication.note_balancer()))
+}
+
+/// Answers `/replica`: the node is a replica, and ready.
+pub fn replica(server: &Server) -> Response {
+    if !server.replication.is_replica() {
+        return verdict(Err(Obstacle::NoReplica));
+    }
+    verdict(check_node(server).and_then(|()| check_cluster(server.cluster.as_deref())))
+}
+
+fn check_primary(server: &Server) -> Result<(), Obstacle> {
+    if server.replication.is_replica() || server.sentinel.is_some() {
+        return Err(Obstacle::NoMaster);
+    }
+    if server.data.loading.get() != Loading::No {
+        return Err(Obstacle::Loading);
+    }
+    check_role_is_kept(server)?;
+    check_cluster(server.cluster.as_deref())?;
+    if let Some(routing) = server.cluster.as_ref().map(|cluster| cluster.routing())
+        && protocol::Slot::all().all(|slot| routing.owner_index(slot) != Some(routing.me))
+    {
+        return Err(Obstacle::NoSlots);
+    }
+    Ok(writes::check_now(server)?)
+}
+
+/// Fails if writes wait because this master is losing its role, or may have lost it.
+fn check_role_is_kept(server: &Server) -> Result<(), Obstacle> {
+    for (owner, obstacle) in [
+        (HoldOwner::Shutdown, Obstacle::ShuttingDown),
+        (HoldOwner::Failover, Obstacle::FailingOver),
+        (HoldOwner::Lease, Obstacle::NoLease),
+        (HoldOwner::Members, Obstacle::NoLease),
+    ] {
+        if server.data.holds.is_in_effect(owner) {
+            return Err(obstacle);
+        }
+    }
+    if server.replication.watched().is_some_and(|watched| watched.may_be_replaced()) {
+        return Err(Obstacle::UnconfirmedRole);
+    }
+    // Stock Sentinels do not tell a server after which time they replace it.
+    let is_stuck = |stall: &Stall| {
+        server.stalls.service() >= Service::Withdrawn && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
+    };
+    server.stalls.check().filter(is_stuck).map_or(Ok(()), |stall| Err(Obstacle::Stalled(stall)))
 }
 
 fn verdict(result: Result<(), Obstacle>) -> Response {

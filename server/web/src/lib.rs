@@ -1,7 +1,7 @@
 //! The HTTP port of Balas: metrics, health and the dashboard. Each module uses only modules above it.
 //!
 //! ```text
-//!  port: accepts ──▶ connection: TLS, hyper, limits ──▶ router ──┬─▶ health     /healthz, /readyz
+//!  port: accepts ──▶ connection: TLS, hyper, limits ──▶ router ──┬─▶ health     /healthz, /readyz, /primary, /replica
 //!     └─ peers: connections and requests by address              ├─▶ metrics    /metrics, /figures
 //!                                                                └─▶ dashboard  all other paths
 //! ```

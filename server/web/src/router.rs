@@ -23,9 +23,12 @@ impl Router {
     pub async fn answer(&self, request: Request) -> Response {
         let server = &self.server;
         match request.path() {
-            "/healthz" | "/readyz" | "/metrics" | "/figures" if !request.only_reads() => wrong_method(),
+            path if is_probe(path) && !request.only_reads() => wrong_method(),
+            "/metrics" | "/figures" if !request.only_reads() => wrong_method(),
             "/healthz" => health::healthz(server),
             "/readyz" => health::readyz(server, &request),
+            "/primary" => health::primary(server),
+            "/replica" => health::replica(server),
             "/metrics" => metrics::prometheus(server, &request).await.unwrap_or_else(|no| no.response()),
             "/figures" => metrics::figures(server, &request).await.unwrap_or_else(|no| no.response()),
             // Paths of the dashboard, and unknown ones.
@@ -36,7 +39,7 @@ impl Router {
 
 /// Whether a path is that of a health probe. Probes need neither TLS nor a certificate, and never wait for their turn.
 pub fn is_probe(path: &str) -> bool {
-    matches!(path, "/healthz" | "/readyz")
+    matches!(path, "/healthz" | "/readyz" | "/primary" | "/replica")
 }
 
 fn wrong_method() -> Response {

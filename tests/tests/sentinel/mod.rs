@@ -1,6 +1,7 @@
 //! Sentinels and the servers that they watch.
 
 mod evidence;
+mod handover;
 mod restarts;
 mod whole_group;
 mod with_stock;

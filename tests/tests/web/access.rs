@@ -5,8 +5,7 @@ use balas_tests::certificates::Authority;
 use balas_tests::http::{Response, connect, get, get_with};
 use balas_tests::server::free_port;
 use balas_tests::wait::{SOON, now, wait_until};
-use std::net::{Ipv4Addr, TcpStream};
-use std::process::Command;
+use std::net::TcpStream;
 use transport::{Stream, TlsContext, TlsOptions};
 
 /// `default:secret`
@@ -66,9 +65,7 @@ fn without_a_login_loopback_answers_no_foreign_name() {
 
 #[test]
 fn protected_mode_refuses_other_addresses_than_loopback() {
-    let listed = Command::new("hostname").arg("-I").output().map(|output| output.stdout).unwrap_or_default();
-    let own = String::from_utf8_lossy(&listed).split(' ').find_map(|word| word.parse::<Ipv4Addr>().ok());
-    let Some(own) = own else { return balas_tests::missing::leave_out("an address besides loopback") };
+    let own = balas_tests::ports::own_address();
     let (server, port) = start(&[]);
     let from_outside = |path| get_with(TcpStream::connect((own, port)).unwrap(), path, &[]);
     assert_eq!(["/healthz", "/metrics", "/"].map(|path| from_outside(path).status), [403; 3]);
@@ -97,6 +94,10 @@ fn with_tls_only_probes_need_no_certificate() {
     let status = |path, own| get_securely(port, path, &authority, own).map_or(0, |response| response.status);
     assert_eq!([get(port, "/readyz").status, get(port, "/metrics").status], [200, 400]);
     assert_eq!([status("/readyz", None), status("/metrics", None), status("/", None)], [200, 403, 403]);
+    assert_eq!(
+        [get(port, "/primary").status, status("/primary", None), status("/replica", None)],
+        [200, 200, 503]
+    );
     assert_eq!(status("/metrics", Some(&other)), 0);
     let metrics = get_securely(port, "/metrics", &authority, Some(&authority)).unwrap().metrics();
     assert!(metrics[r#"balas_certificate_expiry_timestamp_seconds{certificate="server"}"#] > 2e9);

@@ -28,6 +28,7 @@ fn a_node_that_loads_is_healthy_but_not_ready() {
     server.launch_with(&["key-load-delay 100000"]);
     wait_until("the port is open", SOON, || TcpStream::connect(("127.0.0.1", port)).is_ok());
     wait_for_readyz(port, "the dataset is being loaded");
+    assert_eq!(get(port, "/primary").brief(), (503, "the dataset is being loaded"));
     let metrics = get(port, "/metrics").metrics();
     assert_eq!(metrics["redis_loading_dump_file"], 1.0);
     assert!(metrics["balas_loading_loaded_bytes"] < metrics["balas_loading_size_bytes"]);

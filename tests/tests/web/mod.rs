@@ -4,6 +4,7 @@ mod access;
 mod health;
 mod metrics;
 mod port;
+mod role;
 
 use balas_tests::server::{Kind, Server, free_port};
 

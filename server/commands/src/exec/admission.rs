@@ -3,7 +3,7 @@
 use super::checks::{self, Checked};
 use super::commit::shows_data;
 use super::refusal::{close_http, is_http};
-use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
+use super::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
 use command_table::{Command, Flags, Target, table};
 use node::{Server, Service};
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
@@ -79,6 +79,9 @@ pub(super) fn admit(
         return Break(executor.refuse(session, Some(command), &error, out));
     }
     if checks::can_fail(batch, session, command) {
+        if batch.is(Conditions::READ_ONLY) && is_misdirected(server, batch, session, &found) {
+            return Break(Outcome::Stalled);
+        }
         match check(server, batch, session, found, argv, out) {
             Ok(is_out_of_memory) => found.is_out_of_memory = is_out_of_memory,
             // Until FAILOVER has ended, the new master would send the client back.
@@ -219,6 +222,17 @@ fn is_stalled(batch: &Batch, session: &Session, found: &Found) -> bool {
         && session.is(SessionFlags::AUTHENTICATED)
         && !session.must_obey()
         && !is_for_operators
+}
+
+/// Whether a load balancer may have sent this write to a former master, which cannot redirect the client.
+#[inline]
+fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &Found) -> bool {
+    !session.must_obey()
+        && can_grow_log(session, found)
+        && session.is(SessionFlags::AUTHENTICATED)
+        && !session.is(SessionFlags::FOLLOWS_REDIRECTS)
+        && !batch.is(Conditions::CLUSTER)
+        && server.replication.awaits_balancer()
 }
 
 /// Returns how a command waits for the end of a pause, if it must.

@@ -42,6 +42,16 @@ pub fn check(server: &Server, batch: &Batch, session: &Session, writer: Writer) 
     if !batch.is(CONDITIONS) || session.must_obey() {
         return Ok(());
     }
+    check_server(server, batch, writer)
+}
+
+/// Checks whether the server would accept a write of a client now.
+pub fn check_now(server: &Server) -> Result<(), Refusal> {
+    check_server(server, &Batch::begin(server), Writer::Command)
+}
+
+#[inline]
+fn check_server(server: &Server, batch: &Batch, writer: Writer) -> Result<(), Refusal> {
     let is_read_only = batch.is(Conditions::READ_ONLY);
     if batch.is(Conditions::DISK_FAILED) && !(is_read_only && writer == Writer::Script) {
         return Err(Refusal::DiskFailed);

@@ -214,7 +214,9 @@ impl<'s> WaitCheck<'s> {
             Wait::Unpaused => !server.data.are_writes_paused(),
             Wait::SlotHeld { changes } => server.data.holds.slot_changes() > *changes,
             Wait::Stalled => {
-                server.stalls.service() == Service::Normal && server.data.paused() != PauseScope::Keys
+                server.stalls.service() == Service::Normal
+                    && server.data.paused() != PauseScope::Keys
+                    && !server.replication.awaits_balancer()
             }
             Wait::Keys
             | Wait::Exclusive

@@ -25,7 +25,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
     loop {
         let settings = server.settings();
         let period = Duration::from_millis(1000 / settings.hz);
-        wait_for_tick(period, std::mem::take(&mut is_behind), || {
+        let left = catch_up_within(period, std::mem::take(&mut is_behind), || {
             if is_paused() {
                 return false;
             }
@@ -36,6 +36,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
             is_behind
         });
+        server.replication.drive_failover_for(left);
         if is_paused() {
             continue;
         }
@@ -45,7 +46,6 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if let Err(error) = web::start_if_needed(server) {
             os::log::warning(&format!("Can't serve the HTTP port: {error}"));
         }
-        server.replication.continue_failover();
         pool.adjust(settings.io_threads);
         let is_serving = || server.stalls.service() == node::Service::Normal;
         server.replication.watched().inspect(|watched| watched.cron(is_serving()));
@@ -87,14 +87,14 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
     }
 }
 
-/// Lets a period pass. While expiry is behind, the time goes to `catch_up`, which returns whether it still is: the cycles
-/// do not stop the writers, so a fixed share of the time would not keep up with them.
-fn wait_for_tick(period: Duration, mut is_behind: bool, mut catch_up: impl FnMut() -> bool) {
+/// While expiry is behind, the time of a period goes to `catch_up`, which returns whether it still is: the cycles
+/// do not stop the writers, so a fixed share of the time would not keep up with them. Returns the time that is left.
+fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnMut() -> bool) -> Duration {
     let began = clock::monotonic();
     while is_behind && began.elapsed() < period {
         is_behind = catch_up();
     }
-    std::thread::sleep(period.saturating_sub(began.elapsed()));
+    period.saturating_sub(began.elapsed())
 }
 
 /// Gives the expire cycles a turn. Returns whether they are behind.
@@ -121,7 +121,7 @@ mod tests {
     fn the_time_between_ticks_goes_to_expiry_only_while_it_is_behind() {
         let turns = |is_behind, needed: u64| {
             let mut turns = 0;
-            wait_for_tick(Duration::from_millis(200), is_behind, || {
+            catch_up_within(Duration::from_millis(200), is_behind, || {
                 turns += 1;
                 turns < needed
             });

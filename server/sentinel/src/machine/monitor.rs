@@ -78,11 +78,17 @@ impl Machine {
         }
     }
 
-    /// Asks the master to which a link belongs for INFO. Any client can publish a message, so only INFO is believed.
+    /// Asks the master to which a link belongs for INFO, and the replica that is taking over from it. Any client can publish
+    /// a message, so only INFO is believed.
     pub(super) fn refresh_master(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         let Some(Owner::Master(name)) = self.shared.links.owners.get(&link) else { return };
-        if let Some(master) = self.masters.get_mut(name).filter(|master| !master.server.link.is_congested()) {
-            master.server.request_info(cx, master.profile.options.command("INFO"));
+        let Some(Master { server, replicas, failover, profile, .. }) = self.masters.get_mut(name) else {
+            return;
+        };
+        let successor = failover.as_ref().and_then(|failover| replicas.get_mut(failover.promoted()?));
+        let servers = [server].into_iter().chain(successor.map(|replica| &mut replica.server));
+        for server in servers.filter(|server| !server.link.is_congested()) {
+            server.request_info(cx, profile.options.command("INFO"));
         }
     }
 

@@ -166,3 +166,22 @@ fn a_replica_that_had_left_before_the_stop_is_not_awaited() {
         assert_eq!(watch.awaited_replicas(FOLLOWS_MS), awaited, "{follower}");
     }
 }
+
+#[test]
+fn a_master_expects_a_successor_after_its_own_absence_but_not_after_that_of_the_sentinels() {
+    assert!(restarted_master().may_be_replaced(1000));
+    assert!(!restarted_master().may_be_replaced(1000 + HOLD_MS));
+    let mut watch = confirmed_master();
+    watch.note_service(1000, true);
+    assert!(watch.may_be_replaced(1000 + RULES.down_after_ms));
+    for now_ms in (1000..2 * FORGET_MS).step_by(1000) {
+        assert!(!watch.may_be_replaced(now_ms));
+        watch.note_service(now_ms, true);
+        watch.tick(now_ms, false);
+    }
+    let mut watch = confirmed_master();
+    for (sentinel, is_majority) in [("a", false), ("b", true)] {
+        watch.notice(2000, notice(sentinel, Verdict::Replica));
+        assert_eq!(watch.may_be_replaced(2000), is_majority);
+    }
+}
