@@ -20,6 +20,7 @@ pub mod memory;
 pub mod fragmentation;
 pub mod bgsave;
 pub mod failover;
+pub mod one_address;
 pub mod sync;
 pub mod migration;
 pub mod lua;

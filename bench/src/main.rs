@@ -74,6 +74,9 @@ struct Cli {
     /// Measure the time without writes during failovers instead of speed
     #[arg(long)]
     failover: bool,
+    /// Measure the time without writes during failovers under Sentinel, through HAProxy, instead of speed
+    #[arg(long)]
+    one_address: bool,
     /// Measure replication-mode sync beside async, and beside SET with WAIT on the stock servers, instead of speed
     #[arg(long, requires = "balas")]
     sync: bool,
@@ -141,6 +144,9 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     if args.restart {
         print_and_record(restart::measure(&programs, args.keys.unwrap_or(4_000_000), args.rounds)?)?;
     }
+    if args.one_address {
+        balas_bench::one_address::compare(&programs, args.rounds)?;
+    }
     if args.instructions {
         instructions::compare(&programs)?;
     }
@@ -207,6 +213,7 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         || args.instructions
         || args.server
         || args.failover
+        || args.one_address
     {
         return Ok(());
     }

@@ -23,6 +23,7 @@ pub mod dataset;
 pub mod differential;
 pub mod folder;
 pub mod generate;
+pub mod haproxy;
 pub mod http;
 pub mod known;
 pub mod languages;

@@ -71,6 +71,22 @@ services:
     <<: *sentinel
     hostname: sentinel-3
     volumes: ["sentinel-3:/data"]
+  # With COMPOSE_PROFILES=one-address, `master:6379` always leads to the master.
+  master:
+    profiles: [one-address]
+    image: ${HAPROXY_IMAGE:-docker.io/library/haproxy:2.6}
+    read_only: true
+    cap_drop: [ALL]
+    environment:
+      LISTEN: ":6379"
+      SERVER_1: server-1:6379
+      SERVER_2: server-2:6379
+      SERVER_3: server-3:6379
+      USE_DNS: "yes"
+    volumes: ["../../../configs/sentinel/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro,z"]
+    restart: unless-stopped
+    # With the image's own signal, HAProxy would wait for all clients to leave.
+    stop_signal: SIGTERM
 
 volumes:
   server-1:

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod handover;
+mod one_address;
 mod restarts;
 mod whole_group;
 mod with_stock;

@@ -1,0 +1,1 @@
+"""Queues behind HAProxy, while Sentinels replace the master."""

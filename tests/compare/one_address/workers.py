@@ -1,0 +1,88 @@
+"""A worker and a producer of each queue. They record the numbers of their jobs in the files `done` and `added`."""
+
+import os
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from harness import ROOT
+from harness.connection import HOST
+from harness.process import Process
+from harness.server import temporary_folder
+from harness.waiting import Failure, require, wait_until_passes
+
+CLIENTS = ROOT / "tests/clients"
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+PYTHON = os.environ.get("BALAS_PYTHON", str(TARGET / "python/bin/python"))
+NODE_MODULES = os.environ.get("BALAS_NODE_MODULES", str(TARGET / "node/node_modules"))
+BULLMQ = ["node", str(CLIENTS / "bullmq_jobs.js")]
+# The commands of the worker and of the producer.
+COMMANDS = {
+    "Celery": (
+        [PYTHON, "-m", "celery", "-A", "queue_jobs", "worker", "-c", "1"],
+        [PYTHON, "-m", "queue_jobs", "celery"],
+    ),
+    # With the module as its settings, it reads REDIS_URL, and does not import it for each job.
+    "RQ": ([PYTHON, "-m", "rq.cli", "worker", "-c", "queue_jobs"], [PYTHON, "-m", "queue_jobs", "rq"]),
+    "BullMQ": ([*BULLMQ, "work"], [*BULLMQ, "produce"]),
+}
+# A job that has not run after this time counts as lost.
+DRAIN_SECONDS = 15
+
+
+class Queue:
+    def __init__(self, cleanup: ExitStack, name: str, port: int) -> None:
+        self.name, self._cleanup, self._folder = name, cleanup, temporary_folder(cleanup)
+        paths = {"PYTHONPATH": str(CLIENTS), "PYTHONDONTWRITEBYTECODE": "1", "NODE_PATH": NODE_MODULES}
+        self._env = os.environ | paths | {"REDIS_URL": f"redis://{HOST}:{port}"}
+        self._lost: set[int] = set()
+        self._start()
+
+    def _start(self) -> None:
+        self._worker, self._producer = (
+            Process(command, self._folder, self._folder / log, self._env)
+            for command, log in zip(COMMANDS[self.name], ["worker.log", "producer.log"], strict=True)
+        )
+        self._cleanup.callback(self._worker.kill)
+        self._cleanup.callback(self._producer.kill)
+
+    def jobs(self, file: str) -> set[int]:
+        path = self._folder / file
+        return set(map(int, path.read_text().split())) if path.exists() else set()
+
+    def produce(self) -> None:
+        (self._folder / "on").touch()
+
+    def runs_new_job(self) -> bool:
+        last = max(self.jobs("added"), default=0)
+        self.produce()
+
+        def has_run() -> bool:
+            return max(self.jobs("done"), default=0) > last + 1
+
+        with suppress(Failure):
+            wait_until_passes(lambda: require(has_run() or self._worker.poll() is not None, "no job runs"))
+        return has_run()
+
+    def restart(self) -> str:
+        """Does what a supervisor or an operator would do. Returns what had happened to the worker."""
+        state = "got no job" if self._worker.poll() is None else "has exited"
+        self._worker.kill()
+        self._producer.kill()
+        lines = (self._folder / "worker.log").read_text().splitlines()
+        last_error = [line[:160] for line in lines if "error" in line.lower()][-1:]
+        self._start()
+        return ": ".join([f"the {self.name} worker {state}", *last_error])
+
+    def drain(self) -> int:
+        """Stops the producer, and waits for the worker. Returns how many more acknowledged jobs have not run."""
+        (self._folder / "on").unlink(missing_ok=True)
+
+        def pending() -> set[int]:
+            return self.jobs("added") - self.jobs("done") - self._lost
+
+        try:
+            wait_until_passes(lambda: require(not pending(), "jobs are pending"), DRAIN_SECONDS)
+        except Failure:
+            self._lost |= (lost := pending())
+            return len(lost)
+        return 0
