@@ -108,15 +108,22 @@ impl Watched<'_> {
         // A master disconnects its replicas when it changes its role.
         let is_possible =
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
+        let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
+        let is_needed =
+            (1..replication.replica_count()).contains(&replication.data.settings().min_replicas_to_write);
         self.set_leaving(true);
         while !is_done() && is_possible() && clock::steady_ms() < until_ms && !is_aborted() {
-            let has_new_master = !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
-            if replication.failover_awaits_replica() || has_new_master && self.watch.lock().has_links() {
+            if replication.failover_awaits_replica() || has_new_master() && self.watch.lock().has_links() {
                 until_ms = until_ms.max(deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS));
             }
             std::thread::sleep(HANDOVER_POLL);
         }
         self.set_leaving(false);
+        // Without this server, the successor would refuse writes until the Sentinels have given it the other replicas.
+        let until_ms = deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS);
+        while is_needed && is_done() && has_new_master() && clock::steady_ms() < until_ms && !is_aborted() {
+            std::thread::sleep(HANDOVER_POLL);
+        }
         is_done()
     }
 
