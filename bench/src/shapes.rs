@@ -32,7 +32,12 @@ const SHAPES: &[Shape] = &[
     Shape { name: "10 k sorted sets of 300", count: 3 * MILLION, add: |s, n| s.words(&format!("ZADD zset:{} {} member:{}", n / 300, n * 31 % 300, n % 300)) },
     Shape { name: "40 k sets of 100 integers", count: 4 * MILLION, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 100)) },
     Shape { name: "40 k sets of 100 integers, grown in turns", count: 4 * MILLION, add: |s, n| s.words(&format!("SADD set:{} {n}", n % 40_000)) },
-    Shape { name: "10 k lists capped at 100", count: 1_500_000, add: |s, n| push_capped(s, n % 10_000, n) },
+    Shape { name: "10 k lists capped at 100", count: 1_500_000, add: |s, n| push_capped(s, n % 10_000, 20) },
+    Shape { name: "8 k sets of 100 integers", count: 800_000, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 100)) },
+    Shape { name: "2 k lists capped at 100, of 20 B", count: 300_000, add: |s, n| push_capped(s, n / 150, 20) },
+    Shape { name: "2 k lists capped at 100, of 1 to 54 B", count: 600_000, add: |s, n| push_capped(s, n / 300, fastrand::Rng::with_seed(n).usize(1..=54)) },
+    // The lists get different numbers of elements, so that their outer nodes are filled to all degrees.
+    Shape { name: "2 k lists capped at 100, of 100 B", count: 400_000, add: |s, n| push_capped(s, (20 * n + MILLION).isqrt(), 100) },
     Shape { name: "20 k strings of 30 APPENDs of 100 B", count: 600_000, add: |s, n| append(s, n % 20_000) },
     Shape { name: "1 k strings of 700 APPENDs of 100 B", count: 700_000, add: |s, n| append(s, n % 1000) },
     Shape { name: "300 strings of 3000 APPENDs of 100 B", count: 900_000, add: |s, n| append(s, n % 300) },
@@ -45,8 +50,8 @@ const SHAPES: &[Shape] = &[
     Shape { name: "10 k JSON documents with 768 floats", count: 10_000, add: documents::store_embedding },
 ];
 
-fn push_capped(s: &mut Script<'_>, list: u64, n: u64) -> Result<(), BenchError> {
-    s.words(&format!("LPUSH recent:{list} event:{n:014}"))?;
+fn push_capped(s: &mut Script<'_>, list: u64, bytes: usize) -> Result<(), BenchError> {
+    s.words(&format!("LPUSH recent:{list} {}", "x".repeat(bytes)))?;
     s.words(&format!("LTRIM recent:{list} 0 99"))
 }
 

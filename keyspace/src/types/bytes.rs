@@ -3,7 +3,7 @@
 //! A small collection is stored in its entry, without memory of its own (`entry.rs`). Commands use a copy of it, with
 //! the same types as a larger one.
 
-use super::{grow_for, usable};
+use super::{grow_for, smaller_block, usable};
 use crate::mover::Mover;
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -34,10 +34,13 @@ impl PackBytes {
         bytes
     }
 
-    /// Frees unused memory, if it is more than half.
+    /// Moves the bytes to a [smaller block](smaller_block), if there is one.
     pub fn shrink_if_sparse(&mut self) {
-        if self.capacity() > 2 * self.len() + 32 {
-            self.0.to_mut().shrink_to_fit();
+        if let Some(capacity) = smaller_block(self.len(), self.capacity()) {
+            // With `shrink_to`, the allocator would keep a block that is at least half full.
+            let mut copy = Vec::with_capacity(capacity);
+            copy.extend_from_slice(self);
+            self.0 = Cow::Owned(copy);
         }
     }
 

@@ -14,7 +14,7 @@
 //! moving the others, as long as there is free memory at that end.
 
 use super::listpack::Element;
-use super::{allocated, copy_text, varint};
+use super::{allocated, copy_text, smaller_block, varint};
 use crate::mover::Mover;
 use std::ops::Range;
 
@@ -236,6 +236,14 @@ impl Chunk {
     pub fn shrink_to_fit(&mut self) {
         let capacity = capacity_of(self.byte_len());
         if capacity < self.capacity() {
+            self.arrange(capacity, Size::default());
+        }
+    }
+
+    /// Moves the elements to a [smaller block](smaller_block), if there is one.
+    #[inline]
+    pub fn shrink_if_sparse(&mut self) {
+        if let Some(capacity) = smaller_block(self.byte_len(), self.capacity()) {
             self.arrange(capacity, Size::default());
         }
     }

@@ -173,11 +173,8 @@ impl Intset {
         let value = self.get(index)?;
         let start = HEADER_LEN + index * self.width();
         let width = self.width();
-        let bytes = self.bytes.edit(0);
-        bytes.drain(start..start + width);
-        if bytes.capacity() > 2 * bytes.len() + 32 {
-            bytes.shrink_to_fit();
-        }
+        self.bytes.edit(0).drain(start..start + width);
+        self.bytes.shrink_if_sparse();
         self.write_count();
         Some(value)
     }

@@ -327,6 +327,13 @@ impl PackedNode {
         tail
     }
 
+    /// See [`Chunk::shrink_if_sparse`]. Does nothing if a snapshot shares the memory.
+    pub fn shrink_if_sparse(&mut self) {
+        if let Some(chunk) = Arc::get_mut(&mut self.chunk) {
+            chunk.shrink_if_sparse();
+        }
+    }
+
     /// Frees unused memory, unless a snapshot shares it.
     pub fn shrink_to_fit(&mut self) {
         if let Some(chunk) = Arc::get_mut(&mut self.chunk) {

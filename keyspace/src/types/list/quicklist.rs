@@ -253,6 +253,16 @@ impl Quicklist {
         };
     }
 
+    /// Frees the memory of elements that were removed at one end. In a long list, it is too small a part for the copies.
+    #[inline]
+    fn fit_outermost(&mut self, end: End) {
+        if self.nodes.len() < LONG_NODES
+            && let Some(packed) = self.outermost(end).and_then(Node::packed_mut)
+        {
+            packed.shrink_if_sparse();
+        }
+    }
+
     pub fn push(&mut self, end: End, element: &[u8], limits: &Limits) {
         let compresses = self.compress_depth > 0;
         let (is_long, mut room_bytes) = (self.nodes.len() >= LONG_NODES, 0);
@@ -276,6 +286,7 @@ impl Quicklist {
         if let Some(packed) = node.packed_mut().filter(|packed| packed.len() > 1) {
             let index = if end == End::Head { 0 } else { packed.len() - 1 };
             packed.drain(index..index + 1, visit);
+            self.fit_outermost(end);
         } else {
             node.read(0..1, |only| only.for_each(visit));
             self.drop_outermost(end);
@@ -296,6 +307,7 @@ impl Quicklist {
                 self.drop_outermost(end);
             } else if let Some(packed) = node.packed_mut() {
                 packed.remove(if end == End::Head { 0..rest } else { held - rest..held });
+                self.fit_outermost(end);
             }
             rest = rest.saturating_sub(held);
         }

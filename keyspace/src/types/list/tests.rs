@@ -229,3 +229,28 @@ fn a_million_elements_from_both_ends() {
     assert!(list.get_with(-1, |last| assert_eq!(last, Element::Int(499_999))));
     assert!(list.get_with(250_000, |middle| assert_eq!(middle, Element::Int(250_000))));
 }
+
+#[test]
+fn a_capped_list_gives_back_the_memory_of_removed_elements() {
+    let (limits, mut list) = (Limits::default(), ListValue::new());
+    // The listpack grows and shrinks, and then becomes a quicklist.
+    for (step, len) in [40, 20, 100].into_iter().flat_map(|len| [len; 300]).enumerate() {
+        list.push(End::Head, &vec![b'x'; len], &limits);
+        if list.len() <= 100 {
+            continue;
+        }
+        if step % 2 == 0 {
+            list.pop(End::Tail, &limits);
+        } else {
+            list.trim(0, 99, &limits);
+        }
+        let (used, held) = match list.encoding() {
+            ListEncoding::Listpack(pack) => (pack.byte_len(), pack.capacity()),
+            ListEncoding::Quicklist(quick) => {
+                let last = quick.nodes().back().unwrap();
+                (last.uncompressed_bytes(), last.memory_bytes())
+            }
+        };
+        assert!(held <= used + used / 4 + 300, "step {step}: {held} bytes for {used}");
+    }
+}
